@@ -41,6 +41,10 @@ docs: $(VENV)/.developer  ## Brings tables, outputs and pictures in README, docs
 	$(BIN)/python docs/write_tables.py
 	$(BIN)/python docs/draw_report.py
 
+.PHONY: baselines
+baselines: $(VENV)/.developer  ## Saves every committed baseline again. Read the diff before you commit it.
+	$(BIN)/chaosctl report --save-baseline $(patsubst %.baseline.json,%.toml,$(shell git ls-files '*.baseline.json'))
+
 soak: $(VENV)/.developer  ## 10,000 seeds of each pattern under a swarm of faults; interrupted, it goes on where it stopped.
 	$(BIN)/chaosctl sweep --swarm --seeds $(SEEDS) $(wildcard tests/soak/*.toml)
 

@@ -205,7 +205,7 @@ def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> "list[tupl
     for name in names:
         try:
             experiment = load_plan(find(name), seed=0, overrides=overrides, simulate=True).experiment
-            found.append((experiment, baseline.read(baseline.path_of(find(name)), experiment)))
+            found.append((experiment, baseline.read(baseline.path_of(find(name)))))
         except BadInput as error:
             mistakes += error.mistakes
     if mistakes:

@@ -5,11 +5,11 @@ The seeds are the same, yet code that draws one number more than before draws al
 where chance does not explain it.
 """
 
+import json
 import math
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from hashlib import blake2b
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -19,11 +19,10 @@ from msgspec.structs import replace
 
 from chaosctl.errors import BadInput, cannot_read
 from chaosctl.experiment.mistakes import KeyPath, path_text
-from chaosctl.experiment.model import Expect, Experiment
-from chaosctl.experiment.thresholds import REMOVED, current_name
-from chaosctl.experiment.toml import as_written, dump
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.toml import as_written
 from chaosctl.history.findings import BaselineComparison, Change
-from chaosctl.history.folder import write_json
+from chaosctl.history.folder import write_text
 from chaosctl.metrics import FIGURES, load
 from chaosctl.search.pool import Died, Pool
 from chaosctl.search.trial import BROKEN, Result, Trial, plan_of, run_trial
@@ -80,16 +79,25 @@ def summary(experiment: str, results: Sequence[Result | Died]) -> Baseline:
 
 
 def save(baseline: Baseline, path: Path) -> None:
-    """Write a baseline; raises RunBroke where that can't be done."""
-    write_json(path, baseline)
+    """Write a baseline as JSON with one line per seed and per metric, so that its diffs are readable."""
+    fields = []
+    for key, value in msgspec.to_builtins(baseline).items():
+        if isinstance(value, dict):
+            text = (
+                "{" + ",".join(f"\n    {json.dumps(name)}: {json.dumps(row)}" for name, row in value.items()) + "\n  }"
+            )
+        elif isinstance(value, list):
+            text = "[" + ",".join(f"\n    {json.dumps(row)}" for row in value) + "\n  ]"
+        else:
+            text = json.dumps(value)
+        fields.append(f'  "{key}": {text}')
+    write_text(path, "{\n" + ",\n".join(fields) + "\n}\n")
 
 
-def read(path: Path, experiment: Experiment) -> Baseline:
+def read(path: Path) -> Baseline:
     """Return an experiment's baseline; raises BadInput where there is none, or it holds no experiment for this code."""
     try:
         found = msgspec.json.decode(path.read_bytes())
-        if isinstance(found, dict) and found.get("format") == 1:
-            found = _from_format_1(path, msgspec.convert(found, BaselineOfFormat1), experiment)
         if not isinstance(found, dict) or found.get("format") != FORMAT:
             raise BadInput(f"{path}: this baseline is from another version of chaosctl. Save a new one.")
         baseline = msgspec.convert(found, Baseline)
@@ -104,38 +112,9 @@ def read(path: Path, experiment: Experiment) -> Baseline:
     except BadInput as error:
         why = error.mistakes[0]
         raise BadInput(f"{path}: its experiment no longer works: {why.path}: {why.what} Save a new one.") from error
-    baseline.figures = {
-        current_name(name): values for name, values in baseline.figures.items() if name.partition("/")[0] not in REMOVED
-    }
+    # Someone may have removed a metric since the baseline was saved.
+    baseline.figures = {name: values for name, values in baseline.figures.items() if name.partition("/")[0] in FIGURES}
     return baseline
-
-
-class SeedOfFormat1(Seed, kw_only=True):
-    """What one seed said, with its metrics."""
-
-    figures: dict[str, float] = {}
-
-
-class BaselineOfFormat1(msgspec.Struct):
-    """A baseline of chaosctl 0.1 has five seeds, and a digest in place of the experiment."""
-
-    digest: str
-    seeds: dict[str, SeedOfFormat1]
-
-
-def _from_format_1(path: Path, found: BaselineOfFormat1, experiment: Experiment) -> dict[str, Any]:
-    """Return an old baseline in today's format; raises BadInput if the experiment has changed since."""
-    what_happens = experiment.model_copy(update={"expect": Expect(), "description": "", "seed": None})
-    if found.digest != blake2b(dump(what_happens).encode(), digest_size=8).hexdigest():
-        raise BadInput(f"{path}: the experiment has changed since this old baseline was saved. Save a new one.")
-    seeds = list(found.seeds.values())
-    names = dict.fromkeys(name for seed in seeds for name in seed.figures)
-    return {
-        "format": FORMAT,
-        "experiment": dump(experiment.model_copy(update={"description": "", "seed": None})),
-        "seeds": msgspec.to_builtins(seeds),
-        "figures": {name: [seed.figures.get(name) for seed in seeds] for name in names},
-    }
 
 
 def compared(before: Baseline, now: Experiment, file: str, workers: int) -> BaselineComparison:
@@ -231,7 +210,7 @@ def _seed(result: Result | Died) -> Seed:
 
 
 def _rounded(value: float | None) -> float | None:
-    return None if value is None else float(f"{value:.6g}")
+    return None if value is None or not math.isfinite(value) else float(f"{value:.6g}")
 
 
 def _is_kept(name: str) -> bool:

@@ -129,7 +129,7 @@ def _compared(name: str, experiment: Experiment) -> Iterator[str]:
     """Yield what got worse than the experiment's baseline, if it has one."""
     if not baseline.path_of(EXPERIMENTS[name]).is_file():
         return
-    before = baseline.read(baseline.path_of(EXPERIMENTS[name]), experiment)
+    before = baseline.read(baseline.path_of(EXPERIMENTS[name]))
     results: list[Result] = []
     for seeds in (baseline.FIRST, baseline.SEEDS[len(baseline.FIRST) :]):
         results += [run_trial(Trial(before.experiment, seed)) for seed in seeds]

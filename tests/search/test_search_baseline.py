@@ -153,7 +153,7 @@ def test_a_missing_or_foreign_baseline_is_exit_2_before_anything_runs(kind, chao
 def test_an_experiment_is_no_worse_than_its_baseline(name):
     file = EXPERIMENTS[name]
     experiment = load_file(file, catalogue())
-    found = compared(read(path_of(file), experiment), experiment, name, cores())
+    found = compared(read(path_of(file)), experiment, name, cores())
     assert [change for change in found.changes if change.is_worse] == [], f"chaosctl run --simulate --baseline {name}"
     assert found.not_compared == []
 
@@ -206,26 +206,15 @@ def test_a_baseline_of_an_earlier_version_is_compared_without_the_metrics_that_w
     document = json.loads(path_of(file).read_text())
     document["figures"] = {"availability/all": [1.0] * 20, "k-staleness/all/k=1": [1.0] * 20}
     (tmp_path / "old.json").write_text(json.dumps(document))
-    assert {*read(tmp_path / "old.json", load_file(file, catalogue())).figures} == {"availability/all"}
+    assert {*read(tmp_path / "old.json").figures} == {"availability/all"}
 
 
-OLD_EXPERIMENT = """
-name = "small"
-duration = "500ms"
-system = { pattern = "single", nodes = 1 }
-workload = { clients = 2, rate = 20 }
-"""
-
-
-def test_a_baseline_of_the_first_format_holds_for_an_unchanged_experiment(tmp_path):
-    seed = {"verdict": "pass", "as_expected": True, "why": "2 checks passed", "figures": {"availability/all": 1.0}}
-    old = {"format": 1, "digest": "1ef29b5e7f76b834", "seeds": {str(number): seed for number in range(5)}}
-    (tmp_path / "small.baseline.json").write_text(json.dumps(old))
-    (tmp_path / "small.toml").write_text(OLD_EXPERIMENT)
-    arguments = ["run", "--simulate", "--baseline", str(tmp_path / "small.toml"), "--results", str(tmp_path)]
-    assert CliRunner().invoke(app, arguments).exit_code == 0
-    (tmp_path / "small.toml").write_text(OLD_EXPERIMENT.replace("20", "30"))
-    assert isinstance(CliRunner().invoke(app, arguments).exception, BadInput)
+def test_a_baseline_has_one_line_per_seed_and_metric(chaosctl, tmp_path):
+    assert chaosctl("report", "--save-baseline").exit_code == 0
+    lines = [line.strip(" ,") for line in (tmp_path / "ask.baseline.json").read_text().splitlines()]
+    assert len([json.loads(line) for line in lines if '"as_expected"' in line]) == 20
+    (latency,) = (line for line in lines if line.startswith('"latency-p50/all"'))
+    assert len(json.loads(latency.partition(":")[2])) == 20
 
 
 def test_a_changed_experiment_compares_the_one_that_was_saved_and_says_what_it_leaves_out(chaosctl, tmp_path):
