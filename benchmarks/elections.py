@@ -20,8 +20,7 @@ PATTERNS = ("bully", "ring", "raft-election", "lease")
 TIMES = (
     "detect-time/all",
     "takeover-time/all",
-    "first-success-time/all",
-    "leaderless-time/faults",
+    "longest-unavailability/all",
     "dual-leader-time/faults",
 )
 OTHERS = ("elections/all", "messages-per-election/all", "availability/faults", "fenced-writes/all")

@@ -28,7 +28,7 @@ PERIOD, LOSS, DELAY = 0.1, 0.05, 0.01
 STEPS = 10_000
 """Into so many the integral over a period is cut."""
 
-NAMES = ("mistake-rate", "mistake-duration", "query-accuracy", "crash-detection-time")
+NAMES = ("mistake-rate", "mistake-duration", "query-accuracy", "detect-time")
 
 
 @dataclass(frozen=True)
@@ -135,7 +135,7 @@ def mistakes(setting: Setting, heartbeats: int) -> tuple[Quality, int]:
 def detections(setting: Setting, trials: int) -> list[float]:
     """Return how long it took the monitor to suspect for good, for so many crashes."""
     text = experiment(setting, 3 + 10 * PERIOD + 1, CRASH)
-    return [figures(text, seed)["crash-detection-time"].value for seed in range(trials)]
+    return [figures(text, seed)["detect-time"].value for seed in range(trials)]
 
 
 def main() -> None:

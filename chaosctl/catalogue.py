@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, cast
 
 from chaosctl.checkers import CHECKS
 from chaosctl.faults import FAULTS
-from chaosctl.metrics import FIGURES
+from chaosctl.metrics import METRICS
 from chaosctl.patterns import PATTERNS
 from chaosctl.registry import load
 from chaosctl.systems import SYSTEMS
@@ -20,7 +20,7 @@ from chaosctl.workloads import WORKLOADS
 if TYPE_CHECKING:
     from chaosctl.checkers.check import Check
     from chaosctl.experiment.model import Catalogue, FaultTable
-    from chaosctl.metrics.metric import Figure
+    from chaosctl.metrics.metric import Metric
     from chaosctl.node.pattern import Pattern
     from chaosctl.workloads.workload import Workload
 
@@ -59,7 +59,7 @@ def catalogue() -> "Catalogue":
         workload_operations=lambda name: load_workload(name).operations,
         checks=tuple(CHECKS),
         metrics=_Dimensions,
-        metric_unit=lambda name: load_figure(name).unit,
+        metric_unit=lambda name: load_metric(name).unit,
     )
 
 
@@ -83,19 +83,19 @@ def load_check(name: str) -> "type[Check]":
     return cast("type[Check]", load(CHECKS[name]))
 
 
-def load_figure(name: str) -> "type[Figure]":
-    """Return a figure by its name in the registry."""
-    return cast("type[Figure]", load(FIGURES[name]))
+def load_metric(name: str) -> "type[Metric]":
+    """Return a metric by its name in the registry."""
+    return cast("type[Metric]", load(METRICS[name]))
 
 
 class _Dimensions(Mapping[str, tuple[str, ...]]):
-    """Figure name to its dimensions; a figure is loaded when it is asked for."""
+    """Metric name to its dimensions; a metric is loaded when it is asked for."""
 
     def __getitem__(self, name: str) -> tuple[str, ...]:
-        return load_figure(name).dimensions
+        return load_metric(name).dimensions
 
     def __iter__(self) -> Iterator[str]:
-        return iter(FIGURES)
+        return iter(METRICS)
 
     def __len__(self) -> int:
-        return len(FIGURES)
+        return len(METRICS)

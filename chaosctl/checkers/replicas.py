@@ -79,7 +79,7 @@ def _told(call: Call) -> Any:
 #
 # For objects whose updates merge: M. Shapiro and others, "Conflict-free Replicated Data Types" (2011), section 2.2; and
 # for registers with siblings, G. DeCandia and others, "Dynamo" (2007), section 4.4: "writes are never lost". A register
-# of which the last writer wins promises no such thing: there the figure `lost-updates` counts.
+# of which the last writer wins promises no such thing: there the figure `lost-writes` counts.
 
 
 MOST_SHOWN = 3

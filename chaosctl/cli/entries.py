@@ -10,7 +10,7 @@ from chaosctl.catalogue import (
     catalogue,
     load_check,
     load_fault,
-    load_figure,
+    load_metric,
     load_pattern,
     load_workload,
     patterns_by_group,
@@ -21,7 +21,7 @@ from chaosctl.experiment.meanings import meanings, option_meanings
 from chaosctl.experiment.mistakes import is_duration
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.values import duration_text, toml_text
-from chaosctl.metrics import FIGURES
+from chaosctl.metrics import METRICS
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
 from chaosctl.systems.system import load_system
@@ -40,7 +40,7 @@ def entries(kind: str) -> list[dict[str, Any]]:
         "checks": lambda name: {"text": inspect.getdoc(load_check(name)) or ""},
         "figures": _figure,
     }[kind]
-    names = {"checks": tuple(CHECKS), "figures": tuple(FIGURES)}.get(kind) or getattr(known, kind)
+    names = {"checks": tuple(CHECKS), "figures": tuple(METRICS)}.get(kind) or getattr(known, kind)
     return [{"name": name, **describe(name)} for name in names]
 
 
@@ -108,7 +108,7 @@ def _fault(name: str) -> dict[str, Any]:
 
 
 def _figure(name: str) -> dict[str, Any]:
-    figure = load_figure(name)
+    figure = load_metric(name)
     return {
         "text": inspect.getdoc(figure) or "",
         "unit": figure.unit,

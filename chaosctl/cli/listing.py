@@ -17,7 +17,7 @@ from chaosctl.errors import BadInput
 from chaosctl.experiment import library
 from chaosctl.experiment.mistakes import unknown
 from chaosctl.faults import FAULTS
-from chaosctl.metrics import FIGURES
+from chaosctl.metrics import METRICS
 from chaosctl.systems import SYSTEMS
 from chaosctl.workloads import WORKLOADS
 
@@ -47,7 +47,7 @@ OVERVIEW = {
     Kind.FAULTS: (FAULTS, "", ("crash", "pause", "partition", "delay", "loss", "clock")),
     Kind.WORKLOADS: (WORKLOADS, "What clients do: ", ("key-value", "set", "counter")),
     Kind.CHECKS: (CHECKS, "What must be true: ", ("linearizable", "serializable")),
-    Kind.METRICS: (FIGURES, "What is measured: ", ("availability", "lost-writes")),
+    Kind.METRICS: (METRICS, "What is measured: ", ("availability", "lost-writes")),
 }
 """All names of a kind, what it is, and the names that the overview shows."""
 

@@ -295,13 +295,13 @@ def _tell_github(document: dict[str, Any], experiment: Path, metrics: Sequence[s
 
 
 def _checked_metrics(names: Sequence[str]) -> list[str]:
-    """Return today's names of these metrics; raises BadInput for names that there are not."""
-    from chaosctl.experiment.thresholds import current_name, unknown_metric  # noqa: PLC0415
-    from chaosctl.metrics import FIGURES  # noqa: PLC0415
+    """Return the names; raises BadInput if one is not a metric."""
+    from chaosctl.experiment.mistakes import unknown  # noqa: PLC0415
+    from chaosctl.metrics import METRICS  # noqa: PLC0415
 
-    found = [current_name(name) for name in names]
-    if wrong := [name for name in found if name not in FIGURES]:
-        raise BadInput([Mistake("--metric", 0, 0, "", unknown_metric(name, FIGURES)) for name in wrong])
+    found = list(names)
+    if wrong := [name for name in found if name not in METRICS]:
+        raise BadInput([Mistake("--metric", 0, 0, "", unknown("metric", name, sorted(METRICS))) for name in wrong])
     return found
 
 

@@ -26,7 +26,6 @@ from chaosctl.experiment.mistakes import (
     wrong_type,
 )
 from chaosctl.experiment.model import Catalogue, Experiment, Service, Threshold, is_client, means_clients
-from chaosctl.experiment.thresholds import unknown_metric
 from chaosctl.experiment.values import duration_text, parse_duration
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Pattern, server_of
@@ -563,7 +562,7 @@ def _check_threshold(known: Known, threshold: Threshold, path: KeyPath) -> None:
     if threshold.metric is None:
         return
     if threshold.metric not in metrics:
-        mistakes.add((*path, "metric"), unknown_metric(threshold.metric, metrics))
+        mistakes.add((*path, "metric"), unknown("metric", threshold.metric, sorted(metrics)))
         return
     has = metrics[threshold.metric]
     if threshold.phase != "all" and "phase" not in has:

@@ -13,7 +13,6 @@ import msgspec
 import tomli
 
 from chaosctl.errors import BadInput, Mistake, cannot_read, cannot_write
-from chaosctl.experiment.thresholds import current_name
 from chaosctl.experiment.values import service_text
 from chaosctl.history.findings import BaselineComparison, Findings, Measured
 from chaosctl.history.recording import Declared, Recording
@@ -188,14 +187,12 @@ def read_run(folder: Path) -> StoredRun:
     verdict, metrics, baseline = (_json(folder / name) for name in (VERDICT, METRICS, BASELINE))
     findings = None if verdict is None else _convert(folder / VERDICT, verdict, Findings)
     measured = None if metrics is None else _convert(folder / METRICS, metrics, dict[str, Measured])
-    for threshold in findings.thresholds if findings else ():
-        threshold.metric = current_name(threshold.metric)
     return StoredRun(
         folder,
         about,
         recording,
         findings,
-        None if measured is None else {current_name(name): metric for name, metric in measured.items()},
+        measured,
         _experiment(folder / EXPERIMENT),
         None if baseline is None else _convert(folder / BASELINE, baseline, BaselineComparison),
     )

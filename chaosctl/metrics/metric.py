@@ -1,4 +1,4 @@
-"""What a figure is: a number with a unit and a direction, by phase, side and operation where that makes sense."""
+"""What a metric is: a number with a unit and a direction, by phase, side and operation where that makes sense."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
@@ -14,7 +14,7 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
 from chaosctl.history.registers import SeenRead, Written, reads_of, writes_of
 
-# A recording made ready for figures: calls by slice, who led when, messages counted; each worked out once, on use.
+# A recording made ready for metrics: calls by slice, who led when, messages counted; each worked out once, on use.
 #
 # A slice is a part of the run's operations: those of a phase, of a side or a node, of one kind of operation (f). Every
 # call is in eight of them (in twelve where it has a side), since each of the three may also be left open.
@@ -35,7 +35,7 @@ class Slice(NamedTuple):
 
 
 class Observed:
-    """What figures are measured from."""
+    """What metrics are measured from."""
 
     def __init__(self, recording: Recording) -> None:
         self.recording = recording
@@ -156,7 +156,7 @@ def _slices_of(phase: str, side: str | None, f: str, node: str) -> list[Slice]:
 
 @dataclass(frozen=True)
 class Value:
-    """One number of a figure: which slice it is of, how many samples it rests on; None where there was no sample."""
+    """One number of a metric: which slice it is of, how many samples it rests on; None where there was no sample."""
 
     value: float | None
     samples: int
@@ -167,8 +167,8 @@ class Value:
     extra: dict[str, Any] = field(default_factory=dict)
 
 
-class Figure(Protocol):
-    """A figure, named in the registry; its docstring is what `chaosctl list` says of it.
+class Metric(Protocol):
+    """A metric, named in the registry; its docstring is what `chaosctl list` says of it.
 
     `better` is "higher", "lower" or "" (a count that is neither); `dimensions` those of phase, side, f, node it has.
     """
@@ -178,4 +178,4 @@ class Figure(Protocol):
     dimensions: ClassVar[tuple[str, ...]]
 
     def measure(self, observed: Observed) -> list[Value]:
-        """Return the figure's values; none where the run has nothing of the kind."""
+        """Return the metric's values; none where the run has nothing of the kind."""

@@ -17,11 +17,9 @@ from chaosctl.reports.words import PHASES, SLICES, UNICODE, Symbols, amount, pla
 SHOWN = (
     "availability",
     "lost-writes",
-    "lost-updates",
     "stale-reads",
     "conflicting-writes",
     "damaging-writes",
-    "tasks-lost",
     "tasks-repeated",
     "in-doubt-time",
     "takeover-time",

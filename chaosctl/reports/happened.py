@@ -199,15 +199,14 @@ def _worst_outage_end(run: StoredRun, phases: Phases) -> int:
 
 def _losses(run: StoredRun, phases: Phases) -> Iterator[str]:
     """Yield how many acknowledged writes are missing in the end, and which nodes discarded them."""
-    entries, writes = value_of(run, "lost-writes"), value_of(run, "lost-updates")
-    lost = entries if entries is not None and entries.value else writes
+    lost = value_of(run, "lost-writes")
     if lost is None or not lost.value:
         return
     count = int(lost.value)
-    what = f"{count} acknowledged {('entry' if count == 1 else 'entries') if lost is entries else _writes(count)}"
+    what = f"{count} acknowledged {_writes(count)}"
     discards = [event for event in run.recording.events if event.event == "discarded"]
     if not discards:
-        is_replaced = lost is writes and any(event.event == "replaced" for event in run.recording.events)
+        is_replaced = any(event.event == "replaced" for event in run.recording.events)
         why = ", because concurrent writes replaced them" if is_replaced else ""
         yield f"{what} {'was' if count == 1 else 'were'} lost{why}."
         return

@@ -17,7 +17,7 @@ from chaosctl.history.calls import load_of
 from chaosctl.history.findings import Findings, Measured, ThresholdResult
 from chaosctl.history.folder import EXPERIMENT, LATEST, StoredRun
 from chaosctl.history.leadership import terms_of
-from chaosctl.metrics import FIGURES
+from chaosctl.metrics import METRICS
 from chaosctl.reports.causes import causes
 from chaosctl.reports.happened import happened, value_of
 from chaosctl.reports.words import as_expected, bounds, brief, plain
@@ -233,7 +233,7 @@ def described_metrics(description: str) -> list[str]:
     found = []
     for sentence in _sentences(description):
         words = re.findall(r"[a-z0-9]+(?:-[a-z0-9]+)*", sentence)
-        found += [word for word in words if word in FIGURES and ("-" in word or sentence.startswith("Look at"))]
+        found += [word for word in words if word in METRICS and ("-" in word or sentence.startswith("Look at"))]
     return found
 
 

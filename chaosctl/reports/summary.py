@@ -6,7 +6,7 @@ import msgspec
 
 from chaosctl.history.findings import Measured, MeasuredValue, ThresholdResult
 from chaosctl.history.folder import StoredRun
-from chaosctl.metrics import FIGURES
+from chaosctl.metrics import METRICS
 from chaosctl.reports.story import described_metrics
 from chaosctl.reports.words import SLICES, amount, bounds, plain, time_text, with_deadline
 
@@ -86,7 +86,7 @@ def main_metrics(run: StoredRun) -> list[str]:
 
 
 def _all_metrics(measured: Mapping[str, Measured]) -> list[str]:
-    return [*(name for name in FIGURES if name in measured), *sorted(set(measured) - set(FIGURES))]
+    return [*(name for name in METRICS if name in measured), *sorted(set(measured) - set(METRICS))]
 
 
 def thresholds_beside(run: StoredRun) -> dict[tuple[str, str], list[Statement]]:

@@ -38,7 +38,7 @@ def value_text(value: Any, limit: int = 80) -> str:
 
 def with_deadline(metric: str, deadlines: Collection[float]) -> str:
     """Return a figure's name, with the deadline (s) that it means, where it means one and there is but one."""
-    means_one = metric in {"availability", "cap-availability"} and len(deadlines) == 1
+    means_one = metric == "availability" and len(deadlines) == 1
     return f"{metric} in {next(iter(deadlines)):g} s" if means_one else metric
 
 

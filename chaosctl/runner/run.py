@@ -32,7 +32,6 @@ from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.runner.conductor import Conductor
-from chaosctl.runner.doubt_watch import watch_doubts
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.servers import Servers
 from chaosctl.runtimes.delays import CROWD, MOST, choose_slowdown
@@ -379,8 +378,6 @@ async def _conduct(conductor: Conductor, ending: Ending, watch: Watcher | None) 
         async with trio.open_nursery() as nursery:
             if watch is not None:
                 nursery.start_soon(watch, conductor)
-            if conductor.servers.names:
-                nursery.start_soon(watch_doubts, conductor.servers.addresses(), conductor.journal)
             await conductor.conduct()
             ending.complete = True
             nursery.cancel_scope.cancel()

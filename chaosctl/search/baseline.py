@@ -23,7 +23,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml import as_written
 from chaosctl.history.findings import BaselineComparison, Change
 from chaosctl.history.folder import write_text
-from chaosctl.metrics import FIGURES, load
+from chaosctl.metrics import METRICS, load
 from chaosctl.search.pool import Died, Pool
 from chaosctl.search.trial import BROKEN, Result, Trial, plan_of, run_trial
 
@@ -113,7 +113,7 @@ def read(path: Path) -> Baseline:
         why = error.mistakes[0]
         raise BadInput(f"{path}: its experiment no longer works: {why.path}: {why.what} Save a new one.") from error
     # Someone may have removed a metric since the baseline was saved.
-    baseline.figures = {name: values for name, values in baseline.figures.items() if name.partition("/")[0] in FIGURES}
+    baseline.figures = {name: values for name, values in baseline.figures.items() if name.partition("/")[0] in METRICS}
     return baseline
 
 
@@ -205,7 +205,7 @@ def _joined(first: Baseline, more: Baseline) -> Baseline:
 def _seed(result: Result | Died) -> Seed:
     if isinstance(result, Died):
         return Seed(verdict=BROKEN, as_expected=False, why=f"its worker process ended: {result.how}")
-    violated = [name for name in result.violated if name not in FIGURES]
+    violated = [name for name in result.violated if name not in METRICS]
     return Seed(verdict=result.verdict, as_expected=result.as_expected, why=result.why, violated=violated)
 
 

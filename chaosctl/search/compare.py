@@ -25,7 +25,7 @@ from chaosctl.experiment.toml import dump
 from chaosctl.experiment.values import toml_text
 from chaosctl.history.folder import create, safe_name
 from chaosctl.history.phases import AFTER, ALL, BEFORE, FAULTS
-from chaosctl.metrics import FIGURES, load
+from chaosctl.metrics import METRICS, load
 from chaosctl.node.seeds import stream
 from chaosctl.runner.run import Finished, run_in_simulation, run_slow_enough
 from chaosctl.search.pool import Died, Pool
@@ -375,7 +375,7 @@ def _figures(columns: Sequence[Mapping[int, Outcome]]) -> list[dict[str, Any]]:
 
 def _order(name: str) -> tuple[int, int, str]:
     metric, phase, *rest = name.split("/")
-    return list(FIGURES).index(metric), (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(rest)
+    return list(METRICS).index(metric), (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(rest)
 
 
 def _figure(name: str, columns: Sequence[Mapping[int, Outcome]]) -> dict[str, Any]:

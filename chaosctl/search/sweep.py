@@ -17,7 +17,7 @@ from chaosctl.errors import ExitCode, RunBroke, cannot_write
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml import dump
 from chaosctl.history.folder import safe_name
-from chaosctl.metrics import FIGURES, load
+from chaosctl.metrics import METRICS, load
 from chaosctl.runner.run import source_digest
 from chaosctl.search.pool import Died
 from chaosctl.search.trial import BROKEN, Result, Trial, keep_trial
@@ -343,7 +343,7 @@ def _figures(results: list[Result]) -> dict[str, Any]:
     for result in results:
         for name, value in result.figures.items():
             columns.setdefault(name, []).append(value)
-    order = {metric: place for place, metric in enumerate(FIGURES)}
+    order = {metric: place for place, metric in enumerate(METRICS)}
     names = sorted(columns, key=lambda name: order[name.partition("/")[0]])
     return {name: {"unit": load(name.partition("/")[0]).unit, **_distribution(columns[name])} for name in names}
 

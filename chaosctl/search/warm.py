@@ -6,7 +6,7 @@ It also holds a sweep to one state of the code, which somebody may edit meanwhil
 import sys
 from importlib import import_module
 
-from chaosctl.catalogue import catalogue, load_check, load_fault, load_figure, load_pattern, load_workload
+from chaosctl.catalogue import catalogue, load_check, load_fault, load_metric, load_pattern, load_workload
 
 sys.excepthook = lambda *_error: None
 """Where this process can't fork, the pool says so; a traceback beside that would only alarm."""
@@ -20,7 +20,7 @@ for _names, _load in (
     (_known.workloads, load_workload),
     (_known.faults, load_fault),
     (_known.checks, load_check),
-    (_known.metrics(), load_figure),
+    (_known.metrics(), load_metric),
 ):
     for _name in _names:
         _load(_name)

@@ -28,7 +28,7 @@ def test_what_a_broker_in_memory_acknowledged_is_lost_in_its_crash_and_found_by_
     run = on_processes("outbox/redis-snapshots")
     assert run.as_expected, run.why
     assert run.violated == {"acknowledged-messages"}
-    assert 0 < run.figure("acknowledged-messages-lost") <= len(run.events("repaired"))
+    assert 0 < run.figure("lost-writes") <= len(run.events("repaired"))
 
 
 @pytest.mark.parametrize(

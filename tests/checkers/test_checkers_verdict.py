@@ -289,4 +289,4 @@ def test_a_check_of_another_protocol_proves_nothing(check, events):
 
 def test_what_a_busy_machine_excuses_is_named_as_the_registries_name_it():
     assert checkers.CHECKS.keys() >= LIVENESS
-    assert metrics.FIGURES.keys() >= DAMAGE
+    assert metrics.METRICS.keys() >= DAMAGE

@@ -10,7 +10,7 @@ from chaosctl.catalogue import catalogue
 from chaosctl.checkers import CHECKS
 from chaosctl.cli.app import app
 from chaosctl.faults import FAULTS
-from chaosctl.metrics import FIGURES
+from chaosctl.metrics import METRICS
 from chaosctl.patterns import PATTERNS
 from chaosctl.workloads import WORKLOADS
 
@@ -65,7 +65,7 @@ def test_the_fault_of_messages_changes_what_clients_read(saved, simulate):
 
 def test_the_fault_of_nodes_the_metric_and_the_workload_serve_one_experiment(saved, simulate):
     saved(OVERLOAD, FAULTS, "overload", "Overload")
-    saved(METRIC, FIGURES, "busiest-node", "BusiestNode")
+    saved(METRIC, METRICS, "busiest-node", "BusiestNode")
     saved(WORKLOAD, WORKLOADS, "own-keys", "OwnKeys")
     saved(SUPPORTS_OWN_KEYS, PATTERNS, "quorum-register", "PATTERN")
     run = simulate(SINGLE_FAULT.format(kind="overload", more=""))

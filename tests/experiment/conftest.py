@@ -107,7 +107,7 @@ PATTERNS = {
 }
 FAULTS = {"crash": Crash, "partition": Partition, "delay": Delay, "loss": Loss}
 OPERATIONS = {"leadership": ("who-leads",), "register": ("read", "write", "cas")}
-FIGURES = {"availability": ("phase", "side", "f"), "longest-unavailability": ("phase",), "elections": ()}
+METRICS = {"availability": ("phase", "side", "f"), "longest-unavailability": ("phase",), "elections": ()}
 
 UNITS = {"availability": "share", "longest-unavailability": "s", "elections": "elections"}
 
@@ -125,6 +125,6 @@ def catalogue() -> Catalogue:
         workload_options=lambda name: RegisterOptions if name == "register" else WorkloadOptions,
         workload_operations=OPERATIONS.__getitem__,
         checks=("linearizable", "election-safety", "progress"),
-        metrics=lambda: FIGURES,
+        metrics=lambda: METRICS,
         metric_unit=UNITS.__getitem__,
     )

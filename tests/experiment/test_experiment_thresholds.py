@@ -3,11 +3,8 @@
 import pytest
 
 from chaosctl import catalogue as known
-from chaosctl.checkers import CHECKS
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
-from chaosctl.experiment.thresholds import REMOVED, RENAMED
-from chaosctl.metrics import FIGURES
 from tests.conftest import ASK
 
 
@@ -48,19 +45,6 @@ def test_a_bound_is_a_number_in_the_unit_of_its_metric(metric, written, number):
 def test_a_bound_that_does_not_fit_its_metric_is_refused(metric, written, told):
     with pytest.raises(BadInput, match=told):
         threshold(metric, min=written)
-
-
-@pytest.mark.parametrize(("old", "new"), RENAMED.items())
-def test_an_old_name_of_a_metric_still_works(old, new):
-    assert new in FIGURES
-    assert threshold(old, min="0").metric == new
-
-
-@pytest.mark.parametrize(("gone", "instead"), REMOVED.items())
-def test_the_error_for_a_removed_metric_names_what_to_use(gone, instead):
-    with pytest.raises(BadInput, match=f'metric "{gone}" was removed. Use the {instead}.'):
-        threshold(gone, max="0")
-    assert set(instead.split('"')[1::2]) <= {*FIGURES, *CHECKS}
 
 
 def test_the_error_for_a_removed_check_names_what_to_use():
