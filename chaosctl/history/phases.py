@@ -1,10 +1,17 @@
-"""Phases and sides of a run, taken from when faults really held.
+"""The phases of a run and the sides of its partitions, from the times at which faults were really active.
 
-`before` lasts up to the first fault applied, `faults` to the last one healed, `after` is the rest, grace included. An
-operation belongs to the phase of its invocation. Sides exist where links are cut into clean groups, two or more.
+    fault active            ▓▓▓▓▓▓       ▓▓▓▓▓▓
+    phase          before   faults after faults after
+    all          |---------- duration -----------|  grace period
+
+A partition has sides if it splits the nodes into two or more groups. A side with more than half of the nodes is the
+majority, and every other side is a minority.
 """
 
+from bisect import bisect_right
+from collections.abc import Iterable
 from itertools import pairwise
+from operator import itemgetter
 
 import msgspec
 
@@ -14,65 +21,20 @@ from chaosctl.history.records import FaultRow
 ALL, BEFORE, FAULTS, AFTER = "all", "before", "faults", "after"
 MAJORITY, MINORITY = "majority", "minority"
 
+Span = tuple[int, int]
+"""Start and end in nanoseconds of the run. The end is not included."""
+
 
 class Occurrence(msgspec.Struct, frozen=True):
-    """One application of a fault, from when it was applied until it was healed (or the run ended)."""
+    """One application of a fault, until the fault or the run ended."""
 
     row: FaultRow
     start_ns: int
     end_ns: int
 
 
-class Phases(msgspec.Struct, frozen=True):
-    """When the faults phase began and ended (ns; None without faults), and the sides of the partitions in it."""
-
-    faults_start_ns: int | None
-    faults_end_ns: int | None
-    end_ns: int
-    sides: "tuple[Side, ...]"
-    occurrences: tuple[Occurrence, ...] = ()
-
-    @classmethod
-    def of(cls, recording: Recording) -> "Phases":
-        """Return the phases of a recording; one that was broken off ends with its last row."""
-        end_ns = end_of(recording)
-        found = occurrences(recording, end_ns)
-        if not found:
-            return cls(None, None, end_ns, ())
-        sides = _sides(recording.declared.nodes, [one for one in found if len(one.row.groups) > 1])
-        start_ns, healed_ns = min(one.start_ns for one in found), max(one.end_ns for one in found)
-        return cls(start_ns, healed_ns, end_ns, tuple(sides), tuple(found))
-
-    def phase(self, time_ns: int) -> str:
-        """Return before, faults or after; "before" throughout in a run without faults."""
-        if self.faults_start_ns is None or self.faults_end_ns is None or time_ns < self.faults_start_ns:
-            return BEFORE
-        return FAULTS if time_ns < self.faults_end_ns else AFTER
-
-    def span(self, phase: str) -> tuple[int, int] | None:
-        """Return when a phase began and ended; None where the run has no such phase, or it took no time."""
-        start_ns, healed_ns = self.faults_start_ns, self.faults_end_ns
-        if start_ns is None or healed_ns is None:
-            start_ns = healed_ns = self.end_ns
-        spans = {ALL: (0, self.end_ns), BEFORE: (0, start_ns), FAULTS: (start_ns, healed_ns)}
-        begin, end = spans.get(phase, (healed_ns, self.end_ns))
-        return (begin, end) if end > begin else None
-
-    @property
-    def named_sides(self) -> tuple[str, ...]:
-        """Majority and minority where partitions had both, else nothing: then no side differs from the whole."""
-        return (MAJORITY, MINORITY) if {side.name for side in self.sides} == {MAJORITY, MINORITY} else ()
-
-    def side(self, node: str, time_ns: int) -> str | None:
-        """Return majority or minority for a node while a clean partition holds, else None."""
-        for side in self.sides:
-            if side.start_ns <= time_ns < side.end_ns and node in side.nodes:
-                return side.name
-        return None
-
-
 class Side(msgspec.Struct, frozen=True):
-    """One group of a partition while it held; `is_majority` where it has more than half of the nodes."""
+    """One group of a partition, for as long as exactly these nodes could reach each other."""
 
     nodes: frozenset[str]
     is_majority: bool
@@ -85,15 +47,87 @@ class Side(msgspec.Struct, frozen=True):
         return MAJORITY if self.is_majority else MINORITY
 
 
+class Phases(msgspec.Struct, frozen=True):
+    """Tells to which phase a time belongs, and on which side a node was."""
+
+    duration_ns: int
+    """End of the experiment's `duration`."""
+    end_ns: int
+    """End of the grace period."""
+    occurrences: tuple[Occurrence, ...]
+    fault_spans: tuple[Span, ...]
+    """When at least one fault was active, in order. A fault that takes no time has an empty span."""
+    sides: tuple[Side, ...]
+
+    @classmethod
+    def of(cls, recording: Recording) -> "Phases":
+        """Return the phases of a recording. An incomplete recording ends with its last row."""
+        end_ns = end_of(recording)
+        faults = occurrences(recording, end_ns)
+        partitions = [fault for fault in faults if len(fault.row.groups) > 1]
+        return cls(
+            duration_ns=min(recording.declared.load_end_ns or end_ns, end_ns),
+            end_ns=end_ns,
+            occurrences=tuple(faults),
+            fault_spans=tuple(_merged((fault.start_ns, fault.end_ns) for fault in faults)),
+            sides=tuple(_sides(recording.declared.nodes, partitions)),
+        )
+
+    @property
+    def faults_start_ns(self) -> int | None:
+        """When the first fault started; None without faults."""
+        return self.fault_spans[0][0] if self.fault_spans else None
+
+    @property
+    def faults_end_ns(self) -> int | None:
+        """When the last fault ended; None without faults."""
+        return self.fault_spans[-1][1] if self.fault_spans else None
+
+    def phase(self, time_ns: int) -> str:
+        """Return before, faults or after. A run without faults is "before" throughout."""
+        started = bisect_right(self.fault_spans, time_ns, key=itemgetter(0))
+        if not started:
+            return BEFORE
+        return FAULTS if time_ns < self.fault_spans[started - 1][1] else AFTER
+
+    def spans(self, phase: str) -> list[Span]:
+        """Return the times of a phase in order; none if the run has no such phase."""
+        starts = [*(start_ns for start_ns, _ in self.fault_spans), self.end_ns]
+        spans = {
+            ALL: [(0, self.duration_ns)],
+            BEFORE: [(0, starts[0])],
+            FAULTS: list(self.fault_spans),
+            AFTER: [(end_ns, next_ns) for (_, end_ns), next_ns in zip(self.fault_spans, starts[1:], strict=True)],
+        }
+        return [(start_ns, end_ns) for start_ns, end_ns in spans[phase] if start_ns < end_ns]
+
+    def span(self, phase: str) -> Span | None:
+        """Return the first start and the last end of a phase."""
+        spans = self.spans(phase)
+        return (spans[0][0], spans[-1][1]) if spans else None
+
+    @property
+    def named_sides(self) -> tuple[str, ...]:
+        """Majority and minority if the run had both. Otherwise no side differs from the whole."""
+        return (MAJORITY, MINORITY) if {side.name for side in self.sides} == {MAJORITY, MINORITY} else ()
+
+    def side(self, node: str, time_ns: int) -> str | None:
+        """Return majority or minority, or None if no partition had sides at that time."""
+        for side in self.sides:
+            if side.start_ns <= time_ns < side.end_ns and node in side.nodes:
+                return side.name
+        return None
+
+
 def occurrences(recording: Recording, end_ns: int) -> list[Occurrence]:
-    """Return every fault that was applied, in order; one that nobody healed held to the end."""
-    healed = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
+    """Return every fault that was applied, in order. One without a recorded end lasts until `end_ns`."""
+    ended = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
     applied = [row for row in recording.faults if row.phase == "applied"]
-    return [Occurrence(row, row.time, max(row.time, healed.get(row.occurrence, end_ns))) for row in applied]
+    return [Occurrence(row, row.time, max(row.time, ended.get(row.occurrence, end_ns))) for row in applied]
 
 
 def end_of(recording: Recording) -> int:
-    """Return when the run ended (ns): one that was broken off, with its last row."""
+    """Return when the grace period ended (ns), or the time of the last row if the recording is incomplete."""
     declared = recording.declared.end_ns
     if recording.complete and declared > 0:
         return declared
@@ -102,15 +136,27 @@ def end_of(recording: Recording) -> int:
     return min(declared, seen) if declared > 0 else max(seen, 0)
 
 
+def _merged(spans: Iterable[Span]) -> list[Span]:
+    """Return the spans in order, with those that overlap or touch joined."""
+    merged: list[Span] = []
+    for start_ns, end_ns in sorted(spans):
+        if merged and start_ns <= merged[-1][1]:
+            merged[-1] = (merged[-1][0], max(merged[-1][1], end_ns))
+        else:
+            merged.append((start_ns, end_ns))
+    return merged
+
+
 def _sides(nodes: tuple[str, ...], partitions: list[Occurrence]) -> list[Side]:
-    """Return the sides in each stretch of time; where partitions overlap, a side is what none of them cuts."""
+    """Return the sides in order. Where partitions overlap, a side is a group that none of them splits."""
     edges = sorted({time for one in partitions for time in (one.start_ns, one.end_ns)})
-    sides = []
+    spans: dict[frozenset[str], list[Span]] = {}
     for start_ns, end_ns in pairwise(edges):
-        held = [one.row.groups for one in partitions if one.start_ns <= start_ns and end_ns <= one.end_ns]
-        together = {_reachable(node, nodes, held) for node in nodes} if held else set()
-        sides += [Side(group, 2 * len(group) > len(nodes), start_ns, end_ns) for group in sorted(together, key=sorted)]
-    return sides
+        active = [one.row.groups for one in partitions if one.start_ns <= start_ns and end_ns <= one.end_ns]
+        for node in nodes if active else ():
+            spans.setdefault(_reachable(node, nodes, active), []).append((start_ns, end_ns))
+    sides = [Side(group, 2 * len(group) > len(nodes), *span) for group in spans for span in _merged(spans[group])]
+    return sorted(sides, key=lambda side: (side.start_ns, sorted(side.nodes)))
 
 
 def _reachable(node: str, nodes: tuple[str, ...], partitions: list[list[list[str]]]) -> frozenset[str]:
