@@ -43,13 +43,13 @@ def test_to_suspect_the_dead_is_no_mistake_and_its_time_does_not_count():
     )
     assert row(written, "mistake-rate")["value"] == 0
     assert row(written, "query-accuracy")["value"] == pytest.approx(1 - 0.1 / 5)
-    assert row(written, "crash-detection-time")["value"] == pytest.approx(0.3)
+    assert row(written, "detect-time")["value"] == pytest.approx(0.3)
 
 
 def test_a_mistake_ends_with_the_death_that_makes_it_right_and_the_crash_is_detected_at_once():
     written = pair((1000, "n1", "suspected"), (1400, "n2", "killed"))
     assert row(written, "mistake-duration")["value"] == pytest.approx(0.4)
-    assert row(written, "crash-detection-time")["value"] == 0
+    assert row(written, "detect-time")["value"] == 0
 
 
 @pytest.mark.parametrize(
@@ -64,10 +64,10 @@ def test_a_mistake_ends_with_the_death_that_makes_it_right_and_the_crash_is_dete
     ],
 )
 def test_a_crash_is_detected_when_it_is_suspected_for_good(events, value, at_least):
-    found = row(pair(*events), "crash-detection-time")
+    found = row(pair(*events), "detect-time")
     assert (found["value"], found["extra"].get("at_least", False)) == (pytest.approx(value), at_least)
 
 
 def test_a_death_that_was_over_before_anybody_noticed_is_no_sample():
     written = pair((2000, "n2", "killed"), (2050, "n2", "started"), (2060, "n2", "ready"))
-    assert "crash-detection-time" not in measure_all(written.recording)
+    assert "detect-time" not in measure_all(written.recording)

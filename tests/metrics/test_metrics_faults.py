@@ -3,7 +3,7 @@
 import pytest
 from written import Written
 
-from chaosctl.metrics import FIGURES, dimensions, load, measure_all
+from chaosctl.metrics import METRICS, dimensions, load, measure_all
 
 
 def only(written, name):
@@ -181,8 +181,8 @@ def log_of(*applied):
 
 def test_catching_up_lasts_from_the_heal_to_what_others_had_by_then():
     written = log_of((10, "n1", 1), (20, "n2", 1), (60, "n2", 2), (1100, "n1", 2)).fault(50, 1000, targets=["n1"])
-    assert only(written, "catch-up-time")["value"] == pytest.approx(0.1)
-    assert only(log_of((10, "n1", 1), (20, "n2", 1)).fault(50, 1000, targets=["n1"]), "catch-up-time") is None
+    assert only(written, "convergence-time")["value"] == pytest.approx(0.1)
+    assert only(log_of((10, "n1", 1), (20, "n2", 1)).fault(50, 1000, targets=["n1"]), "convergence-time") is None
 
 
 def doubt(*events):
@@ -240,7 +240,7 @@ def test_a_decision_on_a_value_is_no_transactions():
     assert "abort-rate" not in measure_all(written.recording)
 
 
-@pytest.mark.parametrize("name", FIGURES)
+@pytest.mark.parametrize("name", METRICS)
 def test_every_figure_declares_what_it_is(name):
     figure = load(name)
     assert figure.__doc__
@@ -249,7 +249,7 @@ def test_every_figure_declares_what_it_is(name):
     assert set(dimensions()[name]) <= {"phase", "side", "f", "node"}
 
 
-@pytest.mark.parametrize("name", FIGURES)
+@pytest.mark.parametrize("name", METRICS)
 def test_no_figure_has_values_in_dimensions_it_does_not_declare(name):
     written = led((1500, "n2", 2)).fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]])
     written.call(100, 5).call(1100, 5, "info:net-timeout").call(1200, 5, node="n2").message(5, "n1", "n2")
@@ -279,11 +279,11 @@ def test_messages_an_election_have_no_value_where_no_type_is_declared_or_nobody_
 def test_the_first_served_is_whoever_asked_after_the_fault_and_was_answered_first():
     written = killed(led((1700, "n2", 2)), 1000).call(990, 20).call(1010, 900).call(1500, 300, node="n2")
     written.call(1005, 5, "fail:temporarily-unavailable")
-    assert only(written, "first-success-time")["value"] == pytest.approx(0.8)
+    assert only(written, "longest-unavailability")["value"] == pytest.approx(0.8)
 
 
 def test_where_nobody_is_served_after_a_fault_that_lasts_at_least_to_the_end():
-    row = only(killed(led(), 1000).call(500, 20), "first-success-time")
+    row = only(killed(led(), 1000).call(500, 20), "longest-unavailability")
     assert (row["value"], row["extra"]["at_least"]) == (pytest.approx(9.0), True)
 
 

@@ -58,18 +58,18 @@ def replaced(store, at_ms, value, *values):
 def test_a_write_is_lost_where_what_is_there_in_the_end_was_made_by_somebody_who_had_not_seen_it():
     store = Store().write(0, 1).write(20, 2).write(20, 3).read(9000, 3, final=True)
     replaced(replaced(replaced(store, 0, 1, None), 20, 2, 1), 20, 3, 1)
-    assert value(store, "lost-updates") == 1  # 2; 3 was made by one that had seen 1.
+    assert value(store, "lost-writes") == 1  # 2; 3 was made by one that had seen 1.
 
 
 def test_siblings_lose_nothing():
     store = Store().write(0, 1).write(0, 2).read(9000, {"siblings": [1, 2]}, final=True)
-    assert value(replaced(replaced(store, 0, 1), 0, 2), "lost-updates") == 0
+    assert value(replaced(replaced(store, 0, 1), 0, 2), "lost-writes") == 0
 
 
 def test_what_a_deposed_primary_had_acknowledged_and_dropped_is_lost():
     store = Store().write(0, 1).write(20, 2, outcome="info:net-timeout").read(9000, 0, final=True)
     store.event(500, "n1", "discarded", role="server", values=[["0", 1], ["0", 2]])
-    assert value(store, "lost-updates") == 1
+    assert value(store, "lost-writes") == 1
 
 
 def copies(*events, fault=(100, 200)):
@@ -100,21 +100,21 @@ def test_gilbert_and_lynch_ask_every_node_that_is_up_and_forgive_those_that_are_
     served = (
         Written().call(0, 10).call(100, 10, "fail:temporarily-unavailable").call(200, 10, "fail:precondition-failed")
     )
-    assert value(served, "cap-availability") == pytest.approx(2 / 3)
+    assert value(served, "availability") == pytest.approx(2 / 3)
     down = Written().call(0, 10).call(100, 1000, "info:net-timeout", node="n2")
     down.event(50, "n2", "killed", role="runner")
-    assert value(down, "cap-availability") == 1
+    assert value(down, "availability") == 1
     assert value(down, "availability") == 0.5
     paused = (
         Written().call(0, 10).call(100, 1000, "info:net-timeout", node="n2").fault(90, 400, "pause", targets=["n2"])
     )
-    assert value(paused, "cap-availability") == 1
+    assert value(paused, "availability") == 1
 
 
 def test_an_operation_that_a_node_owes_after_its_restart_counts():
     back = Written().call(500, 1000, "info:net-timeout", node="n2")
     back.event(50, "n2", "killed", role="runner").event(100, "n2", "started", role="runner")
-    assert value(back, "cap-availability") == 0
+    assert value(back, "availability") == 0
 
 
 def test_a_write_that_begins_in_the_instant_in_which_another_was_acknowledged_is_the_later_one():
@@ -127,5 +127,5 @@ def test_events_of_other_systems_under_the_same_names_are_passed_over():
     for name in ("discarded", "stored", "replaced"):
         store.event(150, "n1", name, role="theirs", values=3)
     assert value(store, "convergence-time") is None
-    assert value(store, "lost-updates") == 0
-    assert value(Store().event(150, "n1", "discarded", role="server", writes=1), "lost-updates") is None
+    assert value(store, "lost-writes") == 0
+    assert value(Store().event(150, "n1", "discarded", role="server", writes=1), "lost-writes") is None

@@ -24,7 +24,7 @@ def test_a_task_is_lost_that_one_of_the_final_audits_does_not_list():
     for row in written.recording.operations:
         if row.type == "ok":
             row.value = next(results)
-    assert value(written, "tasks-lost") == 1
+    assert value(written, "lost-writes") == 1
 
 
 def test_what_a_new_leader_had_from_the_workers_is_counted_where_somebody_was_promoted():

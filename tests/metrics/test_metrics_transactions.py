@@ -34,7 +34,7 @@ def value(name: str, written: Written) -> float | None:
     ],
 )
 def test_a_transfer_is_half_done_from_its_first_commit_to_its_last(commits, participants, seconds):
-    assert value("time-to-consistency-max", committed(commits, participants)) == seconds
+    assert value("convergence-time", committed(commits, participants)) == seconds
 
 
 @pytest.mark.parametrize(
@@ -69,9 +69,9 @@ def test_a_figure_of_messages_says_nothing_of_a_run_without_any(name):
 def test_a_repair_takes_from_the_injection_to_the_last_repair_or_the_end_of_the_run():
     written = Written().event(1000, "n2", "damaged", gid="g", kind="missing")
     written.event(1500, "n1", "repaired", gid="g", kind="missing")
-    assert value("repair-time", written) == 0.5
+    assert value("convergence-time", written) == 0.5
     written.event(2000, "n2", "damaged", gid="h", kind="amount")
-    assert value("repair-time", written) == 8.0
+    assert value("convergence-time", written) == 8.0
 
 
 def test_what_databases_said_is_the_most_of_each_and_over_all_and_what_they_said_last():

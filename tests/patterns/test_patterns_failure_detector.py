@@ -96,9 +96,9 @@ def test_the_closed_form_is_that_of_the_paper_where_it_can_be_worked_out_by_hand
 
 def test_nfd_s_detects_a_crash_within_period_and_shift_and_a_fixed_timeout_within_itself_and_a_heartbeats_way(simulate):
     nfd = simulate("failure-detector/crash", overrides=['system.options={detector="nfd-s", shift="30ms"}'])
-    assert nfd.figure("crash-detection-time") <= 0.05
+    assert nfd.figure("detect-time") <= 0.05
     fixed = simulate("failure-detector/crash", overrides=['system.options={suspect="100ms"}'])
-    assert fixed.figure("crash-detection-time") <= 0.102
+    assert fixed.figure("detect-time") <= 0.102
 
 
 @pytest.mark.thorough

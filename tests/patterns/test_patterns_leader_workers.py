@@ -58,8 +58,8 @@ def test_a_cold_standby_asks_back_what_a_hot_one_has(simulate):
     }
     assert [run.verdict for run in runs.values()] == ["pass"] * 3
     assert runs["hot"].figure("tasks-recovered") == 0 < runs["cold"].figure("tasks-recovered")
-    assert runs["hot"].figure("first-success-time") < runs["none"].figure("first-success-time") / 2
-    assert [run.figure("tasks-lost") for run in runs.values()] == [0, 0, 0]
+    assert runs["hot"].figure("longest-unavailability") < runs["none"].figure("longest-unavailability") / 2
+    assert [run.figure("lost-writes") for run in runs.values()] == [0, 0, 0]
 
 
 @pytest.mark.thorough

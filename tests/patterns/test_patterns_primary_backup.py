@@ -104,7 +104,7 @@ def test_what_an_asynchronous_primary_had_not_copied_is_lost_and_counted(simulat
     run = simulate("primary-backup/asynchronous")
     assert "linearizable" in run.violated
     assert sum(int(event["writes"]) for event in run.events("discarded")) > 0
-    assert run.figure("lost-updates") > 0
+    assert run.figure("lost-writes") > 0
 
 
 @pytest.mark.thorough

@@ -133,5 +133,5 @@ async def test_a_read_waits_for_the_no_op_of_a_new_leader():
 def test_a_log_under_raft_goes_on_after_its_leader_has_died(simulate):
     run = simulate("raft/crash")
     assert run.verdict == "pass"
-    assert run.figure("first-success-time") > run.figure("takeover-time")
-    assert run.figure("catch-up-time") > 0
+    assert run.figure("longest-unavailability") > run.figure("takeover-time")
+    assert run.figure("convergence-time") > 0

@@ -8,10 +8,10 @@ def test_a_store_without_quorums_answers_everybody_in_a_split_and_reads_what_is_
     run = simulate("cap/eventual")
     assert run.as_expected
     assert run.violated == {"linearizable"}
-    assert run.figure("cap-availability") == 1
+    assert run.figure("availability") == 1
     assert run.figure("stale-reads", phase="before") == 0
     assert run.figure("stale-reads", phase="faults") > 0.2
-    assert run.figure("lost-updates") > 0
+    assert run.figure("lost-writes") > 0
     assert run.figure("convergence-time") < 0.5
 
 
@@ -19,7 +19,7 @@ def test_a_store_without_quorums_answers_everybody_in_a_split_and_reads_what_is_
 def test_a_store_with_quorums_serves_one_side_of_a_split_and_never_reads_what_is_overwritten(simulate):
     run = simulate("cap/quorum-register")
     assert run.verdict == "pass"
-    assert run.figure("cap-availability") < 1
+    assert run.figure("availability") < 1
     assert run.figure("availability", phase="faults", side="majority") == 1
     assert run.figure("availability", phase="faults", side="minority") < 0.5
     assert run.figure("stale-reads") == 0
@@ -29,9 +29,9 @@ def test_a_store_with_quorums_serves_one_side_of_a_split_and_never_reads_what_is
 def test_siblings_lose_nothing_in_a_split_in_which_the_last_writer_wins_loses_writes(simulate):
     kept, lost = simulate("eventual/siblings-partition"), simulate("eventual/partition")
     assert kept.figure("siblings") > 1
-    assert kept.figure("lost-updates") == 0
+    assert kept.figure("lost-writes") == 0
     assert lost.figure("siblings") == 1
-    assert lost.figure("lost-updates") > 0
+    assert lost.figure("lost-writes") > 0
 
 
 @pytest.mark.thorough
