@@ -340,3 +340,11 @@ BY_CODE: dict[int, str] = {
 def cause_of(error: RpcError) -> str:
     """Return the cause of an abort after this error."""
     return BY_CODE.get(error.code, PARTICIPANT_ERROR)
+
+
+def code_of(cause: str) -> ErrorCode:
+    """Return the error code that tells a client of an abort with this cause.
+
+    Both codes say that nothing has changed. A business refusal is a correct answer; any other abort is an outage.
+    """
+    return ErrorCode.ABORT if cause == BUSINESS_REFUSAL else ErrorCode.TEMPORARILY_UNAVAILABLE

@@ -179,7 +179,7 @@ class ResourceManager(Role):
         if payloads:
             await self.send(self.placement["broker"][0], End(gid=forward.gid, outcome=outcome))
         if outcome != COMMIT:
-            raise RpcError(ErrorCode.ABORT, why or "it was rolled back before")
+            raise RpcError(accounts.code_of(cause), why or "it was rolled back before")
 
     async def attempt(self, forward: Forward, effects: dict[str, Effects], payloads: list[Payload]) -> tuple[str, str]:
         """Steps 1 and 3. Return why they failed, as a text and as a cause, or two empty strings."""

@@ -54,6 +54,13 @@ from chaosctl.patterns.clock import ForwardClock
 CREDITED, REFUSED = "credited", "refused"
 
 
+class Answer(msgspec.Struct, frozen=True):
+    """Why a request was refused, in words and as the cause of the abort. Both are empty if it was accepted."""
+
+    why: str = ""
+    cause: str = ""
+
+
 class OutboxMessage(msgspec.Struct):
     """A row of the outbox: carry out the first of the `steps`, and send the others on.
 
@@ -226,42 +233,43 @@ class ResourceManager(Role):
     async def take(self, forward: Forward) -> None:
         """Carry out the first step, once; raises RpcError if the request is refused."""
         try:
-            why = await self.carry_out(forward)
+            try:
+                answer = await self.carry_out(forward)
+            except RpcError as refusal:
+                answer = await self.refuse(forward.gid, Answer(refusal.text, cause_of(refusal)))
         except LockTimeout as timeout:  # Not a refusal: a later copy may succeed.
             raise RpcError(ErrorCode.TIMEOUT, str(timeout)) from timeout
-        except RpcError as refusal:
-            why = await self.refuse(forward.gid, refusal.text, cause_of(refusal))
-        if why:
-            raise RpcError(ErrorCode.ABORT, why)
+        if answer.cause:
+            raise RpcError(accounts.code_of(answer.cause), answer.why)
 
-    async def refuse(self, gid: str, why: str, cause: str) -> str:
+    async def refuse(self, gid: str, refusal: Answer) -> Answer:
         """Save the refusal, so that a later copy is refused too. Return the answer to the client."""
         async with self.database.transaction("refuse") as transaction:
-            answer: str | None = await transaction.get(f"done/{gid}", str)
+            answer: Answer | None = await transaction.get(f"done/{gid}", Answer)
             if answer is None:
-                await transaction.put(f"done/{gid}", why)
-                self.emit(Decided(gid=gid, decision="abort", participants=[], cause=cause), durable=True)
-        return why if answer is None else answer
+                await transaction.put(f"done/{gid}", refusal)
+                self.emit(Decided(gid=gid, decision="abort", participants=[], cause=refusal.cause), durable=True)
+        return answer or refusal
 
-    async def carry_out(self, forward: Forward) -> str:
-        """Change the accounts and save the message in one transaction. Return "", or why it was refused."""
+    async def carry_out(self, forward: Forward) -> Answer:
+        """Change the accounts and save the message in one transaction. Return the answer to the client."""
         mine, *others = forward.steps
         legs = {account: change for step in forward.steps for account, change in step.items()}
         async with self.database.transaction("local") as transaction:
-            answer: str | None = await transaction.get(f"done/{forward.gid}", str)
+            answer: Answer | None = await transaction.get(f"done/{forward.gid}", Answer)
             if answer is not None:
                 return answer  # The request came twice.
             if objection := await accounts.objection(transaction, mine, self.options.limit):
                 raise RpcError(ErrorCode.ABORT, objection)
             await accounts.change_all(transaction, mine)
-            await transaction.put(f"done/{forward.gid}", "")
+            await transaction.put(f"done/{forward.gid}", Answer())
             if others:
                 await self.keep(transaction, OutboxMessage(forward.gid, others, [accounts.negated(mine)]))
             participants = sorted(accounts.by_holder(legs, self.holders))
             self.emit(Decided(gid=forward.gid, decision="commit", participants=participants), durable=True)
             self.emit(AcceptedTransfer(gid=forward.gid, legs=legs), durable=True)
             self.tell_effects(forward.gid, mine)
-        return ""
+        return Answer()
 
     async def keep(self, transaction: Transaction, message: OutboxMessage) -> None:
         """Put a message into the outbox, in the transaction that it is about."""
@@ -526,7 +534,7 @@ class Reconciler:
             effects = accounts.negated(undo[0]) if undo else {}
             await accounts.change_all(transaction, effects)  # Fails with too little money: try later.
             await transaction.put(f"sent/{gid}", receipt.message)
-            await transaction.put(f"done/{gid}", "")
+            await transaction.put(f"done/{gid}", Answer())
             self.tell_repair(gid, MISSING_SOURCE, effects)
 
     async def correct(self, correct: Correct) -> None:

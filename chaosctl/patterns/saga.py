@@ -113,7 +113,7 @@ class Orchestrator(Role):
         self.emit(Began(gid=gid, participants=[step.participant for step in saga.steps]))
         await self.store.sync("begin")  # Before any step: a crash must not forget who has executed one.
         if (error := await self.execute_steps(gid, saga, gives_up=True)) is not None:
-            await self.reply(request, Error(code=ErrorCode.ABORT, text=error.text))
+            await self.reply(request, Error(code=accounts.code_of(cause_of(error)), text=error.text))
             await self.compensate_steps(gid, saga)
         else:
             await self.reply(request, accounts.done(request))

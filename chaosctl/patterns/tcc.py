@@ -137,7 +137,7 @@ class TransactionManager(Role):
                 await self.rpc(participant, attempt, self.options.try_timeout, Done)
         except RpcError as refusal:
             await self.cancel(gid, sorted(effects), cause_of(refusal))
-            await self.reply(request, Error(code=ErrorCode.ABORT, text=refusal.text))
+            await self.reply(request, Error(code=accounts.code_of(cause_of(refusal)), text=refusal.text))
         else:
             await self.confirm(gid, sorted(effects))
             await self.reply(request, accounts.done(request))

@@ -24,7 +24,7 @@ from functools import partial
 import msgspec
 
 from chaosctl.events import Event
-from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
+from chaosctl.node.messages import Error, Message, RpcError
 from chaosctl.node.pattern import Duration, Pattern, Period, Placement, Variants
 from chaosctl.node.requests import is_new
 from chaosctl.node.role import LockTimeout, Role
@@ -286,7 +286,7 @@ class TransactionManager(Role):
             await self.send(participant, Rollback(gid=transaction.gid))
         if transaction.request is not None:
             await self.store.sync("seen")  # The client hears that it failed: no late copy may run.
-            await self.reply(transaction.request, Error(code=ErrorCode.ABORT, text=why))
+            await self.reply(transaction.request, Error(code=accounts.code_of(cause), text=why))
 
     async def on_inquire(self, inquire: Inquire) -> None:
         """Tell a participant in doubt the decision. While the commit record is being written, tell it to wait."""

@@ -157,7 +157,7 @@ OUTBOX = (
     _outbox(
         "request-again",
         f"{RM}.carry_out",
-        'await transaction.put(f"done/{forward.gid}", "")',
+        'await transaction.put(f"done/{forward.gid}", Answer())',
         "pass",
         "single-effect",
         "late-and-double",

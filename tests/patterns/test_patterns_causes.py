@@ -40,6 +40,8 @@ def test_what_comes_to_nothing_is_counted_under_its_cause_and_no_other(experimen
     run = simulate(experiment, overrides=overrides)
     assert rates(run) == {cause: pytest.approx(run.figure("abort-rate"))}
     assert not run.violated, run.why
+    told = {row.error[0] for row in run.finished.recording.operations if row.type == "fail" and not row.final}
+    assert told == {"abort"} if cause == "business-refusal" else told <= {"temporarily-unavailable"}
 
 
 @pytest.mark.parametrize(
