@@ -111,6 +111,17 @@ def short_grace(name: str, recording: Recording) -> str:
     return f'The system may need {needed:g} s to recover, but it had only {grace:g} s. Remove "grace" from the file.'
 
 
+def rate_not_kept(recording: Recording) -> str:
+    """Return that chaosctl itself sent operations late, and what to do about it; empty if it kept the rate."""
+    for event in runner_events(recording, "rate_not_kept"):
+        late, due, lag_ms = event.fields["late"], event.fields["due"], event.fields["lag_ns"] / 1e6
+        return (
+            f"chaosctl could not keep the rate: {late} of {due} operations were late, by up to {lag_ms:.0f} ms. "
+            "Reduce workload.rate, or stop other programs."
+        )
+    return ""
+
+
 def late_messages(recording: Recording) -> str:
     """Return by how much the machine delayed all messages, and what to do about it; empty where it hardly did."""
     for event in runner_events(recording, "messages_late"):
@@ -130,18 +141,20 @@ def without_late_messages(recording: Recording, value: float, unit: str, better:
 
 def disturbance(recording: Recording) -> str:
     """Return why metrics that depend on time describe the machine and not the system; empty where they do not."""
-    return busy_machine(recording) or late_messages(recording)
+    return rate_not_kept(recording) or busy_machine(recording) or late_messages(recording)
 
 
 def is_disturbed(recording: Recording, metric: str, unit: str) -> bool:
     """Return whether a metric may describe the machine and not the system.
 
     Late messages change times. They also slow the clients of a pattern down and make its transactions collide. Your own
-    programs have far longer timeouts, and operations that no client could send do not count there.
+    programs have far longer timeouts.
     """
     if metric in DAMAGE or not disturbance(recording):
         return False
-    return bool(busy_machine(recording)) or unit in TIMES or (bool(recording.declared.pattern) and unit in SUCCESS)
+    if rate_not_kept(recording) or busy_machine(recording):
+        return True
+    return unit in TIMES or (bool(recording.declared.pattern) and unit in SUCCESS)
 
 
 def slowdown_needed(recording: Recording) -> float:

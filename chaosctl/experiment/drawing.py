@@ -66,7 +66,7 @@ def _caption(experiment: Experiment) -> str:
     what = system.subject if system.service else system.pattern or " ".join(system.command or [])
     variant = f" ({system.broken})" if system.broken else ""
     nodes, steps = len(system.node_names()), len(workload.script)
-    load = f"{steps} scripted operations" if steps else f"{workload.clients} clients"
+    load = f"{steps} scripted operations" if steps else f"{workload.clients or ''} clients".lstrip()
     time = duration_text(experiment.duration)
     return f"{experiment.name}: {what}{variant} on {nodes} nodes, {load}, workload for {time}"
 

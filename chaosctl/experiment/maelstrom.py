@@ -152,6 +152,7 @@ def _kind(options: Options) -> str:
 
 def _workload(options: Options) -> Tables:
     table = {"kind": _kind(options), "clients": options.clients, "rate": _rate(options), "burst": _burst(options)}
+    table["max_clients"] = options.clients  # Programs for Maelstrom rely on its --concurrency.
     table["timeout"] = duration_text(_timeout(options))
     return table | ({"hang_up": True} if "kill" in options.nemeses else {})
 

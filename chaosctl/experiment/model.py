@@ -5,6 +5,7 @@ against that model alone, so that one misspelling hides no other mistake. Loadin
 the file, are load.py's and mistakes.py's.
 """
 
+import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any, ClassVar, Literal
@@ -373,23 +374,34 @@ class Step(Table):
     """Value of the operation, in the form that the history shows."""
 
 
+MIN_DEFAULT_CLIENTS = 5
+
+
 class Workload(Configured):
     """What the clients do. With a script, they do only that."""
 
     kind: str | None = None
     """What clients send: `chaosctl list workloads`. Default: the first one of the pattern."""
-    clients: int = Field(5, ge=1, le=10_000)
-    """Number of clients. Client i talks to node i, and starts over after the last node."""
     rate: float | None = Field(None, ge=0)
-    """Operations per second over all clients. Without it, each client sends its next request after the last answer."""
+    """Operations per second, at one node after the other, whatever the system does. Without it, each client sends its
+    next request after the last answer."""
+    clients: int | None = Field(None, ge=1, le=10_000)
+    """Number of clients. Client i talks to node i, and starts over after the last node. With a `rate`, chaosctl adds
+    clients while all are busy. Default: at least 5, and equally many for each node."""
+    max_clients: int = Field(10_000, ge=1, le=10_000)
+    """chaosctl adds no client beyond this number. Then operations wait for a client, which counts as latency."""
     burst: int = Field(1, ge=1, le=10_000)
     """Number of operations that start at the same time, on different nodes. The `rate` stays the same."""
     timeout: Duration = 1.0
     """An operation without an answer by then is indeterminate and counts against availability."""
     hang_up: bool = False
-    """Clients notice at once that their node was killed, as with a broken connection."""
+    """Clients notice at once that their node was killed, as with a broken connection. Default for services: true."""
     script: list[Step] = []
     """Operations to send, one by one."""
+
+    def client_count(self, nodes: int) -> int:
+        """Return the number of clients at the start of a run in which so many nodes serve clients."""
+        return self.clients or min(math.ceil(MIN_DEFAULT_CLIENTS / nodes) * nodes, self.max_clients)
 
 
 class Match(Table):

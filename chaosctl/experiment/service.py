@@ -114,6 +114,7 @@ def add_defaults(data: dict[str, Any], catalogue: Catalogue, mistakes: Mistakes)
     if not isinstance(service, dict):
         expect.setdefault("checks", list(CHECKS.get(str(workload.get("kind")), ())))
         return
+    workload.setdefault("hang_up", True)
     endpoints = service.get("endpoints")
     if isinstance(endpoints, list) and endpoints:
         system.setdefault("nodes", len(endpoints))

@@ -203,7 +203,7 @@ class Known(msgspec.Struct, frozen=True):
             self.mistakes.add(path, f'{self.pattern.name} has no leader. Name a node, or "random".')
 
     def _check_client(self, word: str, path: KeyPath) -> None:
-        clients = self.experiment.workload.clients
+        clients = self.experiment.workload.client_count(nodes=1)
         if not 1 <= int(word[1:]) <= clients and not self.mistakes.touches("workload", "clients"):
             self.mistakes.add(path, f"unknown client {word}. Valid: c1 to c{clients}.")
 

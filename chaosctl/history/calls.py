@@ -3,7 +3,7 @@
 from typing import Any, NamedTuple
 
 from chaosctl.history.recording import Recording, worked_out_once
-from chaosctl.history.records import OWN_RULES, Operation
+from chaosctl.history.records import Operation
 
 
 class Call(NamedTuple):
@@ -12,6 +12,21 @@ class Call(NamedTuple):
     invoked: Operation
     completed: Operation | None
     deadline_ns: int
+
+    @property
+    def is_answered(self) -> bool:
+        """Whether it was ok, or was refused as a healthy system may refuse it."""
+        return self.completed is not None and self.completed.is_answer
+
+    @property
+    def due_ns(self) -> int:
+        """Return when the operation should have been sent. Its latency and its timeout run from here."""
+        return self.invoked.time - self.invoked.waited
+
+    @property
+    def latency_ns(self) -> int:
+        """Return the time from when it was due until it ended."""
+        return self.ended_ns - self.due_ns
 
     @property
     def outcome(self) -> str:
@@ -45,16 +60,8 @@ class Call(NamedTuple):
 
     @property
     def in_time(self) -> bool:
-        """Whether it was ok within the deadline."""
-        return self.outcome == "ok" and self.ended_ns <= self.deadline_ns
-
-    @property
-    def is_hurt(self) -> bool:
-        """Whether it was refused or timed out, other than by the system's own rules.
-
-        `not-supported` counts as such a rule: no fault makes a node forget an operation, and the check `answers` tells.
-        """
-        return self.outcome != "ok" and self.error not in OWN_RULES
+        """Whether it was answered within the timeout."""
+        return self.is_answered and self.ended_ns <= self.deadline_ns
 
 
 def calls_of(recording: Recording, f: str | None = None) -> list[Call]:
@@ -72,11 +79,11 @@ def answered(recording: Recording, f: str, *, final: bool = False) -> list[Call]
 def load_of(recording: Recording) -> list[Call]:
     """Return the calls that say how well clients were served.
 
-    Checks need every call, these do not count here: final reads, which come when all has healed and the load is over,
-    and what the end of the record cut off before its deadline, for it might have been answered in time.
+    This leaves out the preflight of a service, the final reads, and operations that were still within their timeout
+    when an incomplete recording ended.
     """
     last_ns = recording.operations[-1].time if recording.operations else 0
-    calls = [call for call in _all_calls(recording) if not call.invoked.final]
+    calls = [call for call in _all_calls(recording) if not call.invoked.final and call.due_ns >= 0]
     return [call for call in calls if call.completed or call.deadline_ns <= last_ns]
 
 
@@ -93,4 +100,4 @@ def _all_calls(recording: Recording) -> list[Call]:
             completed.append(None)
         elif (place := under_way.pop(row.process, None)) is not None:
             completed[place] = row
-    return list(map(Call, invoked, completed, [row.time + timeout_ns for row in invoked]))
+    return list(map(Call, invoked, completed, [row.time - row.waited + timeout_ns for row in invoked]))

@@ -21,7 +21,7 @@ class Declared(msgspec.Struct, frozen=True):
     `quorum` decides; `election_quorum` elects, or answers Paxos's phase 1 (None: as many). `members` are those of whom
     a quorum is one (none: all nodes). `lingers`: so long after a cut the smaller side may serve (a lease runs out).
     `states`: what a node may say of a transaction or a message, and all that may ever follow that.
-    `clients`: so many run at once; one whose operation had no answer goes on as process + `clients` (0: not known).
+    `is_closed_loop`: the workload has no rate and no script.
     `initial` is what every object holds before the first operation; `initial_by_key` what some hold instead.
     `is_simulated`: the run had virtual time, so no busy machine delayed anything.
     `recovery`: seconds that the system may need to serve again after the last fault (0: not known). `longer` of them
@@ -49,7 +49,7 @@ class Declared(msgspec.Struct, frozen=True):
     election_quorum: int | None = None
     members: tuple[str, ...] = ()
     lingers: float = 0.0
-    clients: int = 0
+    is_closed_loop: bool = False
     states: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
     initial: Any = None
     initial_by_key: dict[str, Any] = msgspec.field(default_factory=dict)

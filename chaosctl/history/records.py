@@ -17,12 +17,17 @@ from chaosctl.node.messages import INDEFINITE, OUTAGES, ErrorCode, error_name
 OWN_RULES = frozenset(error_name(code) for code in ErrorCode if code not in INDEFINITE | OUTAGES)
 """Errors with which a healthy system refuses an operation too, such as `abort`: they are no sign of an outage."""
 
+NOT_SENT = "not-sent"
+"""The error of an operation that was due, but that no client sent."""
+
 
 class Operation(msgspec.Struct, kw_only=True, omit_defaults=True):
     """A row of history.jsonl: an invocation or its completion. `type` is invoke, ok, fail or info.
 
     `process` is the logical client (retired after an `info`), `client` its id on the network, `node` whom it asked.
     `value` is the argument at invoke and the result at ok. `final` marks the final reads and audits.
+    `waited` (ns, at invoke) is how long the operation had been due when it was sent.
+    `refused` marks a failure by the system's rules, such as a lack of funds.
     """
 
     index: int
@@ -35,13 +40,20 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True):
     node: str = ""
     client: str = ""
     final: bool = False
+    waited: int = 0
+    refused: bool = False
+
+    @property
+    def is_answer(self) -> bool:
+        """Whether this row shows a system that serves."""
+        return self.type == "ok" or self.refused
 
 
 class Event(msgspec.Struct, kw_only=True, omit_defaults=True):
     """A row of events.jsonl: what a node emitted, or what the runner saw of it (then `role` is "runner").
 
     The runner's own: started, exited {status, expected}, killed, synced {writes, duration_ns}, point_reached {point},
-    missed {f}, malformed {line, why, count}, unsteady, and whatever `problem` is named.
+    malformed {line, why, count}, unsteady, and whatever `problem` is named.
     """
 
     time: int

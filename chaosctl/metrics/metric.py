@@ -1,10 +1,9 @@
 """What a metric is: a number with a unit and a direction, by phase, side and operation where that makes sense."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, ClassVar, NamedTuple, Protocol
+from typing import Any, ClassVar, Protocol
 
 from chaosctl.history.calls import Call, load_of
 from chaosctl.history.events import events_of, runner_events
@@ -13,25 +12,6 @@ from chaosctl.history.phases import ALL, Phases
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
 from chaosctl.history.registers import SeenRead, Written, reads_of, writes_of
-
-# A recording made ready for metrics: calls by slice, who led when, messages counted; each worked out once, on use.
-#
-# A slice is a part of the run's operations: those of a phase, of a side or a node, of one kind of operation (f). Every
-# call is in eight of them (in twelve where it has a side), since each of the three may also be left open.
-
-
-class Slice(NamedTuple):
-    """A part of the run; empty strings stand for "all of them"."""
-
-    phase: str = ALL
-    side: str = ""
-    f: str = ""
-    node: str = ""
-
-    @property
-    def whole(self) -> "Slice":
-        """The same over all phases."""
-        return Slice(ALL, self.side, self.f, self.node)
 
 
 class Observed:
@@ -46,47 +26,6 @@ class Observed:
     def calls(self) -> list[Call]:
         """Operations of the load, in order of invocation; final reads and audits are none of it."""
         return load_of(self.recording)
-
-    @cached_property
-    def calls_by_slice(self) -> dict[Slice, list[Call]]:
-        """Every slice that has calls; those of a slice in order of invocation."""
-        return self.sliced(self.calls)
-
-    def sliced(self, calls: Iterable[Call]) -> dict[Slice, list[Call]]:
-        """Return every slice that has some of these calls, with those, in their order."""
-        slices: defaultdict[Slice, list[Call]] = defaultdict(list)
-        places: dict[tuple[str, str | None, str, str], list[list[Call]]] = {}
-        for call in calls:
-            place = (
-                self.phases.phase(call.invoked.time),
-                self.phases.side(call.invoked.node, call.invoked.time),
-                call.invoked.f,
-                call.invoked.node,
-            )
-            if place not in places:
-                places[place] = [slices[each] for each in _slices_of(*place)]
-            for part in places[place]:
-                part.append(call)
-        return dict(slices)
-
-    @cached_property
-    def latencies_by_slice(self) -> dict[Slice, list[int]]:
-        """How long the operations took that were ok (ns), sorted, for every slice that has some."""
-        took = {
-            part: sorted([call.ended_ns - call.invoked.time for call in calls if call.outcome == "ok"])
-            for part, calls in self.calls_by_slice.items()
-        }
-        return {part: sorted_ns for part, sorted_ns in took.items() if sorted_ns}
-
-    @cached_property
-    def missed_by_slice(self) -> dict[Slice, list[int]]:
-        """When operations were due and no client idle. They have no node yet, so no slice of a side or a node."""
-        slices: defaultdict[Slice, list[int]] = defaultdict(list)
-        for event in self.runner_events("missed"):
-            for phase in (ALL, self.phases.phase(event.time)):
-                for f in {"", str(event.fields.get("f") or "")}:
-                    slices[Slice(phase, f=f)].append(event.time)
-        return dict(slices)
 
     @cached_property
     def register_reads(self) -> list[SeenRead]:
@@ -146,12 +85,6 @@ class Observed:
     def events(self, *names: str) -> list[Event]:
         """Return what nodes emitted under these names, each event once."""
         return events_of(self.recording, *names)
-
-
-def _slices_of(phase: str, side: str | None, f: str, node: str) -> list[Slice]:
-    """Return the slices that a call is in, those first in which the most is left open."""
-    ends = [("", ""), ("", node)] + ([(side, "")] if side else [])
-    return [Slice(when, at, what, where) for when in (ALL, phase) for at, where in ends for what in ("", f)]
 
 
 @dataclass(frozen=True)

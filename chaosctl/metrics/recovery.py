@@ -4,12 +4,10 @@ Each figure is the longest over the faults of the run, and `extra.each` has them
 pass the time is that up to the end of the run, marked `at_least`: a limit must not be kept by never getting there.
 """
 
-from bisect import bisect_left
 from typing import Any, ClassVar
 
 import msgspec
 
-from chaosctl.history.calls import Call
 from chaosctl.history.leadership import LeaderTerm, leader_at
 from chaosctl.history.phases import Occurrence
 from chaosctl.history.records import FaultRow
@@ -78,47 +76,6 @@ class TakeoverTime:
         return _longest(found)
 
 
-class FirstServedTime:
-    """Time from a fault that hit the leader until an operation that started after it succeeds."""
-
-    unit: ClassVar[str] = "s"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ()
-
-    def measure(self, observed: Observed) -> list[Value]:
-        """Return the longest; none where no fault hit a leader. A fault that cost nobody anything gives a short one."""
-        found, end_ns = [], observed.phases.end_ns
-        for hit in leader_hits(observed):
-            start_ns = hit.occurrence.start_ns
-            later = observed.calls[_invoked_before(observed.calls, start_ns + 1) :]
-            first = min((call.ended_ns for call in later if call.outcome == "ok"), default=None)
-            found.append(Lasted(hit.occurrence, (first or end_ns) - start_ns, at_least=first is None))
-        return _longest(found)
-
-
-class RecoveryTime:
-    """Time from a fault until every affected node has completed an operation again.
-
-    An operation is affected if it failed or timed out during the fault, unless the system refused it by its own rules.
-    A node has recovered when an operation that started there later succeeds.
-    """
-
-    unit: ClassVar[str] = "s"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ()
-
-    def measure(self, observed: Observed) -> list[Value]:
-        """Return the longest; none where no fault hurt an operation."""
-        found = []
-        for occurrence in observed.phases.occurrences:
-            first_hurt = _first_hurt(observed, occurrence)
-            served = [_served_again_ns(observed.calls, hurt) for hurt in first_hurt.values()]
-            if first_hurt:
-                end_ns = max(observed.phases.end_ns if time is None else time for time in served)
-                found.append(Lasted(occurrence, end_ns - occurrence.start_ns, at_least=None in served))
-        return _longest(found)
-
-
 def leader_hits(observed: Observed) -> list[LeaderHit]:
     """Return the faults that had the leader for a target, or cut it off from so many that no majority was left."""
     hits = []
@@ -141,32 +98,6 @@ def _hits(row: FaultRow, leader: str, nodes: tuple[str, ...]) -> bool:
 
 def _first_between(times: list[int], after_ns: int, until_ns: int) -> int | None:
     return min((time for time in times if after_ns < time <= until_ns), default=None)
-
-
-def _first_hurt(observed: Observed, occurrence: Occurrence) -> dict[str, Call]:
-    """Return the first operation that the fault hurt at each node; a fault of an instant holds for one deadline."""
-    start_ns, calls = occurrence.start_ns, observed.calls
-    end_ns = max(occurrence.end_ns, start_ns + observed.timeout_ns)
-    first: dict[str, Call] = {}
-    for call in calls[_invoked_before(calls, start_ns - 2 * observed.timeout_ns) : _invoked_before(calls, end_ns)]:
-        if call.is_hurt and call.ended_ns > start_ns:
-            first.setdefault(call.invoked.node, call)
-    return first
-
-
-def _served_again_ns(calls: list[Call], hurt: Call) -> int | None:
-    served_ns: int | None = None
-    for call in calls[_invoked_before(calls, hurt.invoked.time + 1) :]:
-        if served_ns is not None and call.invoked.time >= served_ns:
-            break
-        if call.invoked.node == hurt.invoked.node and call.in_time:
-            served_ns = min(call.ended_ns, served_ns or call.ended_ns)
-    return served_ns
-
-
-def _invoked_before(calls: list[Call], time_ns: int) -> int:
-    """Return how many calls were invoked before a time."""
-    return bisect_left(calls, time_ns, key=lambda call: call.invoked.time)
 
 
 def _longest(found: list[Lasted]) -> list[Value]:

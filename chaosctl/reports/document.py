@@ -9,7 +9,7 @@ from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import LeaderTerm, terms_of
 from chaosctl.history.phases import Phases
 from chaosctl.history.records import FaultRow
-from chaosctl.metrics.service import availability_windows
+from chaosctl.metrics.demand import availability_windows
 
 SCHEMA = 1
 """Raised when a key changes its meaning or goes away; new keys come without."""
@@ -38,9 +38,7 @@ def as_json(run: StoredRun) -> dict[str, Any]:
         },
         "faults": [msgspec.to_builtins(row) for row in run.recording.faults],
         "leaders": [vars(led) for led in terms_of(run.recording)],
-        "availability": [
-            vars(window) | {"share": window.share} for window in availability_windows(run.recording, WINDOWS)
-        ],
+        "availability": [vars(window) for window in availability_windows(run.recording, WINDOWS)],
     }
 
 
@@ -50,7 +48,7 @@ def schema() -> dict[str, Any]:
     refs, components = msgspec.json.schema_components(structs, ref_template="#/$defs/{name}")
     findings, measured, fault, led, baseline = refs
     whole, optional_whole = {"type": "integer"}, {"type": ["integer", "null"]}
-    window = dict.fromkeys(("start_ns", "end_ns", "started", "in_time", "missed"), whole)
+    window = dict.fromkeys(("start_ns", "end_ns"), whole)
     properties: dict[str, Any] = {
         "schema": {"const": SCHEMA},
         "folder": {"type": "string"},

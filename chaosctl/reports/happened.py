@@ -7,12 +7,10 @@ from collections import Counter
 from collections.abc import Iterator
 from operator import itemgetter
 
-from chaosctl.history.calls import load_of
 from chaosctl.history.findings import MeasuredValue
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import LeaderTerm, leader_at, terms_of
 from chaosctl.history.phases import FAULTS, MAJORITY, Occurrence, Phases
-from chaosctl.metrics.service import WINDOW_NS, outages
 from chaosctl.reports.deeds import counted, deed, names, sentence
 from chaosctl.reports.words import plain, span_text, time_text
 
@@ -22,8 +20,8 @@ MOST_TOLD = 3
 NEXT_TERM_NS = 10_000_000
 """A leader that steps down and is leader again so soon only changed its term."""
 
-TRIFLE_S = WINDOW_NS / 1e9
-"""Clients that wait for less than a window of uptime hardly notice."""
+TRIFLE_S = 0.1
+"""Shorter outages are not mentioned."""
 
 
 Told = tuple[int, str]
@@ -37,6 +35,10 @@ def happened(run: StoredRun) -> str:
         return "No fault was active."
     if len(phases.occurrences) > MOST_TOLD or _is_repeated(run, phases):
         told = [*_faults_counted(run, phases), *_takeovers_counted(run), *_clients(run, phases)]
+        last_crashes = [
+            one for one in phases.occurrences if one.row.kind == "crash" and one.end_ns >= phases.duration_ns
+        ]
+        told += [f"{names(one.row.targets)} {_restart(one, phases)}." for one in last_crashes if run.recording.complete]
     else:
         timed = [*_faults(run, phases), *((_worst_outage_end(run, phases), text) for text in _clients(run, phases))]
         told = [text for _time_ns, text in sorted(timed, key=itemgetter(0))]
@@ -91,14 +93,23 @@ def _faults(run: StoredRun, phases: Phases) -> Iterator[Told]:
             continue
         led = leader_at(terms, one.start_ns)
         told = sentence(one, run.recording.declared.nodes, phases.end_ns, led.node if led else None)
-        is_restarted = one.row.kind == "crash" and one.end_ns < phases.end_ns
+        is_restarted = one.row.kind == "crash" and (run.recording.complete or one.end_ns < phases.end_ns)
         if is_restarted and one.row.occurrence not in takeovers:
-            told = f"{told.removesuffix('.')} and restarted at {time_text(one.end_ns)}."
+            told = f"{told.removesuffix('.')} and {_restart(one, phases)}."
         yield one.start_ns, told
         if led is not None and one.row.occurrence in takeovers:
             yield from _after(run, phases, one, led, takeovers[one.row.occurrence])
         if is_restarted and one.row.occurrence in takeovers:
-            yield one.end_ns, f"{names(one.row.targets)} restarted at {time_text(one.end_ns)}."
+            yield one.end_ns, f"{names(one.row.targets)} {_restart(one, phases)}."
+
+
+def _restart(crash: Occurrence, phases: Phases) -> str:
+    """Return when the nodes restarted, and why if the file did not ask for it."""
+    if crash.end_ns < phases.duration_ns:
+        return f"restarted at {time_text(crash.end_ns)}"
+    nodes = "it" if len(crash.row.targets) == 1 else "them"
+    ended = f"the workload ended at {time_text(crash.end_ns)}"
+    return f"stayed down until {ended}. chaosctl restarted {nodes} for the final reads"
 
 
 def _takeovers(run: StoredRun) -> dict[int, tuple[float, bool]]:
@@ -165,7 +176,7 @@ def _clients(run: StoredRun, phases: Phases) -> Iterator[str]:
     if share is not None and share.value == 0:
         yield "Clients got no successful answer during the faults."
         return
-    before, whole = (_outage(run, phase) for phase in ("before", FAULTS))
+    before, whole = (_outage(run, phase) for phase in ("before", "all"))
     if share is not None and share.value == 1:
         if whole > max(TRIFLE_S, before):
             yield f"Clients waited up to {span_text(whole)} for answers."
@@ -177,9 +188,17 @@ def _clients(run: StoredRun, phases: Phases) -> Iterator[str]:
         if len(told) > len({*noticed.values()}):
             told = [f"for up to {noticed[MAJORITY]} on both sides"]
         if told:
-            yield f"Clients got no successful answer {' and '.join(told)}."
+            yield f"Clients got no successful answer{_worst_operation(run)} {' and '.join(told)}."
     elif whole > max(TRIFLE_S, before):
-        yield f"Clients got no successful answer for up to {span_text(whole)}."
+        yield f"Clients got no successful answer{_worst_operation(run)} for up to {span_text(whole)}."
+
+
+def _worst_operation(run: StoredRun) -> str:
+    """Return " to write" if another kind of operation had a far shorter outage; else nothing."""
+    values = run.metrics["longest-unavailability"].values if run.metrics else []
+    by_f = {one.f: one.value or 0 for one in values if one.f and (one.phase, one.side, one.node) == ("all", "", "")}
+    worst = [f for f, seconds in by_f.items() if 2 * seconds >= max(by_f.values())]
+    return plain(f" to {' or '.join(sorted(worst))}") if len(worst) < len(by_f) else ""
 
 
 def _outage(run: StoredRun, phase: str, side: str = "") -> float:
@@ -192,9 +211,8 @@ def _worst_outage_end(run: StoredRun, phases: Phases) -> int:
     """Return when the longest time without a successful answer during the faults ended; of sides, the partition."""
     if phases.named_sides:
         return max(side.end_ns for side in phases.sides)
-    start_ns, end_ns = phases.span(FAULTS) or (0, phases.end_ns)
-    found = [(max(begin, start_ns), min(end, end_ns)) for begin, end in outages(load_of(run.recording))]
-    return max(found, key=lambda outage: outage[1] - outage[0])[1]
+    longest = value_of(run, "longest-unavailability")
+    return int(longest.extra.get("end_ns", phases.end_ns)) if longest else phases.end_ns
 
 
 def _losses(run: StoredRun, phases: Phases) -> Iterator[str]:

@@ -60,7 +60,7 @@ class _Screen:
     def sample(self) -> None:
         """Add what has ended since the last sample to the strip."""
         tally = self._conductor.clients.tally
-        ended, ok = sum(tally.outcomes.values()) + tally.missed, tally.outcomes["ok"]
+        ended, ok = sum(tally.outcomes.values()), tally.answered
         since, served = ended - self._last[0], ok - self._last[1]
         self._last = (ended, ok)
         self._strip.append(served / since if since else None)
@@ -83,7 +83,7 @@ class _Screen:
         counts = "  ".join(f"{kind} {count}" for kind, count in tally.outcomes.items())
         return Text.from_markup(
             f"[bold]{escape(conductor.plan.experiment.name)}[/]  {conductor.journal.now_ns() / 1e9:5.1f} of "
-            f"{total:.1f} s   {counts}  missed {tally.missed}"
+            f"{total:.1f} s   {counts}"
         )
 
     def _nodes(self) -> Text:

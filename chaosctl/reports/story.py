@@ -5,6 +5,7 @@ It is derived here once, as plain text; the terminal, the page and Markdown lay 
 
 import re
 import shlex
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,14 +14,14 @@ import msgspec
 from chaosctl.checkers.delays import is_disturbed, slowdown_advised
 from chaosctl.checkers.telling import most_telling_first
 from chaosctl.experiment.values import system_text
-from chaosctl.history.calls import load_of
 from chaosctl.history.findings import Findings, Measured, ThresholdResult
 from chaosctl.history.folder import EXPERIMENT, LATEST, StoredRun
-from chaosctl.history.leadership import terms_of
+from chaosctl.history.records import NOT_SENT
 from chaosctl.metrics import METRICS
+from chaosctl.metrics.demand import demand_of
 from chaosctl.reports.causes import causes
 from chaosctl.reports.happened import happened, value_of
-from chaosctl.reports.words import as_expected, bounds, brief, plain
+from chaosctl.reports.words import as_expected, bounds, brief, plain, time_text
 
 MOST_METRICS = 4
 MOST_SENTENCES = 2
@@ -175,7 +176,7 @@ def _highlights(run: StoredRun) -> Iterator[Highlight]:
     whole = {limit.metric: limit for limit in limits if _slice(limit) == ""}
     names = dict.fromkeys([*whole, *described_metrics(run.experiment.description)])
     found = [_highlight(run, "availability", whole.get("availability"))]
-    found += [] if "missed" in names else [_missed(run)]
+    found += [_not_sent(run)]
     found += [_stable_latency(run)]
     found += [_highlight(run, limit.metric, limit) for limit in limits if _slice(limit) and not _is_by_phase(limit)]
     found += [_highlight(run, name, whole.get(name)) for name in names if name != "availability"]
@@ -194,18 +195,18 @@ def _highlight(run: StoredRun, name: str, limit: ThresholdResult | None) -> High
     notes = [f"threshold{_slice(limit)}: {bounds(limit.min, limit.max, unit)}"] if limit else []
     if name == "availability" and not limit:
         is_one = (found := value_of(run, name)) is not None and found.samples == 1
-        notes.append("of 1 operation" if is_one else _by_phase(run) or _first_election(run))
+        notes.append("of 1 operation" if is_one else _by_phase(run) or _start(run))
     if is_disturbed(run.recording, name, unit):
         notes = [f"disturbed{',' if any(notes) else ''}", *notes]
     return Highlight(plain(name), ("more than " if is_open else "") + brief(number, unit), plain(" ".join(notes)))
 
 
-def _missed(run: StoredRun) -> Highlight | None:
-    """Return how many operations were not sent, where availability leaves them out: its 100 % would hide them."""
-    missed = value_of(run, "missed")
-    if run.recording.declared.pattern or missed is None or not missed.value:
+def _not_sent(run: StoredRun) -> Highlight | None:
+    """Return how many operations were due but not sent, with the most frequent reason."""
+    reasons = Counter(str(row.error[-1]) for row in run.recording.operations if row.error and row.error[0] == NOT_SENT)
+    if not reasons:
         return None
-    return Highlight("missed", brief(missed.value, ""), "operations were not sent, because every client was busy")
+    return Highlight("not sent", str(reasons.total()), plain(f"counted as unavailable: {reasons.most_common(1)[0][0]}"))
 
 
 def _stable_latency(run: StoredRun) -> Highlight | None:
@@ -254,7 +255,7 @@ def _by_phase(run: StoredRun) -> str:
         value = value_of(run, "availability", phase, side)
         if value is not None and value.value is not None:
             bound = asked.get((phase, side)) or asked.get(("all", side) if side else ("", ""))
-            notes = [_first_election(run) if phase == "before" else "", f"threshold: {bound}" if bound else ""]
+            notes = [_start(run) if phase == "before" else "", f"threshold: {bound}" if bound else ""]
             told.append(
                 f"{name} {brief(value.value, 'share')}" + (f" ({', '.join(filter(None, notes))})" if any(notes) else "")
             )
@@ -263,12 +264,10 @@ def _by_phase(run: StoredRun) -> str:
     return ("during faults: " if has_sides else "") + ", ".join(told)
 
 
-def _first_election(run: StoredRun) -> str:
-    """Return what says that operations failed before there was a leader at all: no fault caused that."""
-    terms = terms_of(run.recording)
-    first_ns = min((led.start_ns for led in terms), default=0)
-    waited = any(call.invoked.time < first_ns and not call.in_time for call in load_of(run.recording))
-    return "with the first election" if waited else ""
+def _start(run: StoredRun) -> str:
+    """Return from when availability counts, if operations failed while the system started."""
+    started_ns = demand_of(run.recording).started_ns
+    return f"ready at {time_text(started_ns)}" if started_ns else ""
 
 
 def _unit(run: StoredRun, metric: str) -> str:

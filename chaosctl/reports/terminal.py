@@ -19,7 +19,7 @@ from rich.text import Text
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import LeaderTerm, terms_of
 from chaosctl.history.phases import Occurrence, Phases
-from chaosctl.metrics.service import availability_windows
+from chaosctl.metrics.demand import availability_windows
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import Evidence, evidence
 from chaosctl.reports.story import Story, run_argument, story_of

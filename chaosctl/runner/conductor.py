@@ -87,6 +87,9 @@ FLUSH_NS = 100_000_000
 LATEST_SYNC_NS = 50_000_000
 """A sync that is later than this has met a fault that pauses its node."""
 
+MAX_LAGGED_SHARE = 0.02
+"""If chaosctl sends more of the operations late, it has not kept the rate."""
+
 NOWHERE = Path()
 
 FINAL_LIMIT_NS = 10_000_000_000
@@ -174,8 +177,7 @@ class Conductor:
         )
         self.load_ns = round(experiment.duration * 1e9)
         self.schedule = Schedule(experiment.faults, self.handles, self.journal.fault, self.load_ns)
-        workload_random = stream(plan.seed, "workload")
-        self.clients = Clients(experiment.workload, plan.workload, plan.served, _Wire(self), workload_random)
+        self.clients = Clients(experiment.workload, plan.workload, plan.served, _Wire(self), plan.seed)
         service = experiment.system.service
         self.trial = Trial(service, plan.workload, self.clients, self._finish_operations) if service else None
         self.script = Script(experiment.workload.script, plan.workload, self.handles, self.clients)
@@ -224,6 +226,7 @@ class Conductor:
                 self._heal()
             self.commands.finish()
             self._say_who_waited()
+            self._record_lag()
             if self.journal.zero_ns is None:
                 self.journal.begin()  # Else nothing would be written of a system that did not start.
             self._is_over = True
@@ -291,8 +294,8 @@ class Conductor:
 
     def _heal(self) -> None:
         self.members.disarm()  # First: a node that starts again now must not crash at an armed point.
+        self.load_end_ns = min(self.journal.now_ns(), self.load_ns)
         self.schedule.end_load()
-        self.load_end_ns = self.journal.now_ns()
 
     async def _sleep_until(self, run_ns: int) -> None:
         await self.runtime.sleep_until(run_ns + (self.journal.zero_ns or 0))
@@ -372,6 +375,12 @@ class Conductor:
             needed = self._slower(late_ns, LATE * self.plan.latency)
             self.journal.event(RUNNER, "messages_late", mean_ns=round(late_ns), slowdown_needed=needed)
 
+    def _record_lag(self) -> None:
+        """Note it if chaosctl itself sent too many operations late."""
+        tally = self.clients.tally
+        if tally.lagged > MAX_LAGGED_SHARE * tally.invoked:
+            self.journal.event(RUNNER, "rate_not_kept", late=tally.lagged, due=tally.invoked, lag_ns=tally.max_lag_ns)
+
     def _slower(self, delay_ns: float, limit: float) -> float:
         """Return the factor at which a delay of this run would have been shorter than a limit (s); 0: none can be."""
         if not self.plan.can_run_slower:
@@ -399,10 +408,6 @@ class _Wire:
             self._conductor.trial.last = row
         if row.error and row.error[0] == "malformed":
             self._conductor.journal.problem(row.node, "malformed-answer", f=row.f, why=str(row.error[1]))
-
-    def missed(self, f: str) -> None:
-        """Record that an operation was due and no client idle."""
-        self._conductor.journal.event("", "missed", f=f)
 
 
 def _some(names: Sequence[str]) -> str:

@@ -51,7 +51,7 @@ class Journal:
             self.message(row) if isinstance(row, MessageRow) else self.recorder.event(row)
         self._early.clear()
         for operation in self._early_operations:
-            operation.time = 0
+            operation.time, operation.waited = 0, self.zero_ns - operation.time  # It was due before the run.
             self.recorder.operation(operation)
         self._early_operations.clear()
 

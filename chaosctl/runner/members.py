@@ -148,6 +148,11 @@ class Members:
         starting = [member for member in self.members.values() if member.state == "starting"]
         return self.are_strangers and any(not member.is_paused and not member.is_overdue for member in starting)
 
+    def is_listening(self, name: str) -> bool:
+        """Return whether messages reach a node. While it starts, a pipe keeps them, but a service's port is closed."""
+        state = self.members[name].state
+        return state == "up" or (state == "starting" and not self._blueprint.leaves_group)
+
     def is_any_up(self) -> bool:
         """Return whether some node has answered init."""
         return any(member.state == "up" for member in self.members.values())

@@ -190,7 +190,9 @@ class Plan:
     def events_per_s(self) -> int:
         """How many events per second a simulation of this run may have on average; with more its nodes run away."""
         workload = self.experiment.workload
-        requests = workload.rate if workload.rate is not None else workload.clients / FASTEST_ANSWER
+        requests = (
+            workload.rate if workload.rate is not None else workload.client_count(len(self.served)) / FASTEST_ANSWER
+        )
         nodes = len(self.nodes)
         return min(10**9, round(nodes * (nodes * EVENTS_OF_A_LINK + EVENTS_OF_A_REQUEST * requests)))
 
@@ -278,7 +280,7 @@ class Plan:
             election_quorum=elect,
             members=self._members(),
             lingers=options.lingers() if options else 0.0,
-            clients=workload.clients,
+            is_closed_loop=workload.rate is None and not workload.script,
             states=dict(pattern.states) if pattern else {},
             is_simulated=is_simulated,
             recovery=self.recovery,

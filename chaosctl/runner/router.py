@@ -206,8 +206,8 @@ class Router:
         why = self._hand_over(message, line)
         if why:
             self._drop(message, why, list(fate.faults))
-            if why == "dest-dead" and self.clients is not None and len(fate.deliver_at) == 1:
-                self.clients.node_was_dead(message.process)
+            if why == "dest-dead" and self.clients and self.clients.of(message.process) and len(fate.deliver_at) == 1:
+                self.clients.node_was_dead(message.process, _decode_header(_decode_envelope(line).body).msg_id)
         elif self._is_logged:
             time_ns = now_ns - (self._journal.zero_ns or 0)
             self._journal.message(MessageRow(time=time_ns, id=message.id, fate="delivered", faults=list(fate.faults)))
@@ -216,7 +216,7 @@ class Router:
         """Hand a line to its receiver; return why this is not possible, or nothing."""
         dest = message.dest
         if dest in self._nodes:
-            if self._nodes[dest].state == "down":
+            if not self._members.is_listening(dest):
                 return "dest-dead"
             if self._runtime.deliver(dest, line):
                 return ""

@@ -33,6 +33,7 @@ class Account(workload.Workload):
 
     Options = AccountOptions
     operations: ClassVar[tuple[str, ...]] = ("deposit", "withdraw", "balance", "statement")
+    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"withdraw": workload.BUSINESS_REFUSAL}
     idempotent: ClassVar[frozenset[str]] = frozenset({"balance", "statement"})
 
     def __init__(self, options: AccountOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
@@ -112,6 +113,7 @@ class Bank(workload.Workload):
 
     Options = BankOptions
     operations: ClassVar[tuple[str, ...]] = ("transfer", "audit")
+    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"transfer": workload.BUSINESS_REFUSAL}
     idempotent: ClassVar[frozenset[str]] = frozenset({"audit"})
     settle: ClassVar[float] = 1.0
 
@@ -204,6 +206,7 @@ class OrderWorkload(workload.Workload):
 
     Options = OrderOptions
     operations: ClassVar[tuple[str, ...]] = ("buy", "audit")
+    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"buy": workload.BUSINESS_REFUSAL}
     idempotent: ClassVar[frozenset[str]] = frozenset({"audit"})
 
     def __init__(self, options: OrderOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
@@ -269,6 +272,7 @@ class Shop(workload.Workload):
 
     Options = ShopOptions
     operations: ClassVar[tuple[str, ...]] = ("browse", "order", "track", *AUDITS)
+    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"order": workload.BUSINESS_REFUSAL}
     idempotent: ClassVar[frozenset[str]] = frozenset({"browse", "track", *AUDITS})
 
     def __init__(self, options: ShopOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:

@@ -1,327 +1,381 @@
-"""The clients: who invokes the next operation and when, and how it ends.
+"""The clients of a run: they send the workload's operations and record how each one ends.
 
-Client i is on the side of node i mod N and talks to it alone, one operation at a time. With a rate the loop is open:
-operations come due at random gaps whatever the system does, and one that finds no idle client is `missed`. Without a
-rate it is closed: a client invokes its next operation when the last has ended. An operation without an answer in time
-is `info`: it may have happened, so that process is retired and the client goes on under a new one (Jepsen).
+A client belongs to one node, shares that node's side of a partition, and has one operation under way at a time.
+
+With a `rate` the loop is open. Operations are due at times that the seed chooses, at one node after the other. If all
+clients of that node are busy, chaosctl adds one, so a node that hangs keeps its share of the demand. Beyond
+`max_clients`, operations wait for a client. One that cannot be sent within the timeout fails with the error `not-sent`.
+
+Without a `rate` the loop is closed: a client sends its next operation when the last one has ended.
+
+An operation without an answer may still take effect later. As in Jepsen, its result is `info`, and the client
+continues as a new process.
 """
 
-from collections import deque
-from collections.abc import Callable
-from random import Random
-from typing import Any, Protocol
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator
+from itertools import count, cycle
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 
 from chaosctl.experiment.model import Workload as WorkloadTable
-from chaosctl.history.records import Operation
-from chaosctl.node.messages import INDEFINITE, ErrorCode, error_name
+from chaosctl.history.records import NOT_SENT, Operation
+from chaosctl.node.messages import ErrorCode
+from chaosctl.node.seeds import stream
+from chaosctl.workloads.arrivals import arrivals
+from chaosctl.workloads.replies import outcome_of, outcome_without_reply
 from chaosctl.workloads.workload import Invocation, Outcome, Workload
 
 FINAL_TRIES = 5
-"""A final read or audit that is refused or lost is asked again: what it would have shown must not be missed."""
+"""How often a final read is sent if it is refused or lost."""
 
-ELSEWHERE_PAUSE_NS = 5_000_000
-"""A client that is refused without a hint waits so long before it tries the next node."""
+RETRY_PAUSE_NS = 5_000_000
+"""A client that is refused without a hint waits this long before it tries the next node."""
 
-LONGEST_SHOWN = 60
-"""Characters of a malformed answer that are quoted."""
+MAX_LAG_NS = 100_000_000
+"""If chaosctl gets to an operation later than this after it was due, it has not kept the rate."""
+
+BEHIND = "chaosctl could not keep the rate"
+NO_CLIENT = "all clients were busy (workload.max_clients)"
+SILENT_NODE = "the node had stopped answering"
 
 
 class Wire(Protocol):
-    """What clients need of the run: time, and a way to send."""
+    """The clock, the network and the history, as clients use them."""
 
     def now_ns(self) -> int:
         """Return the run's time."""
 
     def call_at(self, time_ns: int, action: Callable[[], object]) -> Any:
-        """Run an action at that time; returns what can be cancelled."""
+        """Run an action at that time, and return a timer with a `cancel` method."""
 
     def send(self, client: str, dest: str, body: dict[str, Any]) -> None:
         """Send a client's message."""
 
     def operation(self, row: Operation) -> None:
-        """Record an operation."""
-
-    def missed(self, f: str) -> None:
-        """Record that an operation was due and no client idle."""
+        """Add a row to the history."""
 
 
-class Client(msgspec.Struct):
-    """One client: its present process and id, and the operation it waits for.
+class Due(NamedTuple):
+    """An operation and the time at which it should be sent."""
 
-    `unheard` is the id and msg_id of the last request that came to a dead node.
-    """
+    invocation: Invocation
+    time_ns: int
+
+
+class Client(msgspec.Struct, eq=False):
+    """One client, and the operation that it waits for."""
 
     number: int
     process: int
-    id: str
     home: str
     msg_id: int = 0
     node: str = ""
+    """The node that it asked last."""
     invocation: Invocation | None = None
-    deadline: Any = None
+    timer: Any = None
     deadline_ns: int = 0
     tries_left: int = 0
-    unheard: tuple[str, int] | None = None
+    is_refused: bool = False
+    """Whether its request reached only a node that was down, and so cannot take effect."""
+
+    @property
+    def id(self) -> str:
+        """Its name on the network, which changes with its process."""
+        return f"c{self.process + 1}"
+
+
+class Pool(msgspec.Struct):
+    """The clients of one node."""
+
+    size: int = 0
+    idle: deque[Client] = msgspec.field(default_factory=deque)
+    """Idle clients of the experiment file. They take turns."""
+    spare: list[Client] = msgspec.field(default_factory=list)
+    """Idle clients that chaosctl added. They are used last, because session checks need long sessions."""
+    backlog: deque[Due] = msgspec.field(default_factory=deque)
 
 
 class Tally(msgspec.Struct):
-    """Operations so far, by outcome, final ones left out."""
+    """Counts of the operations so far, without final reads. `lagged` are those later than MAX_LAG_NS."""
 
     invoked: int = 0
-    missed: int = 0
+    answered: int = 0
+    lagged: int = 0
+    max_lag_ns: int = 0
     outcomes: dict[str, int] = msgspec.field(default_factory=lambda: {"ok": 0, "fail": 0, "info": 0})
 
 
 class Clients:
-    """All clients of a run. A retired process's number and id never come back: client i has i, i + N, i + 2N, ...
+    """All clients of a run. `nodes` are the nodes that serve clients."""
 
-    There is one for each node at least, so that the final reads of many nodes take no longer than those of few. Those
-    beyond the number in the file do nothing until then.
-    """
-
-    def __init__(self, table: WorkloadTable, workload: Workload, nodes: tuple[str, ...], wire: Wire, random: Random):
-        self._table, self._workload, self._nodes, self._wire, self._random = table, workload, nodes, wire, random
-        self._timeout_ns = round(table.timeout * 1e9)
-        self._index = 0
-        self._loading = False
-        self._finals: deque[tuple[Invocation, int]] = deque()
+    def __init__(self, table: WorkloadTable, workload: Workload, nodes: tuple[str, ...], wire: Wire, seed: int) -> None:
         self.tally = Tally()
-        self.clients = [Client(i, i, f"c{i + 1}", nodes[i % len(nodes)]) for i in range(max(table.clients, len(nodes)))]
-        self._idle = deque(self.clients[: table.clients])
+        self._table, self._workload, self._nodes, self._wire = table, workload, nodes, wire
+        self._seed, self._random = seed, stream(seed, "workload")
+        self._timeout_ns = round(table.timeout * 1e9)
+        self._is_loading = False
+        self._rows, self._processes = count(), count()
+        self._pools = {node: Pool() for node in nodes}
+        self._clients: list[Client] = []
+        self._by_id: dict[str, Client] = {}  # Former names too: late answers are still addressed to them.
+        self._finals: deque[tuple[Invocation, int]] = deque()
+        self._last_reply_ns: defaultdict[str, int] = defaultdict(int)
+        self._silent: set[str] = set()  # Nodes that have answered nothing for a whole timeout.
+        self._regular = max(table.client_count(len(nodes)), len(nodes))
+        for number in range(self._regular):
+            client = self._add_client(nodes[number % len(nodes)])
+            self._pools[client.home].idle.append(client)
 
-    def of(self, client_id: str) -> Client | None:
-        """Return the client that has or had this id on the network; None where nobody ever had it."""
-        digits = client_id[1:]
-        if client_id[:1] != "c" or not digits.isdecimal():
-            return None
-        process = int(digits) - 1
-        client = self.clients[process % len(self.clients)]
-        return client if 0 <= process <= client.process else None
+    # The stages of a run.
 
     def begin(self) -> None:
-        """Start the load."""
-        self._loading = True
-        if self._table.script or self._table.rate == 0:
-            return
-        if self._table.rate is not None:
-            self._schedule_arrival(self._wire.now_ns())
-        else:
-            loading = list(self._idle)
-            self._idle.clear()
-            for client in loading:
-                self._invoke_next(client)
+        """Start the load, at time 0."""
+        table = self._table
+        self._is_loading = not table.script and table.rate != 0
+        if self._is_loading and table.rate:
+            times = arrivals(table.rate / table.burst, stream(self._seed, "arrivals"))
+            whole_rounds = self._regular - self._regular % len(self._nodes)
+            self._schedule_arrival(times, cycle(self._clients[:whole_rounds]))
+        elif self._is_loading:
+            for client in self._clients[: table.client_count(len(self._nodes))]:
+                self._pools[client.home].idle.remove(client)
+                self._continue(client)
+
+    def script(self, invocation: Invocation) -> None:
+        """Send one operation now. If it names no node, the nodes take turns."""
+        self._submit(Due(invocation, self._wire.now_ns()), self._nodes[self.tally.invoked % len(self._nodes)])
 
     def end_load(self) -> None:
-        """Invoke nothing more; what is under way may still end."""
-        self._loading = False
+        """Let no further operation become due. Those under way may still end."""
+        self._is_loading = False
 
     def begin_final(self) -> None:
-        """Invoke the final reads and audits, one after another on each client that is idle."""
-        self._idle.extend(self.clients[self._table.clients :])
+        """Send the final reads, one after another on each client of the experiment file."""
         self._finals.extend((invocation, FINAL_TRIES) for invocation in self._workload.final())
-        while self._finals and self._idle:
-            self._invoke_final(self._idle.popleft())
+        for client in self._clients[: self._regular]:
+            if self._finals and client.invocation is None:
+                self._pools[client.home].idle.remove(client)
+                self._continue(client)
 
     @property
     def is_quiet(self) -> bool:
-        """Whether no operation is under way and none is left to invoke."""
-        return not self._finals and all(client.invocation is None for client in self.clients)
+        """Whether no operation is under way and none is left to send."""
+        return not self._finals and all(client.invocation is None for client in self._clients)
 
-    def script(self, invocation: Invocation) -> None:
-        """Invoke a scripted operation now, on an idle client of its node if there is one."""
-        near = [client for client in self._idle if client.home == invocation.node]
-        client = near[0] if near else (self._idle[0] if self._idle else None)
-        if client is None:
-            self._miss(invocation.f)
-            return
-        self._idle.remove(client)
-        self._invoke(client, invocation)
+    # What the router reports and asks.
+
+    def of(self, client_id: str) -> Client | None:
+        """Return the client that has or had this name on the network."""
+        return self._by_id.get(client_id)
 
     def receive(self, client_id: str, body: bytes) -> bool:
-        """Take an answer; False where nobody waits for it any longer."""
-        client = self.of(client_id)
-        reply = msgspec.json.decode(body)
-        if (
-            client is None
-            or client.id != client_id
-            or client.invocation is None
-            or reply.get("in_reply_to") != client.msg_id
-        ):
+        """Take a reply. Return False if the client no longer waits for it."""
+        client, reply = self._by_id[client_id], msgspec.json.decode(body)
+        if client.id != client_id or client.invocation is None or reply.get("in_reply_to") != client.msg_id:
             return False
-        outcome = self._outcome(client.invocation, reply)
-        if outcome.type == "fail" and self._goes_elsewhere(client, reply):
-            return True
-        self._complete(client, outcome)
+        outcome = outcome_of(self._workload, client.invocation, reply)
+        if outcome.type != "info":
+            self._last_reply_ns[client.node] = self._wire.now_ns()
+            self._silent.discard(client.node)
+        if not (outcome.type == "fail" and self._retry_elsewhere(client, reply)):
+            self._complete(client, outcome)
         return True
 
-    def node_died(self, node: str) -> None:
-        """End what a node was asked before it died, where clients hang up: it may have happened."""
-        for client in self.clients if self._table.hang_up else ():
-            if client.node == node and client.invocation is not None and not _is_unheard(client):
-                self._complete(client, self._unanswered(client.invocation, "connection-broken"))
-
-    def node_was_dead(self, client_id: str) -> None:
-        """Take note that a request came to a dead node alone: where clients hang up it fails when that is back."""
-        client = self.of(client_id)
-        if self._table.hang_up and client is not None and client.id == client_id and client.invocation is not None:
-            client.unheard = (client_id, client.msg_id)
-
-    def node_is_back(self, node: str) -> None:
-        """End what was asked of a node while it was dead."""
-        for client in self.clients:
-            if _is_unheard(client) and client.node == node and client.invocation is not None:
-                self._complete(client, Outcome("fail", error=["connection-refused"]))
-
     def has_asked(self, client_id: str, msg_id: int | None) -> bool:
-        """Return whether this client ever sent a request of that msg_id; True where it is too long ago to tell."""
+        """Return whether this client ever sent a request with that msg_id; True if it is too long ago to tell."""
         client = self.of(client_id)
         return client is None or client.id != client_id or (msg_id is not None and 0 < msg_id <= client.msg_id)
 
-    def _schedule_arrival(self, last_ns: int) -> None:
-        assert self._table.rate is not None, "an arrival needs a rate"
-        due_ns = last_ns + round(self._random.expovariate(self._table.rate / self._table.burst) * 1e9)
-        self._wire.call_at(due_ns, lambda: self._arrive(due_ns))
+    def node_died(self, node: str) -> None:
+        """With `hang_up`, end the operations that the node had received."""
+        for client in self._waiting_for(node) if self._table.hang_up else ():
+            if not client.is_refused:
+                self._give_up(client, "connection-broken")
 
-    def _arrive(self, due_ns: int) -> None:
-        if not self._loading:
-            return
-        self._schedule_arrival(due_ns)
-        busy: set[str] = set()
-        for _ in range(self._table.burst):
-            if not self._idle:
-                self._miss("")
-                continue
-            client = next((one for one in self._idle if one.home not in busy), self._idle[0])
-            busy.add(client.home)
-            self._idle.remove(client)
-            self._invoke_next(client)
+    def node_was_dead(self, client_id: str, msg_id: int | None) -> None:
+        """With `hang_up`, note that the only copy of a request reached a node that was down."""
+        client = self.of(client_id)
+        if self._table.hang_up and client is not None and (client.id, client.msg_id) == (client_id, msg_id):
+            client.is_refused = True
 
-    def _miss(self, f: str) -> None:
-        self.tally.missed += 1
-        self._wire.missed(f)
+    def node_is_back(self, node: str) -> None:
+        """End the operations that were sent to a node while it was down."""
+        for client in self._waiting_for(node):
+            if client.is_refused:
+                self._give_up(client)
 
-    def _invoke_next(self, client: Client) -> None:
-        invocation = self._workload.next(client.number, self._random)
+    # From the time an operation is due until a client has it.
+
+    def _schedule_arrival(self, times: Iterator[int], turns: Iterator[Client]) -> None:
+        due_ns = next(times)
+
+        def arrive() -> None:
+            if self._is_loading:
+                self._schedule_arrival(times, turns)
+                for _ in range(self._table.burst):
+                    self._arrive(due_ns, next(turns))
+
+        self._wire.call_at(due_ns, arrive)
+
+    def _arrive(self, due_ns: int, turn: Client) -> None:
+        """Choose the operation that is due at the node whose turn it is."""
+        invocation = self._workload.next(turn.number, self._random)
         if invocation is None:
-            self._idle.append(client)
+            return
+        due, lag_ns = Due(invocation, due_ns), self._wire.now_ns() - due_ns
+        self.tally.lagged += lag_ns > min(MAX_LAG_NS, self._timeout_ns)
+        self.tally.max_lag_ns = max(self.tally.max_lag_ns, lag_ns)
+        if lag_ns > self._timeout_ns:
+            self._skip(due, turn.home, BEHIND)
+        elif self._is_held_back(invocation.f, turn.home):
+            self._skip(due, turn.home, SILENT_NODE)
         else:
-            self._invoke(client, invocation)
+            self._submit(due, turn.home)
 
-    def _invoke_final(self, client: Client) -> None:
-        invocation, client.tries_left = self._finals.popleft()
-        self._invoke(client, invocation)
+    def _is_held_back(self, f: str, node: str) -> bool:
+        """Return whether a silent node already has an ambiguous operation. One is enough to notice its return."""
+        if f not in self._workload.ambiguous or node not in self._silent:
+            return False
+        return any(client.invocation and client.invocation.f == f for client in self._waiting_for(node))
 
-    def _invoke(self, client: Client, invocation: Invocation) -> None:
-        client.invocation = invocation
-        client.node = invocation.node or client.home
+    def _submit(self, due: Due, home: str) -> None:
+        """Give an operation to a client of the node that it names, or else of `home`."""
+        if due.invocation.node in self._pools:
+            home = str(due.invocation.node)
+        pool = self._pools[home]
+        if pool.idle:
+            self._invoke(pool.idle.popleft(), due)
+        elif pool.spare:
+            self._invoke(pool.spare.pop(), due)
+        elif pool.size < self._table.max_clients // len(self._nodes):
+            self._invoke(self._add_client(home), due)
+        else:
+            pool.backlog.append(due)
+
+    def _skip(self, due: Due, home: str, why: str) -> None:
+        """Record an operation that was due but is not sent. It has failed for certain."""
+        nobody = Client(-1, next(self._processes), home, node=due.invocation.node or home, invocation=due.invocation)
+        self._record_invocation(nobody, due)
+        self._record_outcome(nobody, Outcome("fail", error=[NOT_SENT, why]))
+
+    def _add_client(self, home: str) -> Client:
+        client = Client(len(self._clients), next(self._processes), home)
+        self._clients.append(client)
+        self._by_id[client.id] = client
+        self._pools[home].size += 1
+        return client
+
+    def _continue(self, client: Client) -> None:
+        """Give a free client its next operation, or return it to its pool."""
+        pool, now_ns = self._pools[client.home], self._wire.now_ns()
+        while pool.backlog and pool.backlog[0].time_ns + self._timeout_ns <= now_ns:
+            self._skip(pool.backlog.popleft(), client.home, NO_CLIENT)
+        is_closed_loop = self._is_loading and self._table.rate is None
+        if pool.backlog:
+            self._invoke(client, pool.backlog.popleft())
+        elif self._finals:
+            final, client.tries_left = self._finals.popleft()
+            self._invoke(client, Due(final, now_ns))
+        elif is_closed_loop and (invocation := self._workload.next(client.number, self._random)):
+            self._invoke(client, Due(invocation, now_ns))
+        elif client.number < self._regular:
+            pool.idle.append(client)
+        else:
+            pool.spare.append(client)
+
+    # One operation.
+
+    def _invoke(self, client: Client, due: Due) -> None:
+        client.invocation = due.invocation
+        client.node = due.invocation.node or client.home
+        # A whole timeout from now: an answer that is too late for availability still helps the checks.
         client.deadline_ns = self._wire.now_ns() + self._timeout_ns
-        client.deadline = self._wire.call_at(client.deadline_ns, lambda: self._timed_out(client))
-        if not invocation.final:
-            self.tally.invoked += 1
-        self._record(client, "invoke", invocation.value)
-        self._ask(client)
+        client.timer = self._wire.call_at(client.deadline_ns, lambda: self._time_out(client))
+        self._record_invocation(client, due)
+        self._send(client)
 
-    def _ask(self, client: Client) -> None:
-        assert client.invocation is not None, "only a client with an operation asks"
+    def _send(self, client: Client) -> None:
+        assert client.invocation is not None, "only a client with an operation sends"
         client.msg_id += 1
+        client.is_refused = False
         body = self._workload.request(client.invocation) | {"msg_id": client.msg_id}
         self._wire.send(client.id, client.node, body)
 
-    def _outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
-        if reply.get("type") == "error":
-            return self._refusal(invocation, reply)
-        if reply.get("type") not in {f"{self._workload.request(invocation)['type']}_ok", f"{invocation.f}_ok"}:
-            found = f"is not a {reply['type']}" if reply.get("type") else "has no type"
-            return Outcome("info", error=["malformed", f"the answer to {invocation.f} {found}"])
-        try:
-            return self._workload.outcome(invocation, reply)
-        except KeyError as error:
-            return Outcome("info", error=["malformed", f"a {reply.get('type')} without {error}"])
-        except ValueError as error:
-            return Outcome("info", error=["malformed", str(error)])
-        except (AttributeError, TypeError):
-            shown = msgspec.json.encode(reply).decode()[:LONGEST_SHOWN]
-            return Outcome("info", error=["malformed", f"a {reply['type']} of another form than expected: {shown}"])
-
-    def _refusal(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
-        """Return what an error means: that the operation did not happen, or that nobody knows."""
-        code = reply.get("code")
-        if type(code) is not int:
-            return Outcome("info", error=["malformed", f"an error whose code is {str(code)[:60]}"])
-        is_absence = code == ErrorCode.KEY_DOES_NOT_EXIST and invocation.f == "read"
-        if is_absence and (absent := self._workload.absent(invocation)) is not None:
-            return absent
-        is_definite = code in ErrorCode._value2member_map_ and code not in INDEFINITE
-        return Outcome("fail" if is_definite else "info", error=[error_name(code), str(reply.get("text", ""))])
-
-    def _goes_elsewhere(self, client: Client, reply: dict[str, Any]) -> bool:
-        """Try the hinted or the next node with a refused operation, if the options say so and time is left."""
-        if self._workload_retry != "elsewhere" or reply.get("code") != ErrorCode.TEMPORARILY_UNAVAILABLE:
-            return False
+    def _retry_elsewhere(self, client: Client, reply: dict[str, Any]) -> bool:
+        """Send a refused operation to the leader or the next node, if the file says so. Return whether it did."""
         assert client.invocation is not None, "a refused client has an operation"
-        if client.invocation.node is not None:
+        may_move = self._table.options.get("retry") == "elsewhere" and client.invocation.node is None
+        if not may_move or reply.get("code") != ErrorCode.TEMPORARILY_UNAVAILABLE:
             return False
-        hint = reply.get("leader")
-        if hint in self._nodes and hint != client.node:
-            client.node = hint
-            self._ask(client)
+        leader = reply.get("leader")
+        if leader in self._nodes and leader != client.node:
+            client.node = leader
+            self._send(client)
             return True
-        client.node = self._nodes[(self._nodes.index(client.node) + 1) % len(self._nodes)]
-        at_ns = self._wire.now_ns() + ELSEWHERE_PAUSE_NS
-        if at_ns >= client.deadline_ns:
+        retry_ns = self._wire.now_ns() + RETRY_PAUSE_NS
+        if retry_ns >= client.deadline_ns:
             return False
-        msg_id = client.msg_id
-        self._wire.call_at(at_ns, lambda: self._ask(client) if client.msg_id == msg_id and client.invocation else None)
+        client.node = self._nodes[(self._nodes.index(client.node) + 1) % len(self._nodes)]
+        refused = client.process, client.msg_id
+        self._wire.call_at(retry_ns, lambda: self._send(client) if (client.process, client.msg_id) == refused else None)
         return True
 
-    @property
-    def _workload_retry(self) -> str:
-        return str(self._table.options.get("retry", "no"))
+    def _time_out(self, client: Client) -> None:
+        if not client.is_refused and self._last_reply_ns[client.node] <= client.deadline_ns - self._timeout_ns:
+            self._silent.add(client.node)
+        self._give_up(client)
 
-    def _timed_out(self, client: Client) -> None:
-        if client.invocation is not None:
-            self._complete(client, self._unanswered(client.invocation, "net-timeout"))
-
-    def _unanswered(self, invocation: Invocation, why: str) -> Outcome:
-        """Return how an operation ends that nobody answers: it may have happened, unless that would do nothing."""
-        return Outcome("fail" if invocation.f in self._workload.idempotent else "info", error=[why])
+    def _give_up(self, client: Client, error: str = "net-timeout") -> None:
+        assert client.invocation is not None, "only an operation under way can be given up"
+        if client.is_refused:
+            self._complete(client, Outcome("fail", error=["connection-refused"]))
+        else:
+            self._complete(client, outcome_without_reply(self._workload, client.invocation, error))
 
     def _complete(self, client: Client, outcome: Outcome) -> None:
-        assert client.invocation is not None, "only an operation under way can end"
-        client.deadline.cancel()
-        following = self._workload.ended(client.invocation, outcome)
-        value = outcome.value if outcome.type == "ok" else client.invocation.value
-        self._record(client, outcome.type, value, outcome.error)
-        if not client.invocation.final:
+        client.timer.cancel()
+        self._record_outcome(client, outcome)
+        client.invocation = None
+        client.msg_id += 1  # A late reply to this operation must not match the next one.
+        if outcome.type == "info":
+            client.process, client.msg_id = next(self._processes), 0
+            self._by_id[client.id] = client
+        self._continue(client)
+
+    def _waiting_for(self, node: str) -> list[Client]:
+        return [client for client in self._clients if client.invocation is not None and client.node == node]
+
+    # The history.
+
+    def _record_invocation(self, client: Client, due: Due) -> None:
+        self.tally.invoked += not due.invocation.final
+        row = self._row(client, "invoke", due.invocation.value)
+        row.waited = row.time - due.time_ns
+        self._wire.operation(row)
+
+    def _record_outcome(self, client: Client, outcome: Outcome) -> None:
+        """Record how an operation ended, and queue the final reads that follow from it."""
+        invocation = client.invocation
+        assert invocation is not None, "only an operation under way can end"
+        following = self._workload.ended(invocation, outcome)
+        value = outcome.value if outcome.type == "ok" else invocation.value
+        row = self._row(client, outcome.type, value, outcome.error)
+        row.refused = row.error is not None and row.error[0] in self._workload.refusals.get(row.f, ())
+        self._wire.operation(row)
+        if not invocation.final:
+            self.tally.answered += row.is_answer
             self.tally.outcomes[outcome.type] += 1
         elif outcome.type != "ok" and client.tries_left > 1:
-            self._finals.append((client.invocation, client.tries_left - 1))
+            self._finals.append((invocation, client.tries_left - 1))
         if following is not None:
             self._finals.append((following, FINAL_TRIES))
-        client.invocation = None
-        client.msg_id += 1  # A late answer to what has just ended must not answer what comes next.
-        if outcome.type == "info":
-            self._retire(client)
-        self._go_on(client)
 
-    def _retire(self, client: Client) -> None:
-        client.process += len(self.clients)
-        client.id, client.msg_id = f"c{client.process + 1}", 0
-
-    def _go_on(self, client: Client) -> None:
-        if self._finals:
-            self._invoke_final(client)
-        elif self._loading and self._table.rate is None and not self._table.script:
-            self._invoke_next(client)
-        else:
-            self._idle.append(client)
-
-    def _record(self, client: Client, kind: str, value: Any, error: list[Any] | None = None) -> None:
+    def _row(self, client: Client, kind: str, value: Any, error: list[Any] | None = None) -> Operation:
         assert client.invocation is not None, "a row belongs to an operation"
-        row = Operation(
-            index=self._index,
+        return Operation(
+            index=next(self._rows),
             time=self._wire.now_ns(),
             process=client.process,
             type=kind,
@@ -332,10 +386,3 @@ class Clients:
             client=client.id,
             final=client.invocation.final,
         )
-        self._index += 1
-        self._wire.operation(row)
-
-
-def _is_unheard(client: Client) -> bool:
-    """Return whether what a client waits for came to a dead node, and to nobody else: it has not happened."""
-    return client.unheard == (client.id, client.msg_id)

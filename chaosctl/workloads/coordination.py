@@ -1,7 +1,7 @@
 """The workload `lock`: clients acquire a lock and release it."""
 
-from collections import Counter
-from itertools import count
+from collections import Counter, defaultdict
+from itertools import chain, count
 from random import Random
 from typing import Any, ClassVar
 
@@ -28,17 +28,18 @@ class Lock(workload.Workload):
 
     Options = LockOptions
     operations: ClassVar[tuple[str, ...]] = ("acquire", "release")
+    refusals: ClassVar[dict[str, tuple[str, ...]]] = dict.fromkeys(operations, workload.CONDITION_FAILED)
 
     def __init__(self, options: LockOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
         super().__init__(options, nodes, placement)
         self._acquired: Counter[int] = Counter()
-        self._owners: dict[str, str] = {}  # By client: who holds the lock, or may hold it.
+        self._owners: defaultdict[str, list[str]] = defaultdict(list)  # By client: who may hold the lock.
 
     def next(self, client: int, random: Random) -> Invocation | None:  # noqa: ARG002 - nothing is left to chance.
         """Return a release of what the client holds or may hold, or else an acquire."""
         name = f"c{client + 1}"
-        if name in self._owners:
-            return self.scripted("release", self._owners[name])
+        if self._owners[name]:
+            return self.scripted("release", self._owners[name].pop(0))
         self._acquired[client] += 1
         return self.scripted("acquire", f"{name}-{self._acquired[client]}")
 
@@ -62,14 +63,15 @@ class Lock(workload.Workload):
         owner = invocation.value["owner"]
         client = owner.partition("-")[0]
         is_released = outcome.type == "ok" or (outcome.error or [""])[0] in NOT_ITS_OWNER
-        if invocation.f == "acquire" and outcome.type != "fail":
-            self._owners[client] = owner
-        elif invocation.f == "release" and is_released:
-            self._owners.pop(client, None)
+        may_hold = outcome.type != "fail" if invocation.f == "acquire" else not is_released
+        self._owners[client] = [other for other in self._owners[client] if other != owner]
+        if may_hold:
+            self._owners[client].append(owner)
 
     def final(self) -> list[Invocation]:
         """Return a release of everything that is still held, for a service that goes on."""
-        return [Invocation("release", {"owner": owner}, final=True) for owner in self._owners.values()]
+        owners = chain.from_iterable(self._owners.values())
+        return [Invocation("release", {"owner": owner}, final=True) for owner in owners]
 
 
 # The workload `queue`: messages go into a queue and come out of it. In the end, clients empty the queue.
@@ -90,6 +92,7 @@ class Queue(workload.Workload):
 
     Options = QueueOptions
     operations: ClassVar[tuple[str, ...]] = ("enqueue", "dequeue")
+    ambiguous: ClassVar[frozenset[str]] = frozenset({"dequeue"})
 
     def __init__(self, options: QueueOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
         super().__init__(options, nodes, placement)

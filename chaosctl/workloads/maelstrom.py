@@ -186,6 +186,7 @@ class GCounter(Growing):
     """Clients `add` 0 to 4 to one counter, and `read` it."""
 
     field = "delta"
+    ambiguous: ClassVar[frozenset[str]] = frozenset({"add"})
     lowest: ClassVar[int] = 0
 
     def update(self, random: Random) -> int:

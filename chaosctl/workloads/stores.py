@@ -33,6 +33,7 @@ class KeyValue(workload.Workload):
 
     Options = KeyValueOptions
     operations: ClassVar[tuple[str, ...]] = ("read", "write", "cas")
+    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"cas": workload.CONDITION_FAILED}
     idempotent: ClassVar[frozenset[str]] = frozenset({"read"})
 
     def __init__(self, options: KeyValueOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
@@ -188,6 +189,7 @@ class Counter(Mergeable):
     """Clients `increment` counters up and down, and `read` them."""
 
     operations: ClassVar[tuple[str, ...]] = ("read", "increment")
+    ambiguous: ClassVar[frozenset[str]] = frozenset({"increment"})
 
     def next(self, client: int, random: Random) -> Invocation | None:  # noqa: ARG002 - all clients do the same.
         """Return a read or an increment."""
@@ -225,6 +227,7 @@ class _Txn(workload.Workload):
 
     Options = TxnOptions
     operations: ClassVar[tuple[str, ...]] = ("txn",)
+    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"txn": workload.CONDITION_FAILED}
     write: ClassVar[str]
 
     def __init__(self, options: TxnOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:

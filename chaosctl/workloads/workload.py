@@ -14,6 +14,12 @@ Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 Count = Annotated[int, msgspec.Meta(ge=1)]
 """How many there are of something that clients can't do without."""
 
+CONDITION_FAILED = ("precondition-failed", "key-does-not-exist", "key-already-exists", "txn-conflict")
+"""Errors that say that the data did not allow an operation."""
+
+BUSINESS_REFUSAL = (*CONDITION_FAILED, "abort")
+"""Errors that also cover a rule of the application, such as a lack of funds."""
+
 
 class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=True):
     """Options of a workload with their defaults. The text below each option says what it does."""
@@ -60,6 +66,11 @@ class Workload:
     Options: ClassVar[type[Options]] = Options
     operations: ClassVar[tuple[str, ...]]
     idempotent: ClassVar[frozenset[str]] = frozenset()
+    refusals: ClassVar[dict[str, tuple[str, ...]]] = {}
+    """By operation, the errors with which a healthy system refuses it. They are answers, and no outage."""
+    ambiguous: ClassVar[frozenset[str]] = frozenset()
+    """Operations whose effect no later read can identify. Each one without an answer weakens the checks, so clients
+    send only one at a time to a node that has stopped answering."""
 
     def __init__(self, options: Any, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
         self.options = options

@@ -16,7 +16,7 @@ from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import terms_of
 from chaosctl.history.phases import Phases
 from chaosctl.history.records import Operation
-from chaosctl.metrics.service import Window, availability_windows
+from chaosctl.metrics.demand import Window, availability_windows
 from chaosctl.reports.words import number, plain, time_text, value_text
 
 # From run time to a place in a picture. Every picture of a run is as wide, so that they stand under one another.

@@ -1,0 +1,134 @@
+"""What clients saw: availability, latency and throughput. Every run has these metrics, whatever the system.
+
+`demand.py` decides which operations count, in which phase, and with which weight.
+"""
+
+from bisect import bisect_left
+from collections import Counter
+from itertools import accumulate
+from typing import ClassVar, NamedTuple
+
+from chaosctl.history.phases import ALL
+from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.metrics.demand import Sample, Slice, demand_of, slices_of
+from chaosctl.metrics.metric import Observed, Value
+
+
+class Availability:
+    """Share of the operations that were due and got an answer within the timeout.
+
+    A correct refusal, such as a cas with a wrong old value, is an answer. An operation that could not be sent is not.
+    Without a `rate`, it is the share of the clients' time. The overall value covers `duration`.
+    """
+
+    unit: ClassVar[str] = "share"
+    better: ClassVar[str] = "higher"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return a share for each slice in which an operation was due."""
+        values = []
+        for part, samples in demand_of(observed.recording).by_slice.items():
+            available = sum(sample.weight for sample in samples if sample.is_available(part))
+            values.append(Value(available / sum(sample.weight for sample in samples), len(samples), *part))
+        return values
+
+
+class Operations:
+    """Operations by result: ok, failed or indeterminate. Final reads do not count."""
+
+    unit: ClassVar[str] = "operations"
+    better: ClassVar[str] = ""
+    dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return three counts for each slice in which an operation was due."""
+        values = []
+        for part, samples in demand_of(observed.recording).by_slice.items():
+            outcomes = {sample.call.invoked.index: sample.call.outcome for sample in samples}
+            counts = Counter(outcomes.values())
+            values += [Value(counts[kind], len(outcomes), *part, {"type": kind}) for kind in ("ok", "fail", "info")]
+        return values
+
+
+class Throughput:
+    """Successful operations per second, counted when they complete."""
+
+    unit: ClassVar[str] = "1/s"
+    better: ClassVar[str] = "higher"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase", "f", "node")
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return a rate for each slice in which an operation was due."""
+        demand, phases = demand_of(observed.recording), observed.phases
+        groups = Counter(
+            (call.ended_ns < phases.duration_ns, phases.phase(call.ended_ns), call.invoked.f, call.invoked.node)
+            for call in demand.calls
+            if call.outcome == "ok" and call.ended_ns < phases.end_ns
+        )
+        completed = Counter[Slice]()
+        for (is_in_duration, phase, f, node), count in groups.items():
+            completed.update(dict.fromkeys(slices_of((ALL, phase) if is_in_duration else (phase,), "", f, node), count))
+        values = []
+        for part, samples in demand.by_slice.items():
+            length_ns = sum(end - max(start, demand.started_ns) for start, end in phases.spans(part.phase))
+            if length_ns > 0 and not part.side:
+                values.append(Value(completed[part] * 1e9 / length_ns, len(samples), *part))
+        return values
+
+
+class LatencyP50:
+    """Median time from when an operation was due until its answer.
+
+    Operations without an answer lower `availability` instead. Without a `rate`, each answer weighs as much as it took.
+    """
+
+    unit: ClassVar[str] = "ms"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
+    percent: ClassVar[int] = 50
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return a latency for each slice in which an operation was answered."""
+        return [
+            Value(latencies.percentile(self.percent) / 1e6, len(latencies.sorted_ns), *part)
+            for part, latencies in _latencies_by_slice(observed.recording).items()
+            if latencies.sorted_ns
+        ]
+
+
+class LatencyP95(LatencyP50):
+    """95 % of the answers were at least as fast."""
+
+    percent: ClassVar[int] = 95
+
+
+class LatencyP99(LatencyP50):
+    """99 % of the answers were at least as fast."""
+
+    percent: ClassVar[int] = 99
+
+
+class LatencyMax(LatencyP50):
+    """Latency of the slowest answer."""
+
+    percent: ClassVar[int] = 100
+
+
+class _Latencies(NamedTuple):
+    sorted_ns: list[int]
+    cumulative_weights: list[int]
+
+    @classmethod
+    def of(cls, samples: list[Sample]) -> "_Latencies":
+        answers = sorted((sample.call.latency_ns, sample.weight) for sample in samples if sample.call.is_answered)
+        return cls([latency_ns for latency_ns, _ in answers], list(accumulate(weight for _, weight in answers)))
+
+    def percentile(self, percent: int) -> int:
+        """Return the percentile by nearest rank, so that it is always a latency that was measured."""
+        return self.sorted_ns[bisect_left(self.cumulative_weights, percent * self.cumulative_weights[-1] / 100)]
+
+
+@worked_out_once
+def _latencies_by_slice(recording: Recording) -> dict[Slice, _Latencies]:
+    return {part: _Latencies.of(samples) for part, samples in demand_of(recording).by_slice.items()}

@@ -1,0 +1,197 @@
+"""The demand on a system: every operation that was due, with its phase, its side and its weight.
+
+All availability and latency numbers, in metrics and in charts, are computed from these samples. The rules:
+
+- With a rate, each operation is one sample. Without one, an operation weighs as much as it kept its client busy.
+  Otherwise a thousand fast refusals would outweigh one long hang.
+- An operation belongs to the time at which it was due. If a fault catches it under way, it belongs to that fault.
+- An answer after the end of a fault is no success during the fault, unless the node gave answers of that latency all
+  along.
+- The start of a cluster is no outage: operations that failed before its first answer are left out.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from statistics import median_low
+from typing import NamedTuple
+
+from chaosctl.history.calls import Call, load_of
+from chaosctl.history.phases import ALL, FAULTS, Phases
+from chaosctl.history.recording import Recording, worked_out_once
+
+SLOW_FACTOR = 4
+"""An answer is slow if it takes this many times the median latency of its kind of operation without faults."""
+
+MAX_START_SHARE = 0.5
+"""A system that gives no answer in this share of the duration is not starting. It is unavailable."""
+
+
+class Slice(NamedTuple):
+    """A selection of operations. An empty string selects all sides, operations or nodes."""
+
+    phase: str = ALL
+    side: str = ""
+    f: str = ""
+    node: str = ""
+
+
+class Sample(NamedTuple):
+    """An operation that was due. Without a rate: the part of an operation between two starts or ends of faults."""
+
+    call: Call
+    time_ns: int
+    weight: int
+    """1 with a rate, else the length of this part in nanoseconds."""
+    phase: str
+    side: str
+    outlasted_fault: bool
+    """Whether the answer had to wait for the end of a fault."""
+
+    def is_available(self, part: Slice) -> bool:
+        """Return whether it counts as a success in a slice. A side exists only during its fault."""
+        return self.call.in_time and not (self.outlasted_fault and (part.phase == FAULTS or part.side))
+
+
+class Demand:
+    """The samples of one run. Use `demand_of`, which builds them once."""
+
+    def __init__(self, recording: Recording) -> None:
+        self.phases = Phases.of(recording)
+        self.is_weighted = recording.declared.is_closed_loop
+        load = sorted(load_of(recording), key=lambda call: call.due_ns)
+        self.started_ns = _started_ns(load, self.phases)
+        """When the system had started. 0 if no operation failed before that."""
+        self.calls = [call for call in load if call.in_time or call.due_ns >= self.started_ns]
+        """The operations that count, in the order in which they were due."""
+        self._slow_ns = _slow_latencies(self.calls, self.phases)
+        self._starts = sorted(fault.start_ns for fault in self.phases.occurrences)
+        self._ends = sorted(fault.end_ns for fault in self.phases.occurrences if fault.start_ns < fault.end_ns)
+        self._edges = sorted({*self._starts, *self._ends, self.phases.duration_ns})
+        self._slowest_in_fault = self._slowest_answers_in_faults()
+        self.samples = [sample for call in self.calls for sample in self._samples_of(call)]
+        self.by_slice = self._sliced()
+
+    def is_affected(self, call: Call) -> bool:
+        """Return whether an operation got no answer in time, or a slow one."""
+        return not call.in_time or call.latency_ns > self._slow_ns[call.invoked.f]
+
+    def _samples_of(self, call: Call) -> Iterator[Sample]:
+        start_ns = self.charged_at(call)
+        if not self.is_weighted:
+            yield self._sample(call, start_ns, 1)
+            return
+        crossed = self._edges[bisect_right(self._edges, start_ns) : bisect_left(self._edges, call.ended_ns)]
+        for from_ns, until_ns in pairwise([start_ns, *crossed, call.ended_ns]):
+            if from_ns == start_ns or self.is_affected(call):
+                yield self._sample(call, from_ns, max(1, until_ns - from_ns))
+
+    def charged_at(self, call: Call) -> int:
+        """Return when an operation was due, or the start of the fault that caught it before it was slow."""
+        fault_ns = _next_after(self._starts, call.due_ns)
+        if fault_ns is None or fault_ns > call.ended_ns or not self.is_affected(call):
+            return call.due_ns
+        return fault_ns if fault_ns - call.due_ns <= self._slow_ns[call.invoked.f] else call.due_ns
+
+    def _sample(self, call: Call, time_ns: int, weight: int) -> Sample:
+        node, counted_at_ns, outlasted_fault = call.invoked.node, time_ns, False
+        end_ns = self._fault_end_after(time_ns)
+        if end_ns is not None and call.in_time and call.ended_ns >= end_ns:
+            is_as_all_along = call.latency_ns <= 2 * self._slowest_in_fault[node, end_ns]
+            outlasted_fault = not is_as_all_along and self.is_affected(call)
+            if not is_as_all_along and not outlasted_fault:
+                counted_at_ns = end_ns  # It was due so late that it says nothing about the fault.
+        phase, side = self.phases.phase(counted_at_ns), self.phases.side(node, counted_at_ns)
+        return Sample(call, time_ns, weight, phase, side or "", outlasted_fault)
+
+    def _fault_end_after(self, time_ns: int) -> int | None:
+        """Return when the next fault ends, if one is active at this time."""
+        return _next_after(self._ends, time_ns) if self.phases.phase(time_ns) == FAULTS else None
+
+    def _slowest_answers_in_faults(self) -> defaultdict[tuple[str, int], int]:
+        """Return the highest latency of operations that began and ended during a fault, by node and fault's end."""
+        slowest: defaultdict[tuple[str, int], int] = defaultdict(int)
+        for call in self.calls:
+            end_ns = self._fault_end_after(call.due_ns)
+            if end_ns is not None and call.in_time and call.ended_ns < end_ns:
+                slowest[call.invoked.node, end_ns] = max(slowest[call.invoked.node, end_ns], call.latency_ns)
+        return slowest
+
+    def _sliced(self) -> dict[Slice, list[Sample]]:
+        """Return the samples of every slice that has some."""
+        groups: defaultdict[tuple[tuple[str, ...], str, str, str], list[Sample]] = defaultdict(list)
+        for sample in self.samples:
+            phases: tuple[str, ...] = (
+                (ALL, sample.phase) if sample.time_ns < self.phases.duration_ns else (sample.phase,)
+            )
+            groups[phases, sample.side, sample.call.invoked.f, sample.call.invoked.node].append(sample)
+        slices: defaultdict[Slice, list[Sample]] = defaultdict(list)
+        for (phases, side, f, node), samples in groups.items():
+            for part in slices_of(phases, side, f, node):
+                slices[part] += samples
+        return dict(slices)
+
+
+@worked_out_once
+def demand_of(recording: Recording) -> Demand:
+    """Return the demand of a run."""
+    return Demand(recording)
+
+
+def slices_of(phases: Sequence[str], side: str, f: str, node: str) -> list[Slice]:
+    """Return the slices that contain an operation, the widest first."""
+    places = dict.fromkeys([("", ""), ("", node), (side, "")])
+    return [Slice(phase, side, kind, node) for phase in phases for side, node in places for kind in ("", f)]
+
+
+@dataclass(frozen=True)
+class Window:
+    """The availability in one stretch of the run. `share` is None if no operation was due."""
+
+    start_ns: int
+    end_ns: int
+    share: float | None
+
+
+def availability_windows(recording: Recording, count: int, side: str = "", node: str = "") -> list[Window]:
+    """Return the availability over time in `count` equal windows: of the whole system, one side or one node."""
+    demand = demand_of(recording)
+    end_ns = max(demand.phases.end_ns, 1)
+    edges = [number * end_ns // count for number in range(count + 1)]
+    due, available = [0] * count, [0] * count
+    for sample in demand.samples:
+        if side not in ("", sample.side) or node not in ("", sample.call.invoked.node):
+            continue
+        until_ns = sample.time_ns + sample.weight
+        for number in range(bisect_right(edges, sample.time_ns) - 1, min(count, bisect_left(edges, until_ns))):
+            overlap = min(until_ns, edges[number + 1]) - max(sample.time_ns, edges[number])
+            due[number] += overlap
+            available[number] += overlap * sample.is_available(Slice(sample.phase))
+    return [Window(edges[i], edges[i + 1], available[i] / due[i] if due[i] else None) for i in range(count)]
+
+
+def _started_ns(calls: Sequence[Call], phases: Phases) -> int:
+    """Return the time of the first answer or fault, if operations failed before it and it came soon enough."""
+    answered_ns = min((call.ended_ns for call in calls if call.in_time), default=phases.end_ns)
+    started_ns = min([answered_ns, *(fault.start_ns for fault in phases.occurrences)])
+    has_failures = any(not call.in_time and call.due_ns < started_ns for call in calls)
+    return started_ns if has_failures and started_ns <= MAX_START_SHARE * phases.duration_ns else 0
+
+
+def _slow_latencies(calls: Sequence[Call], phases: Phases) -> defaultdict[str, int]:
+    """Return for each kind of operation the latency (ns) above which an answer is slow; 0 if none is known."""
+    latencies: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
+    for call in calls:
+        if call.in_time and FAULTS not in (phases.phase(call.due_ns), phases.phase(call.ended_ns)):
+            latencies[call.invoked.f, call.invoked.node].append(call.latency_ns)
+    slow_ns: defaultdict[str, int] = defaultdict(int)
+    for (f, _node), of_node in latencies.items():  # The slowest node counts: a follower has to ask its leader.
+        slow_ns[f] = max(slow_ns[f], SLOW_FACTOR * median_low(of_node))
+    return slow_ns
+
+
+def _next_after(times: Sequence[int], time_ns: int) -> int | None:
+    index = bisect_right(times, time_ns)
+    return times[index] if index < len(times) else None

@@ -1,0 +1,143 @@
+"""How long clients went without answers, and how long failures continued after a fault.
+
+An outage of a group of operations starts when the first one is due that fails or hangs. It ends with the group's next
+answer. Each kind of operation and each side of each partition is a group of its own. Otherwise reads that work would
+hide writes that do not, and one side would hide the other.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from typing import ClassVar
+
+from chaosctl.history.calls import Call
+from chaosctl.history.phases import ALL, BEFORE, Span
+from chaosctl.metrics.demand import Demand, Slice, demand_of
+from chaosctl.metrics.metric import Observed, Value
+
+
+class LongestUnavailability:
+    """Longest time in which clients wanted an answer and got none, for the worst operation and side.
+
+    A node that is down while others answer lowers `availability`, but is no outage of the system. Set `side` to a
+    node's name for that node alone. An outage that continues in the grace period counts in full.
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return the longest outage of each slice. `extra` says when the overall one ended."""
+        demand = demand_of(observed.recording)
+        outages = _outages_by_slice(demand)
+        values = []
+        for part, samples in demand.by_slice.items():
+            found = outages[part._replace(phase=ALL)]
+            if part.phase != ALL:
+                found = _clipped(found, demand.phases.spans(part.phase))
+            start_ns, end_ns = max(found, key=lambda span: span[1] - span[0], default=(0, 0))
+            extra = {"end_ns": end_ns} if part == Slice() and found else {}
+            values.append(Value((end_ns - start_ns) / 1e9, len(samples), *part, extra))
+        return values
+
+
+class RecoveryTime:
+    """Time from the end of a fault until operations stop failing or hanging, for the worst fault.
+
+    Faults that overlap count as one. If failures continue until the next fault or the end of the run, the time is a
+    lower bound. An operation that a node never served before the faults, such as a write to a replica, does not count.
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ()
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return the longest time; no value without faults."""
+        demand = demand_of(observed.recording)
+        faults = demand.phases.fault_spans
+        groups = [
+            calls for (f, node), calls in _by_operation_and_node(demand.calls).items() if _serves(demand, f, node)
+        ]
+        if not faults or not groups:
+            return []
+        next_starts = [*(start_ns for start_ns, _ in faults[1:]), None]
+        recoveries = [
+            _recovery(demand, calls, end_ns, next_ns)
+            for (_, end_ns), next_ns in zip(faults, next_starts, strict=True)
+            for calls in groups
+        ]
+        is_unobserved = demand.calls[-1].due_ns < faults[-1][1]
+        extra = {"at_least": True} if is_unobserved or not all(is_over for _, is_over in recoveries) else {}
+        return [Value(max(time_ns for time_ns, _ in recoveries) / 1e9, len(faults), extra=extra)]
+
+
+def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Span]]:
+    """Return the outages of the whole run by operation, side and node. A wider slice has those of its groups."""
+    outages: defaultdict[Slice, list[Span]] = defaultdict(list)
+    by_node = _by_operation_and_node(demand.calls)
+    for (f, node), calls in by_node.items():
+        outages[Slice(f=f, node=node)] = _outages(demand, calls)
+        outages[Slice(node=node)] += outages[Slice(f=f, node=node)]
+    for f in dict.fromkeys(f for f, _ in by_node):
+        calls = [call for call in demand.calls if call.invoked.f == f]
+        outages[Slice(f=f)] = _outages(demand, calls)
+        groups = {side.nodes for side in demand.phases.sides}
+        of_group = {nodes: _outages(demand, [one for one in calls if one.invoked.node in nodes]) for nodes in groups}
+        for side in demand.phases.sides:
+            found = _clipped(of_group[side.nodes], [(side.start_ns, side.end_ns)])
+            for part in (Slice(f=f, side=side.name), Slice(side=side.name), Slice(f=f)):
+                outages[part] += found
+        outages[Slice()] += outages[Slice(f=f)]
+    return outages
+
+
+def _outages(demand: Demand, calls: Sequence[Call]) -> list[Span]:
+    """Return the outages of one group, whose operations are in the order in which they were due."""
+    answers_ns = sorted(call.ended_ns for call in calls if call.is_answered)
+    starts_by_end: dict[int, int] = {}
+    for call in filter(demand.is_affected, calls):
+        due_ns = max(demand.charged_at(call), demand.started_ns)
+        following = bisect_right(answers_ns, due_ns)
+        end_ns = answers_ns[following] if following < len(answers_ns) else max(demand.phases.end_ns, due_ns)
+        if due_ns <= call.ended_ns:
+            starts_by_end.setdefault(end_ns, due_ns)
+        if demand.is_weighted:  # Its client stays blocked, even if an answer to another client was still on its way.
+            for index in range(following, bisect_left(answers_ns, call.ended_ns)):
+                next_ns = answers_ns[index + 1] if index + 1 < len(answers_ns) else demand.phases.end_ns
+                starts_by_end[next_ns] = answers_ns[index]
+    return [(start_ns, end_ns) for end_ns, start_ns in starts_by_end.items() if start_ns < end_ns]
+
+
+def _recovery(demand: Demand, calls: list[Call], fault_end_ns: int, next_fault_ns: int | None) -> tuple[int, bool]:
+    """Return for how long (ns) one operation at one node was affected after a fault, and whether that ended."""
+    until_ns = demand.phases.end_ns + 1 if next_fault_ns is None else next_fault_ns
+    first, last = (bisect_left(calls, time_ns, key=lambda call: call.due_ns) for time_ns in (fault_end_ns, until_ns))
+    after = [call for call in calls[first:last] if demand.charged_at(call) < until_ns]
+    failed = [call for call in after if not call.in_time]
+    recovered_ns = failed[-1].due_ns if failed else fault_end_ns
+    # A node that is still starting lets operations wait: it has recovered with its first answer.
+    answered = next((call for call in after if call.in_time and call.due_ns >= recovered_ns), None)
+    if answered is not None and demand.is_affected(answered):
+        recovered_ns = min(answered.ended_ns, until_ns)
+    return recovered_ns - fault_end_ns, answered is not None or not failed
+
+
+def _serves(demand: Demand, f: str, node: str) -> bool:
+    """Return False if the node failed every such operation before the first fault."""
+    before = demand.by_slice.get(Slice(BEFORE, f=f, node=node))
+    return not before or any(sample.call.in_time for sample in before)
+
+
+def _by_operation_and_node(calls: Iterable[Call]) -> dict[tuple[str, str], list[Call]]:
+    groups: dict[tuple[str, str], list[Call]] = {}
+    for call in calls:
+        groups.setdefault((call.invoked.f, call.invoked.node), []).append(call)
+    return groups
+
+
+def _clipped(outages: Iterable[Span], spans: Sequence[Span]) -> list[Span]:
+    """Return the parts of the outages that lie within the spans."""
+    parts = ((max(start, first), min(end, last)) for start, end in outages for first, last in spans)
+    return [(start_ns, end_ns) for start_ns, end_ns in parts if start_ns < end_ns]
