@@ -1,4 +1,4 @@
-"""The page of one run: the verdict first and why, then what happened over time, then figures and the evidence."""
+"""The page of one run: the verdict, operations and availability over time, the evidence, and the metrics."""
 
 from functools import cache
 from pathlib import Path
@@ -12,9 +12,9 @@ from chaosctl.history.phases import Phases
 from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.drawing import drawing_of
 from chaosctl.reports.evidence import evidence
-from chaosctl.reports.html import timeline
+from chaosctl.reports.html import plots, timeline
 from chaosctl.reports.html.messages import lamports
-from chaosctl.reports.html.timeline import MOST_BANDS, Scale, bands, series
+from chaosctl.reports.html.timeline import MAX_BANDS, Scale, bands
 from chaosctl.reports.lanes import MOST_DRAWN
 from chaosctl.reports.story import story_of
 from chaosctl.reports.words import UNICODE, plain
@@ -29,12 +29,6 @@ def render(run: StoredRun) -> str:
     """Return the page of a run, whole: whatever a node or a file wrote stays text in it."""
     phases = Phases.of(run.recording)
     scale = Scale(0, max(1, phases.end_ns))
-    columns = series(run, phases)
-    found = bands(phases, scale)
-    drawn = [
-        {"name": band.name, "start": band.start_ns / 1e9, "end": max(band.end_ns, band.start_ns + 1) / 1e9}
-        for band in found
-    ]
     story = story_of(run, view="--transcript")
     title = f"{story.word}: {story.name}"
     if run.baseline is not None and run.is_worse:
@@ -48,13 +42,11 @@ def render(run: StoredRun) -> str:
         summary=summary,
         symbols=UNICODE,
         scale=scale,
-        bands=found,
-        bands_left_out=max(0, len(phases.occurrences) - MOST_BANDS),
-        series=columns,
-        sides=phases.named_sides,
-        charts={"columns": columns, "bands": drawn, "end": phases.end_ns / 1e9},
+        bands=bands(phases, scale),
+        bands_left_out=max(0, len(phases.occurrences) - MAX_BANDS),
+        operations=plots.latency_plot(run.recording, scale),
+        availability=plots.availability_rows(run.recording, scale),
         nodes=timeline.nodes(run, phases, scale),
-        clients=timeline.clients(run, scale),
         evidence=_evidence(run, phases),
         folder=plain(str(run.folder)),
     )
@@ -77,9 +69,6 @@ def _environment() -> Environment:
     for name, path in (
         ("page_css", "templates/page.css"),
         ("page_js", "templates/page.js"),
-        ("chart_css", "vendor/uPlot.min.css"),
-        ("chart_js", "vendor/uPlot.iife.min.js"),
-        ("chart_licence", "vendor/uPlot.LICENSE"),
     ):
         environment.globals[name] = Markup((HERE / path).read_text(encoding="utf-8"))  # noqa: S704 - our own files.
     return environment

@@ -1,60 +1,6 @@
 "use strict";
-// Draws the two series with uPlot, and moves about in the pictures of messages. All text is set by the template, not here.
+// Zooms and pans the pictures of messages. All text is set by the template, not here.
 (function () {
-  const data = JSON.parse(document.getElementById("data").textContent);
-  const dark = window.matchMedia("(prefers-color-scheme: dark)");
-  const charts = [];
-  const middles = data.columns.start.map((start, window) => (start + data.columns.end[window]) / 2);
-
-  function colour(name) {
-    return getComputedStyle(document.documentElement).getPropertyValue(name).trim();
-  }
-
-  function bands(u) {
-    const { ctx, bbox } = u;
-    ctx.save();
-    for (const band of data.bands) {
-      const left = Math.max(bbox.left, u.valToPos(band.start, "x", true));
-      const right = Math.min(bbox.left + bbox.width, u.valToPos(band.end, "x", true));
-      if (right < bbox.left || left > bbox.left + bbox.width) continue;
-      ctx.fillStyle = colour("--band");
-      ctx.fillRect(left, bbox.top, Math.max(2, right - left), bbox.height);
-      ctx.strokeStyle = colour("--fault");
-      ctx.setLineDash([3, 3]);
-      ctx.strokeRect(left, bbox.top, Math.max(2, right - left), bbox.height);
-    }
-    ctx.restore();
-  }
-
-  function draw(id, label, unit, lines, scale) {
-    const place = document.getElementById(id);
-    place.textContent = "";
-    const axis = { stroke: colour("--ink"), grid: { stroke: colour("--line"), width: 0.5 }, ticks: { stroke: colour("--line") } };
-    const options = {
-      // Time begins and ends where it does in the pictures of nodes and clients (scale.py); 12 more hold the last time.
-      width: place.clientWidth + 12, height: 190, title: label, padding: [null, place.clientWidth / 100 + 12, null, 0],
-      scales: { x: { time: false, range: [0, data.end] }, y: scale },
-      axes: [{ ...axis, values: (u, ticks) => ticks.map((tick) => tick + " s") },
-             { ...axis, size: Math.max(60, 0.11 * place.clientWidth), values: (u, ticks) => ticks.map((tick) => tick + " " + unit) }],
-      series: [{ label: "s" }, ...lines.map((line) => ({ label: line.label, stroke: colour(line.colour), width: 2, dash: line.dash, spanGaps: false, points: { show: line.points, size: 4 } }))],
-      legend: { live: false, show: lines.length > 1 },
-      hooks: { drawClear: [bands] },
-    };
-    charts.push(new uPlot(options, [middles, ...lines.map((line) => data.columns[line.column])], place));
-  }
-
-  function drawAll() {
-    charts.splice(0).forEach((chart) => chart.destroy());
-    const shares = [{ label: data.columns.majority ? "all nodes" : "ok in time, %", column: "availability", colour: "--lead", points: true }];
-    if (data.columns.majority) shares.push({ label: "majority side", column: "majority", colour: "--ok", points: true },
-      { label: "minority side (dashed)", column: "minority", colour: "--info", dash: [6, 4], points: true });
-    draw("availability", "operations that succeeded in time", "%", shares, { range: [-2, 102] });
-    draw("latency", "latency of successful operations", "ms", [
-      { label: "p50, ms", column: "p50", colour: "--ok", points: true },
-      { label: "p99, ms (dashed)", column: "p99", colour: "--info", dash: [6, 4], points: false },
-    ], { range: (u, low, high) => [0, high ? high * 1.05 : 1] });
-  }
-
   function zoom(svg, factor, pan) {
     const height = Number(svg.dataset.height);
     const [x, , width] = svg.getAttribute("viewBox").split(" ").map(Number);
@@ -90,9 +36,4 @@
   }
   for (const folded of document.querySelectorAll("details")) folded.addEventListener("toggle", showEnds);
   showEnds();
-  drawAll();
-  dark.addEventListener("change", drawAll);
-  window.addEventListener("resize", drawAll);
-  window.addEventListener("beforeprint", drawAll);
-  window.addEventListener("afterprint", drawAll);
 })();

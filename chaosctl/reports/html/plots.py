@@ -1,0 +1,139 @@
+"""Plots of what the clients saw: each operation as a point, and availability over time.
+
+The point plot follows Jepsen's latency-raw.png (jepsen.checker.perf). Coordinates are SVG units: y grows downwards.
+"""
+
+import math
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import groupby
+
+from chaosctl.history.calls import Call, load_of
+from chaosctl.history.recording import Recording
+from chaosctl.history.records import NOT_SENT
+from chaosctl.metrics.demand import Window, availability_windows
+from chaosctl.reports.html.timeline import MAX_LANES, Scale, operation_text
+from chaosctl.reports.words import amount, plain, time_text
+
+RESULTS = {
+    "ok": "ok",
+    "refused": "correctly refused",
+    "late": "answered too late",
+    "info": "indeterminate",
+    "fail": "failed",
+    "not-sent": "not sent",
+}
+"""CSS class and legend of each result, in drawing order: failures lie on top of successes."""
+
+NOT_SENT_Y, TOP_Y, BOTTOM_Y = 8, 26, 216
+"""An operation that was not sent has no latency, so it gets a row above the axis."""
+
+MAX_POINTS_PER_RESULT = 3000
+MIN_WINDOWS, MAX_WINDOWS, OPERATIONS_PER_WINDOW = 10, 220, 3
+
+
+@dataclass(frozen=True)
+class Points:
+    """The operations with one result: how many there are, and (x, y, tooltip) of those that are drawn."""
+
+    result: str
+    label: str
+    count: int
+    drawn: list[tuple[float, float, str]]
+
+
+@dataclass(frozen=True)
+class LatencyPlot:
+    """Operations by due time and latency. `ticks` are (y, label); `timeout_y` is None if it is above the plot."""
+
+    groups: list[Points]
+    ticks: list[tuple[float, str]]
+    timeout_y: float | None
+
+    @property
+    def is_thinned(self) -> bool:
+        """Whether some points stand for several operations."""
+        return any(len(group.drawn) < group.count for group in self.groups)
+
+
+@dataclass(frozen=True)
+class Step:
+    """A time span with one availability, from 0 to 1."""
+
+    x: float
+    width: float
+    share: float
+    text: str
+
+
+def latency_plot(recording: Recording, scale: Scale) -> LatencyPlot:
+    """Return the workload's operations as points, on a logarithmic latency axis of whole decades."""
+    by_result: defaultdict[str, list[Call]] = defaultdict(list)
+    for call in load_of(recording):
+        by_result[_result(call)].append(call)
+    latencies_ns = [call.latency_ns for call in load_of(recording) if call.error != NOT_SENT and call.latency_ns > 0]
+    low = math.floor(math.log10(min(latencies_ns, default=10**6)))
+    high = max(low + 1, math.ceil(math.log10(max(latencies_ns, default=10**6))))
+
+    def y(latency_ns: float) -> float:
+        decades = math.log10(max(latency_ns, 10**low)) - low
+        return round(BOTTOM_Y - decades / (high - low) * (BOTTOM_Y - TOP_Y), 1)
+
+    groups = []
+    for result, label in RESULTS.items():
+        if calls := by_result[result]:
+            points = [
+                (scale.x(call.due_ns), NOT_SENT_Y if result == "not-sent" else y(call.latency_ns), call)
+                for call in calls
+            ]
+            drawn = [(left, top, operation_text(call.invoked, call.completed)) for left, top, call in _thinned(points)]
+            groups.append(Points(result, label, len(calls), drawn))
+    decades_ns = [10**power for power in range(low, high + 1)]
+    ticks = [(y(ns), f"{ns / 1e6:g} ms" if ns < 10**9 else f"{ns / 1e9:g} s") for ns in decades_ns]
+    ticks += [(NOT_SENT_Y, "not sent")] if by_result["not-sent"] else []
+    timeout_ns = recording.declared.timeout * 1e9
+    return LatencyPlot(groups, ticks, y(timeout_ns) if timeout_ns <= 10**high else None)
+
+
+def availability_rows(recording: Recording, scale: Scale) -> list[tuple[str, list[Step]]]:
+    """Return availability over time: of the whole system, then of each node that clients use, the worst if many."""
+    calls = load_of(recording)
+    used = {call.invoked.node for call in calls}
+    nodes = [node for node in recording.declared.nodes if node in used]
+    # All rows have the same windows, each long enough to hold a few operations of every node.
+    count = min(MAX_WINDOWS, max(MIN_WINDOWS, len(calls) // max(1, len(nodes)) // OPERATIONS_PER_WINDOW))
+    rows = [(plain(node), _steps(availability_windows(recording, count, node=node), scale)) for node in nodes]
+    if len(rows) > MAX_LANES:
+        rows.sort(key=lambda row: sum((step.share - 1) * step.width for step in row[1]))
+    whole = [("all nodes", _steps(availability_windows(recording, count), scale))] if len(rows) != 1 else []
+    return whole + rows[:MAX_LANES]
+
+
+def _result(call: Call) -> str:
+    if call.in_time:
+        return "ok" if call.outcome == "ok" else "refused"
+    if call.is_answered:
+        return "late"
+    return "not-sent" if call.error == NOT_SENT else call.outcome
+
+
+def _thinned(points: list[tuple[float, float, Call]]) -> list[tuple[float, float, Call]]:
+    """Return one point per cell of a grid just coarse enough. Unlike a random sample, this keeps every outlier."""
+    kept, cell = points, 1.5
+    while len(kept) > MAX_POINTS_PER_RESULT:
+        kept = list({(point[0] // cell, point[1] // cell): point for point in points}.values())
+        cell *= 1.4
+    return kept
+
+
+def _steps(windows: Sequence[Window], scale: Scale) -> list[Step]:
+    """Join neighbours with the same availability. A window without demand is a gap, neither 0 nor 100 %."""
+    steps = []
+    for share, group in groupby(windows, key=lambda window: window.share):
+        if share is not None:
+            joined = list(group)
+            start_ns, end_ns = joined[0].start_ns, joined[-1].end_ns
+            text = f"{amount(share, 'share')} from {time_text(start_ns)} to {time_text(end_ns)}"
+            steps.append(Step(scale.x(start_ns), round(scale.x(end_ns) - scale.x(start_ns), 2), share, text))
+    return steps
