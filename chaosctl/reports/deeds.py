@@ -153,7 +153,7 @@ def _messages(row: FaultRow, nodes: Sequence[str], leader: str | None) -> str:
     what = f"{plain(kind)!r} message".replace("'", '"') if kind else "message"
     what = f"{f'{count} ' if several and count else '' if several else 'one '}{what}{'s' if several else ''}"
     what = f"{share * 100:g} % of the {what}" if isinstance(share, float) and share < 1 else what
-    told = f"{what}{_between(row, nodes, leader)} {'were' if several else 'was'} {_fate(row)}"
+    told = f"{what}{_between(row, nodes, leader)} {'were' if several else 'was'} {_effect(row)}"
     return f"{told[:1].upper()}{told[1:]}"
 
 
@@ -168,13 +168,11 @@ def _between(row: FaultRow, nodes: Sequence[str], leader: str | None) -> str:
     return f" from and to {names(row.targets, leader)}" if row.targets else ""
 
 
-def _fate(row: FaultRow) -> str:
+def _effect(row: FaultRow) -> str:
     match row.kind:
         case "delay":
-            latency = row.details.get("latency") or {}
-            amount = row.details.get("amount") or [latency[end] for end in ("min", "max") if end in latency]
-            by = amount if isinstance(amount, str) else " to ".join(map(str, amount))
-            return f"delayed by {spaced(by)}" if by else "delayed" if latency else "held back"
+            by = _delay_text(row.details)
+            return f"delayed by {spaced(by)}" if by else "held back"
         case "loss":
             return "lost"
         case "duplicate":
@@ -183,6 +181,23 @@ def _fate(row: FaultRow) -> str:
             return "reordered"
         case _:
             return f"limited to {row.details.get('bytes_per_second')} bytes per second and link"
+
+
+def _delay_text(details: dict[str, Any]) -> str:
+    """Return a delay's amount, range or distribution; "" if messages wait for the end of the fault."""
+    match details.get("amount") or details.get("latency"):
+        case {"random": [low, high]} | {"min": low, "max": high}:
+            return f"{low} to {high}"
+        case str(fixed) | {"distribution": "constant", "mean": fixed}:
+            return str(fixed)
+        case {"mean": mean}:
+            return f"{mean} on average"
+        case {"median": median}:
+            return f"a median of {median}"
+        case {"min": low}:
+            return f"at least {low}"
+        case other:
+            return "varying times" if other else ""
 
 
 def _end(end: object, nodes: Sequence[str]) -> str:

@@ -82,6 +82,14 @@ def test_availability_before_the_faults_says_that_it_includes_the_first_election
             {"kind": "delay", "details": {"match": {"message": "vote", "from": "leader", "count": 1}, "amount": "2s"}},
             'One "vote" message from the leader was delayed by 2 s.',
         ),
+        *(
+            ({"kind": "delay", "details": {"match": {"count": 1}, **delay}}, f"One message was delayed by {text}.")
+            for delay, text in (
+                ({"amount": {"random": ["100ms", "300ms"]}}, "100 ms to 300 ms"),
+                ({"latency": {"distribution": "exponential", "mean": "5ms"}}, "5 ms on average"),
+                ({"latency": {"distribution": "pareto", "min": "5ms"}}, "at least 5 ms"),
+            )
+        ),
     ],
 )
 def test_a_fault_is_told_in_one_sentence(store, fault, told):
