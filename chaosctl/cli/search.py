@@ -130,18 +130,24 @@ def _sweep(
     from chaosctl.search.sweep import (  # noqa: PLC0415
         as_document,
         keep_failures,
+        keep_worst,
         sweep,
     )
 
     with interruptible(), ProgressLine() as line:
         done = sweep(experiment, search, workers, results, lambda done: line.show(_told(done)))
-    document = as_document(done, keep_failures(done, results))
+    kept = keep_failures(done, results)
+    document = as_document(done, kept)
     _print(document, sweep_text.render, as_json=as_json)
     if as_html:
         from chaosctl.history.folder import safe_name  # noqa: PLC0415
-        from chaosctl.reports.html.searches import sweep_page  # noqa: PLC0415
+        from chaosctl.reports.html.searches import sweep_page, write_run_page  # noqa: PLC0415
 
-        write_page(results / safe_name(experiment.name) / "sweep" / "sweep.html", sweep_page(document))
+        folder = results / safe_name(experiment.name) / "sweep"
+        if not kept and (worst := keep_worst(done, results)):
+            kept = {"worst run": worst}
+        runs = {name: write_run_page(run, folder) for name, run in kept.items()}
+        write_page(folder / "sweep.html", sweep_page(document, runs))
     return done.exit_code
 
 
@@ -243,8 +249,8 @@ def compare(
     Example: chaosctl compare raft-election/leader-crash --vary system.nodes=3,5,7
     """
     from chaosctl.experiment.library import find  # noqa: PLC0415
-    from chaosctl.reports.html.searches import compare_page  # noqa: PLC0415
-    from chaosctl.search.compare import Comparison, as_document, variants  # noqa: PLC0415
+    from chaosctl.reports.html.searches import compare_page, write_run_page  # noqa: PLC0415
+    from chaosctl.search.compare import Comparison, as_document, keep_examples, variants  # noqa: PLC0415
 
     if as_json and as_markdown:
         raise BadInput("choose --json or --markdown, not both.")
@@ -265,7 +271,9 @@ def compare(
         _judge_commands(document)
     _show(document, folder, metrics, "json" if as_json else "markdown" if as_markdown else "text", details=details)
     if as_html:
-        write_page(folder / "compare.html", compare_page(document, metrics))
+        kept = {} if comparison.is_interrupted else keep_examples(comparison, folder)
+        runs = {number: write_run_page(run, folder) for number, run in kept.items()}
+        write_page(folder / "compare.html", compare_page(document, metrics, runs))
     if in_github():
         _tell_github(document, find(experiments[0]), metrics)
     raise typer.Exit(document["exit_code"])

@@ -14,26 +14,31 @@ from chaosctl.errors import ExitCode
 from chaosctl.reports.markdown import escape
 from chaosctl.reports.words import PHASES, SLICES, UNICODE, Symbols, amount, plain, with_deadline
 
-SHOWN = (
+COMMON = (
     "availability",
+    "latency-p50",
+    "latency-p95",
+    "throughput",
+    "longest-unavailability",
+    "recovery-time",
     "lost-writes",
     "stale-reads",
+    "convergence-time",
+)
+"""Metrics from the clients' history. Every table has those that were measured, whatever the system."""
+
+SPECIFIC = (
     "conflicting-writes",
     "damaging-writes",
     "tasks-repeated",
     "in-doubt-time",
     "takeover-time",
-    "recovery-time",
-    "longest-unavailability",
-    "convergence-time",
-    "latency-p50",
-    "latency-p95",
     "messages-per-operation",
 )
-"""Metrics of a table for which nobody named any: what was lost, for how long the system was away, what it costs."""
+"""Metrics that need a view into the system. The short table has them only if the variants differ in them."""
 
-MOST_METRICS = 8
-"""Metrics that are shown where nobody named any; those that differ between the columns come first."""
+DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
+"""Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
 
 WORDS = {
     ExitCode.PASSED: ("pass", "AS EXPECTED"),
@@ -117,16 +122,13 @@ def render_markdown(document: Mapping[str, Any], metrics: Collection[str] = (), 
 
 
 def short_rows(document: Mapping[str, Any], metrics: Collection[str]) -> Iterator[Row]:
-    """Yield the rows of the short table: the verdicts, and a value for each metric that differs between the columns."""
+    """Yield the rows of the short table: the verdicts, then one row per metric."""
     columns = document["columns"]
     verdicts = [_verdicts(column) for column in columns]
     yield Row("verdict", tuple(map(Cell, verdicts)))
     if {*verdicts} != {"pass"}:
         yield Row("expected", tuple(Cell(column["expected"]) for column in columns))
-    for check in dict.fromkeys(check for column in columns for check in column["lost"]):
-        lost = (column["lost"].get(check) for column in columns)
-        yield Row(f"lost ({plain(check)})", tuple(Cell("-" if count is None else f"{count:g}") for count in lost))
-    figures = [figure for figure in shown(document["figures"], metrics) if metrics or tells_apart(figure)]
+    figures = [figure for figure in shown(document["figures"], metrics) if metrics or is_worth_showing(figure)]
     for phase, title in PHASES.items():
         there = [figure for figure in figures if figure["phase"] == phase]
         if there:
@@ -156,10 +158,10 @@ def _verdicts(column: Mapping[str, Any]) -> str:
     return next(iter(counts), "-") if len(counts) < 2 else ", ".join(f"{n} {word}" for word, n in counts.items())
 
 
-def tells_apart(figure: Mapping[str, Any]) -> bool:
-    """Return whether a figure is worth a row: its medians differ, or it is availability."""
+def is_worth_showing(figure: Mapping[str, Any]) -> bool:
+    """Return whether a metric is worth a row: it is a common one, or its medians differ."""
     medians = {_median(value) for value in figure["values"]}
-    return medians != {None} and (len(medians) > 1 or len(figure["values"]) == 1 or figure["metric"] == "availability")
+    return medians != {None} and (len(medians) > 1 or len(figure["values"]) == 1 or figure["metric"] in COMMON)
 
 
 def headline(document: Mapping[str, Any], symbols: Symbols) -> str:
@@ -171,7 +173,8 @@ def headline(document: Mapping[str, Any], symbols: Symbols) -> str:
     if len(names) > MOST_NAMES:
         what = f"{len(names)} experiments"
     seeds = "1 seed" if document["seeds"] == 1 else f"{document['seeds']} seeds each"
-    return f"{symbols.verdicts[sign]} {word}  {what}; {seeds}, {plain(document['runtime'])}"
+    slower = f", all {document['slowdown']:g} times slower than real time" if document["slowdown"] > 1 else ""
+    return f"{symbols.verdicts[sign]} {word}  {what}; {seeds}, {plain(document['runtime'])}{slower}"
 
 
 def whys(document: Mapping[str, Any]) -> Iterator[str]:
@@ -211,29 +214,21 @@ def rows(document: Mapping[str, Any], symbols: Symbols, metrics: Collection[str]
 
 
 def shown(figures: Sequence[Mapping[str, Any]], metrics: Collection[str]) -> Iterator[Mapping[str, Any]]:
-    """Yield what is shown: of the main metrics their value during faults, or of the whole run where there is none.
-
-    Availability is shown by side as well. Of `metrics` every phase, side and outcome.
-    """
+    """Yield one value of each usual metric, and availability by side too. Of `metrics`, yield all phases and sides."""
     if metrics:
         named = (figure for figure in figures if figure["metric"] in metrics)
         yield from (figure for figure in named if set(figure["slice"]) <= SIDES | OUTCOMES)
         return
-    phased = {figure["metric"] for figure in figures if figure["phase"] == "faults"}
+    phased = {figure["metric"] for figure in figures if figure["phase"] == "faults"} & DURING_FAULTS
+    order = COMMON + SPECIFIC
     usual = [
         figure
         for figure in figures
-        if figure["metric"] in SHOWN
+        if figure["metric"] in order
         and figure["phase"] == ("faults" if figure["metric"] in phased else "all")
         and (not figure["slice"] or (figure["metric"] == "availability" and {*figure["slice"]} <= SIDES))
     ]
-    differing = {figure["metric"] for figure in usual if len({_median(value) for value in figure["values"]}) > 1}
-    order = sorted(SHOWN, key=lambda metric: (metric != "availability", metric not in differing))
-    there = {figure["metric"] for figure in usual}
-    chosen = [metric for metric in order if metric in there][:MOST_METRICS]
-    yield from sorted(
-        (figure for figure in usual if figure["metric"] in chosen), key=lambda each: chosen.index(each["metric"])
-    )
+    yield from sorted(usual, key=lambda row: order.index(row["metric"]))
 
 
 def _median(value: Mapping[str, Any] | None) -> float | None:

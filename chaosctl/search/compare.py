@@ -1,11 +1,14 @@
-"""Several experiments through the same seeds, to be put side by side.
+"""Run variants of an experiment with the same seeds, and put their verdicts and metrics side by side.
 
-In simulation all cores work. On processes one run goes on at a time and the columns take turns (A B A B), so that a
-machine that grows slow is slow for all of them.
+`variants` turns the command line into columns, `compare` runs them, and `as_document` summarises the seeds. All numbers
+come from the metrics of the single runs.
+
+Simulations use all cores. On processes, the variants take turns (A B A B) with one slowdown, so that a busy machine
+affects all of them alike.
 """
 
 import shlex
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
@@ -14,11 +17,12 @@ from functools import lru_cache
 from itertools import product
 from math import comb
 from pathlib import Path
-from statistics import median, median_high
+from statistics import fmean, median, median_high
 from typing import Any
 
 import tomli
 
+from chaosctl.checkers.delays import slowdown_needed
 from chaosctl.errors import BadInput, ExitCode, RunBroke
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml import dump
@@ -26,11 +30,16 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.history.folder import create, safe_name
 from chaosctl.history.phases import AFTER, ALL, BEFORE, FAULTS
 from chaosctl.metrics import METRICS, load
+from chaosctl.metrics.demand import Window, availability_windows
 from chaosctl.node.seeds import stream
-from chaosctl.runner.run import Finished, run_in_simulation, run_slow_enough
+from chaosctl.runner.run import Finished, run_in_simulation, run_on_processes
+from chaosctl.runtimes.delays import MOST, choose_slowdown
 from chaosctl.search.pool import Died, Pool
-from chaosctl.search.sweep import Search, Sweep
+from chaosctl.search.sweep import Search, Sweep, keep_worst
 from chaosctl.search.trial import BROKEN, Result, Trial, flat, plan_of
+
+WINDOWS = 80
+"""Points in a variant's availability over time."""
 
 
 @dataclass(frozen=True)
@@ -43,15 +52,15 @@ class Job:
 
 
 class Outcome(Result, kw_only=True):
-    """What a job gave. `at_least` names the figures that would be larger had the run gone on.
+    """The result of one job.
 
-    `checked` are the checks and limits that said pass or fail: what is not among them was not violated, nor held.
-    `lost_by_check`: how much of what was acknowledged was lost, by the check that says so.
+    `checked` names the checks and thresholds that passed or failed. `at_least` names the metrics that the end of the
+    run cut short. `windows` is the availability over time.
     """
 
     checked: tuple[str, ...] = ()
     at_least: tuple[str, ...] = ()
-    lost_by_check: dict[str, int] = {}  # noqa: RUF012 - msgspec copies it.
+    windows: tuple[Window, ...] = ()
 
 
 Outcomes = Generator[tuple[Job, Outcome | Died]]
@@ -88,6 +97,7 @@ class Comparison:
     seeds: range
     runtime: str
     is_interrupted: bool = False
+    slowdown: float = 1.0
 
     @property
     def done(self) -> int:
@@ -136,21 +146,54 @@ def simulated(workers: int) -> Callable[[Iterable[Job]], Outcomes]:
 
 
 def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job]], Outcomes]:
-    """Return what runs jobs on real processes one by one, each column's runs in a folder of its own below `folder`."""
+    """Return a function that runs jobs on real processes, one at a time, and keeps the runs below `folder`.
 
-    def run(jobs: Iterable[Job]) -> Outcomes:
+    A slowdown shrinks the machine's share of each latency, so all runs get the same one: the largest that any variant
+    needs. If the machine becomes too busy for it, the whole comparison starts again, once.
+    """
+    plans = [plan_of(Trial(dump(column.experiment), comparison.seeds.start)) for column in comparison.columns]
+    can_run_slower = all(plan.can_run_slower for plan in plans)
+    if can_run_slower:
+        comparison.slowdown = max(
+            choose_slowdown(plan.shortest_delay[0], plan.latency, len(plan.nodes)) for plan in plans
+        )
+
+    def run(jobs: Iterable[Job], *, may_restart: bool = can_run_slower) -> Outcomes:
+        jobs = list(jobs)
         for job in jobs:
-            results = folder / f"{job.column + 1}-{safe_name('-'.join(comparison.columns[job.column].label))}"
+            results = _column_folder(comparison, job.column, folder)
             try:
-                finished = run_slow_enough(plan_of(Trial(job.text, job.seed)), results)
+                finished = run_on_processes(plan_of(Trial(job.text, job.seed)), results, slowdown=comparison.slowdown)
             except RunBroke as error:
                 yield job, _broken(job, error)
                 continue
             if finished.interrupted:
                 raise KeyboardInterrupt
+            needed = min(MOST, slowdown_needed(finished.recording)) if finished.exit_code == ExitCode.UNKNOWN else 0
+            # A failure may not happen again, so it is never discarded.
+            has_failure = any(column.seen.having("fail") for column in comparison.columns)
+            if may_restart and needed > comparison.slowdown and not has_failure:
+                comparison.slowdown = needed
+                for column in comparison.columns:
+                    column.outcomes.clear()
+                yield from run(jobs, may_restart=False)
+                return
             yield job, _outcome(job, finished)
 
     return run
+
+
+def keep_examples(comparison: Comparison, folder: Path) -> dict[int, Path]:
+    """Return the folder of each column's worst run, by column number. Simulations are repeated into `folder`."""
+    kept = {}
+    for number, column in enumerate(comparison.columns):
+        if run := keep_worst(column.seen, _column_folder(comparison, number, folder)):
+            kept[number] = run
+    return kept
+
+
+def _column_folder(comparison: Comparison, number: int, folder: Path) -> Path:
+    return folder / f"{number + 1}-{safe_name('-'.join(comparison.columns[number].label))}"
 
 
 def run_job(job: Job) -> Outcome:
@@ -183,7 +226,7 @@ def _outcome(job: Job, finished: Finished) -> Outcome:
         ),
         figures=flat(metrics),
         at_least=tuple(name for name, figure in metrics.items() if _never_ended(figure)),
-        lost_by_check={name: check.counts["lost"] for name, check in verdict.checks.items() if "lost" in check.counts},
+        windows=tuple(availability_windows(finished.recording, WINDOWS)),
         run=str(finished.folder or ""),
     )
 
@@ -200,8 +243,8 @@ def _broken(job: Job, error: RunBroke) -> Outcome:
 # What a comparison's columns are: experiments, their broken variants, values of their keys; several kinds multiply.
 
 
-CONVICTED = ('expect.verdict="fail"', "expect.violates=[]", "expect.thresholds=[]")
-"""A broken variant is expected to be convicted of something, whatever the file expects of the system it breaks."""
+EXPECT_FAILURE = ('expect.verdict="fail"', "expect.violates=[]", "expect.thresholds=[]")
+"""A broken variant is expected to fail some check, whatever the file expects of the correct system."""
 
 CORRECT = "correct"
 
@@ -234,7 +277,7 @@ def variants(
         starts = [f"{program}={_argv(text)}" for text in commands]
         dimensions.append([Variant("", (start,), (name,)) for name, start in zip(names, starts, strict=False)])
     if broken:
-        named = [Variant("", (f'system.broken="{name}"', *CONVICTED), (name,)) for name in broken]
+        named = [Variant("", (f'system.broken="{name}"', *EXPECT_FAILURE), (name,)) for name in broken]
         dimensions.append([Variant("", (), (CORRECT,)), *named])
     keys = [text.partition("=")[0].strip() for text in varied]
     short = Counter(key.rpartition(".")[2] for key in keys)
@@ -334,6 +377,7 @@ def as_document(comparison: Comparison) -> dict[str, Any]:
     return {
         "schema": SCHEMA,
         "runtime": comparison.runtime,
+        "slowdown": comparison.slowdown,
         "first_seed": comparison.seeds.start,
         "seeds": len(comparison.seeds),
         "exit_code": int(comparison.exit_code),
@@ -347,7 +391,6 @@ def _column(column: Column) -> dict[str, Any]:
     seen = column.seen
     verdicts = {word: found for word in ("pass", "fail", "unknown", "broken") if (found := seen.having(word))}
     violated = dict.fromkeys(check for result in seen.results for check in result.violated)
-    counting = dict.fromkeys(check for outcome in column.outcomes.values() for check in outcome.lost_by_check)
     return {
         "label": list(column.label),
         "experiment": column.experiment.name,
@@ -358,10 +401,7 @@ def _column(column: Column) -> dict[str, Any]:
         "verdicts": {word: len(found) for word, found in verdicts.items()},
         "violated": {check: sum(check in result.violated for result in seen.results) for check in violated},
         "checked": sorted({check for outcome in column.outcomes.values() for check in outcome.checked}),
-        "lost": {
-            check: median(o.lost_by_check[check] for o in column.outcomes.values() if check in o.lost_by_check)
-            for check in counting
-        },
+        "availability_over_time": _mean_availability(column.outcomes.values()),
         "why": {word: {"seed": found[0].seed, "why": found[0].why} for word, found in verdicts.items()},
         "died": {str(seed): how for seed, how in column.died.items()},
         "runs": [outcome.run for outcome in column.outcomes.values() if outcome.run],
@@ -371,6 +411,17 @@ def _column(column: Column) -> dict[str, Any]:
 def _figures(columns: Sequence[Mapping[int, Outcome]]) -> list[dict[str, Any]]:
     names = {name for outcomes in columns for outcome in outcomes.values() for name in outcome.figures}
     return [_figure(name, columns) for name in sorted(names, key=_order)]
+
+
+def _mean_availability(outcomes: Iterable[Outcome]) -> list[tuple[float, float]]:
+    """Return (time in s, mean of the seeds). A median would hide outages that come at another time with each seed."""
+    windows = [window for outcome in outcomes for window in outcome.windows]
+    step_ns = max((window.end_ns for window in windows), default=1) / WINDOWS  # Runs may differ in length.
+    shares: defaultdict[int, list[float]] = defaultdict(list)
+    for window in windows:
+        if window.share is not None:
+            shares[int((window.start_ns + window.end_ns) / 2 / step_ns)].append(window.share)
+    return [(round((step + 0.5) * step_ns / 1e9, 6), round(fmean(shares[step]), 6)) for step in sorted(shares)]
 
 
 def _order(name: str) -> tuple[int, int, str]:
@@ -447,7 +498,7 @@ def _is_significant(
     return rose > fell and 2 * tail <= 0.05
 
 
-# Is the new command worse than the old one? For the CI of those who bring a node: convictions, and availability.
+# Is the new command worse than the old one? This decides the exit code of `compare --command`.
 #
 # Worse is a check or limit that fails in some seed and failed in none of the old one's, and an availability that is
 # lower by more than chance. Other figures are shown, and decide nothing: of dozens some always

@@ -249,6 +249,20 @@ def keep_failures(done: Sweep, results: Path) -> dict[str, Path]:
     return kept
 
 
+def keep_worst(done: Sweep, results: Path) -> Path | None:
+    """Return the folder of the run with the worst verdict, and among those the lowest availability.
+
+    A simulation is repeated into a folder below `results`, unless the user has interrupted the sweep.
+    """
+    candidates = done.having("fail") or done.having("unknown") or done.having("pass")
+    if not candidates or done.is_interrupted:
+        return None
+    worst = min(candidates, key=lambda result: (result.figures.get("availability/all", 1.0), result.seed))
+    if worst.run:
+        return Path(worst.run)
+    return keep_trial(Trial(dump(done.experiment), worst.seed, done.search.swarm), results).folder
+
+
 def is_bad(result: Result | Died) -> bool:
     """Return whether this is what a sweep looks for."""
     return isinstance(result, Died) or result.verdict in ("fail", BROKEN)

@@ -74,7 +74,10 @@ def test_it_loads_nothing_and_complains_of_nothing(opened, store):
     browser = opened(store(*failing()))
     assert browser.execute_script("return performance.getEntriesByType('resource').length") == 0
     assert browser.get_log("browser") == []
-    assert len(browser.find_elements(By.CSS_SELECTOR, ".chart canvas")) == 2
+    assert (
+        browser.find_element(By.ID, "operations").location["y"]
+        < browser.find_element(By.CLASS_NAME, "check").location["y"]
+    )
 
 
 def test_what_nodes_are_called_and_what_they_write_stays_text(opened, store):
@@ -87,27 +90,29 @@ def test_what_nodes_are_called_and_what_they_write_stays_text(opened, store):
     browser = opened(store(written, {"verdict": "fail", "why": EVIL, "reasons": [EVIL], "checks": {EVIL: check}}))
     assert browser.title == "fail: by-hand"
     assert EVIL in browser.find_element(By.CLASS_NAME, "reason").text
-    assert len(browser.find_elements(By.CSS_SELECTOR, "script")) == 3
+    assert len(browser.find_elements(By.CSS_SELECTOR, "script")) == 1
     assert browser.find_elements(By.TAG_NAME, "img") == []
 
 
 def test_outcomes_differ_in_shape_and_not_in_colour_alone(opened, store):
     written = Written().call(10, 5, "ok").call(20, 5, "fail:temporarily-unavailable").call(30, 5, "info")
     browser = opened(store(written))
-    shapes = {kind: f"#clients .mark.{kind}" for kind in ("ok", "fail", "info")}
-    assert browser.find_elements(By.CSS_SELECTOR, f"{shapes['fail']} path")
-    ok, info = (browser.find_element(By.CSS_SELECTOR, f"{shapes[kind]} rect") for kind in ("ok", "info"))
-    assert ok.get_attribute("y") != info.get_attribute("y")
-    assert info.value_of_css_property("stroke-dasharray") != ok.value_of_css_property("stroke-dasharray")
+    points = [browser.find_element(By.CSS_SELECTOR, f"#operations .{kind} path") for kind in ("ok", "fail", "info")]
+    assert len({point.get_attribute("d").lstrip("M0123456789. ") for point in points}) == 3
 
 
-def test_a_client_that_got_a_new_name_after_a_timeout_keeps_its_row(opened, store):
-    written = Written(clients=2)
-    for at_ms, process, outcome in ((0, 0, "info"), (10, 1, "ok"), (2000, 2, "ok"), (2010, 1, "ok")):
-        written.call(at_ms, 5, outcome, process=process, client=f"c{process + 1}")
-    browser = opened(store(written))
-    assert [row.text for row in browser.find_elements(By.CSS_SELECTOR, "#clients g > text:not(.axis)")] == ["c1", "c2"]
-    assert "c1 became c3" in browser.find_element(By.CSS_SELECTOR, ".wide:has(#clients) ~ figcaption").text
+def test_latency_has_a_logarithmic_axis(opened, store):
+    browser = opened(store(Written().call(0, 1, "ok").call(200, 10, "ok").call(400, 100, "ok")))
+    fast, middle, slow = (point.rect["y"] for point in browser.find_elements(By.CSS_SELECTOR, "#operations .ok path"))
+    assert fast - middle == pytest.approx(middle - slow, abs=1)
+    label = browser.find_element(By.XPATH, "//*[@id='operations']/*[.='10 ms']").rect
+    assert label["y"] < middle < label["y"] + label["height"]
+
+
+def test_an_outage_shows_in_the_row_of_its_node(opened, store):
+    written = Written().call(0, 5, "ok", node="n1").call(10, 5, "ok", node="n2").call(3000, 5, "info", node="n2")
+    rows = opened(store(written)).find_elements(By.CSS_SELECTOR, "#availability .row:has(.unavailable) > text")
+    assert [row.text for row in rows] == ["all nodes", "n2"]
 
 
 def test_lost_and_late_messages_are_to_be_seen_and_the_keyboard_zooms(opened, store):
@@ -189,7 +194,7 @@ def test_a_hundred_thousand_operations_open_within_three_seconds_and_five_megaby
     for number in range(100_000):
         client = {"f": "read", "process": number % 20, "client": f"c{number % 20}", "node": "n1"}
         called = {"index": 2 * number, "time": 100_000 * number}
-        outcome = "fail" if number % 7 == 0 else "ok"
+        outcome = "info" if number == 54_321 else "fail" if number % 7 == 0 else "ok"
         recording.operations += [
             Operation(**called, type="invoke", **client),
             Operation(index=2 * number + 1, time=called["time"] + 50_000, type=outcome, **client),
@@ -198,8 +203,8 @@ def test_a_hundred_thousand_operations_open_within_three_seconds_and_five_megaby
     took_ms = browser.execute_script("const [t] = performance.getEntriesByType('navigation'); return t.loadEventEnd")
     assert 0 < took_ms < 3000
     assert len(browser.page_source.encode()) < 5_000_000
-    said = browser.find_element(By.CSS_SELECTOR, ".wide:has(#clients) ~ figcaption").text
-    assert said == "100,000 operations, grouped into 450 intervals per client. history.jsonl has each of them."
+    assert len(browser.find_elements(By.CSS_SELECTOR, "#operations .info path")) == 1, "a rare result is never dropped"
+    assert "14,286 failed" in browser.find_element(By.CSS_SELECTOR, ".wide:has(#operations) ~ figcaption").text
 
 
 def test_on_a_narrow_screen_nothing_is_cut_off_and_pictures_keep_a_size_that_can_be_read(opened, store):

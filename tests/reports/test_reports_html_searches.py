@@ -37,13 +37,16 @@ def page(browser, tmp_path):
 
 def test_a_comparison_has_a_table_of_variants_and_a_picture_a_figure(page):
     browser = page("compare", "--vary", "system.nodes=3,5", "--seeds", "6")
-    heads = [head.text for head in browser.find_elements(By.CSS_SELECTOR, "section:first-of-type thead th")]
+    heads = [head.text for head in browser.find_elements(By.CSS_SELECTOR, "section > .wide thead th")]
     assert len(heads) == 3
-    assert "nodes=5" in heads[2]
+    assert heads[2] == "nodes=5 ✗ failed"
+    assert len(browser.find_elements(By.CSS_SELECTOR, "#overlay .curve")) == 2
     assert len(browser.find_elements(By.CSS_SELECTOR, "rect.middle")) >= 4
     browser.find_element(By.XPATH, "//summary[contains(., 'Changes')]").click()
     changed = "//details//tr[th[contains(., 'messages-per-operation')]]/td[2]"
     assert "[" in browser.find_element(By.XPATH, changed).text
+    browser.find_elements(By.PARTIAL_LINK_TEXT, "seed")[1].click()
+    assert "5 nodes" in browser.find_element(By.CLASS_NAME, "subtitle").text
 
 
 def test_a_sweep_shows_failures_by_kind_and_how_figures_spread(page):
@@ -51,6 +54,8 @@ def test_a_sweep_shows_failures_by_kind_and_how_figures_spread(page):
     assert "4 of 4 seeds failed" in browser.find_element(By.CLASS_NAME, "reason").text
     assert "latency-p99" in browser.find_element(By.CSS_SELECTOR, "table.texts").text
     assert browser.find_elements(By.CSS_SELECTOR, "rect.spread")
+    browser.find_element(By.LINK_TEXT, "seed 0").click()
+    assert browser.find_elements(By.ID, "operations")
 
 
 def test_an_exploration_shows_what_was_tried_at_each_place(page):

@@ -2,13 +2,16 @@
 
 import json
 
+import msgspec
 import pytest
+from chaosctl.metrics.demand import Window
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput, ExitCode, RunBroke
 from chaosctl.reports.compare_text import render, render_markdown
 from chaosctl.reports.words import ASCII, UNICODE
+from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.compare import Column, Comparison, Job, Outcome, as_document, compare, on_processes, variants
 from chaosctl.search.pool import Died
 from tests.conftest import ASK, plan_of
@@ -160,7 +163,8 @@ def test_the_short_table_has_a_row_for_each_metric_and_a_column_for_each_variant
         ["pattern", "raft", "bully"],
         ["verdict", "pass", "pass"],
         ["whole", "run"],
-        ["takeover-time", "0.1", "s", "0.4", "s"],  # lost-writes is the same in both.
+        ["lost-writes", "0", "0"],
+        ["takeover-time", "0.1", "s", "0.4", "s"],
     ]
 
 
@@ -256,16 +260,54 @@ def test_a_mistake_is_told_before_anything_runs(options, complaint, ask, tmp_pat
 
 
 def test_a_run_that_broke_is_one_outcome_and_the_others_go_on(monkeypatch, tmp_path):
-    def refuse(plan, _results):
+    def refuse(plan, _results, **_):
         raise RunBroke(f"node n1 of seed {plan.seed} would not start")
 
-    monkeypatch.setattr("chaosctl.search.compare.run_slow_enough", refuse)
+    monkeypatch.setattr("chaosctl.search.compare.run_on_processes", refuse)
     comparison = Comparison([Column(("a",), (), experiment())], range(2), "processes")
     jobs = [Job(0, ASK, seed) for seed in comparison.seeds]
     found = [outcome for _, outcome in on_processes(comparison, tmp_path)(jobs)]
     assert [(each.verdict, each.why) for each in found] == [
         ("broken", f"node n1 of seed {seed} would not start") for seed in range(2)
     ]
+
+
+@pytest.mark.parametrize(
+    ("verdicts", "slowdowns"),
+    [(["pass", "pass"], [4, 4]), (["pass", "unknown", "pass", "unknown"], [4, 4, 5, 5]), (["fail", "unknown"], [4, 4])],
+    ids=["the largest", "a busy machine repeats all, once", "a failure is kept"],
+)
+def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tmp_path):
+    used, chosen, finished = [], iter([1, 4]), run_in_simulation(plan_of(ASK, 0), None)
+
+    def run(_plan, _results, slowdown):
+        word = verdicts[len(used)]
+        used.append(slowdown)
+        verdict = msgspec.structs.replace(finished.verdict, verdict=word, exit_code=4 if word == "unknown" else 0)
+        return msgspec.structs.replace(finished, verdict=verdict)
+
+    monkeypatch.setattr("chaosctl.search.compare.run_on_processes", run)
+    monkeypatch.setattr("chaosctl.search.compare.choose_slowdown", lambda *_: next(chosen))
+    monkeypatch.setattr("chaosctl.search.compare.slowdown_needed", lambda _: used[-1] + 1)
+    comparison = Comparison([Column((name,), (), experiment()) for name in "ab"], range(1), "processes")
+    compare(comparison, on_processes(comparison, tmp_path), lambda _: None)
+    assert used == slowdowns
+    assert f"all {slowdowns[-1]} times slower" in render(as_document(comparison), ASCII, 80)
+
+
+def test_an_outage_that_outlasts_its_fault_is_shown_whole():
+    column = [outcome(0, longest_unavailability__faults=0.1, longest_unavailability__all=4.3)]
+    assert "| whole run, longest-unavailability | 4.3 s | 4.3 s |" in render_markdown(
+        as_document(compared(column, column))
+    )
+
+
+def test_availability_over_time_shows_an_outage_that_only_one_seed_has():
+    seeds = [outcome(seed) for seed in range(5)]
+    for each, share in zip(seeds, (0.0, 1.0, 1.0, 1.0, None), strict=True):
+        each.windows = (Window(0, 10**9, 1.0), Window(10**9, 2 * 10**9, share))
+    (column,) = as_document(compared(seeds))["columns"]
+    assert [share for _, share in column["availability_over_time"]] == [1.0, 0.75]
 
 
 @pytest.mark.processes

@@ -1,11 +1,22 @@
-"""Pages of many runs: a comparison, a sweep, an exploration. Written from their JSON documents, as their texts are."""
+"""The pages of a comparison, a sweep and an exploration, rendered from their JSON documents.
 
+A page is a list of parts: tables, pictures and overlays. Comparisons and sweeps link to the pages of single runs.
+"""
+
+import math
+import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
+from chaosctl.history.folder import HTML, read_run, write_text
+from chaosctl.history.phases import Phases
 from chaosctl.reports import compare_text, explore_text, sweep_text
-from chaosctl.reports.html.page import fill
+from chaosctl.reports.html.page import fill, render
+from chaosctl.reports.html.plots import BOTTOM_Y
+from chaosctl.reports.html.timeline import Band, Scale, bands
 from chaosctl.reports.words import PHASES, SLICES, UNICODE, amount, plain
 
 MOST_ROWS = 300
@@ -39,6 +50,7 @@ class Spread:
     inner_high: float
     high: float
     text: str
+    axis: tuple[str, ...]
     judged: str = ""
 
 
@@ -54,6 +66,38 @@ class Picture:
 
 
 @dataclass(frozen=True)
+class RunLink:
+    """A link to the page of a single run, and that run's phases."""
+
+    text: str
+    href: str
+    phases: Phases
+
+
+@dataclass(frozen=True)
+class Curve:
+    """One variant's availability over time, as an SVG path."""
+
+    label: str
+    path: str
+    has_failed: bool
+
+
+@dataclass(frozen=True)
+class Overlay:
+    """The curves of all variants on the same axes. `ticks` are (y, label)."""
+
+    title: str
+    rows: Sequence[Curve]
+    scale: Scale
+    ticks: Sequence[tuple[float, str]]
+    bands: Sequence[Band]
+    note: str
+    kind: str = "overlay"
+    is_folded: bool = False
+
+
+@dataclass(frozen=True)
 class Table:
     """Rows under heads; the first cell of each is its label, and one alone the title of the rows below it.
 
@@ -62,17 +106,31 @@ class Table:
 
     title: str
     heads: Sequence[str]
-    rows: Sequence[Sequence[str]]
+    rows: Sequence[Sequence[str | RunLink]]
     note: str = ""
     kind: str = "texts"
     is_folded: bool = False
     commands: Sequence[str] = ()
 
 
-def sweep_page(document: Mapping[str, Any]) -> str:
-    """Return the page of a sweep: failures by kind, what is unknown and why, and how the metrics are distributed."""
+def write_run_page(run_folder: Path, linked_from: Path) -> RunLink:
+    """Write a run's page into its folder. Return a link that is relative to the folder `linked_from`."""
+    run = read_run(run_folder)
+    write_text(run_folder / HTML, render(run))
+    href = quote(os.path.relpath(run_folder / HTML, linked_from))
+    return RunLink(f"seed {run.about['seed']}", href, Phases.of(run.recording))
+
+
+def sweep_page(document: Mapping[str, Any], runs: Mapping[str, RunLink]) -> str:
+    """Return the page of a sweep. `runs` has one run per kind of failure, or the worst run if none failed."""
     failures = [
-        (plain(each["violates"]), f"{each['count']:,}", _seeds(each["seeds"]), plain(each["why"]))
+        (
+            plain(each["violates"]),
+            f"{each['count']:,}",
+            _seeds(each["seeds"]),
+            runs[each["violates"]],
+            plain(each["why"]),
+        )
         for each in document["groups"]
     ]
     commands = [f"chaosctl report {plain(each['run'])}" if each["run"] else "" for each in document["groups"]]
@@ -90,7 +148,8 @@ def sweep_page(document: Mapping[str, Any]) -> str:
         document,
         list(sweep_text.verdict(document, UNICODE)),
         [
-            Table("Failures", ("failed checks", "number", "seeds", "reason"), failures, commands=commands),
+            Table("Failures", ("failed checks", "number", "seeds", "report", "reason"), failures, commands=commands),
+            Table("Single run", (), [] if failures else list(runs.items()), WORST),
             Table("Seeds without a verdict", ("number", "seeds", "reason"), reasons),
             Picture("Metrics: spread over the seeds", spreads[: len(main)], "spreads", SPREAD),
             Picture("More metrics", spreads[len(main) :], "spreads", SPREAD, is_folded=True),
@@ -99,7 +158,9 @@ def sweep_page(document: Mapping[str, Any]) -> str:
     )
 
 
-SPREAD = "Line: minimum to maximum. Box: 5th to 95th percentile. Bar: median. Each row has its own scale from 0."
+WORST = "The worst run has the worst verdict, and among those the lowest availability."
+
+SPREAD = "Line: minimum to maximum. Box: 5th to 95th percentile. Bar: median."
 
 
 PLACES = "A place is a message, or a step of a node: pre is before the step, and post after it."
@@ -133,12 +194,14 @@ def explore_page(document: Mapping[str, Any]) -> str:
     )
 
 
-def compare_page(document: Mapping[str, Any], metrics: Sequence[str]) -> str:
-    """Return the page of a comparison: the table of variants, and each figure's spread side by side."""
-    heads = ["", *(plain(" ".join(column["label"])) for column in document["columns"])]
+def compare_page(document: Mapping[str, Any], metrics: Sequence[str], runs: Mapping[int, RunLink]) -> str:
+    """Return the page of a comparison. `runs` has the worst run of each variant, by column number."""
+    columns = document["columns"]
+    heads = ["", *map(_variant_label, columns)]
+    links: list[str | RunLink] = ["worst run", *(runs.get(number, "-") for number in range(len(columns)))]
     short, detailed = list(compare_text.short_rows(document, metrics)), compare_text.rows(document, UNICODE, metrics)
     shown = compare_text.shown(document["figures"], metrics)
-    differing = [figure for figure in shown if compare_text.tells_apart(figure) and _is_beside_another(figure)]
+    differing = [figure for figure in shown if compare_text.is_worth_showing(figure) and _differs(figure)]
     is_judged = any(value and value.get("judged") for figure in differing for value in figure["values"])
     note = BESIDE + JUDGED * is_judged
     pictures = [_beside(figure, heads[1:], "" if at else note) for at, figure in enumerate(differing)]
@@ -148,26 +211,73 @@ def compare_page(document: Mapping[str, Any], metrics: Sequence[str]) -> str:
         document,
         lines,
         [
-            Table("Variants", heads, _cells(short), compare_text.short_legend(document, short), "numbers"),
+            _overlay(document, runs.get(0)),
+            Table(
+                "Variants",
+                heads,
+                [links, *_cells(short)],
+                f"{compare_text.short_legend(document, short)} {WORST}",
+                "numbers",
+            ),
             *pictures[:MOST_ROWS],
             Table("Changes and checks", heads, _cells(detailed), compare_text.LEGEND, "numbers", is_folded=True),
         ],
+        failed=[_variant_label(column) for column in columns if _has_failed(column)],
     )
+
+
+def _has_failed(column: Mapping[str, Any]) -> bool:
+    return bool({"fail", "broken"} & column["verdicts"].keys() or column["died"])
+
+
+def _variant_label(column: Mapping[str, Any]) -> str:
+    """Return a variant's name, marked unless it passed: a system that loses data often has the best numbers."""
+    label = plain(" ".join(column["label"]))
+    if _has_failed(column):
+        return f"{label} {UNICODE.verdicts['fail']}\N{NO-BREAK SPACE}failed"
+    return f"{label} (unknown)" if "unknown" in column["verdicts"] else label
+
+
+def _overlay(document: Mapping[str, Any], first: RunLink | None) -> Overlay:
+    """Return the variants' availability over time, over the faults of the first variant's run."""
+    columns = [column for column in document["columns"] if column["availability_over_time"]]
+    end_s = max((column["availability_over_time"][-1][0] for column in columns), default=1)
+    scale = Scale(0, round(end_s * 1e9))
+
+    def y(share: float) -> float:
+        return round(BOTTOM_Y - 200 * share, 1)
+
+    curves = []
+    for column in columns:
+        points = (f"{scale.x(round(time_s * 1e9))} {y(share)}" for time_s, share in column["availability_over_time"])
+        curves.append(Curve(_variant_label(column), "M" + "L".join(points), _has_failed(column)))
+    ticks = [(y(percent / 100), f"{percent} %") for percent in range(0, 101, 25)]
+    note, faults = "Each line is the mean of all seeds.", []
+    if first and (faults := bands(first.phases, scale)):
+        kinds = ", ".join(dict.fromkeys(band.kind for band in faults))
+        note += f" Shaded: the faults of the first variant with {first.text} ({kinds})."
+    return Overlay("Availability over time", curves, scale, ticks, faults, note)
 
 
 def _cells(rows: Iterable[compare_text.Row]) -> list[tuple[str, ...]]:
     return [(row.label, *(" ".join(filter(None, cell.parts)) for cell in row.cells)) for row in rows]
 
 
-def _is_beside_another(figure: Mapping[str, Any]) -> bool:
-    return sum(value is not None for value in figure["values"]) > 1
+def _differs(figure: Mapping[str, Any]) -> bool:
+    return len({(value["min"], value["median"], value["max"]) for value in figure["values"] if value}) > 1
 
 
 def _bar(label: str, count: int, of: int, *, is_bad: bool = False) -> Bar:
     return Bar(label, count, of, f"{count:,} of {of:,}", is_bad)
 
 
-def _page(what: str, document: Mapping[str, Any], lines: list[str], parts: list[Picture | Table]) -> str:
+def _page(
+    what: str,
+    document: Mapping[str, Any],
+    lines: list[str],
+    parts: list[Picture | Table | Overlay],
+    failed: Sequence[str] = (),
+) -> str:
     word = {0: "pass", 4: "unknown"}.get(document["exit_code"], "fail")
     if word == "pass" and lines[0].startswith(UNICODE.verdicts["fail"]):
         word = "expected"
@@ -183,6 +293,7 @@ def _page(what: str, document: Mapping[str, Any], lines: list[str], parts: list[
         expectation=expectation,
         lines=sorted(lines[1:], key=lambda line: line.strip().startswith("Tested: ")),
         parts=shown,
+        failed=failed,
     )
 
 
@@ -195,22 +306,32 @@ def _distribution(name: str, figure: Mapping[str, Any]) -> Spread:
     unit = figure["unit"]
     low, text, high = (amount(figure[share], unit) for share in ("min", "median", "max"))
     text += f" ({low} to {high})" if low != high else ""
-    return Spread(plain(sweep_text.label(name)), *_shares(places, 1.0 if unit == "share" else max(places)), text)
+    end = _axis_end(max(places), unit)
+    return Spread(plain(sweep_text.label(name)), *_shares(places, end), text, _axis(end, unit))
+
+
+def _axis_end(highest: float, unit: str) -> float:
+    """Return 100 % for a share, else the next round number."""
+    if unit == "share" or highest <= 0:
+        return 1.0
+    decade = 10.0 ** math.floor(math.log10(highest))
+    return next(step * decade for step in (1, 2, 4, 6, 8, 10) if step * decade >= highest)
+
+
+def _axis(end: float, unit: str) -> tuple[str, ...]:
+    return tuple(amount(value, unit) for value in (0, end / 2, end))
 
 
 def _beside(figure: Mapping[str, Any], heads: Sequence[str], note: str) -> Picture:
     """Return the columns of one figure under one another, on one scale."""
     values = [value for value in figure["values"] if value is not None]
-    most = 1.0 if figure["unit"] == "share" else max((value["max"] for value in values), default=1)
+    most = _axis_end(max(value["max"] for value in values), figure["unit"])
     slices = (SLICES.get(part, part) for part in figure["slice"])
     title = plain(", ".join([figure["metric"], *slices, PHASES.get(figure["phase"], figure["phase"])]))
     return Picture(title, list(_spreads(figure, heads, most)), "spreads", note)
 
 
-BESIDE = (
-    "Box: minimum to maximum of all seeds. Bar: median. Each picture has one scale from 0. The last table has the"
-    " differences."
-)
+BESIDE = "Box: minimum to maximum of all seeds. Bar: median. The last table has the differences."
 
 JUDGED = " Worse and better: than the first row, by more than chance."
 
@@ -221,7 +342,11 @@ def _spreads(figure: Mapping[str, Any], heads: Sequence[str], most: float) -> It
             low, middle, high = value["min"], value["median"], value["max"]
             judged, text = value.get("judged", ""), compare_text.cell(value, figure["unit"], value["seeds"]).value
             yield Spread(
-                head, *_shares([low, low, middle, high, high], most), ", ".join(filter(None, (text, judged))), judged
+                head,
+                *_shares([low, low, middle, high, high], most),
+                ", ".join(filter(None, (text, judged))),
+                _axis(most, figure["unit"]),
+                judged,
             )
 
 

@@ -4,18 +4,14 @@ All pictures have the same width and margins, so their time axes line up.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from itertools import zip_longest
-from typing import Any
 
-from chaosctl.history.calls import calls_of, load_of
 from chaosctl.history.downtimes import downtimes_of
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import terms_of
 from chaosctl.history.phases import Phases
 from chaosctl.history.records import NOT_SENT, Operation
-from chaosctl.metrics.service import Window, availability_windows
 from chaosctl.reports.words import number, plain, time_text, value_text
 
 LABEL, WIDTH = 110, 1000
@@ -156,7 +152,7 @@ def bands(phases: Phases, scale: Scale) -> list[Band]:
         left, right = scale.x(one.start_ns), scale.x(one.end_ns)
         name = one.row.name if one.row.kind in one.row.name else f"{one.row.name} ({one.row.kind})"
         where = " | ".join(",".join(group) for group in one.row.groups) or ",".join(one.row.targets)
-        found.append(Band(plain(f"{name} {where}"), left, round(max(2.0, right - left), 2), plain(one.row.kind), plain(where)))
+        found.append(
+            Band(plain(f"{name} {where}"), left, round(max(2.0, right - left), 2), plain(one.row.kind), plain(where))
+        )
     return found[:MAX_BANDS]
-
-
