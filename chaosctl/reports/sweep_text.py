@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from chaosctl.experiment.values import toml_text
-from chaosctl.reports.compare_text import MOST_METRICS, SHOWN
+from chaosctl.reports.compare_text import COMMON, SPECIFIC
 from chaosctl.reports.words import Symbols, amount, as_expected, plain
 
 SHARES, SHARES_NARROW = ("min", "p5", "median", "p95", "max"), ("min", "median", "max")
@@ -148,7 +148,7 @@ def _figures(figures: Mapping[str, Mapping[str, Any]], room: int) -> Iterator[st
 
 def main_metrics(figures: Collection[str]) -> list[str]:
     """Return the names of those that most readers want to know, of the whole run."""
-    return [name for metric in SHOWN if (name := f"{metric}/all") in figures][:MOST_METRICS]
+    return [name for metric in COMMON + SPECIFIC if (name := f"{metric}/all") in figures]
 
 
 def is_shown(name: str) -> bool:

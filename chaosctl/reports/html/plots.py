@@ -103,6 +103,10 @@ def availability_rows(recording: Recording, scale: Scale) -> list[tuple[str, lis
     nodes = [node for node in recording.declared.nodes if node in used]
     # All rows have the same windows, each long enough to hold a few operations of every node.
     count = min(MAX_WINDOWS, max(MIN_WINDOWS, len(calls) // max(1, len(nodes)) // OPERATIONS_PER_WINDOW))
+    # Faults mostly begin at round times. With a round window length, an outage does not seem to precede its fault.
+    lengths_ns = (size * 10**power for power in range(12) for size in (10, 25, 50))
+    length_ns = min(lengths_ns, key=lambda ns: abs(scale.end_ns / ns - count))
+    count = min(MAX_WINDOWS, max(1, round(scale.end_ns / length_ns)))
     rows = [(plain(node), _steps(availability_windows(recording, count, node=node), scale)) for node in nodes]
     if len(rows) > MAX_LANES:
         rows.sort(key=lambda row: sum((step.share - 1) * step.width for step in row[1]))

@@ -160,7 +160,7 @@ def sweep_page(document: Mapping[str, Any], runs: Mapping[str, RunLink]) -> str:
 
 WORST = "The worst run has the worst verdict, and among those the lowest availability."
 
-SPREAD = "Line: minimum to maximum. Box: 5th to 95th percentile. Bar: median."
+SPREAD = "Line: minimum to maximum. Box: 5th to 95th percentile. Blue mark: median."
 
 
 PLACES = "A place is a message, or a step of a node: pre is before the step, and post after it."
@@ -331,7 +331,7 @@ def _beside(figure: Mapping[str, Any], heads: Sequence[str], note: str) -> Pictu
     return Picture(title, list(_spreads(figure, heads, most)), "spreads", note)
 
 
-BESIDE = "Box: minimum to maximum of all seeds. Bar: median. The last table has the differences."
+BESIDE = "Box: minimum to maximum of all seeds. Blue mark: median. The last table has the differences."
 
 JUDGED = " Worse and better: than the first row, by more than chance."
 
