@@ -28,7 +28,7 @@ PERIOD, LOSS, DELAY = 0.1, 0.05, 0.01
 STEPS = 10_000
 """Into so many the integral over a period is cut."""
 
-NAMES = ("mistake-rate", "mistake-duration", "query-accuracy", "detect-time")
+NAMES = ("mistake-rate", "query-accuracy", "detect-time")
 
 
 @dataclass(frozen=True)
@@ -128,7 +128,7 @@ def mistakes(setting: Setting, heartbeats: int) -> tuple[Quality, int]:
     """Return what one long run without a crash says, and on how many mistakes that rests."""
     found = figures(experiment(setting, heartbeats * PERIOD), seed=1)
     rate, count = found["mistake-rate"].value, found["mistake-rate"].extra["mistakes"]
-    duration = found["mistake-duration"].value if count else math.nan
+    duration = (1 - found["query-accuracy"].value) / rate if count else math.nan
     return Quality(1 / rate if rate else math.inf, duration, found["query-accuracy"].value), count
 
 

@@ -60,6 +60,9 @@ def catalogue() -> "Catalogue":
         checks=tuple(CHECKS),
         metrics=_Dimensions,
         metric_unit=lambda name: load_metric(name).unit,
+        metric_needs=lambda name: getattr(load_metric(name), "needs", ()),
+        metric_types=lambda name: getattr(load_metric(name), "types", ()),
+        workload_sends=lambda name, options, f: load_workload(name).Options(**options).shares().get(f, 1) > 0,
     )
 
 

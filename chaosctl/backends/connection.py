@@ -7,7 +7,7 @@ did.
 
 import socket
 from collections.abc import Callable, Mapping
-from typing import Any, ClassVar, NamedTuple, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol, TypeVar
 from weakref import WeakSet
 
 import trio
@@ -29,18 +29,6 @@ class Lost(Exception):
 
 class Refused(Exception):
     """The database refuses, and says why; what it was asked is not done."""
-
-
-class InDoubt(NamedTuple):
-    """What a server says of the transactions that are prepared there: their gids, oldest first, and whom they hold up.
-
-    `rows` are those that they keep locked, `waiting` the transactions that wait for one of these; not counted is who
-    waits behind another that waits, nor (MariaDB) a row that was locked when the server was killed.
-    """
-
-    gids: list[str]
-    rows: int
-    waiting: int
 
 
 class Peer(Protocol):
@@ -94,9 +82,6 @@ class Dialect(Peer, Protocol):
 
     def in_doubt(self, raw: Any) -> list[str]:
         """Return the gids that are prepared here, the oldest first."""
-
-    def doubt(self, raw: Any) -> InDoubt:
-        """Return what is prepared here, and what that keeps locked, as the server itself tells it."""
 
     def check(self, raw: Any) -> None:
         """Find out whether the connection works."""

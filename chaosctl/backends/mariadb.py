@@ -20,7 +20,7 @@ from typing import Any, ClassVar, ParamSpec, TypeVar
 
 import pymysql
 
-from chaosctl.backends.connection import InDoubt, Lost, Refused
+from chaosctl.backends.connection import Lost, Refused
 from chaosctl.node.role import LockTimeout
 
 P = ParamSpec("P")
@@ -31,11 +31,6 @@ SET_UP = (
     "USE chaosctl",
     "CREATE TABLE IF NOT EXISTS `rows` (`key` varbinary(500) PRIMARY KEY, `value` longblob) ENGINE=InnoDB",
 )
-HELD_UP = """SELECT
-(SELECT COALESCE(SUM(trx_rows_locked), 0) FROM information_schema.innodb_trx WHERE trx_mysql_thread_id = 0),
-(SELECT COUNT(DISTINCT requesting_trx_id) FROM information_schema.innodb_lock_waits
- JOIN information_schema.innodb_trx ON trx_id = blocking_trx_id WHERE trx_mysql_thread_id = 0)"""
-"""Rows that transactions without a connection have locked, which only prepared ones are; and who waits for these."""
 
 PROCESSES = "SELECT id FROM information_schema.processlist"
 
@@ -223,12 +218,6 @@ class MariaDb:
         """Return what is prepared."""
         found = raw.run("XA RECOVER")
         return [data.decode() if isinstance(data, bytes) else str(data) for *_, data in found]
-
-    @_translated
-    def doubt(self, raw: Any) -> InDoubt:
-        """Return XA RECOVER, and of InnoDB's own tables the rows that they lock, and who waits for one of them."""
-        ((rows, waiting),) = raw.run(HELD_UP)
-        return InDoubt(self.in_doubt(raw), int(rows), int(waiting))
 
     @_translated
     def check(self, raw: Any) -> None:

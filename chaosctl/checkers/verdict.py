@@ -103,7 +103,7 @@ def _judge(threshold: Threshold, metrics: Mapping[str, Any]) -> ThresholdResult:
         is_bound = found[0].get("extra", {}).get("at_least", False)
         if is_bound and not _proves_something(threshold, result.value):
             result.valid = Verdict.UNKNOWN.value
-            result.why = f"At least {result.value:g} {unit}: the run ended first."
+            result.why = f"At least {result.value:g} {unit}: the run shows only a lower bound."
     return result
 
 
@@ -123,7 +123,9 @@ def _of_slice(threshold: Threshold, metrics: Mapping[str, Any]) -> list[Mapping[
 def _of_type(threshold: Threshold, values: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     """Return the values of the type that is asked for, or else those of none, if there are."""
     if threshold.type is not None:
-        return [value for value in values if _type_of(value) == threshold.type]
+        # A metric with a total lists only the types that occurred, so any other one is 0.
+        none = [{**total, "value": 0} for total in values if not _type_of(total)]
+        return [value for value in values if _type_of(value) == threshold.type] or none
     return [value for value in values if not value.get("extra")] or list(values)
 
 

@@ -573,3 +573,7 @@ class Catalogue:
     checks: tuple[str, ...]
     metrics: Callable[[], Mapping[str, tuple[str, ...]]]
     metric_unit: Callable[[str], str]
+    metric_needs: Callable[[str], tuple[str, ...]]
+    metric_types: Callable[[str], tuple[str, ...]]
+    workload_sends: Callable[[str, Mapping[str, Any], str], bool]
+    """Whether a workload with these options has an operation in its load."""

@@ -6,13 +6,14 @@ would be told twice.
 
 import datetime as dt
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any, get_type_hints
 
 import msgspec
 
+from chaosctl.experiment.measurable import unmeasurable
 from chaosctl.experiment.mistakes import (
     KeyPath,
     Mistakes,
@@ -74,6 +75,7 @@ class Known(msgspec.Struct, frozen=True):
     nodes: tuple[str, ...] | None
     roles: tuple[str, ...] | None
     messages: tuple[str, ...] | None
+    workload: str | None
     operations: tuple[str, ...] | None
     has_leader: bool = False
     """Whether the description of a system tells who leads."""
@@ -92,6 +94,7 @@ class Known(msgspec.Struct, frozen=True):
             nodes=None if nodes_doubted else tuple(dict.fromkeys(name for name in system.node_names() if name)),
             roles=tuple(pattern.roles) if pattern else () if system.is_yours else None,
             messages=_messages(pattern, system.service),
+            workload=kind,
             operations=catalogue.workload_operations(kind) if kind else None,
             has_leader=described is not None and described.has_leader(),
         )
@@ -347,7 +350,6 @@ def _holds_duration(kind: Any) -> bool:
 MOST_NODES = 100
 """A bound on the nodes of one run; more would measure the machine."""
 
-SIDES = ("majority", "minority")
 """The sides of a partition; a threshold may name a node in their place."""
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
@@ -564,29 +566,7 @@ def _check_threshold(known: Known, threshold: Threshold, path: KeyPath) -> None:
     if threshold.metric not in metrics:
         mistakes.add((*path, "metric"), unknown("metric", threshold.metric, sorted(metrics)))
         return
-    has = metrics[threshold.metric]
-    if threshold.phase != "all" and "phase" not in has:
-        mistakes.add((*path, "phase"), f"{threshold.metric} has no phases. Remove this key.")
-    elif threshold.phase in {"faults", "after"} and not known.experiment.faults and not mistakes.touches("faults"):
-        mistakes.add((*path, "phase"), 'there are no faults, so the only phase is "before".')
-    if threshold.f is not None and "f" not in has:
-        mistakes.add((*path, "f"), f"{threshold.metric} has no values per operation. Remove this key.")
-    elif threshold.f is not None:
+    if threshold.f is not None and "f" in metrics[threshold.metric]:
         known.check_operation(threshold.f, (*path, "f"))
-    if threshold.side is not None:
-        _check_side(known, threshold.side, has, threshold.metric, (*path, "side"))
-
-
-def _check_side(known: Known, side: str, dimensions: Collection[str], metric: str, path: KeyPath) -> None:
-    """Note a side that is none, and one that the metric is not told apart by; a node may stand for a side."""
-    if side in SIDES:
-        if "side" not in dimensions:
-            known.mistakes.add(path, f"{metric} has no values per side. Remove this key.")
-        elif not known.mistakes.touches("faults") and "partition" not in [
-            each.kind for each in known.experiment.faults
-        ]:
-            known.mistakes.add(path, "there is no partition, so there are no sides.")
-    elif not {"side", "node"} & set(dimensions):
-        known.mistakes.add(path, f"{metric} has no values per side or node. Remove this key.")
-    elif known.nodes is not None and side not in known.nodes:
-        known.mistakes.add(path, unknown("side or node", side, (*SIDES, *known.nodes)))
+    for key, reason in unmeasurable(known, threshold):
+        mistakes.add((*path, key), reason)

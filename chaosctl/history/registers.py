@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from chaosctl.history.calls import calls_of
-from chaosctl.history.events import key_of
+from chaosctl.history.events import events_of, key_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, Operation
 
@@ -107,11 +107,29 @@ def _acked(write: Written) -> int:
 # The event `replaced` {key, value, values} tells which values a write's coordinator had seen when it made it.
 
 
-def values_of(value: Any) -> list[bytes]:
-    """Return what a read's answer shows: one value, several siblings, or nothing where the key was never written."""
+def siblings_of(value: Any) -> list[Any]:
+    """Return what a read's answer shows: one value, several siblings, or nothing if the key was never written."""
     if isinstance(value, dict) and isinstance(value.get("siblings"), list):
-        return [key_of(each) for each in value["siblings"]]
-    return [] if value is None else [key_of(value)]
+        return list(value["siblings"])
+    return [] if value is None else [value]
+
+
+def values_of(value: Any) -> list[bytes]:
+    """Return the values of a read's answer in a form that can be compared and hashed."""
+    return [key_of(each) for each in siblings_of(value)]
+
+
+def discarded_values(recording: Recording) -> set[tuple[str, bytes]]:
+    """Return key and value of each write that a primary had `sequenced` and later `discarded`."""
+    logs: defaultdict[str, dict[int, tuple[str, bytes]]] = defaultdict(dict)
+    discarded: set[tuple[str, bytes]] = set()
+    for event in events_of(recording, "sequenced", "discarded"):
+        match event.fields:
+            case {"sequence": int(sequence), "key": key, "value": value}:
+                logs[event.node][sequence] = (str(key), key_of(value))
+            case {"base": int(base)}:
+                discarded.update(write for sequence, write in logs.pop(event.node, {}).items() if sequence > base)
+    return discarded
 
 
 def final_values(recording: Recording) -> dict[str, set[bytes]]:

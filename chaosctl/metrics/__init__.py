@@ -1,7 +1,6 @@
-"""Metrics from recordings: how available, how fast, how costly. They read histories and events, never runtimes.
+"""Metrics: how available, consistent, fast and costly a run was. They read only its recording.
 
-What a recording says is read in history/. `metric` sorts it by phase, side, operation and node. A metric is a class in
-one of the other files and a line here.
+`METRICS` is the registry, in the order of reports. To add a metric, write a class (see metric.py) and a line here.
 """
 
 from typing import TYPE_CHECKING, Any, cast
@@ -17,31 +16,31 @@ METRICS: dict[str, str] = {
     "throughput": "chaosctl.metrics.clients:Throughput",
     "availability": "chaosctl.metrics.clients:Availability",
     "longest-unavailability": "chaosctl.metrics.outages:LongestUnavailability",
-    "detect-time": "chaosctl.metrics.recovery:DetectTime",
-    "takeover-time": "chaosctl.metrics.recovery:TakeoverTime",
+    "detect-time": "chaosctl.metrics.failover:DetectTime",
+    "takeover-time": "chaosctl.metrics.failover:TakeoverTime",
     "recovery-time": "chaosctl.metrics.outages:RecoveryTime",
     "latency-p50": "chaosctl.metrics.clients:LatencyP50",
     "latency-p95": "chaosctl.metrics.clients:LatencyP95",
     "latency-p99": "chaosctl.metrics.clients:LatencyP99",
     "latency-max": "chaosctl.metrics.clients:LatencyMax",
-    "messages-per-operation": "chaosctl.metrics.service:MessagesPerOperation",
-    "syncs-per-operation": "chaosctl.metrics.service:SyncsPerOperation",
+    "messages-per-operation": "chaosctl.metrics.costs:MessagesPerOperation",
+    "syncs-per-operation": "chaosctl.metrics.costs:SyncsPerOperation",
     "elections": "chaosctl.metrics.elections:Elections",
-    "messages-per-election": "chaosctl.metrics.elections:MessagesPerElection",
+    "messages-per-election": "chaosctl.metrics.costs:MessagesPerElection",
     "dual-leader-time": "chaosctl.metrics.elections:DualLeaderTime",
-    "leader-convergence-time": "chaosctl.metrics.elections:ReunionTime",
+    "leader-convergence-time": "chaosctl.metrics.elections:LeaderConvergenceTime",
     "fenced-writes": "chaosctl.metrics.elections:FencedWrites",
     "damaging-writes": "chaosctl.metrics.elections:DamagingWrites",
     "premature-beliefs": "chaosctl.metrics.consensus:PrematureBeliefs",
     "ballots-wasted": "chaosctl.metrics.consensus:BallotsWasted",
-    "mistake-rate": "chaosctl.metrics.elections:MistakeRate",
-    "query-accuracy": "chaosctl.metrics.elections:QueryAccuracy",
+    "mistake-rate": "chaosctl.metrics.failover:MistakeRate",
+    "query-accuracy": "chaosctl.metrics.failover:QueryAccuracy",
     "tasks-repeated": "chaosctl.metrics.business:TasksRepeated",
     "tasks-recovered": "chaosctl.metrics.business:TasksRecovered",
     "in-doubt-time": "chaosctl.metrics.transactions:InDoubtTime",
-    "stale-reads": "chaosctl.metrics.replicas:StaleReads",
-    "siblings": "chaosctl.metrics.replicas:Siblings",
-    "convergence-time": "chaosctl.metrics.replicas:ConvergenceTime",
+    "stale-reads": "chaosctl.metrics.consistency:StaleReads",
+    "siblings": "chaosctl.metrics.consistency:Siblings",
+    "convergence-time": "chaosctl.metrics.consistency:ConvergenceTime",
     "abort-rate": "chaosctl.metrics.transactions:AbortRate",
     "fractured-reads": "chaosctl.metrics.transactions:FracturedReads",
     "dirty-reads": "chaosctl.metrics.transactions:DirtyReads",
@@ -49,7 +48,7 @@ METRICS: dict[str, str] = {
     "duplicates-absorbed": "chaosctl.metrics.messaging:DuplicatesAbsorbed",
     "dead-letters": "chaosctl.metrics.messaging:DeadLetters",
     "conflicting-writes": "chaosctl.metrics.business:ConflictingWrites",
-    "lost-writes": "chaosctl.metrics.business:LostWrites",
+    "lost-writes": "chaosctl.metrics.consistency:LostWrites",
     "overdrawn": "chaosctl.metrics.business:Overdrawn",
 }
 

@@ -40,6 +40,7 @@ class Operations:
     unit: ClassVar[str] = "operations"
     better: ClassVar[str] = ""
     dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
+    types: ClassVar[tuple[str, ...]] = ("ok", "fail", "info")
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return three counts for each slice in which an operation was due."""

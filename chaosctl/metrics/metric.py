@@ -1,82 +1,47 @@
-"""What a metric is: a number with a unit and a direction, by phase, side and operation where that makes sense."""
+"""The `Metric` protocol with its input and its values, and the usual ways to count, share and time by phase."""
 
-from collections import Counter, defaultdict
+from collections import Counter
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, ClassVar, Protocol
+from typing import Any, ClassVar, NamedTuple, Protocol
 
 from chaosctl.history.calls import Call, load_of
 from chaosctl.history.events import events_of, runner_events
 from chaosctl.history.leadership import LeaderTerm, terms_of
-from chaosctl.history.phases import ALL, Phases
+from chaosctl.history.phases import AFTER, ALL, BEFORE, FAULTS, Phases
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
-from chaosctl.history.registers import SeenRead, Written, reads_of, writes_of
+
+PHASES = (ALL, BEFORE, FAULTS, AFTER)
 
 
 class Observed:
-    """What metrics are measured from."""
+    """A recording with its phases: the input of every metric."""
 
     def __init__(self, recording: Recording) -> None:
         self.recording = recording
         self.phases = Phases.of(recording)
-        self.timeout_ns = round(recording.declared.timeout * 1e9)
 
     @cached_property
     def calls(self) -> list[Call]:
-        """Operations of the load, in order of invocation; final reads and audits are none of it."""
+        """Operations of the load, in order of invocation, without the final reads."""
         return load_of(self.recording)
 
     @cached_property
-    def register_reads(self) -> list[SeenRead]:
-        """What reads of a key-value store saw; empty for other workloads."""
-        return reads_of(self.recording)
-
-    @cached_property
-    def reads_by_slice(self) -> dict[tuple[str, str], list[SeenRead]]:
-        """The same reads by (phase, side), for every slice that has some, in order of its name."""
-        found: defaultdict[tuple[str, str], list[SeenRead]] = defaultdict(list)
-        for read in self.register_reads:
-            phase, side = self.phases.phase(read.begun_ns), self.phases.side(read.node, read.begun_ns)
-            for key in {(when, where) for when in (ALL, phase) for where in ("", side or "")}:
-                found[key].append(read)
-        return dict(sorted(found.items()))
-
-    @cached_property
-    def register_writes(self) -> dict[bytes, list[Written]]:
-        """Writes of a key-value store by key; empty for other workloads."""
-        return writes_of(self.recording)
-
-    @cached_property
     def terms(self) -> list[LeaderTerm]:
-        """Who believed to lead, from when to when; empty where the pattern has no leader."""
+        """The terms of all leaders; empty if the system has no leader."""
         return terms_of(self.recording)
 
-    @cached_property
-    def messages_by_phase(self) -> Counter[str]:
-        """How many messages nodes sent to nodes (to themselves too) from time 0 to the end of grace, by phase.
+    def phases_at(self, time_ns: int) -> tuple[str, ...]:
+        """Return the phases in whose rates and shares a time counts. `all` does not include the grace period."""
+        if not 0 <= time_ns < self.phases.end_ns:
+            return ()
+        phase = self.phases.phase(time_ns)
+        return (ALL, phase) if time_ns < self.phases.duration_ns else (phase,)
 
-        "seen" counts the rows of the log: 0 where no messages were recorded.
-        """
-        return self._messages[0]
-
-    @cached_property
-    def messages_by_type(self) -> Counter[str]:
-        """How many of the same messages there were of each type, over all phases."""
-        return self._messages[1]
-
-    @cached_property
-    def _messages(self) -> tuple[Counter[str], Counter[str]]:
-        """Return both counts, from one reading of the log."""
-        counts, types = Counter[str](), Counter[str]()
-        nodes, end_ns, phase = frozenset(self.recording.declared.nodes), self.phases.end_ns, self.phases.phase
-        for row in self.recording.messages():
-            counts["seen"] += 1
-            if row.fate == "sent" and row.process in nodes and row.dest in nodes and 0 <= row.time < end_ns:
-                counts[ALL] += 1
-                counts[phase(row.time)] += 1
-                types[row.type] += 1
-        return counts, types
+    def interval(self, start_ns: int, end_ns: int | None) -> "Interval":
+        """Return the interval between two times. Without an end, it is open and lasts as long as the run."""
+        return Interval(start_ns, max(start_ns, self.phases.end_ns if end_ns is None else end_ns), end_ns is None)
 
     def runner_events(self, name: str) -> list[Event]:
         """Return the events of this name that the runner itself recorded."""
@@ -89,7 +54,7 @@ class Observed:
 
 @dataclass(frozen=True)
 class Value:
-    """One number of a metric: which slice it is of, how many samples it rests on; None where there was no sample."""
+    """One number of a metric, for a phase, side, operation and node. An empty string selects all of them."""
 
     value: float | None
     samples: int
@@ -104,6 +69,7 @@ class Metric(Protocol):
     """A metric, named in the registry; its docstring is what `chaosctl list` says of it.
 
     `better` is "higher", "lower" or "" (a count that is neither); `dimensions` those of phase, side, f, node it has.
+    For `validate`, it may also have `needs` (see experiment/measurable.py) and `types`, its values of `extra.type`.
     """
 
     unit: ClassVar[str]
@@ -111,4 +77,46 @@ class Metric(Protocol):
     dimensions: ClassVar[tuple[str, ...]]
 
     def measure(self, observed: Observed) -> list[Value]:
-        """Return the metric's values; none where the run has nothing of the kind."""
+        """Return the metric's values; an empty list if the run cannot show it."""
+
+
+class Interval(NamedTuple):
+    """How long something took. If it `is_open`, it had not finished at `end_ns`."""
+
+    start_ns: int
+    end_ns: int
+    is_open: bool = False
+
+    @property
+    def seconds(self) -> float:
+        """The length."""
+        return (self.end_ns - self.start_ns) / 1e9
+
+    def within(self, start_ns: int, end_ns: int) -> "Interval":
+        """Return the part between two times, which may be empty."""
+        start_ns, end_ns = max(start_ns, self.start_ns), min(end_ns, self.end_ns)
+        return Interval(start_ns, max(start_ns, end_ns), self.is_open and start_ns < end_ns)
+
+
+def longest(intervals: list[Interval], phase: str = ALL, node: str = "", **extra: Any) -> Value:
+    """Return the longest interval in seconds. An open one is a lower bound, which cannot meet a `max` threshold."""
+    seconds, is_open = max((interval.seconds, interval.is_open) for interval in intervals)
+    return Value(seconds, len(intervals), phase, node=node, extra=extra | ({"at_least": True} if is_open else {}))
+
+
+def counts_by_phase(observed: Observed, times_ns: list[int], samples: int, *, at_least: bool = False) -> list[Value]:
+    """Return how many times fall into each phase; nothing without samples. `all` covers the whole run."""
+    counts = Counter(map(observed.phases.phase, times_ns))
+    counts[ALL] = len(times_ns)
+    return [
+        Value(counts[phase], samples, phase, extra={"at_least": True} if at_least else {})
+        for phase in PHASES
+        if samples and (counts[phase] or observed.phases.spans(phase))
+    ]
+
+
+def shares_by_phase(observed: Observed, samples: list[tuple[int, bool]], side: str = "") -> list[Value]:
+    """Return the share of true samples for each phase that has samples. Each comes with its time in nanoseconds."""
+    total = Counter(phase for time_ns, _ in samples for phase in observed.phases_at(time_ns))
+    true = Counter(phase for time_ns, is_true in samples if is_true for phase in observed.phases_at(time_ns))
+    return [Value(true[phase] / total[phase], total[phase], phase, side) for phase in PHASES if total[phase]]

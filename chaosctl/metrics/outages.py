@@ -52,6 +52,7 @@ class RecoveryTime:
     unit: ClassVar[str] = "s"
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ()
+    needs: ClassVar[tuple[str, ...]] = ("fault",)
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return the longest time; no value without faults."""

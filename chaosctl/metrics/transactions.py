@@ -1,33 +1,32 @@
-"""What atomic commit cost: how long participants were in doubt, how many transactions came to nothing, and why."""
+"""Distributed transactions: how long participants were blocked, what was aborted, and which reads saw partial work.
 
-from collections import defaultdict
-from collections.abc import Callable
-from typing import Any, ClassVar, NamedTuple
+Fractured reads are defined in Bailis et al., "Scalable Atomic Visibility with RAMP Transactions" (2014), section 3.1.
+Dirty reads are P1 in Berenson et al., "A Critique of ANSI SQL Isolation Levels" (1995).
+"""
 
-import msgspec
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from typing import ClassVar, NamedTuple
 
-from chaosctl.history.calls import Call
-from chaosctl.history.phases import AFTER, ALL, BEFORE, FAULTS
+from chaosctl.history.calls import Call, answered
+from chaosctl.history.records import Event
 from chaosctl.history.transactions import transactions_of
-from chaosctl.metrics.metric import Observed, Value
+from chaosctl.metrics.metric import PHASES, Interval, Observed, Value, longest, shares_by_phase
 
 UNTOLD = "untold"
-"""The cause of an abort of which a pattern said none."""
+"""The cause of an abort for which the node reported none."""
 
-
-class Doubt(msgspec.Struct):
-    """A participant that had prepared a transaction and did not know its end, locks held."""
-
-    node: str
-    start_ns: int
-    end_ns: int
-    is_open: bool
-
-
-def by_node(doubts: list[Doubt]) -> list[tuple[str, list[Doubt]]]:
-    """Return all of them under "", then those of each node; nothing where there are none."""
-    nodes = ["", *sorted({doubt.node for doubt in doubts})] if doubts else []
-    return [(node, [doubt for doubt in doubts if node in ("", doubt.node)]) for node in nodes]
+CAUSES = (
+    "business-refusal",
+    "lock-timeout",
+    "participant-timeout",
+    "participant-error",
+    "broker-unavailable",
+    "check-back",
+    "coordinator-recovery",
+    "heuristic-decision",
+    UNTOLD,
+)
 
 
 class InDoubtTime:
@@ -40,17 +39,21 @@ class InDoubtTime:
     unit: ClassVar[str] = "s"
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ("node",)
+    needs: ClassVar[tuple[str, ...]] = ("event:prepared",)
 
     def measure(self, observed: Observed) -> list[Value]:
-        """Return the longest over all nodes and of each; none where nobody prepared anything."""
-        values = []
-        for node, mine in by_node(doubts_of(observed)):
-            longest = max(mine, key=lambda doubt: (doubt.end_ns - doubt.start_ns, doubt.is_open))
-            extra: dict[str, Any] = {"total": sum(doubt.end_ns - doubt.start_ns for doubt in mine) / 1e9}
-            if longest.is_open:
-                extra["at_least"] = True
-            values.append(Value((longest.end_ns - longest.start_ns) / 1e9, len(mine), node=node, extra=extra))
-        return values
+        """Return the longest time overall and per node; nothing if no transaction was prepared."""
+        by_node: defaultdict[str, list[Interval]] = defaultdict(list)
+        for transaction in transactions_of(observed.recording).values():
+            for node, branch in transaction.branches.items():
+                if branch.doubt is not None:
+                    prepared, ended = branch.doubt
+                    for name in ("", node):
+                        by_node[name].append(observed.interval(prepared.time, ended.time if ended else None))
+        return [
+            longest(times, node=node, total=sum(time.end_ns - time.start_ns for time in times) / 1e9)
+            for node, times in sorted(by_node.items())
+        ]
 
 
 class AbortRate:
@@ -63,226 +66,108 @@ class AbortRate:
     operator). Transfers that an outbox's receiver refused count too.
     """
 
+    types: ClassVar[tuple[str, ...]] = CAUSES
     unit: ClassVar[str] = "share"
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
+    needs: ClassVar[tuple[str, ...]] = ("event:decided",)
 
     def measure(self, observed: Observed) -> list[Value]:
-        """Return a share a phase, and one for each cause; none where nothing was decided."""
-        endings = list(endings_of(observed).values())
-        causes = sorted({ending.cause for ending in endings if ending.cause})
+        """Return a share for each phase with decisions, and one for each cause that occurred."""
+        decisions = _decisions(observed)
+        causes = sorted({decision.cause for decision in decisions} - {""})
         values = []
-        for phase in (ALL, BEFORE, FAULTS, AFTER):
-            decided = [ending for ending in endings if phase in (ALL, ending.phase)]
-            if decided:
-                values.append(Value(sum(bool(ending.cause) for ending in decided) / len(decided), len(decided), phase))
+        for phase in PHASES:
+            counts = Counter(cause for time_ns, cause in decisions if phase in observed.phases_at(time_ns))
+            if total := counts.total():
+                values.append(Value((total - counts[""]) / total, total, phase))
                 for cause in causes:
-                    count = sum(ending.cause == cause for ending in decided)
-                    extra = {"type": cause, "transactions": count}
-                    values.append(Value(count / len(decided), len(decided), phase, extra=extra))
-        return values
-
-
-class Ending(NamedTuple):
-    """How a transaction was decided: in which phase; why it was aborted, empty where it was not."""
-
-    phase: str
-    cause: str
-
-
-def endings_of(observed: Observed) -> dict[str, Ending]:
-    """Return how each transaction ended, by gid: as was decided first.
-
-    Where nobody decided, the first that an operator ended or a coordinator presumed. A refusal after the decision
-    undoes what was decided.
-    """
-    words = [*observed.events("decided"), *observed.events("heuristic_decision", "presumed")]
-    endings: dict[str, Ending] = {}
-    for event in words:
-        if "gid" in event.fields:  # Paxos decides too, on values.
-            is_abort = event.fields.get("decision") == "abort"
-            cause = str(event.fields.get("cause", UNTOLD)) if is_abort else ""
-            endings.setdefault(str(event.fields["gid"]), Ending(observed.phases.phase(event.time), cause))
-    for event in observed.events("refused"):
-        if (ending := endings.get(str(event.fields.get("gid")))) is not None and not ending.cause:
-            endings[str(event.fields["gid"])] = ending._replace(cause=str(event.fields.get("cause", UNTOLD)))
-    return endings
-
-
-def doubts_of(observed: Observed) -> list[Doubt]:
-    """Return every time that a participant was in doubt."""
-    doubts, end_ns = [], observed.phases.end_ns
-    for transaction in transactions_of(observed.recording).values():
-        for node, branch in transaction.branches.items():
-            if branch.doubt is not None:
-                prepared, ended = branch.doubt
-                until_ns = max(prepared.time, end_ns) if ended is None else ended.time
-                doubts.append(Doubt(node, prepared.time, until_ns, is_open=ended is None))
-    return doubts
-
-
-# What real databases said of the transactions prepared in them, when asked six times a second (doubt_watch.py).
-
-
-class DatabaseInDoubt:
-    """Highest number of prepared transactions in a database at once."""
-
-    unit: ClassVar[str] = "transactions"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("node",)
-
-    def measure(self, observed: Observed) -> list[Value]:
-        """Return the most over all databases and of each; none where there is no real one."""
-        return _of_each(observed, "prepared", max)
-
-
-class DatabaseLeftInDoubt:
-    """Prepared transactions in a database at the end."""
-
-    unit: ClassVar[str] = "transactions"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("node",)
-
-    def measure(self, observed: Observed) -> list[Value]:
-        """Return the most over all databases and the number of each; none where there is no real one."""
-        return _of_each(observed, "prepared", lambda seen: seen[-1])
-
-
-class DatabaseBlocked:
-    """Highest number of transactions that waited for a prepared one in a database at once.
-
-    Transactions that wait for another waiting transaction do not count.
-    """
-
-    unit: ClassVar[str] = "transactions"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("node",)
-
-    def measure(self, observed: Observed) -> list[Value]:
-        """Return the most over all databases and of each; none where there is no real one."""
-        return _of_each(observed, "waiting", max)
-
-
-def _of_each(observed: Observed, field: str, chosen: Callable[[list[int]], int]) -> list[Value]:
-    seen: dict[str, list[int]] = {}
-    told = observed.runner_events("in_doubt")
-    for event in told:
-        seen.setdefault(event.node, []).append(int(event.fields.get(field, 0)))
-    each = [Value(chosen(counts), len(counts), node=node) for node, counts in sorted(seen.items())]
-    return [Value(max(value.value or 0 for value in each), sum(value.samples for value in each)), *each] if each else []
-
-
-# How long transfers were half done, and who saw them so: what is given up where parts commit one after the other.
-#
-# A transfer is half done from its first commit anywhere to its last, compensations (`g/back`) included. Reads are the
-# load's audits. An audit has surely seen what its node had committed when it was asked for. Bailis et al., "Scalable
-# Atomic Visibility with RAMP Transactions" (SIGMOD 2014), section 3.1, fractured reads; Berenson et al., "A Critique of
-# ANSI SQL Isolation Levels" (SIGMOD 1995), P1, dirty reads: what is undone later was not committed yet.
-
-
-class Spread(msgspec.Struct):
-    """A transfer's commits in order of time: (time, node), and the first of them that undoes something."""
-
-    commits: list[tuple[int, str]] = msgspec.field(default_factory=list)
-    undone_ns: int | None = None
-    missing: set[str] = msgspec.field(default_factory=set)
-
-    @property
-    def half_ns(self) -> tuple[int, int]:
-        """Return from when to when it was half done."""
-        return self.commits[0][0], self.commits[-1][0]
-
-
-class TimeToConsistencyMax:
-    """Longest time from the first commit of a transfer to its last.
-
-    The phase of the first commit counts. If a transfer was incomplete at the end of the run, the time is a lower bound
-    (`at_least`).
-    """
-
-    unit: ClassVar[str] = "s"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-
-    def measure(self, observed: Observed) -> list[Value]:
-        """Return a time a phase; none where no transfer was over several nodes."""
-        took = []
-        for spread in spreads_of(observed):
-            begin_ns, end_ns = spread.half_ns
-            if spread.missing:
-                took.append((observed.phases.phase(begin_ns), observed.phases.end_ns - begin_ns, True))
-            elif len({node for _, node in spread.commits}) > 1 or spread.undone_ns is not None:
-                took.append((observed.phases.phase(begin_ns), end_ns - begin_ns, False))
-        values = []
-        for phase in (ALL, BEFORE, FAULTS, AFTER):
-            of = [(ns, is_open) for when, ns, is_open in took if phase in (ALL, when)]
-            if of:
-                ns, is_open = max(of)
-                values.append(Value(ns / 1e9, len(of), phase, extra={"at_least": True} if is_open else {}))
+                    extra = {"type": cause, "transactions": counts[cause]}
+                    values.append(Value(counts[cause] / total, total, phase, extra=extra))
         return values
 
 
 class FracturedReads:
     """Share of audits that saw a part of a transfer without another part."""
 
-    unit: ClassVar[str] = "reads"
+    unit: ClassVar[str] = "share"
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
+    needs: ClassVar[tuple[str, ...]] = ("event:prepared",)
 
     def measure(self, observed: Observed) -> list[Value]:
-        """Return a count a phase; none without audits, or where nothing was committed."""
-        return _count(observed, lambda spread: spread.half_ns[1] if not spread.missing else observed.phases.end_ns)
+        """Return a share for each phase with audits."""
+        return _audits_before(observed, lambda transfer: transfer.partial.end_ns)
 
 
 class DirtyReads:
     """Share of audits that saw a transfer which was undone later."""
 
-    unit: ClassVar[str] = "reads"
+    unit: ClassVar[str] = "share"
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
+    needs: ClassVar[tuple[str, ...]] = ("event:prepared",)
 
     def measure(self, observed: Observed) -> list[Value]:
-        """Return a count a phase; none without audits, or where nothing was committed."""
-        return _count(observed, lambda spread: spread.undone_ns)
+        """Return a share for each phase with audits."""
+        return _audits_before(observed, lambda transfer: transfer.undone_ns)
 
 
-def spreads_of(observed: Observed) -> list[Spread]:
-    """Return every transfer that was committed anywhere; what damages or repairs one is none of it."""
-    spreads: defaultdict[str, Spread] = defaultdict(Spread)
-    for gid, transaction in transactions_of(observed.recording).items():
-        transfer, _, part = gid.partition("/")
-        commits = [(event.time, event.node) for event in transaction.all("committed")]
-        if not commits or part not in ("", "back"):
+class Transfer(NamedTuple):
+    """A transfer's commits, compensations included. It is `partial` from the first of them to the last."""
+
+    commits: list[Event]
+    partial: Interval
+    undone_ns: int | None
+
+
+def transfers_of(observed: Observed) -> Iterator[Transfer]:
+    """Yield each transfer that a node committed. The compensation of `g` is the transaction `g/back`."""
+    transactions = transactions_of(observed.recording)
+    for gid, transaction in transactions.items():
+        if "/" in gid or not (commits := list(transaction.all("committed"))):
             continue
-        spreads[transfer].commits = sorted([*spreads[transfer].commits, *commits])
-        if part:
-            spreads[transfer].undone_ns = min(commits)[0]
-        else:
-            spreads[transfer].missing = transaction.participants - {node for _, node in commits}
-    for spread in spreads.values():
-        if spread.undone_ns is not None:
-            spread.missing = set()
-    return list(spreads.values())
+        back = transactions.get(f"{gid}/back")
+        undone = list(back.all("committed")) if back else []
+        times = [event.time for event in commits + undone]
+        is_complete = undone or transaction.participants <= {event.node for event in commits}
+        partial = observed.interval(min(times), max(times) if is_complete else None)
+        yield Transfer(commits + undone, partial, min((event.time for event in undone), default=None))
 
 
-def _count(observed: Observed, until: Callable[[Spread], int | None]) -> list[Value]:
-    """Count the audits that saw a commit of their node after which the transfer went on until a later time."""
+class _Decision(NamedTuple):
+    time_ns: int
+    cause: str
+    """Why the transaction was aborted; empty for a commit."""
+
+
+def _decisions(observed: Observed) -> list[_Decision]:
+    """Return each transaction's first decision, or else its heuristic or presumed one. A refusal undoes a commit."""
+    decisions: dict[str, _Decision] = {}
+    for event in [*observed.events("decided"), *observed.events("heuristic_decision", "presumed")]:
+        if "gid" in event.fields:  # Consensus decides too, on values.
+            cause = str(event.fields.get("cause", UNTOLD)) if event.fields.get("decision") == "abort" else ""
+            decisions.setdefault(str(event.fields["gid"]), _Decision(event.time, cause))
+    for event in observed.events("refused"):
+        gid = str(event.fields.get("gid"))
+        if gid in decisions and not decisions[gid].cause:
+            decisions[gid] = decisions[gid]._replace(cause=str(event.fields.get("cause", UNTOLD)))
+    return list(decisions.values())
+
+
+def _audits_before(observed: Observed, until: Callable[[Transfer], int | None]) -> list[Value]:
+    """Return the share of audits that began after a transfer's commit on their node and ended before `until`."""
     windows: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
-    for spread in spreads_of(observed):
-        until_ns = until(spread)
-        for time_ns, node in spread.commits:
-            if until_ns is not None and time_ns < until_ns:
-                windows[node].append((time_ns, until_ns))
-    audits = [call for call in observed.calls if call.invoked.f == "audit" and call.outcome == "ok"]
-    if not audits or not observed.events("committed"):
-        return []
-    values = []
-    for phase in (ALL, BEFORE, FAULTS, AFTER):
-        of = [call for call in audits if phase in (ALL, observed.phases.phase(call.invoked.time))]
-        if of:
-            values.append(Value(sum(_saw(call, windows[call.invoked.node]) for call in of), len(of), phase))
-    return values
+    for transfer in transfers_of(observed):
+        until_ns = until(transfer)
+        for commit in transfer.commits:
+            if until_ns is not None and commit.time < until_ns:
+                windows[commit.node].append((commit.time, until_ns))
 
+    def is_inside(audit: Call) -> bool:
+        return any(start <= audit.invoked.time and audit.ended_ns < end for start, end in windows[audit.invoked.node])
 
-def _saw(audit: Call, windows: list[tuple[int, int]]) -> bool:
-    return any(begin_ns <= audit.invoked.time and audit.ended_ns < end_ns for begin_ns, end_ns in windows)
+    audits = answered(observed.recording, "audit") if observed.events("committed", "decided") else []
+    return shares_by_phase(
+        observed, [(call.invoked.time, is_inside(call)) for call in audits if not call.invoked.final]
+    )

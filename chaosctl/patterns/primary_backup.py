@@ -83,10 +83,19 @@ class WentAlone(Event):
     term: int
 
 
+class Sequenced(Event):
+    """The primary gave a write this number."""
+
+    sequence: int
+    key: int | str
+    value: Any
+
+
 class Discarded(Event):
-    """An old primary replaced its data, and lost so many writes. `values`: what these had written, by key."""
+    """An old primary replaced its data, and lost the writes after number `base`. `values`: the last one of each key."""
 
     term: int
+    base: int
     writes: int
     values: list[tuple[str, Any]]
 
@@ -147,6 +156,7 @@ class Server(Role):
             return  # It was done before, here or by an earlier primary.
         entries = {f"key/{write.key}": (sequence, write.value), f"client/{client}": (sequence, number)}
         self.keep(entries)
+        self.emit(Sequenced(sequence=sequence, key=write.key, value=write.value))
         await self.store.sync("write")
         await self.confirm_write(view, entries)
         await self.reply(write, WriteOk())
@@ -310,7 +320,7 @@ class Server(Role):
             late = [(key, value) for key, (number, value) in self.entries.items() if number > transfer.base]
             values = [(key[4:], value) for key, value in late if key.startswith("key/")]
             writes = self.last_sequence() - transfer.base
-            self.emit(Discarded(term=self.view.number, writes=writes, values=values), durable=True)
+            self.emit(Discarded(term=self.view.number, base=transfer.base, writes=writes, values=values), durable=True)
         self.enter(transfer.view)
         self.replace(transfer.entries)
         await self.store.sync("transfer")

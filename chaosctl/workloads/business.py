@@ -23,6 +23,15 @@ class AccountOptions(workload.Options, frozen=True):
     """Opening balance of your own nodes."""
     retry: Literal["no", "elsewhere"] = "no"
 
+    def shares(self) -> dict[str, float]:
+        """Return the share of each operation in the load."""
+        return {
+            "balance": self.reads,
+            "deposit": self.deposits,
+            "withdraw": 1 - self.reads - self.deposits,
+            "statement": 0,
+        }
+
 
 class Account(workload.Workload):
     """Clients `deposit` and `withdraw`, and ask for the `balance`. Each account entry has a unique number.
@@ -103,6 +112,10 @@ class BankOptions(workload.Options, frozen=True):
     """Share of transfers that a third account must also be able to pay. Only for `two-phase-commit`."""
     balance: int | None = None
     """Initial balance of each account of your own nodes. Without it, clients first audit every node."""
+
+    def shares(self) -> dict[str, float]:
+        """Return the share of each operation in the load."""
+        return {"audit": self.audits, "transfer": 1 - self.audits}
 
 
 class Bank(workload.Workload):
@@ -196,6 +209,10 @@ class OrderOptions(workload.Options, frozen=True):
     most: workload.Count = 20
     """Highest price. The lowest is 1."""
 
+    def shares(self) -> dict[str, float]:
+        """Return the share of each operation in the load."""
+        return {"audit": self.audits, "buy": 1 - self.audits}
+
 
 class OrderWorkload(workload.Workload):
     """Clients `buy` one unit of an item, and `audit` the accounts of one node.
@@ -262,6 +279,10 @@ class ShopOptions(workload.Options, frozen=True):
     """Share of requests for the state of an order."""
     units: int | None = None
     """Initial units of each item of your own nodes."""
+
+    def shares(self) -> dict[str, float]:
+        """Return the share of each operation in the load."""
+        return {"track": self.tracks, "browse": 1 - self.orders - self.tracks} | dict.fromkeys(AUDITS, 0.0)
 
 
 class Shop(workload.Workload):

@@ -83,6 +83,10 @@ class QueueOptions(workload.Options, frozen=True):
     dequeues: float = 0.55
     """Share of dequeues. With more than half, the queue stays short."""
 
+    def shares(self) -> dict[str, float]:
+        """Return the share of each operation in the load."""
+        return {"dequeue": self.dequeues, "enqueue": 1 - self.dequeues}
+
 
 class Queue(workload.Workload):
     """Clients `enqueue` each message once, and `dequeue` messages until the queue is empty.

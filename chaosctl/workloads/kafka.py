@@ -30,6 +30,12 @@ class Options(workload.Options, frozen=True):
     commits: bool = True
     """Whether clients commit offsets and list committed offsets."""
 
+    def shares(self) -> dict[str, float]:
+        """Return the highest share of the operations that these options limit."""
+        return {"send": self.sends, "poll": 1 - self.sends} | dict.fromkeys(
+            () if self.commits else ("commit_offsets", "list_committed_offsets"), 0.0
+        )
+
 
 class Kafka(workload.Workload):
     """Clients `send` messages to logs, `poll` them, and commit the offset up to which they have read.

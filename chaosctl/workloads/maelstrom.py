@@ -99,6 +99,10 @@ class GrowingOptions(workload.Options, frozen=True):
     reads: workload.Share = 0.5
     """Share of reads."""
 
+    def shares(self) -> dict[str, float]:
+        """Return the share of each operation in the load."""
+        return {"read": self.reads, "add": 1 - self.reads, "broadcast": 1 - self.reads}
+
 
 class BroadcastOptions(GrowingOptions, frozen=True):
     """What clients do, and which nodes are neighbours."""

@@ -24,6 +24,10 @@ class KeyValueOptions(workload.Options, frozen=True):
     """Operations on one key before the next key follows. With a `burst` of as many operations, they conflict."""
     retry: Literal["no", "elsewhere"] = "no"
 
+    def shares(self) -> dict[str, float]:
+        """Return the highest share of each operation: a cas of an unknown key becomes a write."""
+        return {"read": self.reads, "cas": self.cas, "write": 1 - self.reads}
+
 
 class KeyValue(workload.Workload):
     """Clients read and write a few keys. Each written value is new, so a read shows which write it saw.
@@ -115,12 +119,20 @@ class MergeableOptions(workload.Options, frozen=True):
     reads: workload.Share = 0.4
     """Share of reads."""
 
+    def shares(self) -> dict[str, float]:
+        """Return the share of each operation in the load."""
+        return {"read": self.reads, "increment": 1 - self.reads}
+
 
 class SetOptions(MergeableOptions, frozen=True):
     """What clients do. All other operations add an element."""
 
     removes: workload.Share = 0.2
     """Share of removals. Clients remove elements that they have read."""
+
+    def shares(self) -> dict[str, float]:
+        """Return the highest share of each operation: with nothing to remove, clients add."""
+        return {"read": self.reads, "remove": self.removes, "add": 1 - self.reads}
 
 
 class Mergeable(workload.Workload):

@@ -30,6 +30,10 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     retry: str = "no"
     """"elsewhere": a refused client asks the leader or the next node, within the timeout. "no": the operation fails."""
 
+    def shares(self) -> dict[str, float]:
+        """Return the share of each operation in the load, for those that options can turn off."""
+        return {}
+
 
 class Invocation(msgspec.Struct, frozen=True):
     """An operation to be invoked: its name, its value; `node` where it must go to a certain one."""

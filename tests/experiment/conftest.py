@@ -127,4 +127,7 @@ def catalogue() -> Catalogue:
         checks=("linearizable", "election-safety", "progress"),
         metrics=lambda: METRICS,
         metric_unit=UNITS.__getitem__,
+        metric_needs=lambda _name: (),
+        metric_types=lambda _name: (),
+        workload_sends=lambda *_: True,
     )

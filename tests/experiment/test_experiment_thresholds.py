@@ -1,4 +1,4 @@
-"""Thresholds: a bound may have a unit, is refused where it does not fit its metric; what became of old names."""
+"""Thresholds: a bound may have a unit, is refused where it does not fit its metric, and must be measurable."""
 
 import pytest
 
@@ -7,10 +7,16 @@ from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
 from tests.conftest import ASK
 
+RAFT = """name = "x"
+duration = "2s"
+system = { pattern = "raft", nodes = 3 }
+faults = [{ kind = "partition", shape = "bridge" }]
+"""
+
 
 def threshold(metric, **bounds):
     lines = [f"{key} = {value}" for key, value in bounds.items()]
-    text = "\n".join([ASK, "[[expect.thresholds]]", f'metric = "{metric}"', *lines])
+    text = "\n".join([RAFT, "[[expect.thresholds]]", f'metric = "{metric}"', *lines])
     return load(text, known.catalogue()).expect.thresholds[0]
 
 
@@ -50,3 +56,21 @@ def test_a_bound_that_does_not_fit_its_metric_is_refused(metric, written, told):
 def test_the_error_for_a_removed_check_names_what_to_use():
     with pytest.raises(BadInput, match=r'check "integrity" was removed\. Use "agreement"\.'):
         load(ASK + 'checks = ["integrity"]', known.catalogue())
+
+
+@pytest.mark.parametrize(
+    ("metric", "selection", "told"),
+    [
+        ("overdrawn", {}, 'workload "key-value" does not show it'),
+        ("in-doubt-time", {}, "this system does not report it"),
+        ("availability", {"f": '"cas"'}, "not part of the load"),
+        ("availability", {"phase": '"before"'}, "starts at time 0"),
+        ("availability", {"side": '"minority"'}, "only partitions with"),
+        ("stale-reads", {"side": '"n1"'}, "no values per node"),
+        ("availability", {"type": '"ok"'}, "has no types"),
+        ("operations", {"type": '"failed"'}, 'Did you mean "fail"'),
+    ],
+)
+def test_a_threshold_that_no_run_can_measure_is_refused(metric, selection, told):
+    with pytest.raises(BadInput, match=told):
+        threshold(metric, max=1, **selection)

@@ -7,7 +7,7 @@ from chaosctl.metrics import measure_all
 
 
 def pair(*events: tuple[int, str, str]) -> Written:
-    written = Written(2, placement={"monitor": ("n1",), "watched": ("n2",)})
+    written = Written(2, placement={"monitor": ("n1",), "watched": ("n2",)}, load_end_ns=10 * 10**9)
     for node in ("n1", "n2"):
         written.event(0, node, "ready", role="runner")
     for at_ms, node, event in events:
@@ -29,7 +29,6 @@ def test_mistakes_are_counted_and_timed_by_the_phase_in_which_they_began():
     written.fault(4000, 6000)
     assert row(written, "mistake-rate")["value"] == pytest.approx(0.2)
     assert row(written, "mistake-rate", "faults")["value"] == pytest.approx(0.5)
-    assert row(written, "mistake-duration", "before")["value"] == pytest.approx(0.5)
     assert row(written, "query-accuracy")["value"] == pytest.approx(1 - 0.075)
 
 
@@ -48,7 +47,7 @@ def test_to_suspect_the_dead_is_no_mistake_and_its_time_does_not_count():
 
 def test_a_mistake_ends_with_the_death_that_makes_it_right_and_the_crash_is_detected_at_once():
     written = pair((1000, "n1", "suspected"), (1400, "n2", "killed"))
-    assert row(written, "mistake-duration")["value"] == pytest.approx(0.4)
+    assert row(written, "query-accuracy")["value"] == pytest.approx(1 - 0.4 / 1.4)
     assert row(written, "detect-time")["value"] == 0
 
 

@@ -110,23 +110,22 @@ def test_a_node_that_never_serves_again_makes_recovery_last_at_least_to_the_end(
     assert (row["value"], row["extra"]["at_least"]) == (pytest.approx(9.0), True)
 
 
-def test_time_without_and_with_two_leaders_adds_up_over_reigns():
+def test_two_leaders_overlap_until_the_old_one_steps_down():
     written = led((3000, "n2", 2)).event(4000, "n1", "stepped_down", term=1)
     written.event(6000, "n2", "stepped_down", term=2).event(8000, "n3", "became_leader", term=3)
     found = measure_all(written.recording)
     [dual] = [row["value"] for row in found["dual-leader-time"]["values"] if row["phase"] == "all"]
-    [leaderless] = [row["value"] for row in found["leaderless-time"]["values"] if row["phase"] == "all"]
-    assert (dual, leaderless) == (1.0, 2.0)
+    assert dual == 1.0
 
 
 def test_a_death_ends_a_reign_and_what_the_dead_wrote_before_makes_none():
     written = killed(led(), 1000).event(1000, "n1", "became_leader", term=5)
-    assert only(written, "leaderless-time")["value"] == 9.0
+    assert only(written, "elections")["value"] == 0
 
 
 def test_a_node_restarted_may_lead_again():
     written = killed(led(), 1000).event(2000, "n1", "became_leader", incarnation=1, term=5)
-    assert only(written, "leaderless-time")["value"] == 1.0
+    assert only(written, "takeover-time")["value"] == 1.0
 
 
 def test_elections_are_counted_by_phase_and_none_is_a_count():
@@ -137,7 +136,7 @@ def test_elections_are_counted_by_phase_and_none_is_a_count():
 
 def test_a_pattern_without_a_leader_has_no_figures_of_leaders():
     found = measure_all(led(leader_event=None).recording)
-    assert not {"elections", "leaderless-time", "dual-leader-time", "takeover-time"} & set(found)
+    assert not {"elections", "dual-leader-time", "takeover-time"} & set(found)
 
 
 def paxos(*events, **declared):
@@ -157,10 +156,6 @@ DUEL = (
 )
 
 
-def test_a_decision_lasts_from_the_first_ballot_to_the_first_who_saw_it():
-    assert only(paxos(*DUEL), "decision-time")["value"] == pytest.approx(0.05)
-
-
 def test_a_belief_is_premature_before_a_quorum_has_accepted():
     assert only(paxos(*DUEL), "premature-beliefs")["value"] == 0
     assert only(paxos(*DUEL[:4], DUEL[5]), "premature-beliefs")["value"] == 1
@@ -170,19 +165,6 @@ def test_a_belief_is_premature_before_a_quorum_has_accepted():
 def test_a_ballot_is_wasted_that_began_and_decided_nothing():
     assert only(paxos(*DUEL), "ballots-wasted")["value"] == 1
     assert only(paxos(*DUEL[:5]), "ballots-wasted") is None
-
-
-def log_of(*applied):
-    written = Written(leader_event=None)
-    for at_ms, node, index in applied:
-        written.event(at_ms, node, "applied", role="store", index=index, command="x")
-    return written
-
-
-def test_catching_up_lasts_from_the_heal_to_what_others_had_by_then():
-    written = log_of((10, "n1", 1), (20, "n2", 1), (60, "n2", 2), (1100, "n1", 2)).fault(50, 1000, targets=["n1"])
-    assert only(written, "convergence-time")["value"] == pytest.approx(0.1)
-    assert only(log_of((10, "n1", 1), (20, "n2", 1)).fault(50, 1000, targets=["n1"]), "convergence-time") is None
 
 
 def doubt(*events):
@@ -276,17 +258,6 @@ def test_messages_an_election_have_no_value_where_no_type_is_declared_or_nobody_
     assert only(written, "messages-per-election") is None
 
 
-def test_the_first_served_is_whoever_asked_after_the_fault_and_was_answered_first():
-    written = killed(led((1700, "n2", 2)), 1000).call(990, 20).call(1010, 900).call(1500, 300, node="n2")
-    written.call(1005, 5, "fail:temporarily-unavailable")
-    assert only(written, "longest-unavailability")["value"] == pytest.approx(0.8)
-
-
-def test_where_nobody_is_served_after_a_fault_that_lasts_at_least_to_the_end():
-    row = only(killed(led(), 1000).call(500, 20), "longest-unavailability")
-    assert (row["value"], row["extra"]["at_least"]) == (pytest.approx(9.0), True)
-
-
 CUT = {"groups": [["n1"], ["n2", "n3"]], "cuts": [["n1", "n2"], ["n2", "n1"]]}
 
 
@@ -316,3 +287,22 @@ def test_a_reunion_lasts_from_the_heal_to_the_one_leader_that_stays(events, seco
 
 def test_without_a_cut_there_is_no_reunion():
     assert only(killed(led((1700, "n2", 2)), 1000), "leader-convergence-time") is None
+
+
+def test_an_election_is_not_charged_to_a_fault_that_the_leader_survived():
+    written = led((5300, "n2", 2)).event(5200, "n2", "became_candidate").fault(1000, 1050, "pause", targets=["n1"])
+    written.fault(5000, 6000, "loss")
+    assert only(written, "takeover-time") is only(written, "detect-time") is None
+
+
+@pytest.mark.parametrize(("first", "seconds"), [("delay", 0.3), ("pause", 0.5)])
+def test_of_two_faults_the_one_that_silenced_the_leader_is_charged(first, seconds):
+    written = killed(led((1500, "n2", 2)).fault(1000, 3000, first, targets=["n1"]), 1200)
+    assert only(written, "takeover-time")["value"] == pytest.approx(seconds)
+
+
+def test_writes_of_an_old_leader_are_damaging_if_accepted_and_fenced_if_not():
+    written = Written().event(5, "n3", "fenced", token=1)
+    for position, token in enumerate([1, 2, 1, 1, 2]):
+        written.event(10 + position, "n3", "written", position=position, token=token)
+    assert [only(written, name)["value"] for name in ("damaging-writes", "fenced-writes")] == [2, 1]

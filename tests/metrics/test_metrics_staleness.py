@@ -7,6 +7,9 @@ from chaosctl.metrics import measure_all
 
 
 class Store(Written):
+    def __init__(self):
+        super().__init__(workload="key-value")
+
     def call(self, *told, **others):
         super().call(*told, **others)
         for index, row in enumerate(self.recording.operations):  # As a recorder numbers them: in order of time.
@@ -67,54 +70,11 @@ def test_siblings_lose_nothing():
 
 
 def test_what_a_deposed_primary_had_acknowledged_and_dropped_is_lost():
-    store = Store().write(0, 1).write(20, 2, outcome="info:net-timeout").read(9000, 0, final=True)
-    store.event(500, "n1", "discarded", role="server", values=[["0", 1], ["0", 2]])
-    assert value(store, "lost-writes") == 1
-
-
-def copies(*events, fault=(100, 200)):
-    store = Store().fault(*fault, kind="partition").write(0, 1)
-    for at_ms, node, version in events:
-        store.event(at_ms, node, "stored", role="replica", key="0", version=version)
-    return store
-
-
-def test_convergence_takes_from_the_heal_until_all_copies_are_equal():
-    equal = [(10, "n1", 1), (11, "n2", 1), (12, "n3", 1)]
-    assert value(copies(*equal), "convergence-time") == 0
-    late = [*equal, (150, "n1", 2), (230, "n2", 2), (240, "n3", 2), (300, "n1", 3)]
-    assert value(copies(*late), "convergence-time") == 0.04
-    never = copies(*equal, (150, "n1", 2))
-    assert value(never, "convergence-time") == pytest.approx(9.8)
-    assert measure_all(never.recording)["convergence-time"]["values"][0]["extra"] == {"at_least": True}
-
-
-def test_a_copy_that_died_counts_again_when_it_has_told_what_it_has():
-    story = [(10, "n1", 1), (11, "n2", 1), (12, "n3", 1), (350, "n3", 1)]
-    store = copies(*story).event(150, "n3", "killed", role="runner")
-    store.recording.events.sort(key=lambda event: event.time)
-    assert value(store, "convergence-time") == pytest.approx(0.15)
-
-
-def test_gilbert_and_lynch_ask_every_node_that_is_up_and_forgive_those_that_are_not():
-    served = (
-        Written().call(0, 10).call(100, 10, "fail:temporarily-unavailable").call(200, 10, "fail:precondition-failed")
-    )
-    assert value(served, "availability") == pytest.approx(2 / 3)
-    down = Written().call(0, 10).call(100, 1000, "info:net-timeout", node="n2")
-    down.event(50, "n2", "killed", role="runner")
-    assert value(down, "availability") == 1
-    assert value(down, "availability") == 0.5
-    paused = (
-        Written().call(0, 10).call(100, 1000, "info:net-timeout", node="n2").fault(90, 400, "pause", targets=["n2"])
-    )
-    assert value(paused, "availability") == 1
-
-
-def test_an_operation_that_a_node_owes_after_its_restart_counts():
-    back = Written().call(500, 1000, "info:net-timeout", node="n2")
-    back.event(50, "n2", "killed", role="runner").event(100, "n2", "started", role="runner")
-    assert value(back, "availability") == 0
+    store = Store().write(0, 1).write(20, 2).write(40, 3).write(60, 4, outcome="info:net-timeout")
+    for number in (1, 2, 3, 4):
+        store.event(20 * number - 15, "n1", "sequenced", sequence=number, key=0, value=number)
+    store.event(500, "n1", "discarded", base=1).write(600, 5).read(9000, 5, final=True)
+    assert value(store, "lost-writes") == 2  # The backup had 1, and 4 was not acknowledged.
 
 
 def test_a_write_that_begins_in_the_instant_in_which_another_was_acknowledged_is_the_later_one():

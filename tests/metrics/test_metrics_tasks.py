@@ -18,8 +18,13 @@ def test_a_task_that_is_run_again_counts_and_the_first_time_does_not():
 
 
 def test_a_task_is_lost_that_one_of_the_final_audits_does_not_list():
-    written = Written().event(100, "n1", "accepted", epoch=1, task=1).event(110, "n1", "accepted", epoch=1, task=2)
-    written.call(200, 10, f="task").call(9000, 5, f="audit", final=True).call(9100, 5, f="audit", final=True)
+    written = (
+        Written(workload="tasks")
+        .event(100, "n1", "accepted", epoch=1, task=1)
+        .event(110, "n1", "accepted", epoch=1, task=2)
+    )
+    written.call(90, 5, "info", f="task", value=1).call(100, 5, "info", f="task", value=2)
+    written.call(200, 10, f="task", value=3).call(9000, 5, f="audit", final=True).call(9100, 5, f="audit", final=True)
     results = iter([{"task": 3, "run": "a"}, {"1": "a", "2": "a", "3": "a"}, {"1": "a", "3": "a"}])
     for row in written.recording.operations:
         if row.type == "ok":

@@ -3,7 +3,7 @@
 import pytest
 from written import Written
 
-from chaosctl.metrics import load, measure_all
+from chaosctl.metrics import load
 from chaosctl.metrics.metric import Observed
 
 HALF = [(1000, "n1", "g"), (1400, "n2", "g")]
@@ -29,7 +29,7 @@ def value(name: str, written: Written) -> float | None:
         (HALF, (), 0.4),
         (UNDONE, (), 0.4),
         ([*HALF, (1800, "n3", "g/damage")], (), 0.4),  # what damages or repairs is none of it
-        (HALF[:1], (), None),  # on one node: never half done
+        (HALF[:1], (), 0),  # on one node: never half done
         (HALF[:1], ("n1", "n2"), 9.0),  # to the end of the run
     ],
 )
@@ -48,20 +48,20 @@ def test_a_transfer_is_half_done_from_its_first_commit_to_its_last(commits, part
     ],
 )
 def test_an_audit_that_saw_a_part_is_fractured_and_dirty_where_that_was_undone(commits, asked_ms, fractured, dirty):
-    written = committed(commits).call(asked_ms, 10, f="audit", node="n1")
-    assert (value("fractured-reads", written), value("dirty-reads", written)) == (fractured, dirty)
+    written = committed(commits).call(asked_ms, 10, f="audit", node="n1").call(5000, 10, f="audit")
+    assert (value("fractured-reads", written), value("dirty-reads", written)) == (fractured / 2, dirty / 2)
 
 
-def test_messages_are_counted_as_sent_again_asked_about_absorbed_and_parked():
+def test_messages_are_counted_as_sent_again_absorbed_and_parked():
     written = Written().event(100, "n1", "message_stored", message="g").event(110, "n1", "checked", gid="g")
     written.event(120, "n1", "redelivered", message="g", nth=1).event(130, "n2", "absorbed", gid="g")
     written.event(140, "n1", "redelivered", message="g", nth=2).event(150, "n1", "dead_lettered", message="g")
     written.event(160, "n1", "message_stored", message="h").event(170, "n1", "message_done", message="h")
-    names = ("redeliveries", "check-backs", "duplicates-absorbed", "dead-letters")
-    assert [value(name, written) for name in names] == [2, 1, 1, 1]
+    names = ("redeliveries", "duplicates-absorbed", "dead-letters")
+    assert [value(name, written) for name in names] == [2, 1, 1]
 
 
-@pytest.mark.parametrize("name", ["redeliveries", "check-backs", "dead-letters"])
+@pytest.mark.parametrize("name", ["redeliveries", "dead-letters"])
 def test_a_figure_of_messages_says_nothing_of_a_run_without_any(name):
     assert value(name, committed(HALF)) is None
 
@@ -72,27 +72,3 @@ def test_a_repair_takes_from_the_injection_to_the_last_repair_or_the_end_of_the_
     assert value("convergence-time", written) == 0.5
     written.event(2000, "n2", "damaged", gid="h", kind="amount")
     assert value("convergence-time", written) == 8.0
-
-
-def test_what_databases_said_is_the_most_of_each_and_over_all_and_what_they_said_last():
-    written = Written(3)
-    for at_ms, node, prepared, rows, waiting in (
-        (0, "n2", 0, 0, 0),
-        (1, "n2", 2, 3, 1),
-        (2, "n3", 1, 1, 0),
-        (3, "n2", 0, 0, 0),
-    ):
-        written.event(at_ms, node, "in_doubt", "runner", prepared=prepared, rows=rows, waiting=waiting)
-    said = {
-        name: {each["node"]: each["value"] for each in measure_all(written.recording)[name]["values"]}
-        for name in ("database-in-doubt", "database-blocked", "database-left-in-doubt")
-    }
-    assert said == {
-        "database-in-doubt": {"": 2, "n2": 2, "n3": 1},
-        "database-blocked": {"": 1, "n2": 1, "n3": 0},
-        "database-left-in-doubt": {"": 1, "n2": 0, "n3": 1},
-    }
-
-
-def test_nothing_is_said_of_databases_where_there_is_none():
-    assert "database-in-doubt" not in measure_all(Written(3).recording)

@@ -45,7 +45,7 @@ def test_a_node_that_was_away_takes_the_state_in_place_of_the_commands(simulate)
     run = simulate("multi-paxos/away")
     assert run.verdict == "pass"
     assert run.events("installed")
-    assert run.figure("convergence-time") < 0.8
+    assert run.figure("recovery-time") < 0.8
 
 
 @pytest.mark.thorough

@@ -134,4 +134,4 @@ def test_a_log_under_raft_goes_on_after_its_leader_has_died(simulate):
     run = simulate("raft/crash")
     assert run.verdict == "pass"
     assert run.figure("longest-unavailability") > run.figure("takeover-time")
-    assert run.figure("convergence-time") > 0
+    assert run.figure("lost-writes") == run.figure("stale-reads") == 0

@@ -12,7 +12,7 @@ def test_a_store_without_quorums_answers_everybody_in_a_split_and_reads_what_is_
     assert run.figure("stale-reads", phase="before") == 0
     assert run.figure("stale-reads", phase="faults") > 0.2
     assert run.figure("lost-writes") > 0
-    assert run.figure("convergence-time") < 0.5
+    assert run.figure("convergence-time", phase="after") < 0.5
 
 
 @pytest.mark.thorough

@@ -1,0 +1,120 @@
+"""Finds thresholds that no run of an experiment can measure, so that `validate` refuses them.
+
+A metric lists its `needs`: "workload:NAME", "event:NAME" or a key of `MISSING`. "|" separates alternatives.
+"""
+
+from collections.abc import Collection, Iterator
+from typing import TYPE_CHECKING
+
+from chaosctl.experiment.mistakes import listing, unknown
+from chaosctl.experiment.model import FaultTable, Threshold
+from chaosctl.node.vocabulary import event_names
+
+if TYPE_CHECKING:
+    from chaosctl.experiment.validation import Known
+
+SIDES = ("majority", "minority")
+
+MISSING = {
+    "fault": "there are no faults",
+    "partition": "there is no partition",
+    "leader": "this system reports no leader",
+    "pattern": "only built-in patterns have it",
+    "messages": "chaosctl does not see the messages between servers",
+    "election-messages": "this system declares no election messages",
+}
+
+
+def unmeasurable(known: "Known", threshold: Threshold) -> Iterator[tuple[str, str]]:
+    """Yield each key of a threshold that selects nothing, with the reason. The threshold's metric must exist."""
+    dimensions = known.catalogue.metrics()[threshold.metric]
+    reasons = {
+        "metric": _metric_error(known, threshold.metric),
+        "phase": _phase_error(known, threshold, dimensions),
+        "f": _operation_error(known, threshold, dimensions),
+        "side": _side_error(known, threshold, dimensions),
+        "type": _type_error(known, threshold),
+    }
+    return ((key, reason) for key, reason in reasons.items() if reason)
+
+
+def _metric_error(known: "Known", metric: str) -> str:
+    if known.workload is None or any(map(known.mistakes.touches, ("system", "workload", "faults"))):
+        return ""
+    for need in known.catalogue.metric_needs(metric):
+        choices = need.split("|")
+        if not any(_has(known, choice) for choice in choices):
+            why = MISSING.get(need, "this system does not report it")
+            if workloads := [each.partition(":")[2] for each in choices if each.startswith("workload:")]:
+                why = f'workload "{known.workload}" does not show it. It works with {listing(workloads)}'
+            return f"{metric} cannot be measured: {why}."
+    return ""
+
+
+def _has(known: "Known", need: str) -> bool:
+    pattern, experiment = known.pattern, known.experiment
+    kind, _, name = need.partition(":")
+    if kind == "event":  # A user's program may report any event, a server reports none.
+        return name in event_names(pattern.all_role_classes()) if pattern else experiment.system.service is None
+    return {
+        "workload": name == known.workload,
+        "fault": bool(experiment.faults),
+        "partition": any(fault.kind == "partition" for fault in experiment.faults),
+        "leader": pattern.leader_event is not None if pattern else known.has_leader,
+        "pattern": pattern is not None,
+        "messages": experiment.system.service is None,
+        "election-messages": pattern is not None and bool(pattern.election_messages),
+    }[kind]
+
+
+def _phase_error(known: "Known", threshold: Threshold, dimensions: Collection[str]) -> str:
+    phase, faults = threshold.phase, known.experiment.faults
+    if phase != "all" and "phase" not in dimensions:
+        return f"{threshold.metric} has no phases. Remove this key."
+    if known.mistakes.touches("faults"):
+        return ""
+    if phase in ("faults", "after") and not faults:
+        return 'there are no faults, so the only phase is "before".'
+    if phase == "before" and any(not (fault.at or fault.when or fault.after or fault.every) for fault in faults):
+        return 'a fault starts at time 0, so there is no phase "before".'
+    if phase in ("before", "after") and threshold.side in SIDES:
+        return 'sides exist only during a partition. Use phase = "faults".'
+    return ""
+
+
+def _operation_error(known: "Known", threshold: Threshold, dimensions: Collection[str]) -> str:
+    f, workload = threshold.f, known.experiment.workload
+    if f is not None and "f" not in dimensions:
+        return f"{threshold.metric} has no values per operation. Remove this key."
+    if f not in (known.operations or ()) or known.workload is None or known.mistakes.touches("workload"):
+        return ""
+    if workload.script:
+        return "" if any(step.f == f for step in workload.script) else f'the script has no "{f}".'
+    is_sent = known.catalogue.workload_sends(known.workload, workload.options, str(f))
+    return "" if is_sent else f'with these workload.options, "{f}" is not part of the load.'
+
+
+def _side_error(known: "Known", threshold: Threshold, dimensions: Collection[str]) -> str:
+    side = threshold.side
+    if side is None:
+        return ""
+    if side not in SIDES and known.nodes is not None and side not in known.nodes:
+        return unknown("side or node", side, (*SIDES, *known.nodes))
+    if (dimension := "side" if side in SIDES else "node") not in dimensions:
+        return f"{threshold.metric} has no values per {dimension}. Remove this key."
+    if side not in SIDES or known.mistakes.touches("faults") or any(map(_has_sides, known.experiment.faults)):
+        return ""
+    if _has(known, "partition"):
+        return 'only partitions with `groups` or shape = "isolate" have sides. Name a node instead.'
+    return "there is no partition, so there are no sides."
+
+
+def _has_sides(fault: FaultTable) -> bool:
+    return fault.kind == "partition" and getattr(fault, "shape", None) in (None, "isolate")
+
+
+def _type_error(known: "Known", threshold: Threshold) -> str:
+    types = known.catalogue.metric_types(threshold.metric)
+    if threshold.type is None or threshold.type in types:
+        return ""
+    return unknown("type", threshold.type, types) if types else f"{threshold.metric} has no types. Remove this key."

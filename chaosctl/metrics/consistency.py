@@ -1,0 +1,158 @@
+"""Consistency as clients saw it: lost writes, stale reads, and the time until a write is visible everywhere.
+
+`history/visibility.py` compares reads with writes, in the same way for patterns, programs and servers. Events of the
+nodes add what no read can show: messages that a broker dropped, and the steps of transfers and orders.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import ClassVar
+
+from chaosctl.history.acknowledged import acknowledged_of, never_taken
+from chaosctl.history.calls import Call, answered
+from chaosctl.history.events import key_of
+from chaosctl.history.levels import levels_of, was_so
+from chaosctl.history.phases import ALL
+from chaosctl.history.recording import Recording
+from chaosctl.history.records import Event
+from chaosctl.history.visibility import DATA_TYPES, visibility_of
+from chaosctl.metrics.metric import PHASES, Interval, Observed, Value, counts_by_phase, longest, shares_by_phase
+from chaosctl.metrics.transactions import transfers_of
+
+READ_AT_THE_END = "|".join(f"workload:{name}" for name in DATA_TYPES)
+READ_UNDER_LOAD = "|".join(f"workload:{name}" for name in DATA_TYPES if name != "tasks")
+
+
+class LostWrites:
+    """Acknowledged writes that are missing from a final read, or messages that a broker acknowledged and dropped.
+
+    A write belongs to the phase of its acknowledgement. The count is a lower bound (`at_least`) if a node answered no
+    final read, if a counter is wrong, or if a value that reads had missed was overwritten. Sets show every loss.
+    """
+
+    unit: ClassVar[str] = "writes"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
+    needs: ClassVar[tuple[str, ...]] = (f"{READ_AT_THE_END}|event:message_acknowledged",)
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return a count per phase; nothing if no final read was answered."""
+        recording = observed.recording
+        if messages := acknowledged_of(recording):
+            return counts_by_phase(observed, [lost.event.time for lost in never_taken(recording)], len(messages))
+        found = visibility_of(recording)
+        if not found.lost and not any(read.call.invoked.final for read in found.reads):
+            return []
+        samples = sum(write.call.outcome == "ok" or write in found.lost for write in found.writes)
+        times = [write.call.ended_ns for write in found.lost]
+        return counts_by_phase(observed, times, samples, at_least=not found.is_exact)
+
+
+class StaleReads:
+    """Share of successful reads that missed a write which was acknowledged before they began.
+
+    A run without stale reads need not be linearizable: the check `linearizable` decides that.
+    """
+
+    unit: ClassVar[str] = "share"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase", "side")
+    needs: ClassVar[tuple[str, ...]] = (READ_UNDER_LOAD,)
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return a share for each phase and side with reads."""
+        by_side: defaultdict[str, list[tuple[int, bool]]] = defaultdict(list)
+        for call, is_stale in _reads(observed.recording):
+            for side in {"", observed.phases.side(call.invoked.node, call.invoked.time) or ""}:
+                by_side[side].append((call.invoked.time, is_stale))
+        return [value for side in sorted(by_side) for value in shares_by_phase(observed, by_side[side], side)]
+
+
+class ConvergenceTime:
+    """Longest time until a write was visible everywhere.
+
+    It runs from the acknowledgement to the last read that missed the write, so it is as precise as reads are frequent.
+    A transfer takes from its first commit to its last, an order until it is settled, and a discrepancy until it is
+    repaired. A phase counts only its own part: `after` is the time from the end of a fault. If a write never became
+    visible, the time is a lower bound (`at_least`).
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
+    needs: ClassVar[tuple[str, ...]] = (f"{READ_UNDER_LOAD}|event:prepared",)
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return the longest time per phase; nothing if no write could be observed."""
+        unseen = _unseen_writes(observed.recording)
+        lags = [*unseen, *_partial_transfers(observed), *_open_orders(observed), *_discrepancies(observed)]
+        if not lags:
+            return []
+        values = [longest(lags)]
+        if any(lag.is_open for lag in unseen):
+            values[0].extra["at_least"] = True
+        for phase in PHASES[1:]:
+            if spans := observed.phases.spans(phase):
+                parts = [max((lag.within(*span) for span in spans), key=lambda part: part.seconds) for lag in lags]
+                values.append(longest(parts, phase=phase))
+        return values
+
+
+class Siblings:
+    """Highest number of conflicting values in one read. 1 means no conflict."""
+
+    unit: ClassVar[str] = "values"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
+    needs: ClassVar[tuple[str, ...]] = ("workload:key-value",)
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return the highest number for each phase in which a read returned a value."""
+        if observed.recording.declared.workload != "key-value":
+            return []
+        sizes: defaultdict[str, list[int]] = defaultdict(list)
+        for read in visibility_of(observed.recording).reads:
+            if read.values and not read.call.invoked.final:
+                for phase in (ALL, observed.phases.phase(read.call.invoked.time)):
+                    sizes[phase].append(len(read.values))
+        return [Value(max(sizes[phase]), len(sizes[phase]), phase) for phase in PHASES if sizes[phase]]
+
+
+def _reads(recording: Recording) -> Iterator[tuple[Call, bool]]:
+    """Yield each operation of the load that read something, and whether any part of its answer was stale."""
+    reads = [read for read in visibility_of(recording).reads if not read.call.invoked.final]
+    stale = {read.call.invoked.index for read in reads if read.missed}
+    for index, call in {read.call.invoked.index: read.call for read in reads}.items():
+        yield call, index in stale
+    levels = levels_of(recording)
+    for call in answered(recording, "browse") if levels else ():
+        shown = [(levels.get((stock, call.result["item"]), []), left) for stock, left in call.result["left"].items()]
+        yield call, not all(was_so(history, left, call.invoked.time, call.ended_ns) for history, left in shown)
+
+
+def _unseen_writes(recording: Recording) -> list[Interval]:
+    """Return for each acknowledged write how long reads missed it. Final reads alone cannot tell."""
+    found = visibility_of(recording)
+    if all(read.call.invoked.final for read in found.reads):
+        return []
+    last_miss = {write: read.call.invoked for read in found.reads for write in read.missed}
+    ends = {write: last_miss.get(write, write.call.last) for write in found.writes if write.call.outcome == "ok"}
+    return [Interval(write.call.ended_ns, end.time, end.final and write in found.lost) for write, end in ends.items()]
+
+
+def _partial_transfers(observed: Observed) -> list[Interval]:
+    return [transfer.partial for transfer in transfers_of(observed)]
+
+
+def _open_orders(observed: Observed) -> list[Interval]:
+    settled = {str(event.fields.get("order")): event.time for event in observed.events("settled")}
+    orders = answered(observed.recording, "order") if observed.events("stocked", "settled") else []
+    return [observed.interval(call.invoked.time, settled.get(str(call.result["number"]))) for call in orders]
+
+
+def _discrepancies(observed: Observed) -> list[Interval]:
+    def name(event: Event) -> bytes:
+        return key_of([event.fields.get("gid"), event.fields.get("kind")])
+
+    repaired = {name(event): event.time for event in observed.events("repaired")}
+    return [observed.interval(event.time, repaired.get(name(event))) for event in observed.events("damaged")]

@@ -1,0 +1,86 @@
+"""What operations and elections cost in messages and disk syncs.
+
+The cost of an operation includes all that happened in its phase, such as heartbeats and elections. In simulation the
+counts are exact, so they make stable thresholds. A message from a node to itself is not traffic.
+"""
+
+from collections import Counter
+from typing import ClassVar, NamedTuple
+
+from chaosctl.history.calls import load_of
+from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.metrics.metric import PHASES, Observed, Value
+
+
+class MessagesPerOperation:
+    """Messages between nodes per successful operation."""
+
+    unit: ClassVar[str] = "messages"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
+    needs: ClassVar[tuple[str, ...]] = ("messages",)
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return a ratio per phase; nothing without a message log."""
+        traffic = _traffic(observed.recording)
+        return [] if traffic is None else _per_operation(observed, traffic.by_phase)
+
+
+class SyncsPerOperation:
+    """Disk syncs per successful operation. The syncs of a database server are not seen."""
+
+    unit: ClassVar[str] = "syncs"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
+    needs: ClassVar[tuple[str, ...]] = ("pattern",)
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return a ratio per phase; nothing if chaosctl does not see the disks."""
+        syncs, declared = observed.runner_events("synced"), observed.recording.declared
+        if not syncs and (not declared.pattern or declared.options.get("backend", "embedded") != "embedded"):
+            return []
+        return _per_operation(observed, Counter(phase for sync in syncs for phase in observed.phases_at(sync.time)))
+
+
+class MessagesPerElection:
+    """Messages of the election protocol per election that a node won.
+
+    Messages of unsuccessful elections count too.
+    """
+
+    unit: ClassVar[str] = "messages"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ()
+    needs: ClassVar[tuple[str, ...]] = ("election-messages",)
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return the ratio over the whole run, the start included; nothing without a message log or a winner."""
+        types, won = observed.recording.declared.election_messages, len(observed.terms)
+        if not types or not won or (traffic := _traffic(observed.recording)) is None:
+            return []
+        sent = {kind: traffic.by_type[kind] for kind in types}
+        return [Value(sum(sent.values()) / won, won, extra={"sent": sent})]
+
+
+class _Traffic(NamedTuple):
+    by_phase: Counter[str]
+    by_type: Counter[str]
+
+
+@worked_out_once
+def _traffic(recording: Recording) -> _Traffic | None:
+    """Count the messages between different nodes in one pass over the log; None if there is no log."""
+    observed, nodes = Observed(recording), frozenset(recording.declared.nodes)
+    traffic, row = _Traffic(Counter(), Counter()), None
+    for row in recording.messages():
+        if row.fate == "sent" and row.process != row.dest and row.process in nodes and row.dest in nodes:
+            traffic.by_type[row.type] += 1
+            for phase in observed.phases_at(row.time):
+                traffic.by_phase[phase] += 1
+    return None if row is None else traffic
+
+
+def _per_operation(observed: Observed, counts: Counter[str]) -> list[Value]:
+    times = [call.ended_ns for call in load_of(observed.recording) if call.outcome == "ok"]
+    done = Counter(phase for time in times for phase in observed.phases_at(time))
+    return [Value(counts[phase] / done[phase], done[phase], phase) for phase in PHASES if done[phase]]

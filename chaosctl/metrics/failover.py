@@ -1,0 +1,185 @@
+"""How fast nodes detect a failure and replace a leader, and how often they suspect a node that is running.
+
+Each change of leader is charged to one fault at most. The metrics of failure detectors follow Chen, Toueg and Aguilera,
+"On the Quality of Service of Failure Detectors" (2002). To suspect a paused or partitioned node is a mistake there.
+"""
+
+from collections.abc import Iterator
+from typing import ClassVar, NamedTuple
+
+from chaosctl.history.leadership import LeaderTerm, leader_at
+from chaosctl.history.phases import Occurrence
+from chaosctl.history.records import FaultRow
+from chaosctl.history.suspicions import overlaps, pairs_of
+from chaosctl.metrics.metric import PHASES, Interval, Observed, Value, longest
+
+
+class DetectTime:
+    """Time from a fault that hit the leader until a node suspects it or starts an election. The longest counts.
+
+    For `failure-detector`, it is the time from a crash until a monitor suspects the node for good (T_D). If a monitor
+    never did and the node stayed down, the time is a lower bound (`at_least`).
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ()
+    needs: ClassVar[tuple[str, ...]] = ("fault", "event:suspected|event:election_started")
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return the longest time; nothing if there was nothing to detect."""
+        if crashes := list(_crash_detections(observed)):
+            return [longest(crashes, mean_s=sum(crash.seconds for crash in crashes) / len(crashes))]
+        events = observed.events("became_candidate", "election_started", "suspected")
+        found = []
+        for term, faults in _faults_by_term(observed):
+            takeover = _takeover(observed, term, faults)
+            times = [
+                event.time for event in events if event.event != "suspected" or event.fields.get("of") == term.node
+            ]
+            # A fault that the leader survived can be detected only while it is the latest one and active.
+            for fault in faults:
+                until_ns = min([fault.end_ns, *(later.start_ns for later in faults if later.start_ns > fault.start_ns)])
+                if takeover is not None and takeover.fault is fault:
+                    until_ns = takeover.interval.end_ns
+                if detected := [time for time in times if fault.start_ns < time <= until_ns]:
+                    found.append(_Reaction(fault, Interval(fault.start_ns, min(detected))))
+        return _slowest(found)
+
+
+class TakeoverTime:
+    """Time from a fault that hit the leader until a node becomes leader. This may be the same node.
+
+    The longest counts, and `extra.each` lists all. Faults that the leader survived do not count. If no node took over,
+    the time is a lower bound (`at_least`).
+    """
+
+    unit: ClassVar[str] = "s"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ()
+    needs: ClassVar[tuple[str, ...]] = ("leader", "fault")
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return the longest time; nothing if no fault ended a leader's term."""
+        takeovers = [_takeover(observed, term, faults) for term, faults in _faults_by_term(observed)]
+        return _slowest([takeover for takeover in takeovers if takeover is not None])
+
+
+class MistakeRate:
+    """How often per second a monitor wrongly starts to suspect a running node (1 / T_MR). Mean over all pairs."""
+
+    unit: ClassVar[str] = "1/s"
+    better: ClassVar[str] = "lower"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
+    needs: ClassVar[tuple[str, ...]] = ("pattern", "workload:suspects")
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return a rate per phase; nothing without monitors."""
+        return [
+            Value(one.mistakes * 1e9 / one.watched_ns, 1, one.phase, extra={"mistakes": one.mistakes})
+            for one in _accuracies(observed)
+        ]
+
+
+class QueryAccuracy:
+    """Share of the time in which a monitor is right about a running node (P_A). Mean over all pairs.
+
+    The mean duration of a mistake (T_M) is (1 - `query-accuracy`) / `mistake-rate`.
+    """
+
+    unit: ClassVar[str] = "share"
+    better: ClassVar[str] = "higher"
+    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
+    needs: ClassVar[tuple[str, ...]] = ("pattern", "workload:suspects")
+
+    def measure(self, observed: Observed) -> list[Value]:
+        """Return a share per phase; nothing without monitors."""
+        return [Value(1 - one.wrong_ns / one.watched_ns, 1, one.phase) for one in _accuracies(observed)]
+
+
+class _Reaction(NamedTuple):
+    fault: Occurrence
+    interval: Interval
+
+
+def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[Occurrence]]]:
+    """Yield each term whose leader was hit by faults, with these faults in order."""
+    nodes = observed.recording.declared.nodes
+    faults = [(fault, leader_at(observed.terms, fault.start_ns)) for fault in observed.phases.occurrences]
+    for term in observed.terms:
+        if hits := [fault for fault, current in faults if current is term and _hits(fault.row, term.node, nodes)]:
+            yield term, hits
+
+
+def _hits(row: FaultRow, leader: str, nodes: tuple[str, ...]) -> bool:
+    """Return whether a fault targets the leader, or leaves it without a majority."""
+    if not row.cuts and not row.groups:
+        return leader in row.targets
+    lost = {other for cut in row.cuts if leader in cut for other in cut if other != leader}
+    for group in row.groups if not row.cuts else ():
+        lost.update(group if leader not in group else ())
+    return 2 * (len(nodes) - len(lost.intersection(nodes))) <= len(nodes)
+
+
+def _takeover(observed: Observed, term: LeaderTerm, faults: list[Occurrence]) -> _Reaction | None:
+    """Return the fault that ended a term, with the time until the next leader; None if none of these did.
+
+    That is the first crash, pause or partition that was still active. Otherwise it is the last fault, if it was active
+    or had only just ended: an election that it set off may finish later.
+    """
+    next_ns = min((other.start_ns for other in observed.terms if other.start_ns > faults[0].start_ns), default=None)
+    if next_ns is None and not term.is_over:
+        return None
+    ended_ns = term.end_ns if next_ns is None else min(term.end_ns, next_ns)
+    earlier = [fault for fault in faults if fault.start_ns <= ended_ns]
+    active = [fault for fault in earlier if ended_ns <= fault.end_ns]
+    silencing = [fault for fault in active if fault.row.kind in ("crash", "pause", "partition")]
+    cause = silencing[0] if silencing else earlier[-1]
+    is_superseded = any(cause.end_ns < other.start_ns <= ended_ns for other in observed.phases.occurrences)
+    if is_superseded or ended_ns > cause.end_ns + observed.recording.declared.timeout * 1e9:
+        if not active:
+            return None
+        cause = active[-1]
+    return _Reaction(cause, observed.interval(cause.start_ns, next_ns))
+
+
+def _slowest(reactions: list[_Reaction]) -> list[Value]:
+    each = [
+        {"fault": fault.row.name, "occurrence": fault.row.occurrence, "seconds": interval.seconds}
+        | ({"at_least": True} if interval.is_open else {})
+        for fault, interval in reactions
+    ]
+    return [longest([reaction.interval for reaction in reactions], each=each)] if reactions else []
+
+
+def _crash_detections(observed: Observed) -> Iterator[Interval]:
+    """Yield how long each monitor took for each crash, except where the node restarted first."""
+    for pair in pairs_of(observed.recording):
+        for down_ns, up_ns in (span for span in pair.dead if overlaps([span], pair.watching) == [span]):
+            since_ns = next((start for start, end in pair.suspecting if start < up_ns <= end), None)
+            if since_ns is not None:
+                yield observed.interval(down_ns, since_ns)
+            elif up_ns >= observed.phases.duration_ns:
+                yield Interval(down_ns, up_ns, is_open=True)
+
+
+class _Accuracy(NamedTuple):
+    """Sums over all pairs of a monitor and a node, for the time in which both were running."""
+
+    phase: str
+    watched_ns: int
+    wrong_ns: int
+    mistakes: int
+
+
+def _accuracies(observed: Observed) -> Iterator[_Accuracy]:
+    pairs = pairs_of(observed.recording)
+    for phase in PHASES:
+        watched_ns = wrong_ns = mistakes = 0
+        for pair in pairs:
+            running = [part for span in observed.phases.spans(phase) for part in pair.both_alive(span)]
+            watched_ns += sum(end - start for start, end in running)
+            wrong_ns += sum(end - start for start, end in overlaps(pair.suspecting, running))
+            mistakes += sum(start <= since < end for since, _ in pair.suspecting for start, end in running)
+        if watched_ns:
+            yield _Accuracy(phase, watched_ns, wrong_ns, mistakes)
