@@ -40,7 +40,7 @@ def baseline(verdict="pass", violated=(), **figures):
         ("availability__faults", 0.8, 0.9, False),  # Better.
         ("latency_p50__all", 10.0, 10.4, False),
         ("latency_p50__all", 10.0, 10.6, True),
-        ("lost_updates__all", 0.0, 1.0, True),  # Of nothing there is no share: any loss is worse.
+        ("lost_writes__all", 0.0, 1.0, True),  # Of nothing there is no share: any loss is worse.
         ("latency_p50__all", 10.0, None, True),  # What can't be measured any more is no pass.
         ("latency_p50__all", None, 10.0, False),
     ],
@@ -182,7 +182,7 @@ def test_exit_code_first_line_summary_annotation_and_junit_agree_that_it_got_wor
     assert done.exit_code == 1
     first, sentence, _, _, *metrics = done.stdout.splitlines()
     assert first.endswith("FAIL  ask is worse than its baseline")
-    assert sentence == "  Availability fell from 120 % to 87.7 %. In total, 2 metrics got worse."
+    assert sentence == "  Availability fell from 120 % to 100 %. In total, 2 metrics got worse."
     assert [line.split()[0] for line in metrics[:2]] == ["latency-p50", "availability"]  # The largest change first.
     assert f"If you intended this change: chaosctl report --save-baseline {tmp_path / 'ask.toml'}" in done.stdout
     summary = (tmp_path / "summary.md").read_text()
@@ -220,7 +220,7 @@ def test_a_baseline_has_one_line_per_seed_and_metric(chaosctl, tmp_path):
 def test_a_changed_experiment_compares_the_one_that_was_saved_and_says_what_it_leaves_out(chaosctl, tmp_path):
     assert chaosctl("report", "--save-baseline").exit_code == 0
     file = tmp_path / "ask.toml"
-    file.write_text(file.read_text() + '\n[network]\nlatency = { distribution = "constant", mean = "40ms" }\n')
+    file.write_text(file.read_text() + '\n[network]\nlatency = { distribution = "constant", mean = "10ms" }\n')
     changed = chaosctl("run", "--simulate", "--baseline", "--set", "expect.checks=['agreement']")
     assert changed.exit_code == 0, changed.stdout
     assert "ask is not worse than its baseline" in changed.stdout
