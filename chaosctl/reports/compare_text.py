@@ -47,10 +47,10 @@ WORDS = {
     ExitCode.INTERRUPTED: ("fail", "INTERRUPTED"),
     ExitCode.REGRESSED: ("fail", "NOT AS EXPECTED"),
 }
-MOST_NAMES = 3
+MAX_NAMES = 3
 """Experiments that the first line names; the columns name them all."""
 
-MOST_PERCENT = 1000
+MAX_PERCENT = 1000
 """Greater changes are told as a factor."""
 
 SIDES, OUTCOMES = {"majority", "minority"}, {"ok", "fail", "info"}
@@ -128,16 +128,18 @@ def short_rows(document: Mapping[str, Any], metrics: Collection[str]) -> Iterato
     yield Row("verdict", tuple(map(Cell, verdicts)))
     if {*verdicts} != {"pass"}:
         yield Row("expected", tuple(Cell(column["expected"]) for column in columns))
-    figures = [figure for figure in shown(document["figures"], metrics) if metrics or is_worth_showing(figure)]
+    measurements = [
+        measured for measured in shown(document["figures"], metrics) if metrics or is_worth_showing(measured)
+    ]
     for phase, title in PHASES.items():
-        there = [figure for figure in figures if figure["phase"] == phase]
+        there = [measured for measured in measurements if measured["phase"] == phase]
         if there:
             yield Row(title)
-        for figure in there:
-            deadlines = {column["deadline"] for column in columns if not figure["slice"]}
-            name = with_deadline(plain(figure["metric"]), deadlines)
-            label = ", ".join([name, *(SLICES.get(part, plain(part)) for part in figure["slice"])])
-            cells = (cell(value, figure["unit"], document["seeds"]).value for value in figure["values"])
+        for measured in there:
+            deadlines = {column["deadline"] for column in columns if not measured["slice"]}
+            name = with_deadline(plain(measured["metric"]), deadlines)
+            label = ", ".join([name, *(SLICES.get(part, plain(part)) for part in measured["slice"])])
+            cells = (cell(value, measured["unit"], document["seeds"]).value for value in measured["values"])
             yield Row(label, tuple(map(Cell, cells)), title)
 
 
@@ -158,10 +160,10 @@ def _verdicts(column: Mapping[str, Any]) -> str:
     return next(iter(counts), "-") if len(counts) < 2 else ", ".join(f"{n} {word}" for word, n in counts.items())
 
 
-def is_worth_showing(figure: Mapping[str, Any]) -> bool:
+def is_worth_showing(measured: Mapping[str, Any]) -> bool:
     """Return whether a metric is worth a row: it is a common one, or its medians differ."""
-    medians = {_median(value) for value in figure["values"]}
-    return medians != {None} and (len(medians) > 1 or len(figure["values"]) == 1 or figure["metric"] in COMMON)
+    medians = {_median(value) for value in measured["values"]}
+    return medians != {None} and (len(medians) > 1 or len(measured["values"]) == 1 or measured["metric"] in COMMON)
 
 
 def headline(document: Mapping[str, Any], symbols: Symbols) -> str:
@@ -170,7 +172,7 @@ def headline(document: Mapping[str, Any], symbols: Symbols) -> str:
     names = list(dict.fromkeys(plain(column["experiment"]) for column in document["columns"]))
     count = len(document["columns"])
     what = f"{count} variants of {names[0]}" if len(names) == 1 and count > 1 else ", ".join(names)
-    if len(names) > MOST_NAMES:
+    if len(names) > MAX_NAMES:
         what = f"{len(names)} experiments"
     seeds = "1 seed" if document["seeds"] == 1 else f"{document['seeds']} seeds each"
     slower = f", all {document['slowdown']:g} times slower than real time" if document["slowdown"] > 1 else ""
@@ -207,26 +209,28 @@ def rows(document: Mapping[str, Any], symbols: Symbols, metrics: Collection[str]
     yield Row(
         "expected", tuple(Cell(f"{column['expected']} {sign}") for column, sign in zip(columns, signs, strict=True))
     )
-    figures = list(shown(document["figures"], metrics))
-    for metric in dict.fromkeys(figure["metric"] for figure in figures):
+    measurements = list(shown(document["figures"], metrics))
+    for metric in dict.fromkeys(measured["metric"] for measured in measurements):
         label = with_deadline(plain(metric), {column["deadline"] for column in columns})
-        yield from _figure_rows([figure for figure in figures if figure["metric"] == metric], label, document["seeds"])
+        yield from _metric_rows(
+            [measured for measured in measurements if measured["metric"] == metric], label, document["seeds"]
+        )
 
 
-def shown(figures: Sequence[Mapping[str, Any]], metrics: Collection[str]) -> Iterator[Mapping[str, Any]]:
+def shown(measurements: Sequence[Mapping[str, Any]], metrics: Collection[str]) -> Iterator[Mapping[str, Any]]:
     """Yield one value of each usual metric, and availability by side too. Of `metrics`, yield all phases and sides."""
     if metrics:
-        named = (figure for figure in figures if figure["metric"] in metrics)
-        yield from (figure for figure in named if set(figure["slice"]) <= SIDES | OUTCOMES)
+        named = (measured for measured in measurements if measured["metric"] in metrics)
+        yield from (measured for measured in named if set(measured["slice"]) <= SIDES | OUTCOMES)
         return
-    phased = {figure["metric"] for figure in figures if figure["phase"] == "faults"} & DURING_FAULTS
+    phased = {measured["metric"] for measured in measurements if measured["phase"] == "faults"} & DURING_FAULTS
     order = COMMON + SPECIFIC
     usual = [
-        figure
-        for figure in figures
-        if figure["metric"] in order
-        and figure["phase"] == ("faults" if figure["metric"] in phased else "all")
-        and (not figure["slice"] or (figure["metric"] == "availability" and {*figure["slice"]} <= SIDES))
+        measured
+        for measured in measurements
+        if measured["metric"] in order
+        and measured["phase"] == ("faults" if measured["metric"] in phased else "all")
+        and (not measured["slice"] or (measured["metric"] == "availability" and {*measured["slice"]} <= SIDES))
     ]
     yield from sorted(usual, key=lambda row: order.index(row["metric"]))
 
@@ -235,19 +239,21 @@ def _median(value: Mapping[str, Any] | None) -> float | None:
     return None if value is None else value["median"]
 
 
-def _figure_rows(figures: Sequence[Mapping[str, Any]], metric: str, seeds: int) -> Iterator[Row]:
-    if len(figures) > 1:
+def _metric_rows(measurements: Sequence[Mapping[str, Any]], metric: str, seeds: int) -> Iterator[Row]:
+    if len(measurements) > 1:
         yield Row(metric)
-    for figure in figures:
+    for measured in measurements:
         label = (
-            ", ".join([PHASES.get(figure["phase"], figure["phase"]), *figure["slice"]]) if len(figures) > 1 else metric
+            ", ".join([PHASES.get(measured["phase"], measured["phase"]), *measured["slice"]])
+            if len(measurements) > 1
+            else metric
         )
-        cells = tuple(cell(value, figure["unit"], seeds) for value in figure["values"])
-        yield Row(plain(label), cells, metric if len(figures) > 1 else "")
+        cells = tuple(cell(value, measured["unit"], seeds) for value in measured["values"])
+        yield Row(plain(label), cells, metric if len(measurements) > 1 else "")
 
 
 def cell(value: Mapping[str, Any] | None, unit: str, seeds: int) -> Cell:
-    """Return what the table says of a column's value of a figure."""
+    """Return what the table says of a column's value of a metric."""
     if value is None:
         return Cell("-")
     text = ("> " if value["at_least"] else "") + _short(value["median"], unit)
@@ -259,7 +265,7 @@ def cell(value: Mapping[str, Any] | None, unit: str, seeds: int) -> Cell:
 
 
 def _interval(value: Mapping[str, Any], unit: str) -> str:
-    """Return between what a difference lies, in the figure's unit, of shares in percentage points; "" without one.
+    """Return between what a difference lies, in the metric's unit, of shares in percentage points; "" without one.
 
     Not in percent of the first median: that is itself uncertain, and a fall of more than 100 % would come of it.
     """
@@ -280,7 +286,7 @@ def _difference(value: Mapping[str, Any], unit: str) -> str:
     if unit == "share":
         return f"{_signed(100 * difference)}pp"
     before = value["median"] - difference
-    if before and difference / before >= MOST_PERCENT / 100:
+    if before and difference / before >= MAX_PERCENT / 100:
         return f"x{value['median'] / before:,.0f}"
     return f"{_signed(100 * difference / before)}%" if before else f"+{_short(difference, unit)}"
 

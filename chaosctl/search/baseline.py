@@ -167,7 +167,7 @@ def changes(
     level = LEVEL / max(1, len(names)) if is_chance_allowed else 1.0
     found = [*_verdicts(before, now, LEVEL if is_chance_allowed else 1.0)]
     allowed = TOLERANCE if tolerance is None else tolerance
-    found += [change for name in names if (change := _figure(name, before, now, allowed, level)) is not None]
+    found += [change for name in names if (change := _metric_change(name, before, now, allowed, level)) is not None]
     return sorted(found, key=lambda change: (not change.is_worse, -_size(change)))
 
 
@@ -214,7 +214,7 @@ def _rounded(value: float | None) -> float | None:
 
 
 def _is_kept(name: str) -> bool:
-    """Return whether a figure is one to be held to: it has a better direction, and is of a phase or a side."""
+    """Return whether a metric is one to be held to: it has a better direction, and is of a phase or a side."""
     metric, _phase, *slices = name.split("/")
     return set(slices) <= SIDES and load(metric).better != ""
 
@@ -235,10 +235,10 @@ def _verdicts(before: Baseline, now: Baseline, level: float) -> Iterator[Change]
             yield Change(what="verdict", phase="all", is_worse=is_worse, seed=number, why=why)
 
 
-def _figure(name: str, before: Baseline, now: Baseline, tolerance: float, level: float) -> Change | None:
-    """Return how a figure changed; None where it did not."""
+def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, level: float) -> Change | None:
+    """Return how a metric changed; None where it did not."""
     metric, phase, *slices = name.split("/")
-    figure = load(metric)
+    definition = load(metric)
     old, new = (_values(name, side, len(now.seeds)) for side in (before, now))
     if old == new:
         return None
@@ -249,19 +249,19 @@ def _figure(name: str, before: Baseline, now: Baseline, tolerance: float, level:
         seed=0,
         before=median(old.values()) if old else None,
         now=median(new.values()) if new else None,
-        unit=figure.unit,
+        unit=definition.unit,
     )
     gone, came = [seed for seed in old if seed not in new], [seed for seed in new if seed not in old]
     if not old or 2 * len(gone) > len(old):
         why = f"{len(gone)} of {len(old)} seeds no longer have a value" if old else "had no value before"
         is_worse = bool(old) and chance([1] * len(gone) + [-1] * len(came)) <= level
         return replace(change, seed=(gone or came)[0], why=why, is_worse=is_worse)
-    sign = -1 if figure.better == "higher" else 1
+    sign = -1 if definition.better == "higher" else 1
     worse_by = {seed: sign * (new[seed] - old[seed]) for seed in old if seed in new}
     worst = max(worse_by, key=worse_by.__getitem__)
     change = replace(change, seed=worst, seed_before=old[worst], seed_now=new[worst])
     first, last = median(old.values()), median(new.values())
-    allowed = (tolerance if figure.unit == "share" else tolerance * abs(first)) + 1e-9
+    allowed = (tolerance if definition.unit == "share" else tolerance * abs(first)) + 1e-9
     if sign * (last - first) <= allowed:
         return change
     if chance(worse_by.values()) > level:

@@ -225,15 +225,15 @@ def _outcome(job: Job, finished: Finished) -> Outcome:
             *(limit.metric for limit in verdict.thresholds if limit.valid != "unknown"),
         ),
         figures=flat(metrics),
-        at_least=tuple(name for name, figure in metrics.items() if _never_ended(figure)),
+        at_least=tuple(name for name, measured in metrics.items() if _never_ended(measured)),
         windows=tuple(availability_windows(finished.recording, WINDOWS)),
         run=str(finished.folder or ""),
     )
 
 
-def _never_ended(figure: dict[str, Any]) -> bool:
-    """Return whether a figure is the time up to the run's end, because what it waits for never came."""
-    return any(value.get("extra", {}).get("at_least", False) for value in figure["values"])
+def _never_ended(measured: dict[str, Any]) -> bool:
+    """Return whether a metric is the time up to the run's end, because what it waits for never came."""
+    return any(value.get("extra", {}).get("at_least", False) for value in measured["values"])
 
 
 def _broken(job: Job, error: RunBroke) -> Outcome:
@@ -330,7 +330,7 @@ def _joined(parts: Sequence[Variant]) -> Variant:
 # seed brings its values of both sides along, for the same seed is the same load and the same faults.
 
 
-FEWEST, RESAMPLES = 5, 400
+MIN_SEEDS, RESAMPLES = 5, 400
 """Fewer seeds say nothing of their spread; so many draws place the ends of an interval well enough for a table."""
 
 SEED = 0
@@ -340,7 +340,7 @@ SEED = 0
 def interval(first: Mapping[int, float], other: Mapping[int, float]) -> tuple[float, float] | None:
     """Return between what the difference of the medians (other less first) lies; None where seeds are too few."""
     pairs = [(first[seed], other[seed]) for seed in sorted(other) if seed in first]
-    if len(pairs) < FEWEST:
+    if len(pairs) < MIN_SEEDS:
         return None
     if len(set(pairs)) == 1:
         return (pairs[0][1] - pairs[0][0],) * 2
@@ -359,7 +359,7 @@ def _draws(count: int) -> tuple[tuple[int, ...], ...]:
     return tuple(tuple(random.choices(range(count), k=count)) for _ in range(RESAMPLES))
 
 
-# A comparison as one JSON document: verdicts of each column, and every figure's median over the seeds side by side.
+# A comparison as one JSON document: verdicts of each column, and every metric's median over the seeds side by side.
 #
 # A column is called better or worse than the first where its median is, and that is no chance at 5 %: by the two-sided
 # sign test, for the seeds are the same in both; where they are too few for that, four at least, by every value of the
@@ -383,7 +383,7 @@ def as_document(comparison: Comparison) -> dict[str, Any]:
         "exit_code": int(comparison.exit_code),
         "is_interrupted": comparison.is_interrupted,
         "columns": [_column(column) for column in comparison.columns],
-        "figures": _figures([column.outcomes for column in comparison.columns]),
+        "figures": _measurements([column.outcomes for column in comparison.columns]),
     }
 
 
@@ -408,9 +408,9 @@ def _column(column: Column) -> dict[str, Any]:
     }
 
 
-def _figures(columns: Sequence[Mapping[int, Outcome]]) -> list[dict[str, Any]]:
+def _measurements(columns: Sequence[Mapping[int, Outcome]]) -> list[dict[str, Any]]:
     names = {name for outcomes in columns for outcome in outcomes.values() for name in outcome.figures}
-    return [_figure(name, columns) for name in sorted(names, key=_order)]
+    return [_measurement(name, columns) for name in sorted(names, key=_order)]
 
 
 def _mean_availability(outcomes: Iterable[Outcome]) -> list[tuple[float, float]]:
@@ -429,9 +429,9 @@ def _order(name: str) -> tuple[int, int, str]:
     return list(METRICS).index(metric), (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(rest)
 
 
-def _figure(name: str, columns: Sequence[Mapping[int, Outcome]]) -> dict[str, Any]:
+def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> dict[str, Any]:
     metric, phase, *rest = name.split("/")
-    figure = load(metric)
+    definition = load(metric)
     samples = [
         {seed: outcome.figures[name] for seed, outcome in outcomes.items() if name in outcome.figures}
         for outcomes in columns
@@ -439,13 +439,13 @@ def _figure(name: str, columns: Sequence[Mapping[int, Outcome]]) -> dict[str, An
     values = [_value(metric, found, outcomes) for found, outcomes in zip(samples, columns, strict=True)]
     for found, value in zip(samples[1:], values[1:], strict=True):
         if value is not None and samples[0]:
-            value.update(_against(samples[0], found, figure.better))
+            value.update(_against(samples[0], found, definition.better))
     return {
         "metric": metric,
         "phase": phase,
         "slice": rest,
-        "unit": figure.unit,
-        "better": figure.better,
+        "unit": definition.unit,
+        "better": definition.better,
         "values": values,
     }
 
@@ -501,12 +501,12 @@ def _is_significant(
 # Is the new command worse than the old one? This decides the exit code of `compare --command`.
 #
 # Worse is a check or limit that fails in some seed and failed in none of the old one's, and an availability that is
-# lower by more than chance. Other figures are shown, and decide nothing: of dozens some always
+# lower by more than chance. Other metrics are shown, and decide nothing: of dozens some always
 # differ.
 
 
 DECIDES: tuple[str, str, list[str]] = ("availability", "all", [])
-"""The figure that decides, its phase and slice."""
+"""The metric that decides, its phase and slice."""
 
 
 def what_got_worse(document: dict[str, Any]) -> list[str]:
@@ -518,9 +518,9 @@ def what_got_worse(document: dict[str, Any]) -> list[str]:
         for check, times in column["violated"].items():
             if check not in old["violated"]:
                 found.append(f"{name}: {check} failed in {times} of {document['seeds']} seeds, and never before")
-        for figure in document["figures"]:
-            value = figure["values"][number]
-            decides = (figure["metric"], figure["phase"], figure["slice"]) == DECIDES
+        for measured in document["figures"]:
+            value = measured["values"][number]
+            decides = (measured["metric"], measured["phase"], measured["slice"]) == DECIDES
             if decides and value and value.get("judged") == "worse":
                 found.append(f"{name}: availability fell by {-value['difference']:.2%}")
     return found

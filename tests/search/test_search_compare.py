@@ -4,11 +4,11 @@ import json
 
 import msgspec
 import pytest
-from chaosctl.metrics.demand import Window
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput, ExitCode, RunBroke
+from chaosctl.metrics.demand import Window
 from chaosctl.reports.compare_text import render, render_markdown
 from chaosctl.reports.words import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation

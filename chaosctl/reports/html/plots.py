@@ -30,7 +30,7 @@ NOT_SENT_Y, TOP_Y, BOTTOM_Y = 8, 26, 216
 """An operation that was not sent has no latency, so it gets a row above the axis."""
 
 MAX_POINTS_PER_RESULT = 3000
-MIN_WINDOWS, MAX_WINDOWS, OPERATIONS_PER_WINDOW = 10, 220, 3
+MIN_WINDOWS, MAX_WINDOWS, OPERATIONS_PER_WINDOW = 10, 300, 3
 
 
 @dataclass(frozen=True)
@@ -102,11 +102,11 @@ def availability_rows(recording: Recording, scale: Scale) -> list[tuple[str, lis
     used = {call.invoked.node for call in calls}
     nodes = [node for node in recording.declared.nodes if node in used]
     # All rows have the same windows, each long enough to hold a few operations of every node.
-    count = min(MAX_WINDOWS, max(MIN_WINDOWS, len(calls) // max(1, len(nodes)) // OPERATIONS_PER_WINDOW))
+    wanted = max(MIN_WINDOWS, len(calls) // max(1, len(nodes)) // OPERATIONS_PER_WINDOW)
     # Faults mostly begin at round times. With a round window length, an outage does not seem to precede its fault.
     lengths_ns = (size * 10**power for power in range(12) for size in (10, 25, 50))
-    length_ns = min(lengths_ns, key=lambda ns: abs(scale.end_ns / ns - count))
-    count = min(MAX_WINDOWS, max(1, round(scale.end_ns / length_ns)))
+    counts = (max(1, round(scale.end_ns / length_ns)) for length_ns in lengths_ns)
+    count = min((each for each in counts if each <= MAX_WINDOWS), key=lambda each: abs(each - wanted), default=1)
     rows = [(plain(node), _steps(availability_windows(recording, count, node=node), scale)) for node in nodes]
     if len(rows) > MAX_LANES:
         rows.sort(key=lambda row: sum((step.share - 1) * step.width for step in row[1]))

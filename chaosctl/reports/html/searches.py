@@ -19,7 +19,7 @@ from chaosctl.reports.html.plots import BOTTOM_Y
 from chaosctl.reports.html.timeline import Band, Scale, bands
 from chaosctl.reports.words import PHASES, SLICES, UNICODE, amount, plain
 
-MOST_ROWS = 300
+MAX_ROWS = 300
 """Rows of one table or picture; the document has all, and the page says how many there are."""
 
 
@@ -41,7 +41,7 @@ class Bar:
 
 @dataclass(frozen=True)
 class Spread:
-    """Where the values of a figure lie, in percent of the picture's width; `inner` is p5 to p95, or all there is."""
+    """Where the values of a metric lie, in percent of the picture's width; `inner` is p5 to p95, or all there is."""
 
     label: str
     low: float
@@ -140,9 +140,12 @@ def sweep_page(document: Mapping[str, Any], runs: Mapping[str, RunLink]) -> str:
         for each in document[kind]
     ]
     rare = [_bar(plain(name), each["seeds"], document["seeds"]) for name, each in document["sometimes"].items()]
-    figures = {name: each for name, each in document["figures"].items() if sweep_text.is_shown(name)}
-    main = sweep_text.main_metrics(figures)
-    spreads = [_distribution(name, figures[name]) for name in [*main, *(name for name in figures if name not in main)]]
+    measurements = {name: each for name, each in document["figures"].items() if sweep_text.is_shown(name)}
+    main = sweep_text.main_metrics(measurements)
+    spreads = [
+        _distribution(name, measurements[name])
+        for name in [*main, *(name for name in measurements if name not in main)]
+    ]
     return _page(
         "sweep",
         document,
@@ -167,11 +170,11 @@ PLACES = "A place is a message, or a step of a node: pre is before the step, and
 
 
 def explore_page(document: Mapping[str, Any]) -> str:
-    """Return the page of an exploration: convictions, and how much was tried and convicted at each place."""
-    sites = sorted(document["sites"], key=lambda each: -each["convictions"])[:MOST_ROWS]
+    """Return the page of an exploration: its failures, and how many faults were tried and failed at each place."""
+    sites = sorted(document["sites"], key=lambda each: -each["convictions"])[:MAX_ROWS]
     most = max((each["schedules"] for each in sites), default=1)
-    found = document["convictions"][:MOST_ROWS]
-    convicted = [(plain(each["faults"]), ", ".join(map(plain, each["violates"])), plain(each["why"])) for each in found]
+    found = document["convictions"][:MAX_ROWS]
+    failures = [(plain(each["faults"]), ", ".join(map(plain, each["violates"])), plain(each["why"])) for each in found]
     commands = [f"chaosctl run --simulate {plain(each['file'])}" if each["file"] else "" for each in found]
     tried = [Bar(plain(each["site"]), each["schedules"], most, f"{each['schedules']:,}") for each in sites]
     bad = [
@@ -186,7 +189,7 @@ def explore_page(document: Mapping[str, Any]) -> str:
         list(explore_text.verdict(document, UNICODE)),
         [
             Table(
-                "Failures, the fewest faults first", ("faults", "failed checks", "reason"), convicted, commands=commands
+                "Failures, the fewest faults first", ("faults", "failed checks", "reason"), failures, commands=commands
             ),
             Picture("Failures by place of the fault", bad, "bars", f"How many of the tried faults failed. {PLACES}"),
             Picture("Tried faults by place", tried, "bars", note, is_folded=bool(bad)),
@@ -201,10 +204,10 @@ def compare_page(document: Mapping[str, Any], metrics: Sequence[str], runs: Mapp
     links: list[str | RunLink] = ["worst run", *(runs.get(number, "-") for number in range(len(columns)))]
     short, detailed = list(compare_text.short_rows(document, metrics)), compare_text.rows(document, UNICODE, metrics)
     shown = compare_text.shown(document["figures"], metrics)
-    differing = [figure for figure in shown if compare_text.is_worth_showing(figure) and _differs(figure)]
-    is_judged = any(value and value.get("judged") for figure in differing for value in figure["values"])
+    differing = [measured for measured in shown if compare_text.is_worth_showing(measured) and _differs(measured)]
+    is_judged = any(value and value.get("judged") for measured in differing for value in measured["values"])
     note = BESIDE + JUDGED * is_judged
-    pictures = [_beside(figure, heads[1:], "" if at else note) for at, figure in enumerate(differing)]
+    pictures = [_beside(measured, heads[1:], "" if at else note) for at, measured in enumerate(differing)]
     lines = [compare_text.headline(document, UNICODE), *compare_text.whys(document)]
     return _page(
         "comparison",
@@ -219,7 +222,7 @@ def compare_page(document: Mapping[str, Any], metrics: Sequence[str], runs: Mapp
                 f"{compare_text.short_legend(document, short)} {WORST}",
                 "numbers",
             ),
-            *pictures[:MOST_ROWS],
+            *pictures[:MAX_ROWS],
             Table("Changes and checks", heads, _cells(detailed), compare_text.LEGEND, "numbers", is_folded=True),
         ],
         failed=[_variant_label(column) for column in columns if _has_failed(column)],
@@ -263,8 +266,8 @@ def _cells(rows: Iterable[compare_text.Row]) -> list[tuple[str, ...]]:
     return [(row.label, *(" ".join(filter(None, cell.parts)) for cell in row.cells)) for row in rows]
 
 
-def _differs(figure: Mapping[str, Any]) -> bool:
-    return len({(value["min"], value["median"], value["max"]) for value in figure["values"] if value}) > 1
+def _differs(measured: Mapping[str, Any]) -> bool:
+    return len({(value["min"], value["median"], value["max"]) for value in measured["values"] if value}) > 1
 
 
 def _bar(label: str, count: int, of: int, *, is_bad: bool = False) -> Bar:
@@ -301,10 +304,10 @@ def _seeds(seeds: Sequence[int]) -> str:
     return ", ".join(map(str, seeds[:10])) + (", ..." if len(seeds) > 10 else "")
 
 
-def _distribution(name: str, figure: Mapping[str, Any]) -> Spread:
-    places = [figure[share] for share in ("min", "p5", "median", "p95", "max")]
-    unit = figure["unit"]
-    low, text, high = (amount(figure[share], unit) for share in ("min", "median", "max"))
+def _distribution(name: str, measured: Mapping[str, Any]) -> Spread:
+    places = [measured[share] for share in ("min", "p5", "median", "p95", "max")]
+    unit = measured["unit"]
+    low, text, high = (amount(measured[share], unit) for share in ("min", "median", "max"))
     text += f" ({low} to {high})" if low != high else ""
     end = _axis_end(max(places), unit)
     return Spread(plain(sweep_text.label(name)), *_shares(places, end), text, _axis(end, unit))
@@ -322,13 +325,13 @@ def _axis(end: float, unit: str) -> tuple[str, ...]:
     return tuple(amount(value, unit) for value in (0, end / 2, end))
 
 
-def _beside(figure: Mapping[str, Any], heads: Sequence[str], note: str) -> Picture:
-    """Return the columns of one figure under one another, on one scale."""
-    values = [value for value in figure["values"] if value is not None]
-    most = _axis_end(max(value["max"] for value in values), figure["unit"])
-    slices = (SLICES.get(part, part) for part in figure["slice"])
-    title = plain(", ".join([figure["metric"], *slices, PHASES.get(figure["phase"], figure["phase"])]))
-    return Picture(title, list(_spreads(figure, heads, most)), "spreads", note)
+def _beside(measured: Mapping[str, Any], heads: Sequence[str], note: str) -> Picture:
+    """Return the columns of one metric under one another, on one scale."""
+    values = [value for value in measured["values"] if value is not None]
+    most = _axis_end(max(value["max"] for value in values), measured["unit"])
+    slices = (SLICES.get(part, part) for part in measured["slice"])
+    title = plain(", ".join([measured["metric"], *slices, PHASES.get(measured["phase"], measured["phase"])]))
+    return Picture(title, list(_spreads(measured, heads, most)), "spreads", note)
 
 
 BESIDE = "Box: minimum to maximum of all seeds. Blue mark: median. The last table has the differences."
@@ -336,16 +339,16 @@ BESIDE = "Box: minimum to maximum of all seeds. Blue mark: median. The last tabl
 JUDGED = " Worse and better: than the first row, by more than chance."
 
 
-def _spreads(figure: Mapping[str, Any], heads: Sequence[str], most: float) -> Iterator[Spread]:
-    for head, value in zip(heads, figure["values"], strict=True):
+def _spreads(measured: Mapping[str, Any], heads: Sequence[str], most: float) -> Iterator[Spread]:
+    for head, value in zip(heads, measured["values"], strict=True):
         if value is not None:
             low, middle, high = value["min"], value["median"], value["max"]
-            judged, text = value.get("judged", ""), compare_text.cell(value, figure["unit"], value["seeds"]).value
+            judged, text = value.get("judged", ""), compare_text.cell(value, measured["unit"], value["seeds"]).value
             yield Spread(
                 head,
                 *_shares([low, low, middle, high, high], most),
                 ", ".join(filter(None, (text, judged))),
-                _axis(most, figure["unit"]),
+                _axis(most, measured["unit"]),
                 judged,
             )
 
