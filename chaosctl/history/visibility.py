@@ -19,6 +19,7 @@ from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import events_of, key_of
 from chaosctl.history.phases import end_of, occurrences
 from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.records import Event
 from chaosctl.history.registers import NEVER, discarded_values, final_values, is_pair, kept_values, siblings_of
 
 
@@ -44,6 +45,8 @@ class Read:
     key: str
     values: list[Any]
     missed: list[Write] = field(default_factory=list)
+    unmerged: list[Write] = field(default_factory=list)
+    """Surviving writes that had not arrived yet, even if the read returned a newer value."""
 
 
 @dataclass
@@ -86,10 +89,28 @@ def _key_value(recording: Recording) -> Visibility:
     }
     if replaced := events_of(recording, "replaced"):
         kept = kept_values(final, replaced)
-        return Visibility(writes, reads, {write for write, name in named.items() if name not in kept})
+        lost = {write for write, name in named.items() if name not in kept}
+        _note_unmerged([write for write in named if write not in lost], reads, replaced)
+        return Visibility(writes, reads, lost, is_exact=_missed_finally(reads) <= lost)
     if discarded := discarded_values(recording) - kept_values(final, []):
         return Visibility(writes, reads, found.lost | {write for write, name in named.items() if name in discarded})
     return found
+
+
+def _note_unmerged(writes: list[Write], reads: list[Read], replaced: list[Event]) -> None:
+    """Note for each read the earlier writes from which none of its values descends. Sets of writes are bit masks."""
+    for key, acknowledged in _acknowledged_by_key(writes).items():
+        ancestors = defaultdict(int, {write.value: 1 << bit for bit, write in enumerate(acknowledged)})
+        for event in (event for event in replaced if str(event.fields.get("key")) == key):
+            for parent in _identities(_as_list(event.fields.get("values"))):
+                ancestors[_identity(event.fields.get("value"))] |= ancestors[parent]
+        for read in (read for read in reads if read.key == key):
+            absent = (1 << len(_acknowledged_between(acknowledged, -1, read.call.invoked.index))) - 1
+            for value in _identities(read.values):
+                absent &= ~ancestors[value]
+            while absent:
+                read.unmerged.append(acknowledged[absent.bit_length() - 1])
+                absent ^= 1 << (absent.bit_length() - 1)
 
 
 def _register_transactions(recording: Recording) -> Visibility:

@@ -72,6 +72,7 @@ class ConvergenceTime:
     """Longest time until a write was visible everywhere.
 
     It runs from the acknowledgement to the last read that missed the write, so it is as precise as reads are frequent.
+    Sets show it best: in a register or counter, later writes can hide that an earlier one has not arrived.
     A transfer takes from its first commit to its last, an order until it is settled, and a discrepancy until it is
     repaired. A phase counts only its own part: `after` is the time from the end of a fault. If a write never became
     visible, the time is a lower bound (`at_least`).
@@ -135,9 +136,14 @@ def _unseen_writes(recording: Recording) -> list[Interval]:
     found = visibility_of(recording)
     if all(read.call.invoked.final for read in found.reads):
         return []
-    last_miss = {write: read.call.invoked for read in found.reads for write in read.missed}
-    ends = {write: last_miss.get(write, write.call.last) for write in found.writes if write.call.outcome == "ok"}
-    return [Interval(write.call.ended_ns, end.time, end.final and write in found.lost) for write, end in ends.items()]
+    last_miss_ns = {write: read.call.invoked.time for read in found.reads for write in read.missed + read.unmerged}
+    finals = {(read.call.invoked.node, read.key): read for read in found.reads if read.call.invoked.final}
+    never = {write for read in finals.values() for write in read.missed}
+    return [
+        Interval(write.call.ended_ns, last_miss_ns.get(write, write.call.ended_ns), is_open=write in never)
+        for write in found.writes
+        if write.call.outcome == "ok"
+    ]
 
 
 def _partial_transfers(observed: Observed) -> list[Interval]:

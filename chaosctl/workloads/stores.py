@@ -168,7 +168,7 @@ class Mergeable(workload.Workload):
         if invocation.f != "read":
             return Outcome("ok", [key, value])
         if isinstance(reply["value"], list):
-            self._shown[key] = reply["value"]
+            self._shown[key] = list(reply["value"])  # A copy: `next` pops from it, and the history keeps the answer.
         return Outcome("ok", [key, reply["value"]])
 
     def final(self) -> list[Invocation]:

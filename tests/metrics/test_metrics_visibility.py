@@ -109,3 +109,10 @@ def test_convergence_after_a_fault_counts_from_its_end():
 def test_a_write_that_never_arrives_has_no_upper_bound():
     run = history("g-set", ("add", 1, 1), ("read", None, []), ("read!", None, []))
     assert measured(run, "convergence-time") == (">=", 0.19)
+
+
+@pytest.mark.parametrize("name", ["eventual/set-partition", "eventual/siblings-partition"])
+def test_writes_stay_invisible_to_the_other_side_for_as_long_as_a_partition_lasts(simulate, name):
+    run = simulate(name, overrides=["faults[0].duration=1s", "workload.rate=200"])
+    assert run.figure("convergence-time", phase="faults") == pytest.approx(1, abs=0.25)
+    assert run.figure("convergence-time", phase="after") < 0.5
