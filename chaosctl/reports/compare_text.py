@@ -180,12 +180,14 @@ def headline(document: Mapping[str, Any], symbols: Symbols) -> str:
 
 
 def whys(document: Mapping[str, Any]) -> Iterator[str]:
-    """Yield why a column's verdicts are not pass, one seed for each verdict."""
+    """Yield why a column's verdicts are not pass, one seed for each verdict, and whether its runs were disturbed."""
     for column in document["columns"]:
         label = plain(" ".join(column["label"]))
         for word, found in column["why"].items():
             if word != "pass":
                 yield f"{label}: {word}, seed {found['seed']}: {plain(found['why'])}"
+        if count := column["disturbed"]:
+            yield f"{label}: a busy machine disturbed the metrics in {count} of {document['seeds']} runs."
         if died := column["died"]:
             seed, how = next(iter(died.items()))
             yield f"{label}: {len(died)} seeds ended their worker process, first seed {seed}: {plain(how)}"

@@ -22,7 +22,7 @@ from typing import Any
 
 import tomli
 
-from chaosctl.checkers.delays import slowdown_needed
+from chaosctl.checkers.delays import is_disturbed, slowdown_needed
 from chaosctl.errors import BadInput, ExitCode, RunBroke
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml import dump
@@ -55,12 +55,13 @@ class Outcome(Result, kw_only=True):
     """The result of one job.
 
     `checked` names the checks and thresholds that passed or failed. `at_least` names the metrics that the end of the
-    run cut short. `windows` is the availability over time.
+    run cut short. `windows` is the availability over time. `is_disturbed`: a busy machine changed the metrics.
     """
 
     checked: tuple[str, ...] = ()
     at_least: tuple[str, ...] = ()
     windows: tuple[Window, ...] = ()
+    is_disturbed: bool = False
 
 
 Outcomes = Generator[tuple[Job, Outcome | Died]]
@@ -226,6 +227,7 @@ def _outcome(job: Job, finished: Finished) -> Outcome:
         ),
         figures=flat(metrics),
         at_least=tuple(name for name, measured in metrics.items() if _never_ended(measured)),
+        is_disturbed=any(is_disturbed(finished.recording, name, metric["unit"]) for name, metric in metrics.items()),
         windows=tuple(availability_windows(finished.recording, WINDOWS)),
         run=str(finished.folder or ""),
     )
@@ -401,6 +403,7 @@ def _column(column: Column) -> dict[str, Any]:
         "verdicts": {word: len(found) for word, found in verdicts.items()},
         "violated": {check: sum(check in result.violated for result in seen.results) for check in violated},
         "checked": sorted({check for outcome in column.outcomes.values() for check in outcome.checked}),
+        "disturbed": sum(outcome.is_disturbed for outcome in column.outcomes.values()),
         "availability_over_time": _mean_availability(column.outcomes.values()),
         "why": {word: {"seed": found[0].seed, "why": found[0].why} for word, found in verdicts.items()},
         "died": {str(seed): how for seed, how in column.died.items()},

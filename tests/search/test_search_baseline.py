@@ -220,8 +220,8 @@ def test_a_baseline_has_one_line_per_seed_and_metric(chaosctl, tmp_path):
 def test_a_changed_experiment_compares_the_one_that_was_saved_and_says_what_it_leaves_out(chaosctl, tmp_path):
     assert chaosctl("report", "--save-baseline").exit_code == 0
     file = tmp_path / "ask.toml"
-    file.write_text(file.read_text() + '\n[network]\nlatency = { distribution = "constant", mean = "10ms" }\n')
-    changed = chaosctl("run", "--simulate", "--baseline", "--set", "expect.checks=['agreement']")
+    file.write_text(file.read_text() + '\n[network]\nlatency = { distribution = "constant", mean = "3ms" }\n')
+    changed = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", "expect.checks=['agreement']")
     assert changed.exit_code == 0, changed.stdout
     assert "ask is not worse than its baseline" in changed.stdout
     keys = "network.latency.distribution, network.latency.mean, expect.checks"

@@ -295,6 +295,13 @@ def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tm
     assert f"all {slowdowns[-1]} times slower" in render(as_document(comparison), ASCII, 80)
 
 
+def test_a_variant_that_a_busy_machine_disturbed_is_named():
+    disturbed = msgspec.structs.replace(outcome(0), is_disturbed=True)
+    shown = render(as_document(compared([outcome(0)], [disturbed])), ASCII, 80)
+    assert "column-1: a busy machine disturbed the metrics in 1 of 1 runs." in shown
+    assert "column-0:" not in shown
+
+
 def test_an_outage_that_outlasts_its_fault_is_shown_whole():
     column = [outcome(0, longest_unavailability__faults=0.1, longest_unavailability__all=4.3)]
     assert "| whole run, longest-unavailability | 4.3 s | 4.3 s |" in render_markdown(
