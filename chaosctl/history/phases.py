@@ -101,11 +101,6 @@ class Phases(msgspec.Struct, frozen=True):
         }
         return [(start_ns, end_ns) for start_ns, end_ns in spans[phase] if start_ns < end_ns]
 
-    def span(self, phase: str) -> Span | None:
-        """Return the first start and the last end of a phase."""
-        spans = self.spans(phase)
-        return (spans[0][0], spans[-1][1]) if spans else None
-
     @property
     def named_sides(self) -> tuple[str, ...]:
         """Majority and minority if the run had both. Otherwise no side differs from the whole."""

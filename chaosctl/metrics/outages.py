@@ -97,17 +97,17 @@ def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Span]]:
 def _outages(demand: Demand, calls: Sequence[Call]) -> list[Span]:
     """Return the outages of one group, whose operations are in the order in which they were due."""
     answers_ns = sorted(call.ended_ns for call in calls if call.is_answered)
+    gave_up_ns = min(max((call.ended_ns for call in calls), default=0), demand.phases.end_ns)
+    ends_ns = [*answers_ns, gave_up_ns]
     starts_by_end: dict[int, int] = {}
     for call in filter(demand.is_affected, calls):
         due_ns = max(demand.charged_at(call), demand.started_ns)
         following = bisect_right(answers_ns, due_ns)
-        end_ns = answers_ns[following] if following < len(answers_ns) else max(demand.phases.end_ns, due_ns)
-        if due_ns <= call.ended_ns:
-            starts_by_end.setdefault(end_ns, due_ns)
-        if demand.is_weighted:  # Its client stays blocked, even if an answer to another client was still on its way.
+        if due_ns < call.ended_ns or not call.is_answered:
+            starts_by_end.setdefault(ends_ns[following], due_ns)
+        if demand.is_weighted:  # Without a rate, no later operation marks the outage if all clients are blocked.
             for index in range(following, bisect_left(answers_ns, call.ended_ns)):
-                next_ns = answers_ns[index + 1] if index + 1 < len(answers_ns) else demand.phases.end_ns
-                starts_by_end[next_ns] = answers_ns[index]
+                starts_by_end[ends_ns[index + 1]] = answers_ns[index]
     return [(start_ns, end_ns) for end_ns, start_ns in starts_by_end.items() if start_ns < end_ns]
 
 

@@ -39,7 +39,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.runtimes.delays import CROWD, Delays, waited_ns
 from chaosctl.runtimes.runtime import Launch, Timer, edges_of_log
 from chaosctl.runtimes.supervisor import Exited, Forget, Lines, Order, Report, Start, Started, Supervisor
-from chaosctl.systems.process_tree import is_waiting, signal_tree
+from chaosctl.systems.process_tree import descendants, is_waiting, signal_tree
 
 # The runner's ends of a node's pipes: one writer with a bounded queue, readers that take turns.
 #
@@ -356,10 +356,17 @@ class Processes:
             self._living[node].signal_group(signal.SIGKILL)
 
     def pause(self, node: str) -> None:
-        """SIGSTOP the node's whole group."""
-        if node in self._living:
-            self._living[node].is_paused = True
-            self._living[node].signal_group(signal.SIGSTOP)
+        """SIGSTOP the node's whole group, except the adapter of a service that runs.
+
+        The adapter is the service's client. If it stopped too, it would later flood the service with old requests.
+        """
+        if (paused := self._living.get(node)) is None:
+            return
+        paused.is_paused = True
+        paused.signal_group(signal.SIGSTOP)
+        if paused.pid and paused.launch.leaves_group and descendants(paused.pid):
+            with suppress(ProcessLookupError):
+                os.kill(paused.pid, signal.SIGCONT)
 
     def resume(self, node: str) -> None:
         """SIGCONT the node's whole group."""

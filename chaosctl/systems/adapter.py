@@ -1,7 +1,7 @@
 """The process beside each node of a service: it starts the service, and sends it the operations of clients.
 
 To the runner it is a node: it reads and writes Maelstrom's messages, one a line. It answers `init` when the service is
-ready, and ends when the service ends. Faults stop or kill it together with the service.
+ready, and ends when the service ends. A crash kills it together with the service. A pause does not stop it.
 """
 
 import ctypes
@@ -35,8 +35,8 @@ PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.systems.adapter
 SET_CHILD_SUBREAPER = 36
 """What the service starts in the background stays below this process, where faults find it (Linux: prctl.h)."""
 
-THREADS = 64
-"""So many operations are under way at once; more wait here."""
+MAX_HTTP_REQUESTS, MAX_SERVER_CONNECTIONS = 1024, 64
+"""Operations under way at once; more wait here. PostgreSQL accepts only 100 connections."""
 
 POLL_S = 0.05
 
@@ -76,9 +76,9 @@ def main() -> None:
     if isinstance(service, Described):
         names = (f"{node}/{incarnation}/{number}" for number in count(1))
         threading.Thread(target=service.watch_leader, args=(partial(_tell, send, names),), daemon=True).start()
-    with ThreadPoolExecutor(THREADS) as threads:
+    with ThreadPoolExecutor(MAX_HTTP_REQUESTS if isinstance(service, Requests) else MAX_SERVER_CONNECTIONS) as threads:
         for line in sys.stdin.buffer:
-            threads.submit(_do, service, msgspec.json.decode(line), answer)
+            threads.submit(_do, service, msgspec.json.decode(line), answer, time.monotonic() + instructions.timeout)
         _end("the runner has gone")
 
 
@@ -132,11 +132,13 @@ def _become_ready(service: Requests | Described, timeout: float) -> None:
         time.sleep(POLL_S)
 
 
-def _do(service: Requests | Described, message: Body, answer: Callable[[Body, Body], None]) -> None:
+def _do(service: Requests | Described, message: Body, answer: Callable[[Body, Body], None], deadline: float) -> None:
     """Do one operation and answer it. An error says whether the operation may have happened."""
     operation = message["body"]
     name = operation["type"]
     try:
+        if time.monotonic() > deadline:
+            raise Refused("no connection was free within the timeout")
         value = service.do(operation)
     except Refused as refused:
         answer(message, {"type": "error", "code": int(refused.code), "text": str(refused)})

@@ -82,34 +82,6 @@ def test_a_suspicion_of_the_leader_is_a_detection_and_one_of_another_is_not():
     assert only(killed(written, 1000), "detect-time")["value"] == pytest.approx(0.3)
 
 
-def test_recovery_lasts_until_every_hurt_node_has_served_again():
-    written = Written().fault(1000, 2000).call(1100, 100, "info:net-timeout", node="n1")
-    written.call(1100, 5, "fail:temporarily-unavailable", node="n2")
-    written.call(1500, 10, node="n2").call(2400, 100, node="n1").call(2450, 10, node="n1")
-    assert only(written, "recovery-time")["value"] == pytest.approx(1.46)
-
-
-def test_an_operation_that_was_under_way_when_the_fault_came_is_hurt_too():
-    written = Written(timeout=0.5).fault(1000, 1000).call(900, 500, "info:net-timeout").call(1400, 10)
-    assert only(written, "recovery-time")["value"] == pytest.approx(0.41)
-
-
-@pytest.mark.parametrize("error", ["abort", "precondition-failed", "key-does-not-exist"])
-def test_a_refusal_by_the_systems_own_rules_needs_no_recovery(error):
-    written = Written().fault(1000, 2000).call(1100, 5, f"fail:{error}").call(5000, 5)
-    assert only(written, "recovery-time") is None
-
-
-def test_an_operation_refused_before_the_fault_is_not_the_faults():
-    written = Written().call(100, 5, "fail:temporarily-unavailable").fault(1000, 2000).call(1100, 5)
-    assert only(written, "recovery-time") is None
-
-
-def test_a_node_that_never_serves_again_makes_recovery_last_at_least_to_the_end():
-    row = only(Written().fault(1000, 2000).call(1100, 5, "fail:temporarily-unavailable"), "recovery-time")
-    assert (row["value"], row["extra"]["at_least"]) == (pytest.approx(9.0), True)
-
-
 def test_two_leaders_overlap_until_the_old_one_steps_down():
     written = led((3000, "n2", 2)).event(4000, "n1", "stepped_down", term=1)
     written.event(6000, "n2", "stepped_down", term=2).event(8000, "n3", "became_leader", term=3)

@@ -11,18 +11,18 @@ def phases(written):
 def test_everything_is_before_where_no_fault_was_applied():
     found = phases(Written())
     assert [found.phase(time * MS) for time in (-5, 0, 9999)] == ["before"] * 3
-    assert (found.span("before"), found.span("faults"), found.span("after")) == ((0, 10_000 * MS), None, None)
+    assert [found.spans(phase) for phase in ("before", "faults", "after")] == [[(0, 10_000 * MS)], [], []]
 
 
-def test_faults_last_from_the_first_applied_to_the_last_healed():
+def test_faults_that_overlap_are_one_span():
     found = phases(Written().fault(1000, 2000).fault(1500, 5000))
     times = {999: "before", 1000: "faults", 3000: "faults", 4999: "faults", 5000: "after"}
     assert {time: found.phase(time * MS) for time in times} == times
-    assert found.span("after") == (5000 * MS, 10_000 * MS)
+    assert found.spans("after") == [(5000 * MS, 10_000 * MS)]
 
 
 def test_a_fault_that_nobody_healed_held_to_the_end():
-    assert phases(Written().fault(1000, None)).span("faults") == (1000 * MS, 10_000 * MS)
+    assert phases(Written().fault(1000, None)).spans("faults") == [(1000 * MS, 10_000 * MS)]
 
 
 def test_a_fault_that_was_armed_but_never_happened_makes_no_phase():
@@ -62,4 +62,4 @@ def test_partitions_that_overlap_leave_together_what_none_of_them_cuts():
 @pytest.mark.parametrize("phase", ["all", "before", "faults", "after"])
 def test_a_phase_that_took_no_time_has_no_span(phase):
     found = phases(Written(end_ms=2000).fault(0, 0))
-    assert (found.span(phase) is None) == (phase in {"before", "faults"})
+    assert (not found.spans(phase)) == (phase in {"before", "faults"})

@@ -13,6 +13,7 @@ nodes = 1
 [workload]
 kind = "key-value"
 clients = 2
+max_clients = 2
 rate = 200
 timeout = "2s"
 hang_up = {hang_up}

@@ -1,0 +1,162 @@
+"""Availability, latency, throughput and outages in scenarios whose right answer follows from arithmetic."""
+
+import pytest
+from written import Written
+
+from chaosctl.history.calls import load_of
+from chaosctl.metrics import measure_all
+from chaosctl.metrics.demand import availability_windows
+
+CRASH = '{ kind = "crash", target = "n1", at = "1s", restart_after = "2s" }'
+PAUSE = '{ kind = "pause", target = "n1", at = "1s", duration = "2s" }'
+OUTAGE = "fail:temporarily-unavailable"
+
+
+def experiment(faults, workload='rate = 100, timeout = "100ms"', pattern="single", nodes=1):
+    return f"""
+name = "arithmetic"
+duration = "4s"
+system = {{ pattern = "{pattern}", nodes = {nodes} }}
+workload = {{ {workload} }}
+faults = [{faults}]
+"""
+
+
+def about(value, tolerance=0.02):
+    return pytest.approx(value, abs=tolerance)
+
+
+def measured(written, name, **wanted):
+    part = {"phase": "all", "side": "", "f": "", "node": ""} | wanted
+    rows = measure_all(written.recording)[name]["values"]
+    return next(row for row in rows if part.items() <= row.items())
+
+
+def every_100_ms(written, fails=lambda _ms: False, **call):
+    for ms in range(0, 10_000, 100):
+        written.call(ms, 10, OUTAGE if fails(ms) else "ok", **call)
+    return written
+
+
+@pytest.mark.parametrize("grace", ["500ms", "4s"])
+def test_a_node_that_is_down_half_of_the_duration_is_half_available(simulate, grace):
+    run = simulate(experiment(CRASH), overrides=[f"grace={grace}"])
+    assert run.figure("availability") == about(0.5)
+    assert [run.figure("availability", phase=phase) for phase in ("before", "faults", "after")] == [1, 0, 1]
+    assert run.figure("throughput") == about(50, 2)
+    assert run.figure("operations") == about(200, 4)
+    assert run.figure("longest-unavailability") == about(2, 0.1)
+    assert run.figure("recovery-time") == 0
+
+
+def test_a_fault_changes_neither_when_nor_where_operations_are_due(simulate):
+    def due(faults):
+        calls = load_of(simulate(experiment(faults, nodes=3)).finished.recording)
+        return [(call.due_ns, call.invoked.node) for call in calls if call.due_ns < 4e9]
+
+    assert due(PAUSE) == due("")
+    assert len(due("")) == 400
+
+
+def test_two_of_five_nodes_in_the_minority_leave_60_percent(simulate):
+    split = '{ kind = "partition", groups = [["n1", "n3"], ["rest"]], at = "1s", duration = "2s" }'
+    run = simulate(experiment(split, 'rate = 50, timeout = "500ms"', "quorum-register", 5))
+    assert run.figure("availability", phase="faults") == about(0.6)
+    assert [run.figure("availability", side=side) for side in ("majority", "minority")] == [1, 0]
+
+
+def test_the_first_election_is_no_outage(simulate):
+    run = simulate(experiment("", pattern="raft-election", nodes=3), overrides=["duration=1s"])
+    assert "fail" in run.outcomes("who-leads")
+    assert run.figure("availability") == 1
+
+
+def test_a_system_that_starts_for_most_of_the_run_is_unavailable():
+    assert measured(every_100_ms(Written(), lambda ms: ms < 6000), "availability")["value"] == 2 / 8
+
+
+@pytest.mark.parametrize("clients", ["", ", clients = 5, max_clients = 5"])
+def test_latency_runs_from_when_an_operation_was_due(simulate, clients):
+    """Half of the operations wait, evenly up to 2 s. So the slowest 5 % wait 1.8 s or more."""
+    run = simulate(experiment(PAUSE, f'rate = 100, timeout = "3s"{clients}'))
+    assert [run.figure(f"latency-{name}") for name in ("p95", "p99", "max")] == about([1800, 1960, 2000], 50)
+    assert run.figure("latency-p50", phase="faults") == about(1000, 100)
+    assert run.figure("availability") == 1
+    assert run.figure("availability", phase="faults") == 0
+    assert run.figure("throughput", phase="faults") <= 0.5  # One answer may have been on its way.
+
+
+def test_operations_that_no_client_could_send_are_unavailable(simulate):
+    run = simulate(experiment(CRASH, 'rate = 100, timeout = "100ms", clients = 1, max_clients = 1'))
+    assert sum(call.error == "not-sent" for call in load_of(run.finished.recording)) > 150
+    assert run.figure("availability") == about(0.5, 0.03)
+
+
+def test_a_silent_node_gets_one_increment_at_a_time(simulate):
+    """The first timeout holds about 6 increments, and each of the other 19 at most one. Unbounded, it would be 120."""
+    run = simulate(experiment(CRASH, 'kind = "counter", rate = 100, timeout = "100ms"', "eventual"))
+    assert run.outcomes("increment").count("info") < 35
+    assert run.figure("availability") == about(0.5)
+
+
+def test_without_a_rate_a_hang_weighs_as_long_as_it_lasts(simulate):
+    slow = ['network.latency={distribution="constant", mean="10ms"}']
+    run = simulate(experiment(CRASH, 'clients = 2, timeout = "100ms"'), overrides=slow)
+    assert run.figure("availability") == about(0.5, 0.03)
+    assert run.figure("longest-unavailability") == about(2, 0.2)
+    run = simulate(experiment(PAUSE, 'clients = 2, timeout = "3s"'), overrides=slow)
+    assert run.figure("latency-p95") == about(2000, 50)
+
+
+def test_without_a_rate_fast_refusals_weigh_little():
+    written = Written(is_closed_loop=True).call(0, 900)
+    for ms in range(900, 1000):
+        written.call(ms, 1, OUTAGE)
+    assert measured(written, "availability")["value"] == 0.9
+
+
+def test_a_cas_with_a_wrong_old_value_is_an_answer(simulate):
+    run = simulate(experiment("", "rate = 50, burst = 5, options = { keys = 1, cas = 0.5, reads = 0.2 }"))
+    assert "fail" in run.outcomes("cas")
+    assert run.figure("availability") == 1
+
+
+def test_slow_answers_during_a_delay_are_available_up_to_its_end(simulate):
+    delay = '{ kind = "delay", amount = "100ms", at = "1s", duration = "2s" }'
+    run = simulate(experiment(delay, "rate = 50", nodes=2))
+    assert run.figure("latency-max") > 200
+    assert run.figure("availability", phase="faults") == 1
+
+
+def test_the_gap_between_two_faults_is_no_fault():
+    written = every_100_ms(Written().fault(1000, 2000).fault(6000, 7000), lambda ms: ms // 1000 in (1, 6))
+    assert [measured(written, "availability", phase=phase)["value"] for phase in ("faults", "after")] == [0, 1]
+    assert [window.share for window in availability_windows(written.recording, 5)] == [0.5, 1, 1, 0.5, 1]
+
+
+def test_final_reads_and_late_answers_do_not_raise_availability():
+    written = Written(timeout=0.5).call(0, 400).call(1000, 600).call(2000, 10, final=True)
+    assert measured(written, "availability")["value"] == 0.5
+
+
+def test_reads_that_work_do_not_hide_an_outage_of_writes():
+    written = every_100_ms(every_100_ms(Written()), lambda ms: 1000 <= ms < 4000, f="write")
+    assert measured(written, "longest-unavailability")["value"] == 3.01
+    assert measured(written, "longest-unavailability", f="read")["value"] == 0
+
+
+def test_outages_of_two_partitions_are_not_added_up():
+    written = every_100_ms(Written(), node="n2")
+    for start_ms in (1000, 5000):
+        written.fault(start_ms, start_ms + 1000, "partition", groups=[["n1"], ["n2", "n3"]])
+    every_100_ms(written, lambda ms: ms // 1000 in (1, 5))
+    assert measured(written, "longest-unavailability")["value"] == 1
+
+
+@pytest.mark.parametrize(("last_failure_ms", "is_bound"), [(3500, False), (9900, True)])
+def test_recovery_lasts_from_the_end_of_a_fault_to_the_last_failure(last_failure_ms, is_bound):
+    written = every_100_ms(Written().fault(1000, 2000), node="n2")
+    every_100_ms(written, lambda ms: 1000 <= ms <= last_failure_ms and ms != 2500)
+    every_100_ms(written, lambda _ms: True, node="n3", f="write")  # A replica that never takes writes.
+    row = measured(written, "recovery-time")
+    assert (row["value"], "extra" in row) == ((last_failure_ms - 2000) / 1000, is_bound)
