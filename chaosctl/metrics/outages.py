@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from chaosctl.history.calls import Call
-from chaosctl.history.phases import ALL, BEFORE, Span
+from chaosctl.history.phases import ALL, BEFORE, Phases, Side, Span
 from chaosctl.metrics.demand import Demand, Slice, demand_of
 from chaosctl.metrics.metric import Observed, Value
 
@@ -87,7 +87,7 @@ def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Span]]:
         groups = {side.nodes for side in demand.phases.sides}
         of_group = {nodes: _outages(demand, [one for one in calls if one.invoked.node in nodes]) for nodes in groups}
         for side in demand.phases.sides:
-            found = _clipped(of_group[side.nodes], [(side.start_ns, side.end_ns)])
+            found = _caused_by(side, of_group[side.nodes], demand.phases)
             for part in (Slice(f=f, side=side.name), Slice(side=side.name), Slice(f=f)):
                 outages[part] += found
         outages[Slice()] += outages[Slice(f=f)]
@@ -109,6 +109,13 @@ def _outages(demand: Demand, calls: Sequence[Call]) -> list[Span]:
             for index in range(following, bisect_left(answers_ns, call.ended_ns)):
                 starts_by_end[ends_ns[index + 1]] = answers_ns[index]
     return [(start_ns, end_ns) for end_ns, start_ns in starts_by_end.items() if start_ns < end_ns]
+
+
+def _caused_by(side: Side, outages: list[Span], phases: Phases) -> list[Span]:
+    """Return the outages of a side. One that began in its partition counts beyond the heal, up to the next one."""
+    next_ns = min((other.start_ns for other in phases.sides if other.start_ns >= side.end_ns), default=phases.end_ns)
+    begun = [(start, min(end, next_ns)) for start, end in outages if side.start_ns <= start < side.end_ns]
+    return begun + _clipped(outages, [(side.start_ns, side.end_ns)])
 
 
 def _recovery(demand: Demand, calls: list[Call], fault_end_ns: int, next_fault_ns: int | None) -> tuple[int, bool]:

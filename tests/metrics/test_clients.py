@@ -89,7 +89,7 @@ def test_latency_runs_from_when_an_operation_was_due(simulate, clients):
 def test_operations_that_no_client_could_send_are_unavailable(simulate):
     run = simulate(experiment(CRASH, 'rate = 100, timeout = "100ms", clients = 1, max_clients = 1'))
     assert sum(call.error == "not-sent" for call in load_of(run.finished.recording)) > 150
-    assert run.figure("availability") == about(0.5, 0.03)
+    assert run.figure("availability") == about(2.1 / 4)  # Those of the last 100 ms can wait for the restart.
 
 
 def test_a_silent_node_gets_one_increment_at_a_time(simulate):
@@ -150,7 +150,14 @@ def test_outages_of_two_partitions_are_not_added_up():
     for start_ms in (1000, 5000):
         written.fault(start_ms, start_ms + 1000, "partition", groups=[["n1"], ["n2", "n3"]])
     every_100_ms(written, lambda ms: ms // 1000 in (1, 5))
-    assert measured(written, "longest-unavailability")["value"] == 1
+    assert measured(written, "longest-unavailability")["value"] == 1.01
+
+
+def test_the_outage_of_a_side_goes_on_after_the_partition_has_healed():
+    written = every_100_ms(Written().fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]]))
+    every_100_ms(written, lambda ms: 1000 <= ms < 5000, node="n2")
+    assert measured(written, "longest-unavailability")["value"] == 4.01
+    assert measured(written, "longest-unavailability", phase="faults")["value"] == 1
 
 
 @pytest.mark.parametrize(("last_failure_ms", "is_bound"), [(3500, False), (9900, True)])
