@@ -27,7 +27,6 @@ from chaosctl.checkers.linearizable_models import Model
 from chaosctl.checkers.telling import most_telling_first
 from chaosctl.checkers.vacuity import missing_need, reasons_for_unknown
 from chaosctl.errors import ExitCode
-from chaosctl.experiment.mistakes import listing
 from chaosctl.experiment.model import Expect, Threshold
 from chaosctl.history.findings import CheckResult, Finding, Findings, ThresholdResult
 from chaosctl.history.recording import Recording
@@ -89,14 +88,12 @@ def _judge(threshold: Threshold, metrics: Mapping[str, Any]) -> ThresholdResult:
     found = _of_type(threshold, fitting)
     if len(found) != 1:
         result.why = (
-            f"This selection has {len(found)} values. Add phase, side, f or type."
-            if found
-            else _nothing_of(threshold, fitting)
+            f"This selection has {len(found)} values. Add phase, side, f or type." if found else _nothing_of(threshold)
         )
         return result
     result.value, result.samples = found[0].get("value"), int(found[0].get("samples", 0))
     if result.value is None or not result.samples:
-        result.why = _nothing_of(threshold, [])
+        result.why = _nothing_of(threshold)
     else:
         unit = metrics[threshold.metric].get("unit", "")
         result.valid, result.why = _within(threshold, result.value, unit)
@@ -124,16 +121,13 @@ def _of_type(threshold: Threshold, values: Sequence[Mapping[str, Any]]) -> list[
     """Return the values of the type that is asked for, or else those of none, if there are."""
     if threshold.type is not None:
         # A metric with a total lists only the types that occurred, so any other one is 0.
-        none = [{**total, "value": 0} for total in values if not _type_of(total)]
+        none: list[Mapping[str, Any]] = [{**total, "value": 0} for total in values if not _type_of(total)]
         return [value for value in values if _type_of(value) == threshold.type] or none
     return [value for value in values if not value.get("extra")] or list(values)
 
 
-def _nothing_of(threshold: Threshold, values: Sequence[Mapping[str, Any]]) -> str:
-    """Return that the run has no value for a threshold; where the type is misspelt, those that there are help."""
-    types = sorted(filter(None, map(_type_of, values)))
-    if threshold.type is not None and types:
-        return f'There is no value of type "{threshold.type}", only of {listing(types)}.'
+def _nothing_of(threshold: Threshold) -> str:
+    """Return that the run has no value for a threshold."""
     phase = None if threshold.phase == "all" else threshold.phase
     given = {"phase": phase, "side": threshold.side, "f": threshold.f, "type": threshold.type}
     selection = ", ".join(f"{key} = {value}" for key, value in given.items() if value)

@@ -98,10 +98,10 @@ def _side_error(known: "Known", threshold: Threshold, dimensions: Collection[str
     side = threshold.side
     if side is None:
         return ""
-    if side not in SIDES and known.nodes is not None and side not in known.nodes:
-        return unknown("side or node", side, (*SIDES, *known.nodes))
     if (dimension := "side" if side in SIDES else "node") not in dimensions:
         return f"{threshold.metric} has no values per {dimension}. Remove this key."
+    if side not in SIDES and known.nodes is not None and side not in known.nodes:
+        return unknown("side or node", side, (*SIDES, *known.nodes))
     if side not in SIDES or known.mistakes.touches("faults") or any(map(_has_sides, known.experiment.faults)):
         return ""
     if _has(known, "partition"):

@@ -58,6 +58,8 @@ class Declared(msgspec.Struct, frozen=True):
     longer: float = 0.0
     answer: float = 0.0
     short_timeouts: tuple[str, ...] = ()
+    is_service: bool = False
+    """Whether the nodes are servers, whose messages to each other are not in the log."""
 
     def held_at_first(self, key: Any) -> Any:
         """Return what an object holds before the first operation; None where nothing is known of it."""

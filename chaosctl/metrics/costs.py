@@ -69,7 +69,7 @@ class _Traffic(NamedTuple):
 
 @worked_out_once
 def _traffic(recording: Recording) -> _Traffic | None:
-    """Count the messages between different nodes in one pass over the log; None if there is no log."""
+    """Count the messages between different nodes in one pass over the log; None if it cannot show them."""
     observed, nodes = Observed(recording), frozenset(recording.declared.nodes)
     traffic, row = _Traffic(Counter(), Counter()), None
     for row in recording.messages():
@@ -77,7 +77,7 @@ def _traffic(recording: Recording) -> _Traffic | None:
             traffic.by_type[row.type] += 1
             for phase in observed.phases_at(row.time):
                 traffic.by_phase[phase] += 1
-    return None if row is None else traffic
+    return None if row is None or recording.declared.is_service else traffic
 
 
 def _per_operation(observed: Observed, counts: Counter[str]) -> list[Value]:

@@ -149,7 +149,7 @@ def short_legend(document: Mapping[str, Any], table: Sequence[Row]) -> str:
     notes = [f"Each value is the median of {document['seeds']} seeds."] if document["seeds"] > 1 else []
     notes += ["-: not measured."] if "-" in values else []
     notes += ["[n]: only n seeds have a value."] if any(value.endswith("]") for value in values) else []
-    notes += [">: lasted to the end of the run."] if any(value.startswith("> ") for value in values) else []
+    notes += [">=: a lower bound."] if any(value.startswith(">= ") for value in values) else []
     return " ".join(notes)
 
 
@@ -258,7 +258,7 @@ def cell(value: Mapping[str, Any] | None, unit: str, seeds: int) -> Cell:
     """Return what the table says of a column's value of a metric."""
     if value is None:
         return Cell("-")
-    text = ("> " if value["at_least"] else "") + _short(value["median"], unit)
+    text = (">= " if value["at_least"] else "") + _short(value["median"], unit)
     if value["seeds"] < seeds:
         text += f" [{value['seeds']}]"
     if "difference" not in value:

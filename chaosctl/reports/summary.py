@@ -152,7 +152,7 @@ def _kind_order(side_and_kind: tuple[str, str]) -> tuple[str, int]:
 def _cell(figure: Measured, value: MeasuredValue | None) -> str:
     if value is None:
         return ""
-    at_least = "> " if value.extra.get("at_least") else ""
+    at_least = ">= " if value.extra.get("at_least") else ""
     return at_least + amount(value.value, figure.unit)
 
 

@@ -276,6 +276,7 @@ class Plan:
             load_end_ns=load_end_ns,
             end_ns=end_ns,
             tolerates_exits=system.on_exit == "restart",
+            is_service=self.experiment.system.service is not None,
             election_messages=pattern.election_messages if pattern else (),
             election_quorum=elect,
             members=self._members(),

@@ -111,7 +111,8 @@ TYPED = {
         ),
         ({"min": 0.9, "type": "b"}, TYPED, "pass"),
         ({"min": 0.9, "type": "a"}, TYPED, "fail"),
-        ({"min": 0.9, "type": "c"}, TYPED, "unknown"),
+        ({"min": 0.9, "type": "c"}, TYPED, "fail"),  # a type that did not occur is 0
+        ({"max": 0, "type": "c"}, TYPED, "pass"),
         ({"max": 0.5}, TYPED, "pass"),  # of the whole
     ],
 )
@@ -125,12 +126,6 @@ def test_a_limit_is_held_against_the_one_value_of_its_slice(limits, measured, va
 def test_a_limit_on_a_figure_that_was_not_measured_proves_nothing():
     expect = Expect(thresholds=[Threshold(metric="takeover-time", max=1.0)])
     assert judge(_story(GOOD).recording(), expect, [SAFE], {}).verdict == "unknown"
-
-
-def test_a_limit_on_a_type_that_was_not_seen_says_which_were():
-    expect = Expect(thresholds=[Threshold(metric="availability", type="c", min=0.9)])
-    found = judge(_story(GOOD).recording(), expect, [SAFE], {"availability": TYPED})
-    assert found.thresholds[0].why == 'There is no value of type "c", only of a and b.'
 
 
 @pytest.mark.parametrize(

@@ -107,7 +107,7 @@ PATTERNS = {
 }
 FAULTS = {"crash": Crash, "partition": Partition, "delay": Delay, "loss": Loss}
 OPERATIONS = {"leadership": ("who-leads",), "register": ("read", "write", "cas")}
-METRICS = {"availability": ("phase", "side", "f"), "longest-unavailability": ("phase",), "elections": ()}
+METRICS = {"availability": ("phase", "side", "f", "node"), "longest-unavailability": ("phase",), "elections": ()}
 
 UNITS = {"availability": "share", "longest-unavailability": "s", "elections": "elections"}
 

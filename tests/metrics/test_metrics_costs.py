@@ -18,7 +18,7 @@ def test_traffic_is_what_nodes_send_to_other_nodes_during_the_workload():
 
 
 def test_costs_that_chaosctl_cannot_see_are_not_zero():
-    run = Written(pattern="").call(0, 1)
+    run = Written(pattern="", is_service=True).call(0, 1).message(0, "c1", "n1")
     assert by_phase(run, "messages-per-operation") == by_phase(run, "syncs-per-operation") == {}
 
 

@@ -86,7 +86,7 @@ async def test_an_old_primary_counts_what_it_drops_for_the_new_ones_copy():
     role, calls = await server("n1")
     role.keep({"key/0": (4, "mine"), "key/1": (3, "both")})
     await role.on_transfer(Transfer(src="n2", view=View(3, "n2", "n1"), entries={"key/1": (3, "both")}, base=3))
-    assert ("emit", Discarded(term=1, writes=1, values=[("0", "mine")]), True, {}) in calls.said
+    assert ("emit", Discarded(term=1, base=3, writes=1, values=[("0", "mine")]), True, {}) in calls.said
     assert role.entries == {"key/1": (3, "both")}
 
 

@@ -132,7 +132,7 @@ def test_a_median_that_was_cut_short_by_the_end_of_the_run_says_so():
     for each in unended[:3]:
         each.at_least = ("takeover-time",)
     shown = render(as_document(compared(ended, unended)), ASCII, 80, details=True)
-    assert "> 2 s x20 worse" in shown
+    assert ">= 2 s x20 worse" in shown
 
 
 def test_a_figure_that_only_some_seeds_have_says_how_many():
