@@ -181,7 +181,7 @@ def test_commands_in_descriptions_of_experiments_have_what_they_name():
 def test_the_demo_shows_the_loss_and_its_prevention_on_one_page():
     program = ROOT / "examples" / "split-brain" / "demo.py"
     done = subprocess.run([sys.executable, program], check=True, capture_output=True, text=True)
-    assert "acknowledged entries were lost" in done.stdout
+    assert "acknowledged writes were lost" in done.stdout
     assert "acknowledged nothing and refused" in done.stdout
     assert "None of these was lost" in done.stdout
     assert len(done.stdout.splitlines()) <= 20
