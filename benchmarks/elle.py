@@ -18,7 +18,7 @@ from measuring import Row, conclude, options
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from chaosctl.checkers.verdict import judge_check
+from chaosctl.verdict.decide import judge_check
 from tests.checkers.txn_stores import Serial, Snapshot, history
 
 TRANSACTIONS, SECONDS, MEGABYTES = 100_000, 5, 1024

@@ -33,11 +33,11 @@ from measuring import Row, conclude
 from chaosctl.checkers.linearizable import first_without_order
 from chaosctl.checkers.linearizable_models import IMPOSSIBLE, KeyValue, Model, Register
 from chaosctl.checkers.objects import Step, model_of, objects_of, steps_of
-from chaosctl.checkers.verdict import judge_check
 from chaosctl.history.calls import calls_of
 from chaosctl.history.importing import declare, import_history
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
+from chaosctl.verdict.decide import judge_check
 
 HISTORIES = Path(__file__).resolve().parents[2] / "shared" / "histories" / "porcupine"
 PLAIN_BUDGET = 100_000

@@ -12,7 +12,6 @@ from typing import Any
 from measuring import Row, conclude, options
 
 from chaosctl.catalogue import catalogue
-from chaosctl.checkers.verdict import judge
 from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.toml import dump
@@ -26,6 +25,7 @@ from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation, run_simulated
 from chaosctl.search.explore import plan_of, prepared
+from chaosctl.verdict.decide import judge
 
 SCRIPT = 'workload.script=[{at = "10ms", node = "n1", f = "transfer", value = { from = "a0", to = "a1", amount = 10 }}]'
 RUNS = 25

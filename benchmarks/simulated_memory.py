@@ -16,7 +16,6 @@ from measuring import Row, conclude, options
 from simulation import CHAOS
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
-from chaosctl.checkers.verdict import judge
 from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load
 from chaosctl.history.recorder import Recorder
@@ -25,6 +24,7 @@ from chaosctl.node.node import Node
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.plan import make_plan
 from chaosctl.runtimes.simulation import run_simulated
+from chaosctl.verdict.decide import judge
 
 MINUTES = (1, 5, 10)
 HELD_TO = "paxos under faults"

@@ -28,7 +28,8 @@ BELOW = {
     "patterns": {"node"},
     "faults": {"network", "history", "experiment", "node"},
     "workloads": {"network", "history", "experiment", "node"},
-    "checkers": {"network", "history", "experiment", "node"},
+    "verdict": {"checkers", "network", "history", "experiment", "node"},
+    "checkers": {"verdict", "network", "history", "experiment", "node"},
     "metrics": {"network", "history", "experiment", "node"},
     "backends": {"node"},
     "systems": {"backends", "network", "experiment", "node"},
@@ -40,6 +41,7 @@ BELOW = {
         "faults",
         "workloads",
         "checkers",
+        "verdict",
         "metrics",
         "network",
         "history",
@@ -141,7 +143,7 @@ def test_a_broad_except_stands_in_six_places_only() -> None:
         if isinstance(node, ast.ExceptHandler)
         and (node.type is None or (isinstance(node.type, ast.Name) and node.type.id in {"Exception", "BaseException"}))
     ]
-    assert set(broad) <= {"chaosctl", "checkers", "runner", "runtimes", "systems"}  # systems: classes of users.
+    assert set(broad) <= {"chaosctl", "verdict", "runner", "runtimes", "systems"}  # systems: classes of users.
     assert len(broad) <= 6
 
 

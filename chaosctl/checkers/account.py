@@ -10,11 +10,12 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any, ClassVar
 
-from chaosctl.checkers.check import Evidence, Judgement, failed, passed, seen, told, unknown
+from chaosctl.checkers.check import event_evidence, operation_evidence
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import Ballot, ballot_of, events_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import option
+from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
 
 BOOKINGS = ("deposit", "withdraw")
 MOST_SHOWN = 5
@@ -36,7 +37,7 @@ class Listed:
     def evidence(self) -> Evidence:
         """Return the statement in words."""
         text = f"{self.call.last.node} returned the final statement with {_entries(len(self.entries))}"
-        return told(self.call.last, text)
+        return operation_evidence(self.call.last, text)
 
 
 class AcknowledgedKept:
@@ -44,12 +45,12 @@ class AcknowledgedKept:
 
     needs: ClassVar[tuple[str, ...]] = ("f:statement", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, with the lost bookings by name."""
         statements = statements_of(recording)
         acknowledged = [call for call in bookings_of(recording) if call.outcome == "ok"]
         if not statements or not acknowledged:
-            return unknown(
+            return untested(
                 "No deposit or withdrawal was acknowledged." if statements else "No client received a final statement."
             )
         for statement in statements:
@@ -58,7 +59,7 @@ class AcknowledgedKept:
                 entries = "entry is" if len(lost) == 1 else "entries are"
                 why = f"{len(lost)} acknowledged account {entries} missing from the final statement."
                 counts = {"lost": len(lost), "acknowledged": len(acknowledged)}
-                return failed(why, *_fates(recording, lost[:MOST_SHOWN]), statement.evidence(), **counts)
+                return violated(why, *_fates(recording, lost[:MOST_SHOWN]), statement.evidence(), **counts)
         return passed("The final statement lists all acknowledged entries.", acknowledged=len(acknowledged))
 
 
@@ -70,14 +71,14 @@ class AcknowledgedCopied:
 
     needs: ClassVar[tuple[str, ...]] = ("events:accepted",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording. Half of the nodes may be enough, if they have the tie-breaker."""
         least = 1 if recording.declared.options.get("rule") == "none" else (len(recording.declared.nodes) + 1) // 2
         saved: dict[Ballot, dict[str, int]] = {}  # By term: how many entries each node has.
         events = deque(events_of(recording, "accepted"))
         acknowledged = [call for call in bookings_of(recording) if call.outcome == "ok"]
         if not acknowledged:
-            return unknown("No deposit or withdrawal was acknowledged.")
+            return untested("No deposit or withdrawal was acknowledged.")
         for call in sorted(acknowledged, key=lambda call: call.last.time):
             while events and events[0].time <= call.last.time:
                 event = events.popleft()
@@ -87,7 +88,9 @@ class AcknowledgedCopied:
             if having < least:
                 nodes = "1 node" if having == 1 else f"{having} nodes"
                 why = f"{call.last.node} acknowledged {booking_text(call)}, but only {nodes} had saved it."
-                return failed(why, told(call.last, f"{call.last.node} acknowledged {booking_text(call)}"))
+                return violated(
+                    why, operation_evidence(call.last, f"{call.last.node} acknowledged {booking_text(call)}")
+                )
         return passed("Enough nodes had saved every acknowledged entry.", acknowledged=len(acknowledged))
 
 
@@ -96,17 +99,17 @@ class StatementOrder:
 
     needs: ClassVar[tuple[str, ...]] = ("f:statement", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; lost bookings are another check's."""
         opening, statements = option(recording, "opening"), statements_of(recording)
         if opening is None or not statements:
-            return unknown(
+            return untested(
                 "No client received a final statement." if statements else "The opening balance is not declared."
             )
         longest = max(statements, key=lambda statement: len(statement.entries))
         problems = (*_against_each_other(statements, longest), *_against_clients(recording, longest, opening))
         if problems:
-            return failed(problems[0][0], *problems[0][1], problems=len(problems))
+            return violated(problems[0][0], *problems[0][1], problems=len(problems))
         return passed("The final statement matches every answer.", bookings=len(longest.entries))
 
 
@@ -115,11 +118,11 @@ class NeverOverdrawn:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:withdraw",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, at the withdrawal with which the sum went below zero."""
         opening = option(recording, "opening")
         if opening is None:
-            return unknown("The opening balance is not declared.")
+            return untested("The opening balance is not declared.")
         withdrawn, paid_in = withdrawn_and_paid_in(recording)
         if withdrawn <= opening + paid_in:
             return passed(
@@ -131,10 +134,10 @@ class NeverOverdrawn:
         over = next(i for i, total in enumerate(sums) if total > opening + paid_in)
         why = f"Clients withdrew {withdrawn}, but opening balance and deposits add up to only {opening + paid_in}."
         shown = (
-            told(call.last, f"{call.last.node} paid {booking_text(call)}: {_value(call)['amount']}")
+            operation_evidence(call.last, f"{call.last.node} paid {booking_text(call)}: {_value(call)['amount']}")
             for call in paid[over : over + 3]
         )
-        return failed(why, *shown, withdrawn=withdrawn, there=opening + paid_in)
+        return violated(why, *shown, withdrawn=withdrawn, there=opening + paid_in)
 
 
 def statements_of(recording: Recording) -> list[Listed]:
@@ -183,11 +186,11 @@ def _amount(call: Call) -> int:
 def _fates(recording: Recording, lost: list[Call]) -> Iterator[Evidence]:
     """Yield who acknowledged each lost booking, and then who dropped the first of them."""
     for call in lost:
-        yield told(call.last, f"{call.last.node} acknowledged {booking_text(call)}")
+        yield operation_evidence(call.last, f"{call.last.node} acknowledged {booking_text(call)}")
     for event in events_of(recording, "discarded"):
         if _number(lost[0]) in event.fields.get("numbers", ()):
             count = _entries(len(event.fields["numbers"]))
-            yield seen(event, f"adopted the account of another node and discarded {count} of its own")
+            yield event_evidence(event, f"adopted the account of another node and discarded {count} of its own")
             return
 
 
@@ -213,20 +216,20 @@ def _against_clients(recording: Recording, statement: Listed, opening: int) -> I
         if place >= len(balances) or balances[place] != balance:
             other = f"gives {balances[place]}" if place < len(balances) else f"ends with entry {len(balances) - 1}"
             why = f"{call.last.node} returned balance {balance} after entry {place}, but the final statement {other}."
-            yield why, (told(call.last, what), statement.evidence())
+            yield why, (operation_evidence(call.last, what), statement.evidence())
         before = [one for one in highest if one[0] < call.invoked.time]
         if before and place < before[-1][1] + (call.invoked.f in BOOKINGS):
             earlier = _said(before[-1][2], before[-1][1], int(before[-1][2].result["balance"]))
             yield (
                 f"An answer is older than an earlier answer: {what}.",
-                (told(before[-1][2].last, earlier), told(call.last, what)),
+                (operation_evidence(before[-1][2].last, earlier), operation_evidence(call.last, what)),
             )
         if not highest or place > highest[-1][1]:
             highest.append((call.last.time, place, call))
     for call in bookings_of(recording):
         if call.outcome == "fail" and _number(call) in statement.numbers:
             what = f"{call.last.node} refused {booking_text(call)}, but the final statement lists it."
-            yield what, (told(call.last, what), statement.evidence())
+            yield what, (operation_evidence(call.last, what), statement.evidence())
 
 
 def _answered(recording: Recording) -> list[Call]:

@@ -10,13 +10,14 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import ClassVar
 
-from chaosctl.checkers.check import Evidence, Judgement, at, failed, passed, seen, unknown
+from chaosctl.checkers.check import at, event_evidence
 from chaosctl.history.calls import calls_of
 from chaosctl.history.downtimes import NEVER, downtimes_of
 from chaosctl.history.events import events_of, runner_events
 from chaosctl.history.phases import occurrences
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
+from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
 
 FEWEST = 3
 """Fewer requests without an answer are taken for bad luck."""
@@ -59,12 +60,12 @@ class Answers:
 
     needs: ClassVar[tuple[str, ...]] = ("operations",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         if malformed := runner_events(recording, "malformed-answer"):
             first = malformed[0]
             shown = [Evidence(f"{event.node}: {event.fields['why']} {at(event.time)}") for event in malformed]
-            return failed(f"{first.node} sent a malformed answer: {first.fields['why']}.", *shown[:MOST_SHOWN])
+            return violated(f"{first.node} sent a malformed answer: {first.fields['why']}.", *shown[:MOST_SHOWN])
         requests = requests_of(recording)
         end_ns = max(row.time for row in recording.operations)
         if ignored := _ignored(recording, requests, end_ns):
@@ -72,9 +73,9 @@ class Answers:
         for asked in _by_node(requests).values():
             last = _last_unanswered(recording, asked, end_ns)
             if len(last) >= FEWEST_LAST:
-                return judge_silence(last, f"the last {len(last)} requests", unknown)
+                return judge_silence(last, f"the last {len(last)} requests", untested)
         if not requests:
-            return unknown("Nothing was compared: no node read a request.")
+            return untested("Nothing was compared: no node read a request.")
         refused = sorted({call.invoked.f for call in calls_of(recording) if call.error == "not-supported"})
         why = f", but does not support {' and '.join(refused)}" if refused else ""
         return passed(f"Every node answered{why}.", requests=len(requests))
@@ -88,12 +89,14 @@ class DurableAnswers:
 
     needs: ClassVar[tuple[str, ...]] = ("operations",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         if early := events_of(recording, "answered_early"):
             what = early[0].fields["answer"]
             why = f'{early[0].node} answered "{what}" before its disk had what the request changed.'
-            return failed(why, *(seen(event, "answered too early") for event in early[:MOST_SHOWN]), answers=len(early))
+            return violated(
+                why, *(event_evidence(event, "answered too early") for event in early[:MOST_SHOWN]), answers=len(early)
+            )
         return passed("Every answer came after the sync.")
 
 
@@ -154,19 +157,19 @@ def _most_in_vain(requests: list[Request], least_ns: int, end_ns: int, hurt: Map
     return max(_by_node(found).values(), key=len, default=[])
 
 
-def _judge_ignored(recording: Recording, ignored: list[Request]) -> Judgement:
+def _judge_ignored(recording: Recording, ignored: list[Request]) -> CheckResult:
     """Return that a node did not answer; where it wrote answers that no client can use, what is wrong with them."""
     node = ignored[0].node
     if unreadable := _unreadable(recording, node):
         return _wrote(unreadable[0], f"an unreadable line: {unreadable[0].fields['why']}")
     if astray := [event for event in runner_events(recording, "never-asked") if event.node == node]:
         return _wrote(astray[0], "answers whose in_reply_to is not the msg_id of a request.")
-    return judge_silence(ignored, f"{len(ignored)} requests, although no fault was near", failed)
+    return judge_silence(ignored, f"{len(ignored)} requests, although no fault was near", violated)
 
 
-def _wrote(event: Event, what: str) -> Judgement:
+def _wrote(event: Event, what: str) -> CheckResult:
     line = Evidence(f"{event.node} wrote {event.fields['line']} {at(event.time)}")
-    return failed(f"{event.node} sent {what}", line)
+    return violated(f"{event.node} sent {what}", line)
 
 
 def _unreadable(recording: Recording, node: str) -> list[Event]:
@@ -210,7 +213,7 @@ def _by_node(requests: Iterable[Request]) -> dict[str, list[Request]]:
     return found
 
 
-def judge_silence(requests: list[Request], which: str, judged: Callable[..., Judgement]) -> Judgement:
+def judge_silence(requests: list[Request], which: str, judged: Callable[..., CheckResult]) -> CheckResult:
     """Return the verdict on a node that never answered these requests. `which` tells in words what they are."""
     first = requests[0]
     shown = [Evidence(f"{each.node} read a {each.type} {at(each.sent_ns)}") for each in requests[:MOST_SHOWN]]

@@ -9,20 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from chaosctl.checkers.check import (
-    Evidence,
-    Judgement,
-    Verdict,
-    audited,
-    count_text,
-    failed,
-    legs_text,
-    passed,
-    seen,
-    told,
-    unknown,
-    value_text,
-)
+from chaosctl.checkers.check import audited, count_text, event_evidence, legs_text, operation_evidence, value_text
 from chaosctl.checkers.excuses import held_up, pending_dead_letters, were_down
 from chaosctl.checkers.objects import who
 from chaosctl.history.calls import Call, calls_of
@@ -49,6 +36,7 @@ from chaosctl.history.transactions import (
     untold_commits,
     worked_on_after,
 )
+from chaosctl.verdict.result import CheckResult, Evidence, Verdict, passed, untested, violated
 
 CONVICTED_FIRST = (Verdict.FAIL, Verdict.UNKNOWN, Verdict.PASS)
 
@@ -67,13 +55,13 @@ class Conservation:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:audit|read", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         if not calls_of(recording, "audit"):
             return _compare_totals(recording)
         opened = opened_with(recording)
         if not opened:
-            return unknown("The options do not contain the opening balances.")
+            return untested("The options do not contain the opening balances.")
         audits = final_audits(recording)
         if len(audits) > 1 and all(audit.balances.keys() == opened.keys() for audit in audits):
             return _judge_replicas(audits, sum(opened.values()))
@@ -85,19 +73,21 @@ class NoOverdraft:
 
     needs: ClassVar[tuple[str, ...]] = ()
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         audits = [call for call in calls_of(recording, "audit") if call.result is not None] or _reads_of_all(recording)
         for call in audits:
             for account, balance in call.result.items():
                 if balance < 0:
                     text = f"an audit of {call.last.node} found {balance} on {account}"
-                    return failed(f"{account} was overdrawn: its balance was {balance}.", told(call.last, text))
+                    return violated(
+                        f"{account} was overdrawn: its balance was {balance}.", operation_evidence(call.last, text)
+                    )
         commits = commits_by_node(recording)
         if (overdraft := _overdraft(recording)) is not None:
             return overdraft
         if not audits and not commits:
-            return unknown("No audit succeeded, and no node committed a transaction.")
+            return untested("No audit succeeded, and no node committed a transaction.")
         return passed(
             "No account balance fell below zero.", audits=len(audits), commits=sum(map(len, commits.values()))
         )
@@ -111,7 +101,7 @@ class AckTruth:
 
     needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, by counting for each transfer or order of like accounts and amounts.
 
         One without an answer may have taken effect or not. So may one that was decided just before the end.
@@ -125,8 +115,8 @@ class AckTruth:
             if moved is not None:
                 done[moved].append(transaction)
             elif transaction.all("committed"):
-                return unknown(f"{transaction.gid} was committed, but no node reported its effects.")
-        doubt: Judgement | None = None
+                return untested(f"{transaction.gid} was committed, but no node reported its effects.")
+        doubt: CheckResult | None = None
         for moved in (*calls, *(other for other in done if other not in calls)):
             judgement = _compare(recording, moved, calls[moved], done[moved])
             if judgement is not None and judgement.valid is Verdict.FAIL:
@@ -136,7 +126,7 @@ class AckTruth:
             return doubt
         told_ok = sum(1 for like in calls.values() for call in like if call.outcome == "ok")
         if not told_ok:
-            return unknown("No client received the outcome of a transaction.")
+            return untested("No client received the outcome of a transaction.")
         return passed(
             "Every acknowledged request took effect, and no refused one did.",
             ok=told_ok,
@@ -150,30 +140,30 @@ def _reads_of_all(recording: Recording) -> list[Call]:
     return [call for call in reads if all(type(balance) is int for balance in call.result.values())]
 
 
-def _compare_totals(recording: Recording) -> Judgement:
+def _compare_totals(recording: Recording) -> CheckResult:
     """Compare what reads of all accounts add up to, with one another and with what there was at first."""
     reads, declared = _reads_of_all(recording), recording.declared
     if len(reads) < sum(call.outcome == "ok" for call in calls_of(recording, "read")):
-        return unknown("Some reads did not return all balances as whole numbers.")
+        return untested("Some reads did not return all balances as whole numbers.")
     is_told = declared.initial is not None or declared.initial_by_key
     if not is_told and len(reads) < 2:
-        return unknown("Nothing was compared: the opening balances are unknown, and there was only one read.")
+        return untested("Nothing was compared: the opening balances are unknown, and there was only one read.")
     balances = {account: declared.held_at_first(account) for account in reads[0].result} if is_told else reads[0].result
     first = sum(balance or 0 for balance in balances.values())
     for read in reads:
         if (total := sum(read.result.values())) != first:
-            evidence = told(read.last, f"{who(read)} read {value_text(read.result)}")
-            return failed(f"The balances added up to {first}, but a later read found {total}.", evidence)
+            evidence = operation_evidence(read.last, f"{who(read)} read {value_text(read.result)}")
+            return violated(f"The balances added up to {first}, but a later read found {total}.", evidence)
     return passed(f"{count_text(len(reads), 'read')} compared: the balances always added up to {first}.")
 
 
-def _judge_parts(recording: Recording, audits: list[Audit], opened: dict[str, int]) -> Judgement:
+def _judge_parts(recording: Recording, audits: list[Audit], opened: dict[str, int]) -> CheckResult:
     """Return the verdict on nodes that hold some of the accounts each."""
     held = Counter(account for audit in audits for account in audit.balances)
     if len(held) < len(opened):
-        return unknown(f"The final audits found only {len(held)} of {len(opened)} accounts.")
+        return untested(f"The final audits found only {len(held)} of {len(opened)} accounts.")
     if twice := sorted(account for account, count in held.items() if count > 1):
-        return unknown(f"Several nodes claim to hold the same account: {', '.join(twice[:MOST_SHOWN])}.")
+        return untested(f"Several nodes claim to hold the same account: {', '.join(twice[:MOST_SHOWN])}.")
     difference: Counter[bool] = Counter()
     for audit in audits:
         for account, balance in audit.balances.items():
@@ -185,15 +175,15 @@ def _judge_parts(recording: Recording, audits: list[Audit], opened: dict[str, in
     return passed("The final balances add up to the opening total.", total=total)
 
 
-def _judge_replicas(audits: list[Audit], opened: int) -> Judgement:
+def _judge_replicas(audits: list[Audit], opened: int) -> CheckResult:
     """Return the verdict on nodes that hold all accounts each."""
     for audit in audits:
         if (total := sum(audit.balances.values())) != opened:
-            return failed(f"The accounts of {audit.node} add up to {total} instead of {opened}.", audited(audit))
+            return violated(f"The accounts of {audit.node} add up to {total} instead of {opened}.", audited(audit))
     return passed("On every node, the accounts add up to the opening total.", total=opened)
 
 
-def _account_for(recording: Recording, audits: list[Audit], goods: bool, difference: int) -> Judgement:  # noqa: FBT001
+def _account_for(recording: Recording, audits: list[Audit], goods: bool, difference: int) -> CheckResult:  # noqa: FBT001
     """Return what a difference amounts to, less what was still on its way while the audits were taken."""
     settled_ns = settled_by_ns(recording)
     transactions = {gid: one for gid, one in transactions_of(recording).items() if one.all("committed")}
@@ -201,7 +191,7 @@ def _account_for(recording: Recording, audits: list[Audit], goods: bool, differe
     matches = matches_of(recording)
     included = [commit for match in matches for commit in match.included or []]
     if young and (len(matches) < len(audits) or any(match.included is None for match in matches)):
-        return unknown(f"The final audits do not add up, but {len(young)} transfers were still in progress.")
+        return untested(f"The final audits do not add up, but {len(young)} transfers were still in progress.")
     sums: Counter[str] = Counter()
     for event, effects in included:
         transfer = transfer_of(str(event.fields["gid"]))  # A compensation counts with what it undoes.
@@ -213,13 +203,13 @@ def _account_for(recording: Recording, audits: list[Audit], goods: bool, differe
     for audit in audits:
         if untold := untold_commits(recording, audit.node):
             gid = untold[0][0].fields["gid"]
-            return unknown(f"The final audits do not add up, but {audit.node} was still in doubt about {gid}.")
+            return untested(f"The final audits do not add up, but {audit.node} was still in doubt about {gid}.")
     if difference == sum(sums.values()) and (excuse := _held_up(recording, half)):
-        return unknown(f"The final audits do not add up, but {excuse}.")
+        return untested(f"The final audits do not add up, but {excuse}.")
     evidence = [_half_done(transaction, sums[transaction.gid]) for transaction in half[:MOST_SHOWN]]
     what = "units of goods" if goods else "units of money"
     why = f"The final audits found {abs(difference)} {what} {'more' if difference > 0 else 'less'} than at the start."
-    return failed(why, *(audited(audit) for audit in audits), *evidence)
+    return violated(why, *(audited(audit) for audit in audits), *evidence)
 
 
 def _held_up(recording: Recording, half: list[Transaction]) -> str:
@@ -234,10 +224,10 @@ def _held_up(recording: Recording, half: list[Transaction]) -> str:
 
 def _half_done(transaction: Transaction, change: int) -> Evidence:
     commit = transaction.all("committed")[0]
-    return seen(commit, f"committed {transaction.gid}, which changed the total by {change:+}")
+    return event_evidence(commit, f"committed {transaction.gid}, which changed the total by {change:+}")
 
 
-def _overdraft(recording: Recording) -> Judgement | None:
+def _overdraft(recording: Recording) -> CheckResult | None:
     """Follow every account through its node's commits, where the disk forgot nothing and all effects are known."""
     opened = opened_with(recording)
     if not opened:
@@ -251,20 +241,22 @@ def _overdraft(recording: Recording) -> Judgement | None:
                 balances[account] = balances.get(account, opened.get(account, 0)) + change
                 if balances[account] < 0:
                     text = f"committed {event.fields['gid']}, which left {balances[account]} on {account}"
-                    return failed(f"{account} was overdrawn: its balance was {balances[account]}.", seen(event, text))
+                    return violated(
+                        f"{account} was overdrawn: its balance was {balances[account]}.", event_evidence(event, text)
+                    )
     return None
 
 
-def _compare_balances(recording: Recording) -> Judgement:
+def _compare_balances(recording: Recording) -> CheckResult:
     """Compare each final balance with the least and the most that it can be after the answers that clients received."""
     transfers, opened = calls_of(recording, "transfer"), opened_with(recording)
     audits = final_audits(recording) or _last_read(recording)
     last_ns = max((audit.call.invoked.time for audit in audits), default=0)
     if not opened or not any(call.outcome != "info" and call.last.time < last_ns for call in transfers):
-        return unknown("Nothing was compared. This needs answered transfers, and balances before and after them.")
+        return untested("Nothing was compared. This needs answered transfers, and balances before and after them.")
     done = [call for call in transfers if call.outcome != "fail"]
     if not all(_is_transfer(call.invoked.value) for call in done):
-        return unknown("The values of some transfers are not of the form {from, to, amount}.")
+        return untested("The values of some transfers are not of the form {from, to, amount}.")
     acknowledged = [call for call in done if call.outcome == "ok"]
     for audit in audits:
         least, most = Counter(opened), Counter(opened)
@@ -279,10 +271,13 @@ def _compare_balances(recording: Recording) -> Judgement:
             if account in opened and not least[account] <= balance <= most[account]:
                 bound = f"at least {least[account]}" if balance < least[account] else f"at most {most[account]}"
                 own = [call for call in acknowledged if account in _moved(call)]
-                return failed(
+                return violated(
                     f"At the end, {account} holds {balance}. After the acknowledged transfers, it must hold {bound}.",
                     audited(audit),
-                    *(told(call.last, f"acknowledged: {value_text(call.invoked.value)}") for call in own[-MOST_SHOWN:]),
+                    *(
+                        operation_evidence(call.last, f"acknowledged: {value_text(call.invoked.value)}")
+                        for call in own[-MOST_SHOWN:]
+                    ),
                 )
     return passed("The final balances fit the answers that clients received.", ok=len(acknowledged))
 
@@ -311,7 +306,9 @@ def _legs(transaction: Transaction) -> Legs | None:
     return None if not changes or any(balance.values()) else tuple(sorted(changes.items()))
 
 
-def _compare(recording: Recording, moved: Legs, calls: list[Call], transactions: list[Transaction]) -> Judgement | None:
+def _compare(
+    recording: Recording, moved: Legs, calls: list[Call], transactions: list[Transaction]
+) -> CheckResult | None:
     """Return a judgement where what clients were told of like transfers and what was done can't both be true."""
     by_outcome: dict[str, list[Call]] = defaultdict(list)
     for call in calls:
@@ -323,22 +320,22 @@ def _compare(recording: Recording, moved: Legs, calls: list[Call], transactions:
     acked, refused = by_outcome["ok"], by_outcome["fail"]
     if len(acked) > len(whole) + len(coming):
         if down := down_at(recording, recording.declared.end_ns):
-            return unknown(f"{were_down(down)}, and may still complete acknowledged transfers.")
+            return untested(f"{were_down(down)}, and may still complete acknowledged transfers.")
         missing = [one for one in transactions if not one.is_committed]
         why = f"{len(acked)} transfers of {what} were acknowledged, but only {len(whole)} took effect."
-        return failed(why, *_calls(acked, what), *_commits(missing))
+        return violated(why, *_calls(acked, what), *_commits(missing))
     if begun and not calls:
-        return failed(f"Nodes moved {what}, but no client requested this.", *_commits(begun))
+        return violated(f"Nodes moved {what}, but no client requested this.", *_commits(begun))
     if len(begun) > len(acked) + len(by_outcome["info"]):
         why = f"{len(begun)} transfers of {what} took effect, but of {len(calls)} requests {len(refused)} were refused."
-        return failed(why, *_calls(refused or acked, what), *_commits(begun))
+        return violated(why, *_calls(refused or acked, what), *_commits(begun))
     return None
 
 
 def _calls(calls: list[Call], what: str) -> list[Evidence]:
     words = {"ok": "received an acknowledgement", "fail": "was refused"}
     return [
-        told(
+        operation_evidence(
             call.last,
             f"{call.last.client or f'process {call.last.process}'} asked to move {what} and {words[call.outcome]}",
         )
@@ -349,7 +346,7 @@ def _calls(calls: list[Call], what: str) -> list[Evidence]:
 def _commits(transactions: list[Transaction]) -> list[Evidence]:
     lasts = [branch.last for one in transactions[:MOST_SHOWN] for branch in one.branches.values()]
     return [
-        seen(event, f"{event.event.replace('_', ' ')} {event.fields['gid']}, its last event about it,")
+        event_evidence(event, f"{event.event.replace('_', ' ')} {event.fields['gid']}, its last event about it,")
         for event in lasts
     ]
 
@@ -385,14 +382,16 @@ class Cut:
             sums |= {_total(dict(before), effects or {}) for before in sums}
         return self.found in sums
 
-    def judgement(self) -> Judgement:
+    def judgement(self) -> CheckResult:
         """Return the conviction of an audit that nothing explains."""
         node, changes = self.audit.last.node, ", ".join(f"{account} {by:+}" for account, by in sorted(self.found))
         why = f"An audit of {node} found {changes or 'no change'}, but the commits of {node} do not explain this."
         accounts = {account for account, _ in self.found}
         commits = [*self.before[-MOST_SHOWN:], *self.meanwhile]
         about = [commit for commit in commits if not accounts or accounts & (commit[1] or {}).keys()]
-        return failed(why, told(self.audit.last, f"an audit of {node} found {changes}"), *map(_committed, about))
+        return violated(
+            why, operation_evidence(self.audit.last, f"an audit of {node} found {changes}"), *map(_committed, about)
+        )
 
 
 class LocalConservation:
@@ -404,10 +403,10 @@ class LocalConservation:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:audit", "events:committed")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; left out are nodes whose disk forgot, or that did not tell all."""
         if not opened_with(recording):
-            return unknown("The options do not contain the opening balances.")
+            return untested("The options do not contain the opening balances.")
         judged = 0
         for cut in _cuts(recording):
             if len(cut.meanwhile) <= MOST:
@@ -415,7 +414,7 @@ class LocalConservation:
                 if not cut.is_explained():
                     return cut.judgement()
         if not judged:
-            return unknown("No audit could be compared: the commits before it are not fully known.")
+            return untested("No audit could be compared: the commits before it are not fully known.")
         return passed("Every audit fits the transactions that its node had committed.", audits=judged)
 
 
@@ -461,4 +460,4 @@ def _total(one: dict[str, int], other: dict[str, int]) -> Changes:
 def _committed(commit: Commit) -> Evidence:
     event, effects = commit
     changes = ", ".join(f"{account} {change:+}" for account, change in (effects or {}).items())
-    return seen(event, f"committed {event.fields['gid']}: {changes}")
+    return event_evidence(event, f"committed {event.fields['gid']}: {changes}")

@@ -10,22 +10,12 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from chaosctl.checkers.check import (
-    Evidence,
-    Judgement,
-    at,
-    ballot_text,
-    failed,
-    passed,
-    seen,
-    told,
-    unknown,
-    value_text,
-)
+from chaosctl.checkers.check import at, ballot_text, event_evidence, operation_evidence, value_text
 from chaosctl.history.calls import calls_of
 from chaosctl.history.events import Ballot, as_ballot, ballot_of, by_node, events_of, incarnation_of, key_of, slot_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, MessageRow
+from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
 
 SINGLE_DECREE = "consensus"
 """The workload whose answers are the chosen value itself."""
@@ -48,7 +38,7 @@ class Agreement:
 
     needs: ClassVar[tuple[str, ...]] = ()
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         decided: dict[Any, Choice] = {}
         count = 0
@@ -58,9 +48,9 @@ class Agreement:
             if key_of(first.value) != key_of(choice.value):
                 both = f"{value_text(first.value)} and {value_text(choice.value)}"
                 why = f"Two values were chosen for slot {choice.slot}: {both}."
-                return failed(why, *first.evidence, *choice.evidence)
+                return violated(why, *first.evidence, *choice.evidence)
         if not decided:
-            return unknown("No value was chosen.")
+            return untested("No value was chosen.")
         return passed("One value was chosen for every slot.", slots=len(decided), choices=count)
 
 
@@ -69,15 +59,15 @@ class Validity:
 
     needs: ClassVar[tuple[str, ...]] = ("f:propose", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         proposed = {key_of(call.invoked.value) for call in calls_of(recording, "propose")}
         choices = [*_learned(recording), *_told(recording), *_chosen(recording)]
         for choice in choices:
             if key_of(choice.value) not in proposed:
-                return failed(f"{value_text(choice.value)} was chosen, but no client proposed it.", *choice.evidence)
+                return violated(f"{value_text(choice.value)} was chosen, but no client proposed it.", *choice.evidence)
         if not choices:
-            return unknown("No value was chosen.")
+            return untested("No value was chosen.")
         return passed("Every chosen value was proposed by a client.", choices=len(choices), proposed=len(proposed))
 
 
@@ -86,7 +76,7 @@ class LearnedIsChosen:
 
     needs: ClassVar[tuple[str, ...]] = ("events:accepted", "quorum", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording.
 
         Here the order of reading does prove something: an acceptor's event leaves it before the message that tells of
@@ -106,9 +96,9 @@ class LearnedIsChosen:
                 evidence = (_acceptance(one) for _key, by in _by_ballot(like) for one in by.values())
                 value = value_text(event.fields["value"])
                 why = f"{event.node} learned {value} before {quorum} acceptors had accepted it."
-                return failed(why, *evidence, _learning(event))
+                return violated(why, *evidence, _learning(event))
         if not learned:
-            return unknown("No node learned a value.")
+            return untested("No node learned a value.")
         return passed("Every learned value had been chosen.", learned=learned)
 
 
@@ -163,15 +153,15 @@ def _told(recording: Recording) -> Iterator[Choice]:
             row = call.completed
             who = row.client or f"process {row.process}"
             text = f"{row.node or 'a node'} told {who} that {value_text(row.value)} is chosen,"
-            yield Choice(0, row.value, (told(row, text),))
+            yield Choice(0, row.value, (operation_evidence(row, text),))
 
 
 def _learning(event: Event) -> Evidence:
-    return seen(event, f"learned {value_text(event.fields['value'])}{_under(event)}")
+    return event_evidence(event, f"learned {value_text(event.fields['value'])}{_under(event)}")
 
 
 def _acceptance(event: Event) -> Evidence:
-    return seen(event, f"accepted {value_text(event.fields['value'])}{_under(event)}")
+    return event_evidence(event, f"accepted {value_text(event.fields['value'])}{_under(event)}")
 
 
 def _under(event: Event) -> str:
@@ -219,7 +209,7 @@ class Adoption:
 
     needs: ClassVar[tuple[str, ...]] = ("messages", "quorum", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         quorum = recording.declared.electors
         assert quorum is not None, "the verdict asks for a declared quorum first"
@@ -230,7 +220,7 @@ class Adoption:
             if not is_allowed(proposal, quorum):
                 return _convict(proposal, quorum)
         if not count:
-            return unknown("No value was proposed to the acceptors.")
+            return untested("No value was proposed to the acceptors.")
         return passed("Every proposal had the value that its promises require.", proposals=count)
 
 
@@ -288,7 +278,7 @@ def _promise(row: MessageRow) -> tuple[tuple[str, Any, Ballot], Report]:
     return key, Report(row.process, below, value, row.id, row.time)
 
 
-def _convict(proposal: Proposal, quorum: int) -> Judgement:
+def _convict(proposal: Proposal, quorum: int) -> CheckResult:
     ballot, value = ballot_text(proposal.ballot), value_text(proposal.value)
     text = f"{proposal.proposer} proposed {value} under ballot {ballot} {at(proposal.time_ns)}"
     proposing = Evidence(text, messages=(proposal.message,), time_ns=proposal.time_ns)
@@ -297,7 +287,7 @@ def _convict(proposal: Proposal, quorum: int) -> Judgement:
         why = f"{proposal.proposer} proposed {value} under {ballot} with {having} of {quorum} required promises."
     else:
         why = f"{proposal.proposer} proposed {value} with ballot {ballot}, but no quorum of promises allows it."
-    return failed(why, *(report.evidence(proposal.ballot) for report in proposal.reports), proposing)
+    return violated(why, *(report.evidence(proposal.ballot) for report in proposal.reports), proposing)
 
 
 # The rules of Paxos for acceptors and proposers, from what they emitted: promises kept, ballots used once.
@@ -315,7 +305,7 @@ class PromiseKept:
 
     needs: ClassVar[tuple[str, ...]] = ("events:promised", "events:accepted")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; a promise below another one breaks nothing and raises nothing."""
         accepted = 0
         for node, emitted in by_node(events_of(recording, "promised", "accepted")).items():
@@ -333,7 +323,9 @@ class PromiseKept:
                     promised, below = ballot_text(ballot_of(promise)), ballot_text(ballot_of(event))
                     why = f"{node} accepted ballot {below} after it had promised ballot {promised}."
                     text = f"accepted {value_text(event.fields['value'])} under ballot {below}"
-                    return failed(why, seen(promise, f"promised ballot {promised}"), seen(event, text))
+                    return violated(
+                        why, event_evidence(promise, f"promised ballot {promised}"), event_evidence(event, text)
+                    )
         return passed("No acceptor accepted a ballot below its promise.", accepted=accepted)
 
 
@@ -342,7 +334,7 @@ class OneValueABallot:
 
     needs: ClassVar[tuple[str, ...]] = ("events:proposed",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; what acceptors accepted under a ballot must be its value as well."""
         proposals: dict[tuple[Any, Ballot], Event] = {}
         for event in events_of(recording, "proposed"):
@@ -366,13 +358,13 @@ def _is_same_proposal(first: Event, second: Event) -> bool:
     )
 
 
-def _reused(first: Event, second: Event) -> Judgement:
+def _reused(first: Event, second: Event) -> CheckResult:
     ballot = ballot_text(ballot_of(first))
     evidence = (
-        seen(event, f"{event.event} {value_text(event.fields['value'])} under ballot {ballot}")
+        event_evidence(event, f"{event.event} {value_text(event.fields['value'])} under ballot {ballot}")
         for event in (first, second)
     )
-    return failed(f"Two proposals used ballot {ballot}.", *evidence)
+    return violated(f"Two proposals used ballot {ballot}.", *evidence)
 
 
 # A replicated log: nodes apply the same command at every index (state machine safety), and logs match (log matching).
@@ -385,7 +377,7 @@ class LogAgreement:
 
     needs: ClassVar[tuple[str, ...]] = ("events:applied",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the `applied` events: index and command."""
         first: dict[Any, Event] = {}
         last: dict[tuple[str, int], int] = {}
@@ -397,13 +389,13 @@ class LogAgreement:
             index, command = event.fields["index"], event.fields["command"]
             before = first.setdefault(index, event)
             if key_of(before.fields["command"]) != key_of(command):
-                return failed(
+                return violated(
                     f"Nodes applied two different commands at index {index}.", _applied(before), _applied(event)
                 )
             life = (event.node, event.incarnation)
             if life in last and index not in (last[life], last[life] + 1):
                 why = f"{event.node} applied index {index} right after index {last[life]}."
-                return failed(why, _applied(event))
+                return violated(why, _applied(event))
             last[life] = index
         return passed("All nodes applied the same log.", indexes=len(first), applied=len(events))
 
@@ -413,7 +405,7 @@ class LogMatching:
 
     needs: ClassVar[tuple[str, ...]] = ("events:appended",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the `appended` events; equal entries before each entry make equal prefixes."""
         first: dict[tuple[int, int], Event] = {}
         events = events_of(recording, "appended")
@@ -425,15 +417,15 @@ class LogMatching:
                 event.fields["before"],
             ):
                 why = f"Two logs have entry {place[0]} of term {place[1]}, but their earlier entries differ."
-                return failed(why, _appended(one), _appended(event))
+                return violated(why, _appended(one), _appended(event))
         return passed("Logs with a common entry had equal earlier entries.", entries=len(first), appended=len(events))
 
 
 def _appended(event: Event) -> Any:
     command, before = value_text(event.fields["command"]), event.fields["before"]
     text = f"appended {command} at index {event.fields['index']} in term {event.fields['term']} after term {before}"
-    return seen(event, text)
+    return event_evidence(event, text)
 
 
 def _applied(event: Event) -> Any:
-    return seen(event, f"applied {value_text(event.fields['command'])} at index {event.fields['index']}")
+    return event_evidence(event, f"applied {value_text(event.fields['command'])} at index {event.fields['index']}")

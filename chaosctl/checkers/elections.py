@@ -10,7 +10,7 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
-from chaosctl.checkers.check import Evidence, Judgement, at, failed, passed, seen, told, unknown
+from chaosctl.checkers.check import at, event_evidence, operation_evidence
 from chaosctl.checkers.excuses import were_down
 from chaosctl.checkers.objects import who
 from chaosctl.history.calls import calls_of
@@ -22,6 +22,7 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, Operation
 from chaosctl.history.suspicions import Pair, Span, overlaps, pairs_of
 from chaosctl.node.messages import RUNNER
+from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
 
 
 class ElectionSafety:
@@ -29,7 +30,7 @@ class ElectionSafety:
 
     needs: ClassVar[tuple[str, ...]] = ("events:became_leader",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         leaders: dict[int, Event] = {}
         for event in events_of(recording, "became_leader", "leader_seen"):
@@ -37,7 +38,7 @@ class ElectionSafety:
             first = leaders.setdefault(term, event)
             if _named(first) != _named(event):
                 both = f"{_named(first)} and {_named(event)}"
-                return failed(f"{both} both became leader of term {term}.", *map(_seen_leader, (first, event)))
+                return violated(f"{both} both became leader of term {term}.", *map(_seen_leader, (first, event)))
         return passed("No term had two leaders.", terms=len(leaders))
 
 
@@ -46,7 +47,7 @@ class OneVoteATerm:
 
     needs: ClassVar[tuple[str, ...]] = ("events:voted",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         votes: dict[tuple[str, int], Event] = {}
         for event in events_of(recording, "voted"):
@@ -55,9 +56,10 @@ class OneVoteATerm:
             if first.fields["candidate"] != event.fields["candidate"]:
                 both = f"{first.fields['candidate']} and {event.fields['candidate']}"
                 evidence = (
-                    seen(vote, f"voted for {vote.fields['candidate']} in term {term}") for vote in (first, event)
+                    event_evidence(vote, f"voted for {vote.fields['candidate']} in term {term}")
+                    for vote in (first, event)
                 )
-                return failed(f"{event.node} voted twice in term {term}: for {both}.", *evidence)
+                return violated(f"{event.node} voted twice in term {term}: for {both}.", *evidence)
         return passed("No node voted for two candidates in one term.", votes=len(votes))
 
 
@@ -69,7 +71,7 @@ class TermsGrow:
 
     needs: ClassVar[tuple[str, ...]] = ("events:voted|granted|became_leader|leader_seen",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; who says that it follows the leader of a term has entered that term."""
         acts = events_of(recording, "voted", "granted", "became_candidate", "became_leader", "leader_seen")
         roles = {event.role for event in acts}
@@ -77,9 +79,10 @@ class TermsGrow:
         for node, emitted in chain.from_iterable(by_role):
             if (pair := _falling(emitted)) is not None:
                 evidence = (
-                    seen(event, f"reported {event.event.replace('_', ' ')} in term {term_of(event)}") for event in pair
+                    event_evidence(event, f"reported {event.event.replace('_', ' ')} in term {term_of(event)}")
+                    for event in pair
                 )
-                return failed(f"{node} went back from term {term_of(pair[0])} to term {term_of(pair[1])}.", *evidence)
+                return violated(f"{node} went back from term {term_of(pair[0])} to term {term_of(pair[1])}.", *evidence)
         return passed("No node went back to an earlier term.", events=len(acts))
 
 
@@ -88,7 +91,7 @@ class QuorumBacked:
 
     needs: ClassVar[tuple[str, ...]] = ("events:became_leader", "events:voted|granted", "quorum", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording.
 
         The order of reading between nodes proves nothing, so a vote counts wherever in the events it stands. Where the
@@ -106,10 +109,10 @@ class QuorumBacked:
             if len(backing) < quorum:
                 counted = "" if claimed is None else f" and counted {', '.join(map(str, claimed))}"
                 why = f"{leader.node} became leader of term {term} with {len(backing)} of {quorum} required votes."
-                return failed(
+                return violated(
                     why,
-                    seen(leader, f"became leader of term {term}{counted}"),
-                    *(seen(vote, f"voted for {leader.node} in term {term}") for vote in backing),
+                    event_evidence(leader, f"became leader of term {term}{counted}"),
+                    *(event_evidence(vote, f"voted for {leader.node} in term {term}") for vote in backing),
                 )
         return passed(f"Every leader had {quorum} votes.", leaders=len(leaders))
 
@@ -124,7 +127,7 @@ class LeaderCompleteness:
 
     needs: ClassVar[tuple[str, ...]] = ("events:became_leader", "quorum")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; where too few are ahead, nothing is committed, and anybody may lead."""
         if lacking := _lacking(recording):
             leader, committed = lacking
@@ -133,21 +136,23 @@ class LeaderCompleteness:
                 f"{leader.node} leads term {term_of(leader)} without entry {index} of term {term}, which was committed."
             )
             text = f"became leader with a log of {leader.fields['last']} entries, without this one"
-            return failed(why, seen(committed, f"knew that entry {index} was committed"), seen(leader, text))
+            return violated(
+                why, event_evidence(committed, f"knew that entry {index} was committed"), event_evidence(leader, text)
+            )
         if recording.complete and (unsafe := _unsafe(recording)):
             committed, having = unsafe
             index, term, needed = committed.fields["index"], committed.fields["by"], recording.declared.quorum
             why = f"{committed.node} committed entry {index} too early: a later leader may lack it."
             saved = f"only {having} of {needed} required nodes had saved an entry of that term there or later"
-            return failed(why, seen(committed, f"committed entry {index} in term {term}, but {saved}"))
+            return violated(why, event_evidence(committed, f"committed entry {index} in term {term}, but {saved}"))
         declared = recording.declared
         behind = set(declared.options.get("behind", ())) & set(declared.nodes)
         ahead = len(declared.nodes) - len(behind)
         for leader in events_of(recording, "became_leader"):
             if leader.node in behind and ahead >= (declared.quorum or 0):
                 text = f"became leader of term {term_of(leader)}, and its log lacks what {ahead} members have"
-                return failed(
-                    f"{leader.node} became leader without an entry that may be committed.", seen(leader, text)
+                return violated(
+                    f"{leader.node} became leader without an entry that may be committed.", event_evidence(leader, text)
                 )
         return passed("Every new leader had all committed entries.", behind=len(behind))
 
@@ -199,7 +204,7 @@ def _named(event: Event) -> str:
 
 def _seen_leader(event: Event) -> Evidence:
     who = "became leader" if event.event == "became_leader" else f"followed {_named(event)} as the leader"
-    return seen(event, f"{who} of term {term_of(event)}")
+    return event_evidence(event, f"{who} of term {term_of(event)}")
 
 
 def _falling(emitted: list[Event]) -> tuple[Event, Event] | None:
@@ -246,7 +251,7 @@ class OneEffectiveLeader:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:who-leads|work",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, by damage where there is work, else by what clients were told."""
         is_work = any(row.f == "work" for row in recording.operations)
         return _judge_work(recording) if is_work else _judge_answers(recording)
@@ -257,35 +262,35 @@ class LeaderInTheEnd:
 
     needs: ClassVar[tuple[str, ...]] = ("complete",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording: at some instant of its end exactly one live node leads."""
         declared = recording.declared
         if declared.leader_event is None:
-            return unknown("The pattern does not declare which event makes a node leader.")
+            return untested("The pattern does not declare which event makes a node leader.")
         if not events_of(recording):
-            return unknown("The nodes reported no events.")
+            return untested("The nodes reported no events.")
         start_ns = declared.end_ns - end_span_ns(recording)
         sets = leading_between(recording, start_ns, declared.end_ns)
         if any(len(leading) == 1 for leading in sets):
             return passed("At the end, one node led.")
         if down := down_at(recording, declared.end_ns):
-            return unknown(f"{', '.join(sorted(down))} was down at the end of the run, so this check has no result.")
+            return untested(f"{', '.join(sorted(down))} was down at the end of the run, so this check has no result.")
         if leading := max(sets, key=len):
-            evidence = (seen(event, "became leader and did not step down") for event in leading.values())
-            return failed(f"At the end, {' and '.join(sorted(leading))} lead at the same time.", *evidence)
+            evidence = (event_evidence(event, "became leader and did not step down") for event in leading.values())
+            return violated(f"At the end, {' and '.join(sorted(leading))} lead at the same time.", *evidence)
         last = events_of(recording, declared.leader_event)[-1:]
-        evidence = (seen(event, "was the last node that became leader") for event in last)
-        return failed("At the end, no node leads.", *evidence)
+        evidence = (event_evidence(event, "was the last node that became leader") for event in last)
+        return violated("At the end, no node leads.", *evidence)
 
 
-def _judge_work(recording: Recording) -> Judgement:
+def _judge_work(recording: Recording) -> CheckResult:
     """Judge what clients were told, and what the resource says of the work that nobody heard of, by its order."""
     work = [  # The resource's own rows first: they have the time of the write, not that of the answer.
-        (int(event.fields["position"]), int(event.fields["token"]), _done(event.fields, seen(event, "")))
+        (int(event.fields["position"]), int(event.fields["token"]), _done(event.fields, event_evidence(event, "")))
         for event in events_of(recording, "written")
     ]
     work += [
-        (int(row.value["position"]), int(row.value["token"]), _done(row.value, told(row, "")))
+        (int(row.value["position"]), int(row.value["token"]), _done(row.value, operation_evidence(row, "")))
         for row in recording.operations
         if row.f == "work" and row.type == "ok"
     ]
@@ -294,14 +299,14 @@ def _judge_work(recording: Recording) -> Judgement:
     for done in work:
         if done[1] < highest[1]:
             why = f"The resource accepted fencing token {done[1]} after token {highest[1]}."
-            return failed(why, highest[2], done[2])
+            return violated(why, highest[2], done[2])
         highest = max(highest, done, key=lambda one: one[1])
     return passed(
         "The resource accepted all writes in the order of their fencing tokens.", work=len({done[0] for done in work})
     )
 
 
-def _judge_answers(recording: Recording) -> Judgement:
+def _judge_answers(recording: Recording) -> CheckResult:
     """Judge that an operation invoked after another completed sees no lower term."""
     newest: Operation | None = None
     known_at_invoke: dict[int, Operation | None] = {}
@@ -315,13 +320,13 @@ def _judge_answers(recording: Recording) -> Judgement:
             known = known_at_invoke.pop(row.process)
             same = leaders.setdefault(_term(row), row)
             if same.value["leader"] != row.value["leader"]:
-                return failed(f"Clients received two leaders for term {_term(row)}.", _answer(same), _answer(row))
+                return violated(f"Clients received two leaders for term {_term(row)}.", _answer(same), _answer(row))
             if known is not None and _term(row) < _term(known):
                 why = (
                     f"{row.node} named the old leader {row.value['leader']} (term {_term(row)}) after"
                     f" {known.node} had named {known.value['leader']} (term {_term(known)})."
                 )
-                return failed(why, _answer(known), _answer(row))
+                return violated(why, _answer(known), _answer(row))
             if newest is None or _term(row) > _term(newest):
                 newest = row
     return passed("No client received an old leader.", terms=len(leaders))
@@ -333,7 +338,9 @@ def _term(row: Operation) -> int:
 
 def _answer(row: Operation) -> Evidence:
     who = row.client or f"process {row.process}"
-    return told(row, f"{row.node or 'a node'} told {who} that {row.value['leader']} leads term {_term(row)},")
+    return operation_evidence(
+        row, f"{row.node or 'a node'} told {who} that {row.value['leader']} leads term {_term(row)},"
+    )
 
 
 def _done(work: dict[str, object], source: Evidence) -> Evidence:
@@ -353,7 +360,7 @@ class LeaderAgreed:
 
     needs: ClassVar[tuple[str, ...]] = ("events:leader_seen", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording: at some instant of its end all members name one of them."""
         declared = recording.declared
         members = _members(recording)
@@ -368,10 +375,10 @@ class LeaderAgreed:
             if len(leaders) == 1 and leaders <= live:
                 return passed(f"At the end, all members named {leaders.pop()} as leader.", members=len(live))
         if down := down_at(recording, declared.end_ns):
-            return unknown(f"{were_down(down)}, and the other nodes did not name the same leader.")
+            return untested(f"{were_down(down)}, and the other nodes did not name the same leader.")
         names = ", ".join(f"{node}: {_leader(last[node]) if node in last else 'none'}" for node in sorted(members))
-        evidence = (seen(event, f"named {_leader(event)} as leader") for event in last.values())
-        return failed(f"At the end, the members do not name the same leader ({names}).", *evidence)
+        evidence = (event_evidence(event, f"named {_leader(event)} as leader") for event in last.values())
+        return violated(f"At the end, the members do not name the same leader ({names}).", *evidence)
 
 
 class MinoritySilent:
@@ -383,7 +390,7 @@ class MinoritySilent:
 
     needs: ClassVar[tuple[str, ...]] = ("operations",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; what was under way when the cut came or ended proves nothing."""
         sides = list(_small_sides(recording))
         asked = 0
@@ -397,11 +404,11 @@ class MinoritySilent:
                         f"{call.completed.node} completed an operation although its side of the partition had no"
                         f" majority ({len(side)} of {len(recording.declared.nodes)} nodes)."
                     )
-                    proof = told(call.completed, f"{call.completed.node} completed it")
-                    sent = told(call.invoked, f"{who(call)} sent {call.invoked.f} to {call.invoked.node}")
-                    return failed(why, replace(sent, faults=(occurrence,)), proof)
+                    proof = operation_evidence(call.completed, f"{call.completed.node} completed it")
+                    sent = operation_evidence(call.invoked, f"{who(call)} sent {call.invoked.f} to {call.invoked.node}")
+                    return violated(why, replace(sent, faults=(occurrence,)), proof)
         if not asked and (sides or not recording.declared.pattern):
-            return unknown("Clients sent no operation to a side without a majority.")
+            return untested("Clients sent no operation to a side without a majority.")
         return passed("No side without a majority completed an operation.", sides=len(sides), asked=asked)
 
 
@@ -453,7 +460,7 @@ class LeasesDisjoint:
 
     needs: ClassVar[tuple[str, ...]] = ("events:became_leader",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, by the time at which the runner heard of each fact.
 
         A dead incarnation holds nothing: it can use its lease no more, and what it sent before is fenced.
@@ -475,7 +482,11 @@ class LeasesDisjoint:
                 other, until_ns = others[0]
                 why = f"{event.node} held the lease under token {term_of(event)} while {other.node} still held it."
                 earlier = f"held it under token {term_of(other)} until {until_ns / 1e9:.3f} s, from"
-                return failed(why, seen(other, earlier), seen(event, f"held it under token {term_of(event)}, from"))
+                return violated(
+                    why,
+                    event_evidence(other, earlier),
+                    event_evidence(event, f"held it under token {term_of(event)}, from"),
+                )
             held[event.node] = (event, event.time + round(float(event.fields["at_most"]) * 1e9))
         return passed("No two nodes held the lease at the same time.", leases=leases)
 
@@ -493,11 +504,11 @@ class StrongCompleteness:
 
     needs: ClassVar[tuple[str, ...]] = ("complete",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         pairs = pairs_of(recording)
         if not pairs:
-            return unknown("No node monitors another node.")
+            return untested("No node monitors another node.")
         grace_ns, deaths = round(recording.declared.grace * 1e9), 0
         for pair in pairs:
             for since_ns, until_ns in overlaps(pair.dead, pair.watching):
@@ -516,23 +527,23 @@ class EventualAccuracy:
 
     needs: ClassVar[tuple[str, ...]] = ("complete",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording: at some instant of its end each pair is without suspicion."""
         pairs, end_ns = pairs_of(recording), recording.declared.end_ns
         if not pairs:
-            return unknown("No node monitors another node.")
+            return untested("No node monitors another node.")
         end = (end_ns - end_span_ns(recording), end_ns)
         for pair in pairs:
             if pair.both_alive(end) == [end] and overlaps(pair.suspecting, [end]) == [end]:
                 since_ns = next(begin for begin, until in pair.suspecting if begin < end_ns <= until)
                 text = f"{pair.monitor} began to suspect {pair.watched} {at(since_ns)}, and never trusted it again"
                 why = f"At the end, {pair.monitor} still suspects {pair.watched}, although {pair.watched} is running."
-                return failed(why, Evidence(text, time_ns=since_ns))
+                return violated(why, Evidence(text, time_ns=since_ns))
         return passed("At the end, every node trusted all running nodes.", pairs=len(pairs))
 
 
-def _not_suspected(pair: Pair, since_ns: int, due: Span) -> Judgement:
+def _not_suspected(pair: Pair, since_ns: int, due: Span) -> CheckResult:
     text = f"{pair.watched} was down while {pair.monitor} was running, for longer than the grace period {at(since_ns)}"
     when = f"from {due[0] / 1e9:.3f} s to {due[1] / 1e9:.3f} s"
     why = f"{pair.monitor} did not always suspect {pair.watched}, which was down, {when}."
-    return failed(why, Evidence(text, time_ns=since_ns))
+    return violated(why, Evidence(text, time_ns=since_ns))

@@ -9,10 +9,11 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import Any, ClassVar
 
-from chaosctl.checkers.check import Judgement, failed, passed, told, unknown, value_text
+from chaosctl.checkers.check import operation_evidence, value_text
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.events import key_of
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.result import CheckResult, passed, untested, violated
 
 MOST_SHOWN = 10
 """Of the offsets that a poll returned, so many are named."""
@@ -29,7 +30,7 @@ class Kafka:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:send", "ok:poll", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on all logs."""
         logs = _Logs(calls_of(recording))
         counts = {"messages": len(logs.acknowledged), "polls": len(logs.polls)}
@@ -42,9 +43,9 @@ class Kafka:
             logs.forgotten,
         ):
             for why, calls in search():
-                return failed(why, *(told(call.last, _text(call)) for call in calls), **counts)
+                return violated(why, *(operation_evidence(call.last, _text(call)) for call in calls), **counts)
         if why := logs.unread(recording):
-            return unknown(why, **counts)
+            return untested(why, **counts)
         return passed("Every message kept its offset, and every node returned it.", **counts)
 
 

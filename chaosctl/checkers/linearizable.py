@@ -10,7 +10,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.checkers.check import Evidence, Judgement, at, count_text, failed, passed, told, unknown, value_text
+from chaosctl.checkers.check import at, count_text, operation_evidence, value_text
 from chaosctl.checkers.linearizable_models import IMPOSSIBLE, Model, Register
 from chaosctl.checkers.linearizable_search import Found, Order, decide, order_of, search, search_plan
 from chaosctl.checkers.objects import (
@@ -28,6 +28,7 @@ from chaosctl.checkers.objects import (
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.findings import Contradiction, Effect
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
 
 # Why a history has no order of effects: the shortest beginning of it that has none, and what is needed of that.
 #
@@ -252,7 +253,7 @@ def reason(key: Any, call: Call, value: Step, why: Replaced | None) -> str:
 def line(key: Any, call: Call, end: int) -> Evidence:
     """Return an operation as evidence; `end` is the row with which the contradiction is complete."""
     if call.outcome == "ok" and call.last.index <= end:
-        return told(call.last, call_text(call, key))
+        return operation_evidence(call.last, call_text(call, key))
     when = at(call.invoked.time)
     text = f"{call_text(call, key).removesuffix(', no answer')} {when}"
     text += ", answered later" if call.outcome == "ok" else ", no answer"
@@ -296,22 +297,22 @@ class Linearizable:
     def __init__(self, model: Model | None = None) -> None:
         self._model = model
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; unknown where the search ran out of its budget."""
         calls = calls_of(recording)
         model = self._model or model_of(calls)
         if model is None:
             names = ", ".join(sorted({call.invoked.f for call in calls}))
-            return unknown(f"chaosctl has no model for these operations: {names}.")
+            return untested(f"chaosctl has no model for these operations: {names}.")
         if all(call.outcome != "ok" for call in calls):
-            return unknown("No operation succeeded.")
+            return untested("No operation succeeded.")
         objects = objects_of(calls, model)
         return judge_objects(objects, model, models=models_of(objects, model, recording.declared))
 
 
 def judge_objects(
     objects: Objects, model: Model, budgets: tuple[int, ...] = BUDGETS, models: dict[Any, Model] | None = None
-) -> Judgement:
+) -> CheckResult:
     """Return the verdict on the calls of each object; `models` are theirs, where some hold something at first."""
     models = models or dict.fromkeys(objects, model)
     undecided = {key: steps_of(calls, model) for key, calls in objects.items()}
@@ -321,11 +322,11 @@ def judge_objects(
         return _convict(key, objects[key], undecided[key], models[key], how)
     if undecided:
         left = ", ".join(value_text(key) for key in list(undecided)[:MOST_NAMED])
-        return unknown(
+        return untested(
             f"The search for a valid order was too large ({budgets[-1]} configurations or out of memory): {left}."
         )
     if not compared:
-        return unknown(why_nothing_compared(model), operations=count)
+        return untested(why_nothing_compared(model), operations=count)
     why = f"One order of {count_text(count, 'operation')} explains {count_text(compared, 'answer')}."
     return passed(why, answers=compared, operations=count, keys=len(objects))
 
@@ -349,7 +350,7 @@ def first_without_order(
     return None
 
 
-def _convict(key: Any, calls: list[Call], steps: list[Step], model: Model, found: Found) -> Judgement:
+def _convict(key: Any, calls: list[Call], steps: list[Step], model: Model, found: Found) -> CheckResult:
     """Return the conviction of an object, with its evidence; `found` is what was found of all of its steps."""
     short = shortest(steps, model, found)
     last = max(short, key=lambda step: step.returned or 0)
@@ -376,7 +377,7 @@ def _convict(key: Any, calls: list[Call], steps: list[Step], model: Model, found
     numbers = dict.fromkeys(step.number for step in decisive if step is not None)
     shown = sorted(list(numbers)[:MOST_SHOWN])
     evidence = [line(key, calls[number], end) for number in shown]
-    judgement = failed(reason(key, calls[blamed.number], blamed, why), *evidence, involved=len(involved))
+    judgement = violated(reason(key, calls[blamed.number], blamed, why), *evidence, involved=len(involved))
     return replace(judgement, contradiction=contradiction)
 
 

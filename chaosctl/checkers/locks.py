@@ -9,10 +9,11 @@ from typing import Any, ClassVar
 
 from msgspec.structs import replace as changed
 
-from chaosctl.checkers.check import Judgement, failed, passed, told, unknown
+from chaosctl.checkers.check import operation_evidence
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import OWN_RULES, Operation
+from chaosctl.verdict.result import CheckResult, passed, untested, violated
 
 FOREVER = 2**63
 
@@ -25,7 +26,7 @@ class MutualExclusion:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on all owners, by the times at which clients knew that they had the lock."""
         released: dict[str, Call] = {}
         for call in calls_of(recording, "release"):
@@ -34,18 +35,24 @@ class MutualExclusion:
         lease_ns = round(float(recording.declared.workload_options.get("lease") or 0) * 1e9) or FOREVER
         acquired = _acquired(recording)
         if len(acquired) < 2:
-            return unknown("Nothing was compared: fewer than two acquires succeeded.")
+            return untested("Nothing was compared: fewer than two acquires succeeded.")
         holder, until_ns, forgotten = acquired[0], 0, None
         for call in acquired:
             if call.last.time < until_ns:
                 why = f"{_owner(call)} acquired the lock while {_owner(holder)} still held it."
-                return failed(
-                    why, *(told(one.last, f"{one.last.node} gave it to {_owner(one)}") for one in (holder, call))
+                return violated(
+                    why,
+                    *(
+                        operation_evidence(one.last, f"{one.last.node} gave it to {_owner(one)}")
+                        for one in (holder, call)
+                    ),
                 )
             end_ns, release = call.invoked.time + lease_ns, released.get(_owner(call))
             if release is not None and release.outcome == "fail" and release.last.time < end_ns:
                 why = f"{_owner(call)} held the lock, but {release.last.node} refused its release: {release.error}."
-                forgotten = forgotten or failed(why, told(call.last, f"{call.last.node} gave it to {_owner(call)}"))
+                forgotten = forgotten or violated(
+                    why, operation_evidence(call.last, f"{call.last.node} gave it to {_owner(call)}")
+                )
             end_ns = min(end_ns, release.invoked.time) if release is not None else end_ns
             holder, until_ns = max((holder, until_ns), (call, end_ns), key=lambda held: held[1])
         return forgotten or passed("No two owners held the lock at the same time.", owners=len(acquired))
@@ -59,7 +66,7 @@ class FreeLockGranted:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on all requests that were refused, by who may have held the lock in the meantime.
 
         An acquire without an answer may take effect at any later time.
@@ -73,7 +80,7 @@ class FreeLockGranted:
                 refused += 1
                 if is_alone and last is not None:
                     why = f"{call.last.node} refused {_owner(call)}, but no client held the lock after {_owner(last)}."
-                    return failed(why, told(call.last, f"{call.last.node} answered {call.error}"))
+                    return violated(why, operation_evidence(call.last, f"{call.last.node} answered {call.error}"))
             end_ns = call.last.time
             if call.outcome != "fail":
                 end_ns = released.get(_owner(call), FOREVER) if call.outcome == "ok" else FOREVER
@@ -87,14 +94,16 @@ class FencingTokens:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on all pairs of which one was answered before the other one was requested."""
         acquired = _acquired(recording)
         if len(acquired) < 2:
-            return unknown("Nothing was compared: fewer than two acquires succeeded.")
+            return untested("Nothing was compared: fewer than two acquires succeeded.")
         if without := next((call for call in acquired if "token" not in call.result), None):
             why = "An answer to acquire has no whole number as its token. For a service, set `answer` of acquire."
-            return unknown(why, told(without.last, f"{without.last.node} gave the lock to {_owner(without)}"))
+            return untested(
+                why, operation_evidence(without.last, f"{without.last.node} gave the lock to {_owner(without)}")
+            )
         given: dict[int, Call] = {}
         for call in acquired:
             if (other := given.setdefault(call.result["token"], call)) is not call:
@@ -149,9 +158,11 @@ def _told(call: Call, names: tuple[str, ...]) -> Any:
     return None
 
 
-def _wrong(earlier: Call, later: Call, how: str) -> Judgement:
-    evidence = [told(call.last, f"{_owner(call)} got token {call.result['token']}") for call in (earlier, later)]
-    return failed(f"{_owner(later)} got {how} {_owner(earlier)}, an earlier owner.", *evidence)
+def _wrong(earlier: Call, later: Call, how: str) -> CheckResult:
+    evidence = [
+        operation_evidence(call.last, f"{_owner(call)} got token {call.result['token']}") for call in (earlier, later)
+    ]
+    return violated(f"{_owner(later)} got {how} {_owner(earlier)}, an earlier owner.", *evidence)
 
 
 def _acquired(recording: Recording) -> list[Call]:

@@ -4,12 +4,13 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any, ClassVar
 
-from chaosctl.checkers.check import Evidence, Judgement, at, count_text, failed, passed, told, unknown, value_text
+from chaosctl.checkers.check import at, count_text, operation_evidence, value_text
 from chaosctl.checkers.objects import who
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import down_at
 from chaosctl.history.events import key_of
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
 
 MOST_SHOWN = 5
 """Wrong answers are alike; so many are evidence enough."""
@@ -20,7 +21,7 @@ class Echo:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:echo",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         completed = [call for call in calls_of(recording, "echo") if call.outcome == "ok"]
         wrong = [call for call in completed if key_of(call.invoked.value) not in map(key_of, _echoes(call.result))]
@@ -29,13 +30,13 @@ class Echo:
                 f"{count_text(len(completed), 'answer')} compared: each returned what was sent.", echoes=len(completed)
             )
         evidence = (
-            told(
+            operation_evidence(
                 call.last,
                 f"{call.last.node} received {value_text(call.invoked.value)} and answered {value_text(call.result)},",
             )
             for call in wrong[:MOST_SHOWN]
         )
-        return failed(
+        return violated(
             f"{len(wrong)} of {len(completed)} answers differ from the request.", *evidence, echoes=len(completed)
         )
 
@@ -53,7 +54,7 @@ class UniqueIds:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:generate",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         given: dict[bytes, list[Call]] = defaultdict(list)
         for call in calls_of(recording, "generate"):
@@ -62,17 +63,19 @@ class UniqueIds:
         twice = [calls for calls in given.values() if len(calls) > 1]
         counts = {"ids": len(given), "given_twice": len(twice)}
         if not twice and len(given) == 1:
-            return unknown("Nothing was compared: only one ID was generated.", **counts)
+            return untested("Nothing was compared: only one ID was generated.", **counts)
         if not twice:
             return passed(f"All {len(given)} IDs are different.", **counts)
         first = [
-            told(call.last, f"{call.last.client} received {value_text(call.result)} from {call.last.node}")
+            operation_evidence(
+                call.last, f"{call.last.client} received {value_text(call.result)} from {call.last.node}"
+            )
             for call in twice[0][:2]
         ]
         times = "twice" if len(twice[0]) == 2 else f"{len(twice[0])} times"
         why = f"Clients received the ID {value_text(twice[0][0].result)} {times}."
         others = f" {count_text(len(twice) - 1, 'other ID')} came more than once." if len(twice) > 1 else ""
-        return failed(why + others, *first, **counts)
+        return violated(why + others, *first, **counts)
 
 
 # Objects that only gather: no element lost, doubled or made up; no sum that the adds don't explain, in any read.
@@ -100,19 +103,19 @@ class SetFull:
 
     needs: ClassVar[tuple[str, ...]] = ("f:add|broadcast", "f:read", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on all reads, and on what the final ones lack."""
         calls = calls_of(recording)
         adds = [call for call in calls if call.invoked.f in ADDS]
         reads = [call for call in calls if call.invoked.f == "read" and call.outcome == "ok"]
         if wrong := _first_wrong_read(adds, reads, recording.declared.initial or []):
-            return failed(wrong[1], told(wrong[0].last, f"{_reader(wrong[0])} answered"))
+            return violated(wrong[1], operation_evidence(wrong[0].last, f"{_reader(wrong[0])} answered"))
         finals = _final_reads(recording, adds, reads)
         unread = _unread(recording, finals)
         if not any(call.outcome == "ok" for call in adds):
-            return unknown("No added element was acknowledged.")
+            return untested("No added element was acknowledged.")
         if not finals and not unread:
-            return unknown(NO_FINAL_READ)
+            return untested(NO_FINAL_READ)
         by_element = {_key(call.invoked.value): call for call in sorted(adds, key=lambda call: call.outcome == "ok")}
         known = _known(*([call for call in some if call.last.node not in unread] for some in (adds, reads)))
         known = {element: since for element, since in known.items() if element in by_element}
@@ -124,7 +127,7 @@ class SetFull:
                 (late if is_late else lost).setdefault(element, read)
         counts = {"elements": len(known), "lost": len(lost)} | _staleness(known, reads)
         if unread and (not lost or unread & down_at(recording, recording.declared.end_ns)):
-            return unknown(_why_unread(unread), **counts)
+            return untested(_why_unread(unread), **counts)
         if not lost:
             everywhere = passed(f"Every final read has all elements: {len(known)} compared with each.", **counts)
             return _perhaps_late(late, counts) if late else everywhere
@@ -133,14 +136,14 @@ class SetFull:
         why, evidence = _told_lost(recording, by_element[element], reads, lacking)
         noun = _noun(by_element[element])
         missing = f"{len(lost)} of {count_text(len(known), noun)} {'is' if len(lost) == 1 else 'are'} missing"
-        return failed(f"{missing} from final reads. {why}", *evidence, **counts)
+        return violated(f"{missing} from final reads. {why}", *evidence, **counts)
 
 
-def _perhaps_late(late: dict[Any, Call], counts: dict[str, int]) -> Judgement:
+def _perhaps_late(late: dict[Any, Call], counts: dict[str, int]) -> CheckResult:
     """Return that an add without an answer may have come after a final read that lacks its element."""
     element, read = next(iter(late.items()))
     why = f"The final read of {_reader(read)} lacks {_text(element)}, whose add was not acknowledged."
-    return unknown(f"{why} It may have been added after this read. Try a longer `settle`.", **counts)
+    return untested(f"{why} It may have been added after this read. Try a longer `settle`.", **counts)
 
 
 def _told_lost(recording: Recording, add: Call, reads: list[Call], lacking: list[Call]) -> tuple[str, list[Evidence]]:
@@ -156,18 +159,18 @@ def _told_lost(recording: Recording, add: Call, reads: list[Call], lacking: list
     read = next((read for read in lacking if read.last.node in had), lacking[0])
     first = add.last if add.outcome == "ok" else min((each.last for each in shown), key=lambda row: row.time)
     known = "acknowledged" if first is add.last else "returned"
-    evidence = [told(first, f"{first.node or who(add)} {known} {what}")]
+    evidence = [operation_evidence(first, f"{first.node or who(add)} {known} {what}")]
     node = _reader(read)
     if read.last.node in had:
         since = had[read.last.node]
         if since is not first:
-            evidence.append(told(since, f"{node} returned {what}"))
+            evidence.append(operation_evidence(since, f"{node} returned {what}"))
         crashes = (row for row in recording.faults if row.phase == "applied" and row.kind == "crash")
         killed = next((row for row in crashes if node in row.targets and row.time > since.time), None)
         if killed is not None:
             text = f"{node} was killed {at(killed.time)}"
             evidence.append(Evidence(text, faults=(killed.occurrence,), time_ns=killed.time))
-    evidence.append(told(read.last, f"{node} returned its final read without {what}"))
+    evidence.append(operation_evidence(read.last, f"{node} returned its final read without {what}"))
     return f"{node} {'lost' if read.last.node in had else 'never returned'} {what}.", evidence
 
 
@@ -183,7 +186,7 @@ class CounterSums:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:add", "f:read", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on all reads."""
         calls = calls_of(recording)
         adds = [call for call in calls if call.invoked.f == "add" and call.outcome != "fail"]
@@ -194,27 +197,29 @@ class CounterSums:
             low, high = (first + sum(pick(0, delta) for delta in asked) for pick in (min, max))
             if isinstance(read.result, bool) or not low <= read.result <= high:
                 why = f"a read shows {value_text(read.result)}, and by then all adds made between {low} and {high}"
-                return failed(why, told(read.last, f"{_reader(read)} answered {value_text(read.result)}"))
+                return violated(
+                    why, operation_evidence(read.last, f"{_reader(read)} answered {value_text(read.result)}")
+                )
         finals = _final_reads(recording, adds, reads)
         unread = _unread(recording, finals)
         if not finals and not unread:
-            return unknown(NO_FINAL_READ)
+            return untested(NO_FINAL_READ)
         if unread & down_at(recording, recording.declared.end_ns):
-            return unknown(_why_unread(unread))
+            return untested(_why_unread(unread))
         sure = [call.invoked.value for call in adds if call.outcome == "ok" and call.last.node not in unread]
         unsure = [call.invoked.value for call in adds if call.outcome != "ok" or call.last.node in unread]
         made = first + sum(sure)
         reachable = _sums(made, unsure)
         counts = {"adds": len(adds), "reads": len(reads)}
         if reachable is None:
-            return unknown(f"Indeterminate adds allow more than {MOST_SUMS} sums: too many to compare.", **counts)
+            return untested(f"Indeterminate adds allow more than {MOST_SUMS} sums: too many to compare.", **counts)
         for read in finals:
             if read.result not in reachable:
                 more = f", or {len(reachable) - 1} other sums with indeterminate adds" if len(reachable) > 1 else ""
                 why = f"{_reader(read)} returned {read.result}, but the acknowledged adds sum up to {made}{more}."
-                return failed(why, told(read.last, f"{_reader(read)} answered {read.result}"), **counts)
+                return violated(why, operation_evidence(read.last, f"{_reader(read)} answered {read.result}"), **counts)
         return (
-            unknown(_why_unread(unread))
+            untested(_why_unread(unread))
             if unread
             else passed(f"Every read is a sum of adds: {len(reads)} compared.", **counts)
         )

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from chaosctl.checkers.check import Judgement, at, failed, legs_text, passed, seen, told, unknown
+from chaosctl.checkers.check import at, event_evidence, legs_text, operation_evidence
 from chaosctl.checkers.excuses import held_up, unfinished, were_down
 from chaosctl.history.acknowledged import acknowledged_of, never_taken
 from chaosctl.history.calls import Call
@@ -30,6 +30,7 @@ from chaosctl.history.transactions import (
     worked_on_after,
 )
 from chaosctl.node.pattern import MESSAGE_BROKER
+from chaosctl.verdict.result import CheckResult, passed, untested, violated
 
 MOST_SHOWN = 3
 """Of like transfers so many are shown."""
@@ -71,7 +72,7 @@ class EventualAtomicity:
 
     needs: ClassVar[tuple[str, ...]] = ("events:committed", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording: a transfer with an effect before the grace period is complete by now."""
         transfers = transfers_of(recording).values()
         settled_ns = settled_by_ns(recording)
@@ -81,16 +82,18 @@ class EventualAtomicity:
         if not half:
             return passed("Every transfer is complete or undone.", **counts)
         if excuse := _transfer_excuse(recording):
-            return unknown(f"{half[0].gid} is incomplete, but {excuse}.", **counts)
+            return untested(f"{half[0].gid} is incomplete, but {excuse}.", **counts)
         late = worked_on_after(recording, settled_ns)
         if late.keys() >= {one.gid for one in half}:
             last = late[half[0].gid]
             why = f"{half[0].gid} is incomplete, but was still in progress."
-            return unknown(why, seen(last, f"{last.event.replace('_', ' ')} {half[0].gid}"), **counts)
+            return untested(why, event_evidence(last, f"{last.event.replace('_', ' ')} {half[0].gid}"), **counts)
         worst = next(one for one in half if one.gid not in late)
         why = f"{worst.gid} is neither complete nor undone: in total it changed {_effects_text(worst.net)}."
-        return failed(
-            why, *(seen(event, f"committed {_effects_text(effects)}") for event, effects in worst.effects), **counts
+        return violated(
+            why,
+            *(event_evidence(event, f"committed {_effects_text(effects)}") for event, effects in worst.effects),
+            **counts,
         )
 
 
@@ -99,7 +102,7 @@ class AcksSettled:
 
     needs: ClassVar[tuple[str, ...]] = ("events:accepted_transfer", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, by counting for each transfer or order of like accounts and amounts."""
         calls = calls_by_legs(recording)
         accepted: dict[Legs, list[Event]] = defaultdict(list)
@@ -110,7 +113,7 @@ class AcksSettled:
                 return judgement
         acked = sum(1 for like in calls.values() for call in like if call.outcome == "ok")
         if not acked:
-            return unknown("No transfer was acknowledged.")
+            return untested("No transfer was acknowledged.")
         return passed(
             "Every acknowledged transfer is complete or undone, and no refused one took effect.",
             ok=acked,
@@ -126,7 +129,7 @@ class NothingLeft:
 
     needs: ClassVar[tuple[str, ...]] = ("events:message_stored", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording: what was stored before the grace period is done at its end."""
         settled_ns, end_ns = settled_by_ns(recording), recording.declared.end_ns
         last = last_of_messages(recording)
@@ -136,23 +139,23 @@ class NothingLeft:
         if (again := _delivered_too_often(recording)) is not None:
             message, nth = again.fields["message"], again.fields["nth"]
             why = f"{again.node} delivered {message} again after {nth} attempts, but should have made it a dead letter."
-            return failed(why, seen(again, f"redelivered {message}"), **counts)
+            return violated(why, event_evidence(again, f"redelivered {message}"), **counts)
         if gone:
             message = gone[0].fields["message"]
             why = f"An operator made {gone[0].node} deliver its dead letters again, but it did not deliver {message}"
             if excuse := _transfer_excuse(recording):
-                return unknown(f"{why}: {excuse}.", **counts)
-            return failed(f"{why}.", seen(gone[0], f"made {message} a dead letter"), **counts)
+                return untested(f"{why}: {excuse}.", **counts)
+            return violated(f"{why}.", event_evidence(gone[0], f"made {message} a dead letter"), **counts)
         if not left:
             why = "At the end, only dead letters were left." if dead else "At the end, no message was left."
             return passed(why, **counts)
         if excuse := _transfer_excuse(recording):
-            return unknown(f"At the end, {len(left)} messages were left, but {excuse}.", **counts)
+            return untested(f"At the end, {len(left)} messages were left, but {excuse}.", **counts)
         oldest = min(left, key=lambda event: event.time)
         seconds = (end_ns - oldest.time) / 1e9
         message = oldest.fields["message"]
         why = f"{oldest.node} still held message {message} at the end, {seconds:.3f} s after it stored it."
-        return failed(why, seen(oldest, f"stored {oldest.fields['message']}"), **counts)
+        return violated(why, event_evidence(oldest, f"stored {oldest.fields['message']}"), **counts)
 
 
 def _delivered_too_often(recording: Recording) -> Event | None:
@@ -192,23 +195,29 @@ def transfers_of(recording: Recording) -> dict[str, Transfer]:
     return found
 
 
-def _compare(recording: Recording, moved: Legs, calls: list[Call], accepted: list[Event]) -> Judgement | None:
+def _compare(recording: Recording, moved: Legs, calls: list[Call], accepted: list[Event]) -> CheckResult | None:
     """Return a conviction where what clients were told of like transfers and what was accepted can't both be true."""
     what = legs_text(moved)
     outcomes = Counter(call.outcome for call in calls)
     if outcomes["ok"] > len(accepted):
         if excuse := _transfer_excuse(recording):
-            return unknown(
+            return untested(
                 f"{outcomes['ok']} transfers of {what} were acknowledged, {len(accepted)} accepted: {excuse}."
             )
         acked = [call for call in calls if call.outcome == "ok"][:MOST_SHOWN]
         why = f"{outcomes['ok']} transfers of {what} were acknowledged, but only {len(accepted)} were accepted."
-        return failed(
-            why, *(told(call.last, f"{call.last.client} received an acknowledgement for {what}") for call in acked)
+        return violated(
+            why,
+            *(
+                operation_evidence(call.last, f"{call.last.client} received an acknowledgement for {what}")
+                for call in acked
+            ),
         )
     if len(accepted) > outcomes["ok"] + outcomes["info"]:
         why = f"{len(accepted)} transfers of {what} were accepted, but {outcomes['fail']} of {len(calls)} were refused."
-        return failed(why, *(seen(event, f"accepted {event.fields['gid']}") for event in accepted[:MOST_SHOWN]))
+        return violated(
+            why, *(event_evidence(event, f"accepted {event.fields['gid']}") for event in accepted[:MOST_SHOWN])
+        )
     return None
 
 
@@ -237,7 +246,7 @@ class AcknowledgedMessages:
 
     needs: ClassVar[tuple[str, ...]] = ("events:message_acknowledged", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; it says what this broker does before it acknowledges."""
         settled_ns = settled_by_ns(recording)
         messages = acknowledged_of(recording)
@@ -248,17 +257,19 @@ class AcknowledgedMessages:
         if not due:
             return passed(f"The consumers received all {len(messages)} messages that {by} acknowledged.", **counts)
         if excuse := _consumer_excuse(recording, {message.consumer for message in due}):
-            return unknown(f"{len(due)} of {len(messages)} messages were not received, but {excuse}.", **counts)
+            return untested(f"{len(due)} of {len(messages)} messages were not received, but {excuse}.", **counts)
         if not lost:
             where = (
                 "still wait for their consumers" if all(one.is_kept for one in due) else "may still be in their queues"
             )
-            return unknown(f"{len(due)} of {len(messages)} messages {where}.", **counts)
+            return untested(f"{len(due)} of {len(messages)} messages {where}.", **counts)
         shown = [
-            seen(one.event, f"received the acknowledgement of {one.name}, which {one.consumer} never received,")
+            event_evidence(
+                one.event, f"received the acknowledgement of {one.name}, which {one.consumer} never received,"
+            )
             for one in lost[:MOST_SHOWN]
         ]
-        return failed(f"{len(lost)} of {len(messages)} messages that {by} acknowledged were lost.", *shown, **counts)
+        return violated(f"{len(lost)} of {len(messages)} messages that {by} acknowledged were lost.", *shown, **counts)
 
 
 def _broker(recording: Recording) -> str:
@@ -301,7 +312,7 @@ class ReconcilesExactly:
 
     needs: ClassVar[tuple[str, ...]] = ("events:committed", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; what was injected after the load had no time to be found."""
         injected, found = first_of(recording, "damaged"), first_of(recording, "discrepancy")
         settled_ns = settled_by_ns(recording)
@@ -310,8 +321,10 @@ class ReconcilesExactly:
         false = [event for one, event in found.items() if one not in wrong]
         counts = {"injected": len(injected), "found": len(found), "missed": len(missed), "false": len(false)}
         if (twice := _repaired_twice(recording)) is not None:
-            return failed(
-                f"{_repair_text(twice)} was repaired twice.", seen(twice, f"repaired {_repair_text(twice)}"), **counts
+            return violated(
+                f"{_repair_text(twice)} was repaired twice.",
+                event_evidence(twice, f"repaired {_repair_text(twice)}"),
+                **counts,
             )
         if not (missed or false):
             lost = (
@@ -322,14 +335,14 @@ class ReconcilesExactly:
             return passed("Nodes reported every injected error, and no other." if injected else lost, **counts)
         if forgetful := forgetful_nodes(recording):
             nodes = ", ".join(sorted(forgetful))
-            return unknown(f"The disk of {nodes} lost data, and it is not known which.", **counts)
+            return untested(f"The disk of {nodes} lost data, and it is not known which.", **counts)
         if false:
             why = f"{false[0].node} reported {_repair_text(false[0])}, but there was no error."
-            return failed(why, seen(false[0], f"reported {_repair_text(false[0])}"), **counts)
+            return violated(why, event_evidence(false[0], f"reported {_repair_text(false[0])}"), **counts)
         if excuse := unfinished(recording):
-            return unknown(f"No node reported {_repair_text(missed[0])}, but {excuse}.", **counts)
+            return untested(f"No node reported {_repair_text(missed[0])}, but {excuse}.", **counts)
         why = f"No node reported {_repair_text(missed[0])}."
-        return failed(why, seen(missed[0], f"was damaged: {_repair_text(missed[0])}"), **counts)
+        return violated(why, event_evidence(missed[0], f"was damaged: {_repair_text(missed[0])}"), **counts)
 
 
 def _lost(recording: Recording) -> set[Discrepancy]:

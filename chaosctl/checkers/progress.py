@@ -4,7 +4,7 @@ from statistics import median
 from typing import ClassVar
 
 from chaosctl.checkers.answers import ignored_requests, judge_silence
-from chaosctl.checkers.check import Judgement, at, count_text, failed, passed, told, unknown
+from chaosctl.checkers.check import at, count_text, operation_evidence
 from chaosctl.checkers.excuses import were_down
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import down_at
@@ -12,6 +12,7 @@ from chaosctl.history.events import events_of
 from chaosctl.history.leadership import leading_between
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import OWN_RULES
+from chaosctl.verdict.result import CheckResult, passed, untested, violated
 
 MOST_SHOWN = 3
 """Of operations in vain so many are shown for a node."""
@@ -26,7 +27,7 @@ class Progress:
 
     needs: ClassVar[tuple[str, ...]] = ("complete",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         start_ns, end_ns = _grace_period(recording)
         calls = calls_of(recording)
@@ -40,14 +41,14 @@ class Progress:
         if not load:
             return _judge_by_leader(recording, start_ns, end_ns)
         if any(call.error == "net-timeout" for call in calls) and (ignored := ignored_requests(recording)):
-            return judge_silence(ignored, f"{count_text(len(ignored), 'request')}, although it was running", failed)
+            return judge_silence(ignored, f"{count_text(len(ignored), 'request')}, although it was running", violated)
         asked = {call.invoked.node for call in load}
         for node in sorted(asked - served):
             in_vain = [call for call in load if call.invoked.node == node and _had_its_time(recording, call, end_ns)]
             if in_vain:
                 return _judge_silence(recording, node, in_vain, start_ns)
         if not served & asked:
-            return unknown(f"No operation had enough time {_since(start_ns)}.")
+            return untested(f"No operation had enough time {_since(start_ns)}.")
         return passed(
             "Every node that received requests completed at least one after the last fault.", nodes=len(served & asked)
         )
@@ -74,29 +75,32 @@ def _had_its_time(recording: Recording, call: Call, end_ns: int) -> bool:
     return call.invoked.final or is_over or call.invoked.time + patience_ns <= end_ns
 
 
-def _judge_silence(recording: Recording, node: str, in_vain: list[Call], start_ns: int) -> Judgement:
+def _judge_silence(recording: Recording, node: str, in_vain: list[Call], start_ns: int) -> CheckResult:
     """Return what it means that no operation through a node was ok."""
     if any(call.error in OWN_RULES for call in in_vain):
-        return unknown(f"{node} only refused operations, as its rules require.")
+        return untested(f"{node} only refused operations, as its rules require.")
     if down := down_at(recording, recording.declared.end_ns):
-        return unknown(f"{were_down(down)} of the run, so this check has no result.")
+        return untested(f"{were_down(down)} of the run, so this check has no result.")
     took_ns = [call.last.time - call.invoked.time for call in calls_of(recording) if call.outcome == "ok"]
     timeout_ns = recording.declared.timeout * 1e9
     if took_ns and median(took_ns) > timeout_ns / 2:  # Then many answers come too late, without any fault.
         usual = f"{median(took_ns) / 1e6:.0f} ms, and clients wait only {timeout_ns / 1e6:g} ms"
-        return unknown(f"An answer usually took {usual}. Increase workload.timeout.")
-    shown = (told(call.last, f"{call.invoked.f} through {node}: {_ending(call)}") for call in in_vain[:MOST_SHOWN])
+        return untested(f"An answer usually took {usual}. Increase workload.timeout.")
+    shown = (
+        operation_evidence(call.last, f"{call.invoked.f} through {node}: {_ending(call)}")
+        for call in in_vain[:MOST_SHOWN]
+    )
     why = f"{node} completed no operation {_since(start_ns)}."
-    return failed(why, *shown, in_vain=len(in_vain))
+    return violated(why, *shown, in_vain=len(in_vain))
 
 
 def _ending(call: Call) -> str:
     return f"{call.outcome} {call.error}".strip() if call.completed else "no answer"
 
 
-def _judge_by_leader(recording: Recording, start_ns: int, end_ns: int) -> Judgement:
+def _judge_by_leader(recording: Recording, start_ns: int, end_ns: int) -> CheckResult:
     if recording.declared.leader_event is None or not events_of(recording):
-        return unknown("Clients sent no operation after the last fault.")
+        return untested("Clients sent no operation after the last fault.")
     if any(leading_between(recording, start_ns, end_ns)):
         return passed("A node led after the last fault.")
-    return failed(f"No node led {_since(start_ns)}.")
+    return violated(f"No node led {_since(start_ns)}.")

@@ -13,12 +13,13 @@ from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
-from chaosctl.checkers.check import Judgement, failed, passed, told, unknown, value_text
+from chaosctl.checkers.check import operation_evidence, value_text
 from chaosctl.checkers.linearizable_models import Model, Queue
 from chaosctl.checkers.objects import has_keys, objects_of, who
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.result import CheckResult, passed, untested, violated
 
 MOST_SHOWN = 3
 """Of lost messages so many are shown."""
@@ -66,7 +67,7 @@ class TotalQueue:
     def __init__(self, model: Model | None = None) -> None:
         self._model = model or Queue()
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; unknown where messages may be in a queue still."""
         calls = calls_of(recording)
         keyed = has_keys(calls, self._model)
@@ -101,12 +102,12 @@ class TotalQueue:
         elif self.is_strict and late:
             found = _reordered(*late[0])
         elif not counts["received"]:
-            found = unknown("Nothing was compared: no client received a message.")
+            found = untested("Nothing was compared: no client received a message.")
         elif any(messages.lost for messages in queues):
             unanswered = sum(messages.unanswered for messages in queues)
-            found = unknown(f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them.")
+            found = untested(f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them.")
         elif missing:
-            found = unknown(
+            found = untested(
                 f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty."
             )
         else:
@@ -193,28 +194,32 @@ def _repeated(messages: Messages) -> list[list[Call]]:
     ]
 
 
-def _invented(received: Call) -> Judgement:
+def _invented(received: Call) -> CheckResult:
     what = f"{who(received)} received {value_text(_value(received))}, which no client had sent"
-    return failed(f"{what}.", told(received.last, what))
+    return violated(f"{what}.", operation_evidence(received.last, what))
 
 
-def _lost(messages: Messages, count: int, acknowledged: int) -> Judgement:
+def _lost(messages: Messages, count: int, acknowledged: int) -> CheckResult:
     """Return the conviction, with evidence from one queue that lost some."""
-    shown = [told(call.last, f"{who(call)} sent {value_text(_value(call))}: ok") for call in messages.lost[:MOST_SHOWN]]
+    shown = [
+        operation_evidence(call.last, f"{who(call)} sent {value_text(_value(call))}: ok")
+        for call in messages.lost[:MOST_SHOWN]
+    ]
     empty = max(messages.found_empty, key=lambda call: call.invoked.index)
     why = f"{count} of {acknowledged} acknowledged messages never came out of the queue."
-    return failed(why, *shown, told(empty.last, f"{who(empty)} found the queue empty"))
+    return violated(why, *shown, operation_evidence(empty.last, f"{who(empty)} found the queue empty"))
 
 
-def _came_twice(calls: list[Call]) -> Judgement:
+def _came_twice(calls: list[Call]) -> CheckResult:
     why = f"{value_text(_value(calls[0]))} came out of the queue {len(calls)} times."
-    return failed(why, *(told(call.last, f"{who(call)} received it") for call in calls[:MOST_SHOWN]))
+    return violated(why, *(operation_evidence(call.last, f"{who(call)} received it") for call in calls[:MOST_SHOWN]))
 
 
-def _reordered(enqueue: Call, dequeue: Call, later: Call, before: Call) -> Judgement:
+def _reordered(enqueue: Call, dequeue: Call, later: Call, before: Call) -> CheckResult:
     value, other = value_text(_value(enqueue)), value_text(_value(later))
     why = f"{other} came out of the queue before {value}, and was sent after it."
     first, second = (
-        told(call.last, f"{who(call)} received {each}") for call, each in ((before, other), (dequeue, value))
+        operation_evidence(call.last, f"{who(call)} received {each}")
+        for call, each in ((before, other), (dequeue, value))
     )
-    return failed(why, first, second)
+    return violated(why, first, second)

@@ -7,7 +7,7 @@ count already or not yet. A refusal is wrong if no balance between these bounds 
 from collections import defaultdict
 from typing import ClassVar, NamedTuple
 
-from chaosctl.checkers.check import Judgement, failed, legs_text, passed, seen, told
+from chaosctl.checkers.check import event_evidence, legs_text, operation_evidence
 from chaosctl.checkers.objects import who
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import NEVER, forgetful_nodes
@@ -23,6 +23,7 @@ from chaosctl.history.transactions import (
     option,
     transactions_of,
 )
+from chaosctl.verdict.result import CheckResult, passed, violated
 
 
 class RefusalsJustified:
@@ -34,7 +35,7 @@ class RefusalsJustified:
 
     needs: ClassVar[tuple[str, ...]] = ("f:transfer|buy",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, at the first refusal that no balance explains."""
         refusals = [
             event for event in events_of(recording, "decided") if event.fields.get("cause") == "business-refusal"
@@ -46,10 +47,10 @@ class RefusalsJustified:
             if asked and not any(_is_explained(recording, call, refusal.time) for call in asked):
                 call = asked[-1]
                 what = legs_text(LEGS[call.invoked.f](call.invoked.value))
-                return failed(
+                return violated(
                     f"{refusal.node} refused to move {what}, but the accounts allowed it.",
-                    told(call.invoked, f"{who(call)} asked {call.invoked.node} to move {what}"),
-                    seen(refusal, "refused this"),
+                    operation_evidence(call.invoked, f"{who(call)} asked {call.invoked.node} to move {what}"),
+                    event_evidence(refusal, "refused this"),
                 )
         return passed("Every refusal had a reason.", refused=len(refusals))
 

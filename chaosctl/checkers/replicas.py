@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from chaosctl.checkers.check import Evidence, Judgement, at, failed, passed, seen, told, unknown, value_text
+from chaosctl.checkers.check import at, event_evidence, operation_evidence, value_text
 from chaosctl.checkers.excuses import unfinished, were_down
 from chaosctl.checkers.objects import who
 from chaosctl.history.calls import Call, calls_of
@@ -20,6 +20,7 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import MessageRow
 from chaosctl.history.registers import final_values, kept_values, values_of
 from chaosctl.history.transactions import settled_by_ns
+from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
 
 FEWEST_COPIES = 2
 """One answer agrees with itself."""
@@ -30,7 +31,7 @@ class Convergence:
 
     needs: ClassVar[tuple[str, ...]] = ("f:read", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the final reads of every key."""
         calls = calls_of(recording)
         writes = [call.invoked.value for call in calls if call.invoked.f == "write"]
@@ -43,9 +44,9 @@ class Convergence:
         for copies in answers.values():
             if apart := next((call for call in copies if _value(call) != _value(copies[0])), None):
                 why = f"At the end, replicas differ: {_said(copies[0])}, {_said(apart)}."
-                return failed(why, _told(copies[0]), _told(apart))
+                return violated(why, _told(copies[0]), _told(apart))
             if is_register and not _are_written(copies[0], written):
-                return failed(
+                return violated(
                     f"No client wrote the value that all replicas have at the end: {_said(copies[0])}.",
                     _told(copies[0]),
                 )
@@ -53,7 +54,7 @@ class Convergence:
             copies for copies in answers.values() if len({call.invoked.node for call in copies}) >= FEWEST_COPIES
         ]
         if not compared:
-            return unknown("No key has final reads from two nodes.")
+            return untested("No key has final reads from two nodes.")
         return passed("At the end, all replicas were equal.", keys=len(compared))
 
 
@@ -72,7 +73,7 @@ def _said(call: Call) -> str:
 
 def _told(call: Call) -> Any:
     assert call.completed is not None, "only a call that ended has an answer"
-    return told(call.completed, _said(call))
+    return operation_evidence(call.completed, _said(call))
 
 
 # Acknowledged updates are there in the end, and what was removed stays removed (for stores that promise it).
@@ -96,24 +97,24 @@ class NoLostUpdate:
 
     needs: ClassVar[tuple[str, ...]] = ("f:read", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the final reads."""
         calls = calls_of(recording)
         finals = [call for call in calls if call.invoked.final and call.invoked.f == "read" and call.outcome == "ok"]
         acked = [call for call in calls if call.outcome == "ok" and call.invoked.f in ("add", "increment", "write")]
         if not finals:
-            return unknown("No final read was answered.")
+            return untested("No final read was answered.")
         if not acked:
-            return unknown("No update was acknowledged.")
+            return untested("No update was acknowledged.")
         if any(call.invoked.f == "write" for call in acked) and not events_of(recording, "replaced"):
-            return unknown("The store does not report which values a write replaced.")
+            return untested("The store does not report which values a write replaced.")
         lost = [*_lost_elements(calls, finals), *_lost_writes(recording, acked), *_wrong_sums(calls, finals)]
         if lost and (down := down_at(recording, recording.declared.end_ns)):
-            return unknown(f"{were_down(down)}, and may have the missing updates.")
+            return untested(f"{were_down(down)}, and may have the missing updates.")
         if lost:
             _, why = lost[0]
-            shown = [told(each.last, text) for each, text in lost[:MOST_SHOWN]]
-            return failed(
+            shown = [operation_evidence(each.last, text) for each, text in lost[:MOST_SHOWN]]
+            return violated(
                 f"{why}. {len(lost) - 1} more updates are missing." if len(lost) > 1 else f"{why}.",
                 *shown,
                 lost=len(lost),
@@ -126,7 +127,7 @@ class NoResurrection:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:remove", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the final reads."""
         calls = calls_of(recording)
         added = Counter(key_of(call.invoked.value) for call in calls if call.invoked.f == "add")
@@ -137,15 +138,18 @@ class NoResurrection:
         }
         finals = [call for call in calls if call.invoked.final and call.invoked.f == "read" and call.outcome == "ok"]
         if not removed or not finals:
-            return unknown("No removal could be compared with a final read.")
+            return untested("No removal could be compared with a final read.")
         for read in finals:
             key, elements = read.result
             for element in elements or ():
                 if remove := removed.get(key_of([key, element])):
                     what = f"{who(remove)} removed {value_text(element)} from key {value_text(key)}"
                     why = f"{what}, but {read.invoked.node} returned it."
-                    gone, back = told(remove.last, "the removal was acknowledged"), told(read.last, f"{_where(read)}")
-                    return failed(why, gone, back)
+                    gone, back = (
+                        operation_evidence(remove.last, "the removal was acknowledged"),
+                        operation_evidence(read.last, f"{_where(read)}"),
+                    )
+                    return violated(why, gone, back)
         return passed("No removed element came back.", removals=len(removed))
 
 
@@ -154,7 +158,7 @@ class HintsDelivered:
 
     needs: ClassVar[tuple[str, ...]] = ("messages", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the hints that were confirmed. A hint may be delivered before that."""
         delivered = events_of(recording, "handed_back")
         last = {(event.node, event.fields["home"], str(event.fields["key"])): event.time for event in delivered}
@@ -164,10 +168,10 @@ class HintsDelivered:
             node, replica, key = hint.dest, body["home"], str(body["key"]).removeprefix("key/")
             if last.get((node, replica, key), -1) < hint.time:
                 if excuse := unfinished(recording) or _next_attempt(recording):
-                    return unknown(f"{node} has not delivered all writes that {replica} missed, but {excuse}.")
+                    return untested(f"{node} has not delivered all writes that {replica} missed, but {excuse}.")
                 why = f"{node} confirmed that it keeps a write of key {key} for {replica}, but never delivered it."
                 text = f"{node} received the write {at(hint.time)}"
-                return failed(why, Evidence(text, messages=(hint.id,), time_ns=hint.time))
+                return violated(why, Evidence(text, messages=(hint.id,), time_ns=hint.time))
         return passed("Every write that a node kept for another one was delivered.", hints=len(hints))
 
 
@@ -200,7 +204,7 @@ class DiscardedForGood:
 
     needs: ClassVar[tuple[str, ...]] = ("operations",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, at the first that came back."""
         return (
             _old_version(recording)
@@ -209,7 +213,7 @@ class DiscardedForGood:
         )
 
 
-def _old_version(recording: Recording) -> Judgement | None:
+def _old_version(recording: Recording) -> CheckResult | None:
     """Return a conviction if a replica returned to an old version. After a restart, it may lack the last ones."""
     held: defaultdict[tuple[str, int, str], list[Any]] = defaultdict(list)
     for event in events_of(recording, "stored"):
@@ -217,13 +221,13 @@ def _old_version(recording: Recording) -> Judgement | None:
         versions = held[event.node, incarnation_of(event), key]
         if version in versions[:-1]:
             why = f"{event.node} returned to a version of key {key} that it had replaced."
-            return failed(why, seen(event, f"stored version {value_text(version)} again"))
+            return violated(why, event_evidence(event, f"stored version {value_text(version)} again"))
         if version not in versions:
             versions.append(version)
     return None
 
 
-def _discarded_write(recording: Recording) -> Judgement | None:
+def _discarded_write(recording: Recording) -> CheckResult | None:
     """Return a conviction if a read began after a write was discarded, and returned it.
 
     The write may be done again if another node has got a copy of the request.
@@ -235,7 +239,7 @@ def _discarded_write(recording: Recording) -> Judgement | None:
         for read in calls_of(recording, "read"):
             if read.invoked.time > event.time and read.result and key_of([str(read.result[0]), read.result[1]]) in gone:
                 why = f"{event.node} had discarded a write, but {_where(read)}."
-                return failed(why, seen(event, "discarded it"), told(read.last, _where(read)))
+                return violated(why, event_evidence(event, "discarded it"), operation_evidence(read.last, _where(read)))
     return None
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any, ClassVar
 
-from chaosctl.checkers.check import Evidence, Judgement, Verdict, count_text, failed, passed, told, unknown
+from chaosctl.checkers.check import count_text, operation_evidence
 from chaosctl.checkers.linearizable_models import Model
 from chaosctl.checkers.linearizable_search import decide
 from chaosctl.checkers.objects import (
@@ -28,6 +28,7 @@ from chaosctl.checkers.objects import (
 )
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.result import CheckResult, Evidence, Verdict, passed, untested, violated
 
 BUDGET = 300_000
 """Configurations that are looked at: how far each process is, and what every object holds."""
@@ -50,16 +51,16 @@ class Sequential:
     def __init__(self, model: Model | None = None) -> None:
         self._model = model
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; unknown where the search ran out of its budget."""
         calls = calls_of(recording)
         model = self._model or model_of(calls)
         if model is None:
-            return unknown(
+            return untested(
                 f"chaosctl has no model for these operations: {', '.join(sorted({call.invoked.f for call in calls}))}."
             )
         if all(call.outcome != "ok" for call in calls):
-            return unknown("No operation succeeded.")
+            return untested("No operation succeeded.")
         objects = objects_of(calls, model)
         models = models_of(objects, model, recording.declared)
         steps = {key: steps_of(of, model) for key, of in objects.items()}
@@ -70,7 +71,7 @@ class Sequential:
         else:
             found = _judge(objects, models, compared)
         if found.valid is Verdict.PASS and not compared:
-            return unknown(why_nothing_compared(model), operations=len(calls))
+            return untested(why_nothing_compared(model), operations=len(calls))
         return found
 
 
@@ -142,12 +143,12 @@ class _Search:
                 yield turn.call.invoked.index, after, (*states[: turn.place], left, *states[turn.place + 1 :])
 
 
-def _judge(objects: Objects, models: dict[Any, Model], compared: int) -> Judgement:
+def _judge(objects: Objects, models: dict[Any, Model], compared: int) -> CheckResult:
     search = _Search(objects, models)
     is_sequential = search.run()
     count = sum(map(len, search.lanes))
     if is_sequential is None:
-        return unknown(
+        return untested(
             f"The search for a valid order was too large (more than {BUDGET} configurations).", operations=count
         )
     if is_sequential:
@@ -158,9 +159,9 @@ def _judge(objects: Objects, models: dict[Any, Model], compared: int) -> Judgeme
     for lane, at in zip(search.lanes, search.furthest, strict=True):
         if at < len(lane):
             call = lane[at].call
-            evidence.append(told(call.last, f"{call_text(call)}, which fits no order"))
+            evidence.append(operation_evidence(call.last, f"{call_text(call)}, which fits no order"))
     why = f"No order of all {count} operations keeps the order of each process and explains every answer."
-    return failed(why, *evidence[: MOST_SHOWN + 1], operations=count)
+    return violated(why, *evidence[: MOST_SHOWN + 1], operations=count)
 
 
 def _lanes_of(objects: Objects, model: Model, moves: Moves) -> list[list[_Turn]]:

@@ -11,12 +11,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, NamedTuple
 
-from chaosctl.checkers.check import Judgement, count_text, failed, passed, told, unknown
+from chaosctl.checkers.check import count_text, operation_evidence
 from chaosctl.checkers.linearizable_models import KeyValue, Model, Register
 from chaosctl.checkers.objects import call_text, has_keys
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.result import CheckResult, passed, untested, violated
 
 READS, WRITES = ("read", "get"), ("write", "put", "cas")
 
@@ -82,10 +83,10 @@ class SessionGuarantee:
     def __init__(self, model: Model | None = None) -> None:
         self._model = model
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; unknown where no read had anything to be held against."""
         if self._model is not None and not isinstance(self._model, Register | KeyValue):
-            return unknown("Session guarantees are only checked for registers and key-value stores.")
+            return untested("Session guarantees are only checked for registers and key-value stores.")
         sessions, ambiguous = _sessions_of(recording, self._model or Register())
         held = 0
         for broken in self.find(sessions):
@@ -95,9 +96,11 @@ class SessionGuarantee:
             shown = (*broken.because, broken.read)
             keys = [_split(call.invoked.value, broken.is_keyed)[0] for call in shown]
             texts = map(call_text, shown, keys)
-            return failed(broken.why, *(told(call.last, text) for call, text in zip(shown, texts, strict=True)))
+            return violated(
+                broken.why, *(operation_evidence(call.last, text) for call, text in zip(shown, texts, strict=True))
+            )
         if not held:
-            return unknown("Nothing was compared: no read came after anything that it had to show.")
+            return untested("Nothing was compared: no read came after anything that it had to show.")
         return passed(f"{count_text(held, 'read')} compared: {self.promise}.", reads=held, ambiguous=ambiguous)
 
     def find(self, sessions: list[list[Access]]) -> Iterator[Broken | None]:

@@ -9,12 +9,13 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import ClassVar
 
-from chaosctl.checkers.check import Evidence, Judgement, count_text, failed, passed, seen, told, unknown
+from chaosctl.checkers.check import count_text, event_evidence, operation_evidence
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import events_of
 from chaosctl.history.levels import levels_of, was_so
 from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import option
+from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
 
 SLACK = 1.1
 """Soft state may be told for so many times its `expiry`: clocks may drift by a tenth (the pattern's model)."""
@@ -54,21 +55,21 @@ class OrdersKept:
 
     needs: ClassVar[tuple[str, ...]] = ("f:books", "ok:order", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, at the first order that is missing."""
         books = Audit(recording).of("books")
         if not books:
-            return unknown("No storefront returned its final list of orders.")
+            return untested("No storefront returned its final list of orders.")
         taken = answered(recording, "order")
         for book in books:
             listed = {(number, item) for number, item, _status in book.result}
             lost = [call for call in taken if (call.result["number"], call.result["item"]) not in listed]
             if lost:
                 number = lost[0].result["number"]
-                return failed(
+                return violated(
                     f"{len(lost)} of {len(taken)} acknowledged orders are lost, first order {number}.",
-                    told(lost[0].last, f"{lost[0].last.node} acknowledged order {number}"),
-                    told(book.last, f"{book.last.node} listed {len(listed)} orders without it"),
+                    operation_evidence(lost[0].last, f"{lost[0].last.node} acknowledged order {number}"),
+                    operation_evidence(book.last, f"{book.last.node} listed {len(listed)} orders without it"),
                     lost=len(lost),
                 )
         return passed("Every storefront lists all acknowledged orders.", orders=len(taken))
@@ -79,14 +80,14 @@ class OrdersSettled:
 
     needs: ClassVar[tuple[str, ...]] = WHOLE
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, at the first disagreement."""
         audit = Audit(recording)
         if audit.missing:
-            return unknown(f"Some final reads did not succeed: {audit.missing}.")
+            return untested(f"Some final reads did not succeed: {audit.missing}.")
         problem = next(self._problems(audit), None)
         if problem is not None:
-            return failed(problem[0], *problem[1])
+            return violated(problem[0], *problem[1])
         orders = {number for book in audit.of("books") for number, *_ in book.result}
         return passed("All parts agree on every order.", orders=len(orders), sold=len(audit.sold))
 
@@ -97,27 +98,31 @@ class OrdersSettled:
         for book in books:
             node, statuses = book.last.node, {number: status for number, _item, status in book.result}
             for number, status in statuses.items():
-                said = told(book.last, f"{node} listed order {number} as {status}")
+                said = operation_evidence(book.last, f"{node} listed order {number} as {status}")
                 if status not in ("filled", "refused"):
                     yield f"At the end, order {number} is still {status}.", (said,)
                 for part, word in ((sold, "sold"), (charged, "charged")):
                     if status == "filled" and number not in part:
                         yield f"Order {number} is filled, but was not {word}.", (said,)
                     if status == "refused" and number in part:
-                        by = told(part[number].last, f"{part[number].last.node} has {word} it")
+                        by = operation_evidence(part[number].last, f"{part[number].last.node} has {word} it")
                         yield f"Order {number} is refused, but was {word}.", (said, by)
             for other_book in books:
                 missed = {number for number, *_ in other_book.result} - statuses.keys()
                 if missed:
                     number, other = min(missed), other_book.last.node
-                    said = told(other_book.last, f"{other} listed order {number}")
+                    said = operation_evidence(other_book.last, f"{other} listed order {number}")
                     yield f"{other} lists order {number}, but {node} does not.", (said,)
         yield from _refused_in_stock(audit.recording)
         listed = {number for book in books for number, *_ in book.result}
         for number in sorted((sold.keys() | charged.keys()) - listed):
             yield (
                 f"Order {number} was sold or charged, but no storefront lists it.",
-                (told((sold.get(number) or charged[number]).last, f"order {number} was sold or charged"),),
+                (
+                    operation_evidence(
+                        (sold.get(number) or charged[number]).last, f"order {number} was sold or charged"
+                    ),
+                ),
             )
 
 
@@ -136,8 +141,8 @@ def _refused_in_stock(recording: Recording) -> Iterator[tuple[str, tuple[Evidenc
                 yield (
                     f"Order {number} was refused, but {stock} had {count_text(last.left, 'unit')} of item {item}.",
                     (
-                        seen(last.event, f"had {count_text(last.left, 'unit')}"),
-                        seen(refusal, f"refused order {number}"),
+                        event_evidence(last.event, f"had {count_text(last.left, 'unit')}"),
+                        event_evidence(refusal, f"refused order {number}"),
                     ),
                 )
 
@@ -147,17 +152,21 @@ class SoldOnce:
 
     needs: ClassVar[tuple[str, ...]] = ("f:sales",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, at the first that was."""
         audit = Audit(recording)
         tellers = [("sold", [(number, call) for number, _item, call in audit.sold]), ("charged", audit.charged)]
         for word, told_by in tellers:
             number, times = next(iter(Counter(number for number, _call in told_by).most_common(1)), (0, 0))
             if times > 1:
-                evidence = (told(call.last, f"{call.last.node} {word} order {n}") for n, call in told_by if n == number)
-                return failed(f"Order {number} was {word} {times} times.", *evidence, times=times)
+                evidence = (
+                    operation_evidence(call.last, f"{call.last.node} {word} order {n}")
+                    for n, call in told_by
+                    if n == number
+                )
+                return violated(f"Order {number} was {word} {times} times.", *evidence, times=times)
         if not audit.sold:
-            return unknown("No item was sold.")
+            return untested("No item was sold.")
         return passed("No order was sold or charged twice.", sold=len(audit.sold))
 
 
@@ -166,22 +175,22 @@ class NeverOversold:
 
     needs: ClassVar[tuple[str, ...]] = ("f:sales",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         units, audit = option(recording, "units"), Audit(recording)
         if units is None or not audit.sold:
-            return unknown(
+            return untested(
                 "No item was sold." if units is not None else "The number of units in stock is not declared."
             )
         for item, count in Counter(item for _number, item, _call in audit.sold).items():
             if count > units:
                 sellers = Counter(call.last.node for _number, sold, call in audit.sold if sold == item)
                 evidence = (
-                    told(call.last, f"{call.last.node} sold {sellers[call.last.node]} of item {item}")
+                    operation_evidence(call.last, f"{call.last.node} sold {sellers[call.last.node]} of item {item}")
                     for call in audit.of("sales")
                     if sellers[call.last.node]
                 )
-                return failed(
+                return violated(
                     f"{count} units of item {item} were sold, but only {units} existed.",
                     *evidence,
                     oversold=count - units,
@@ -194,11 +203,11 @@ class SoftStateBounded:
 
     needs: ClassVar[tuple[str, ...]] = ("events:stocked", "ok:browse")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, at the first answer that is too old, or never was true."""
         expiry = recording.declared.options.get("expiry")
         if not isinstance(expiry, int | float):
-            return unknown("The allowed age (expiry) is not declared.")
+            return untested("The allowed age (expiry) is not declared.")
         levels = levels_of(recording)
         answers = answered(recording, "browse")
         for call in answers:
@@ -207,7 +216,7 @@ class SoftStateBounded:
                 shown = levels.get((stock, call.result["item"]), [])
                 if not was_so(shown, left, since, call.last.time):
                     text = f"{call.last.node} told a client that {stock} has {left} units of item {call.result['item']}"
-                    last = [seen(level.event, "had fewer units") for level in shown if level.left < left][:1]
+                    last = [event_evidence(level.event, "had fewer units") for level in shown if level.left < left][:1]
                     why = f"{text}, but this was not true at any time in the last {expiry:g} s."
-                    return failed(why, told(call.last, text), *last, answers=len(answers))
+                    return violated(why, operation_evidence(call.last, text), *last, answers=len(answers))
         return passed(f"No answer was older than {expiry:g} s.", answers=len(answers))

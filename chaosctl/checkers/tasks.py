@@ -5,13 +5,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import ClassVar
 
-from chaosctl.checkers.check import Evidence, Judgement, failed, passed, seen, told, unknown
+from chaosctl.checkers.check import event_evidence, operation_evidence
 from chaosctl.checkers.excuses import were_down
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.downtimes import down_at
 from chaosctl.history.events import by_node, events_of, term_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
+from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
 
 MANUAL = "manual"
 
@@ -21,18 +22,20 @@ class NoTaskLost:
 
     needs: ClassVar[tuple[str, ...]] = ("f:task", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; of several audits each must have all."""
         audits, done = answered(recording, "audit", final=True), set[str]()
         if not audits:
-            return unknown("No final audit was answered.")
+            return untested("No final audit was answered.")
         taken_on: dict[str, Evidence] = {}
         for event in events_of(recording, "accepted"):
             if "task" in event.fields:
-                taken_on.setdefault(str(event.fields["task"]), seen(event, f"accepted task {event.fields['task']}"))
+                taken_on.setdefault(
+                    str(event.fields["task"]), event_evidence(event, f"accepted task {event.fields['task']}")
+                )
         for call in answered(recording, "task"):
             done.add(str(call.invoked.value))
-            taken_on[str(call.invoked.value)] = told(call.last, f"task {call.invoked.value} was answered")
+            taken_on[str(call.invoked.value)] = operation_evidence(call.last, f"task {call.invoked.value} was answered")
         for audit in audits:
             missing = [task for task in taken_on if task not in audit.result]
             if not missing:
@@ -40,12 +43,14 @@ class NoTaskLost:
             worst = next((task for task in missing if task in done), missing[0])
             down = down_at(recording, recording.declared.end_ns)
             if worst not in done and down:
-                return unknown(f"{were_down(down)}, and may have task {worst}.")
+                return untested(f"{were_down(down)}, and may have task {worst}.")
             why = (
                 f"Task {worst} was {'answered' if worst in done else 'accepted'}, but the final audit does not list it."
             )
-            listed = told(audit.last, f"the final audit through {audit.invoked.node} listed {len(audit.result)} tasks")
-            return failed(why, taken_on[worst], listed, lost=len(missing))
+            listed = operation_evidence(
+                audit.last, f"the final audit through {audit.invoked.node} listed {len(audit.result)} tasks"
+            )
+            return violated(why, taken_on[worst], listed, lost=len(missing))
         return passed("At the end, every accepted task was done.", tasks=len(taken_on))
 
 
@@ -54,15 +59,15 @@ class OneEffectATask:
 
     needs: ClassVar[tuple[str, ...]] = ("f:task",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         counted: dict[str, tuple[str, Evidence]] = {}
         for task, run, evidence in _runs(recording):
             first_run, first = counted.setdefault(task, (run, evidence))
             if first_run != run:
-                return failed(f"Task {task} took effect twice: runs {first_run} and {run}.", first, evidence)
+                return violated(f"Task {task} took effect twice: runs {first_run} and {run}.", first, evidence)
         if not counted:
-            return unknown("No task was done.")
+            return untested("No task was done.")
         return passed("No task took effect twice.", tasks=len(counted), started=len(events_of(recording, "started")))
 
 
@@ -71,7 +76,7 @@ class Obedience:
 
     needs: ClassVar[tuple[str, ...]] = ("events:started",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         acts = events_of(recording, "obeyed", "started")
         for node, emitted in by_node(acts).items():
@@ -82,8 +87,8 @@ class Obedience:
                     why = (
                         f"{node} started a task of epoch {epoch} after it had followed epoch {highest.fields['epoch']}."
                     )
-                    began = seen(event, f"started task {event.fields['task']} of epoch {epoch}")
-                    return failed(why, seen(highest, f"followed epoch {highest.fields['epoch']}"), began)
+                    began = event_evidence(event, f"started task {event.fields['task']} of epoch {epoch}")
+                    return violated(why, event_evidence(highest, f"followed epoch {highest.fields['epoch']}"), began)
                 if highest is None or epoch > int(highest.fields["epoch"]):
                     highest = event
         return passed("No worker ran a task of an old leader.", acts=len(acts))
@@ -94,7 +99,7 @@ class ManualMeansManual:
 
     needs: ClassVar[tuple[str, ...]] = ("operations",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         if recording.declared.options.get("switch") != MANUAL:
             return passed("Nodes may take over automatically in this experiment.")
@@ -109,9 +114,9 @@ class ManualMeansManual:
             order = next((order for order in orders if order[1] == event.node and order[0] <= event.time), None)
             if order is None:
                 epoch = event.fields["epoch"]
-                return failed(
+                return violated(
                     f"{event.node} became leader, but no operator had promoted it.",
-                    seen(event, f"became leader of epoch {epoch}"),
+                    event_evidence(event, f"became leader of epoch {epoch}"),
                 )
             orders.remove(order)
         return passed("No node became leader unless an operator had promoted it.", promoted=len(promoted))
@@ -122,7 +127,7 @@ class OneLeaderServes:
 
     needs: ClassVar[tuple[str, ...]] = ("events:finished", "ok:task")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording, in the clients' order: that of events between nodes proves nothing."""
         served = _served(recording)
         handed_in = Counter(row.value for row in recording.operations if row.f == "task" and row.type == "invoke")
@@ -138,7 +143,7 @@ class OneLeaderServes:
             if highest is not None and is_new and each.epoch < highest.epoch:
                 earlier = f"{highest.credit.node} had completed one of epoch {highest.epoch}"
                 why = f"{each.credit.node} completed a task of epoch {each.epoch} after {earlier}."
-                return failed(why, *highest.told(), *each.told())
+                return violated(why, *highest.evidence(), *each.evidence())
         return passed("No old leader completed a task.", served=len(served))
 
 
@@ -147,7 +152,7 @@ class RecoveryPoint:
 
     needs: ClassVar[tuple[str, ...]] = ("events:serving", "f:task")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; it counts, for a leader need not list what it has."""
         answers = sorted((call.last for call in answered(recording, "task")), key=lambda row: row.time)
         begun = events_of(recording, "serving")
@@ -156,9 +161,13 @@ class RecoveryPoint:
             done, told_of = int(event.fields["done"]), len({int(row.value["task"]) for row in before})
             if done < told_of:
                 why = f"New leader {event.node} knew {done} completed tasks, but clients had answers for {told_of}."
-                serves = seen(event, f"began to lead epoch {event.fields['epoch']} with {done} completed tasks")
-                newest = told(before[-1], f"task {before[-1].value['task']} was answered, the newest of {told_of},")
-                return failed(why, newest, serves, lost=told_of - done)
+                serves = event_evidence(
+                    event, f"began to lead epoch {event.fields['epoch']} with {done} completed tasks"
+                )
+                newest = operation_evidence(
+                    before[-1], f"task {before[-1].value['task']} was answered, the newest of {told_of},"
+                )
+                return violated(why, newest, serves, lost=told_of - done)
         return passed("Every new leader knew all answered tasks.", served=len(begun))
 
 
@@ -174,11 +183,15 @@ class Served:
         """Return the epoch in which it was credited."""
         return term_of(self.credit)
 
-    def told(self) -> tuple[Evidence, Evidence, Evidence]:
+    def evidence(self) -> tuple[Evidence, Evidence, Evidence]:
         """Return all of it as evidence."""
         task = self.call.invoked.value
-        credited = seen(self.credit, f"completed it in epoch {self.epoch}")
-        return told(self.call.invoked, f"a client sent task {task}"), credited, told(self.call.last, "it was answered")
+        credited = event_evidence(self.credit, f"completed it in epoch {self.epoch}")
+        return (
+            operation_evidence(self.call.invoked, f"a client sent task {task}"),
+            credited,
+            operation_evidence(self.call.last, "it was answered"),
+        )
 
 
 def _served(recording: Recording) -> list[Served]:
@@ -198,10 +211,14 @@ def _runs(recording: Recording) -> Iterator[tuple[str, str, Evidence]]:
     """Yield every statement that a run of a task counts: (task, run, who says so)."""
     for event in events_of(recording, "finished"):
         task, run = str(event.fields["task"]), str(event.fields["run"])
-        yield task, run, seen(event, f"counted run {run} of task {task}")
+        yield task, run, event_evidence(event, f"counted run {run} of task {task}")
     for call in answered(recording, "task"):
         task, run = str(call.invoked.value), str(call.result["run"])
-        yield task, run, told(call.last, f"the client of task {task} received the result of run {run}")
+        yield task, run, operation_evidence(call.last, f"the client of task {task} received the result of run {run}")
     for call in answered(recording, "audit", final=True):
         for task, run in call.result.items():
-            yield task, run, told(call.last, f"the final audit through {call.invoked.node} listed run {run}")
+            yield (
+                task,
+                run,
+                operation_evidence(call.last, f"the final audit through {call.invoked.node} listed run {run}"),
+            )

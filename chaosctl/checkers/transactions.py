@@ -12,7 +12,7 @@ from typing import ClassVar
 
 from msgspec.structs import replace
 
-from chaosctl.checkers.check import Evidence, Judgement, audited, failed, passed, seen, unknown
+from chaosctl.checkers.check import audited, event_evidence
 from chaosctl.checkers.excuses import unfinished, were_down
 from chaosctl.history.downtimes import down_at, forgetful_nodes
 from chaosctl.history.events import by_node, events_of
@@ -28,6 +28,7 @@ from chaosctl.history.transactions import (
     transactions_of,
     transfer_of,
 )
+from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
 
 WORDS = {"prepared": "prepared", "voted_no": "voted no on", "committed": "committed", "aborted": "aborted"}
 
@@ -40,7 +41,7 @@ class AtomicCommit:
 
     needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         transactions = transactions_of(recording).values()
         settled_ns = settled_by_ns(recording)
@@ -49,12 +50,14 @@ class AtomicCommit:
         for transaction in transactions:
             if (pair := _conflict(transaction)) is not None:
                 nodes = f"{pair[0].node} committed {transaction.gid}, but {pair[1].node} {WORDS[pair[1].event]} it."
-                failure = failed(nodes, *(_told(event) for event in pair))
+                failure = violated(nodes, *(_told(event) for event in pair))
                 return replace(failure, is_safety=not impatient)  # An operator who waits no longer may decide wrongly.
             if (pair := _reversal(transaction, forgetful)) is not None:
                 first, second = (event.fields["decision"] for event in pair)
                 why = f"{pair[0].node} decided {first} on {transaction.gid}, and then {second}."
-                failure = failed(why, *(seen(event, f"decided {event.fields['decision']}") for event in pair))
+                failure = violated(
+                    why, *(event_evidence(event, f"decided {event.fields['decision']}") for event in pair)
+                )
                 return replace(failure, is_safety=not impatient)
         doubtful, dead = "", dead_letters(recording)
         for transaction in transactions:
@@ -67,10 +70,10 @@ class AtomicCommit:
                 else:
                     return _half(transaction, missing)
         if doubtful:
-            return unknown(doubtful)
+            return untested(doubtful)
         committed = sum(1 for transaction in transactions if transaction.all("committed"))
         if not committed:
-            return unknown("No transaction was committed.", transactions=len(transactions))
+            return untested("No transaction was committed.", transactions=len(transactions))
         return passed(
             "Every transaction had the same outcome on all participants.",
             transactions=len(transactions),
@@ -83,7 +86,7 @@ class SingleEffect:
 
     needs: ClassVar[tuple[str, ...]] = ("events:committed",)
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; with final audits: the balances are what the commits made of them."""
         branches = [one for each in transactions_of(recording).values() for one in each.branches.values()]
         forgetful = forgetful_nodes(recording)
@@ -92,16 +95,16 @@ class SingleEffect:
             if len(twice := branch.all("committed")[:2]) > 1:
                 why = f"{branch.node} committed {transaction_text(twice[0].fields['gid'])} twice."
                 if branch.node not in forgetful:
-                    return failed(why, *(_told(event) for event in twice))
+                    return violated(why, *(_told(event) for event in twice))
                 doubtful = f"{why} But its disk may have lost the first commit."
         for match in matches_of(recording):
             if match.included is None and match.is_certain:
-                return failed(
+                return violated(
                     f"The commits of {match.audit.node} do not explain its final balances.", *_difference(match)
                 )
         commits = sum(len(branch.all("committed")) for branch in branches)
         return (
-            unknown(doubtful)
+            untested(doubtful)
             if doubtful
             else passed("No transaction was committed twice on one node.", commits=commits)
         )
@@ -112,7 +115,7 @@ class NothingInDoubt:
 
     needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording: what was prepared before the grace period is over at its end."""
         settled_ns, end_ns = settled_by_ns(recording), recording.declared.end_ns
         branches = [branch for one in transactions_of(recording).values() for branch in one.branches.values()]
@@ -122,11 +125,11 @@ class NothingInDoubt:
         if not stuck:
             return passed("At the end, no transaction was in doubt.", **counts)
         if down := down_at(recording, end_ns):
-            return unknown(f"{were_down(down)}, and other nodes may wait for it.", **counts)
+            return untested(f"{were_down(down)}, and other nodes may wait for it.", **counts)
         oldest = min(stuck, key=lambda branch: branch.last.time)
         seconds = (end_ns - oldest.last.time) / 1e9
         why = f"{oldest.node} was still in doubt about {oldest.last.fields['gid']} at the end, after {seconds:.3f} s."
-        return failed(why, _told(oldest.last), **counts)
+        return violated(why, _told(oldest.last), **counts)
 
 
 class NothingReserved:
@@ -134,7 +137,7 @@ class NothingReserved:
 
     needs: ClassVar[tuple[str, ...]] = ("events:frozen", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; it can't tell where something is in doubt, or went on after an audit."""
         events = events_of(recording, "frozen", "prepared", "committed", "aborted")
         newest = {event.node: event for event in events}  # In the order of reading: a durable one is told when it is.
@@ -147,14 +150,14 @@ class NothingReserved:
         last = [event for node, event in newest.items() if event.event == "frozen" and node not in in_doubt]
         left = [event for event in last if event.fields["accounts"]]
         if not last:
-            return unknown("During every audit, a transaction was in doubt.")
+            return untested("During every audit, a transaction was in doubt.")
         if not left:
             return passed("At the end, no money was reserved.", audits=len(last))
         if forgetful := forgetful_nodes(recording):
-            return unknown(f"Money is still reserved, but the disk of {', '.join(sorted(forgetful))} lost data.")
+            return untested(f"Money is still reserved, but the disk of {', '.join(sorted(forgetful))} lost data.")
         accounts = ", ".join(f"{amount} of {account}" for account, amount in left[0].fields["accounts"].items())
         why = f"At the end, {left[0].node} still reserves {accounts}, but no transaction needs it."
-        return failed(why, seen(left[0], f"still had {accounts} reserved"), left=len(left))
+        return violated(why, event_evidence(left[0], f"still had {accounts} reserved"), left=len(left))
 
 
 def transaction_text(gid: str) -> str:
@@ -162,14 +165,14 @@ def transaction_text(gid: str) -> str:
     return f"the compensation of {transfer_of(gid)}" if gid.endswith("/back") else gid
 
 
-def _half(transaction: Transaction, missing: list[str]) -> Judgement:
+def _half(transaction: Transaction, missing: list[str]) -> CheckResult:
     """Return the conviction of a transaction that some committed and others never did, though they had the time."""
     first = transaction.all("committed")[0]
     left = (transaction.branches[node].last for node in missing if node in transaction.branches)
     silent = [node for node in missing if node not in transaction.branches]
     never = [Evidence(f"{' and '.join(silent)} reported nothing about {transaction.gid}")] if silent else []
     why = f"{first.node} committed {transaction.gid}, but {' and '.join(missing)} did not."
-    return failed(why, _told(first), *(_told(event) for event in left), *never)
+    return violated(why, _told(first), *(_told(event) for event in left), *never)
 
 
 def _conflict(transaction: Transaction) -> tuple[Event, Event] | None:
@@ -208,7 +211,7 @@ def _is_refused(branch: Branch) -> bool:
 
 
 def _told(event: Event) -> Evidence:
-    return seen(event, f"{WORDS[event.event]} {transaction_text(event.fields['gid'])}")
+    return event_evidence(event, f"{WORDS[event.event]} {transaction_text(event.fields['gid'])}")
 
 
 # States of transactions and messages: on each node they only move forward, along what the pattern declares.
@@ -234,14 +237,14 @@ class MonotoneStates:
 
     needs: ClassVar[tuple[str, ...]] = ()
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         order = recording.declared.states
         if not order:
-            return unknown("The pattern does not declare an order of states.")
+            return untested("The pattern does not declare an order of states.")
         histories, forgetful = _histories(recording), forgetful_nodes(recording)
         if not histories:
-            return unknown("No node reported the state of a transaction or message.")
+            return untested("No node reported the state of a transaction or message.")
         doubtful = ""
         for (node, subject), said in histories.items():
             if (pair := _step_back(said, order)) is not None:
@@ -249,10 +252,12 @@ class MonotoneStates:
                 first, then = _words(earlier), _words(later)
                 why = f"{node} reported {subject} as {first}{' twice' if first == then else f', and later as {then}'}."
                 if node not in forgetful:
-                    return failed(why, *(seen(event, f"reported {subject} as {_words(event)}") for event in pair))
+                    return violated(
+                        why, *(event_evidence(event, f"reported {subject} as {_words(event)}") for event in pair)
+                    )
                 doubtful = f"{why} But its disk may have lost the first."
         if doubtful:
-            return unknown(doubtful)
+            return untested(doubtful)
         return passed("No reported state went back.", histories=len(histories))
 
 
@@ -312,7 +317,7 @@ class HeuristicsTold:
 
     needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; what nobody decided to commit is aborted (presumed abort)."""
         decided = _by_branch(recording, "heuristic_decision")
         told = _by_branch(recording, "heuristic_mixed")
@@ -327,17 +332,19 @@ class HeuristicsTold:
             why = "Nodes reported every wrong heuristic decision." if decided else "No node decided heuristically."
             return passed(why, **counts)
         if forgetful := forgetful_nodes(recording):
-            return unknown(f"The disk of {', '.join(sorted(forgetful))} lost data.", **counts)
+            return untested(f"The disk of {', '.join(sorted(forgetful))} lost data.", **counts)
         if false:
             why = f"{false[0].node} reported damage to {false[0].fields['gid']}, but its decision was right."
-            return failed(why, seen(false[0], f"reported damage to {false[0].fields['gid']}"), **counts)
+            return violated(why, event_evidence(false[0], f"reported damage to {false[0].fields['gid']}"), **counts)
         if excuse := unfinished(recording):
-            return unknown(
+            return untested(
                 f"{missed[0].node} does not know how {missed[0].fields['gid']} ended, but {excuse}.", **counts
             )
         text = f"decided {missed[0].fields['decision']} on {missed[0].fields['gid']}"
-        return failed(
-            f"{missed[0].node} {text}. This was wrong, and it never reported that.", seen(missed[0], text), **counts
+        return violated(
+            f"{missed[0].node} {text}. This was wrong, and it never reported that.",
+            event_evidence(missed[0], text),
+            **counts,
         )
 
 

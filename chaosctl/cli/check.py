@@ -107,12 +107,12 @@ def judge_again(folder: Path) -> "StoredRun":
     from msgspec.structs import replace  # noqa: PLC0415
 
     from chaosctl.catalogue import catalogue, load_pattern, load_workload  # noqa: PLC0415
-    from chaosctl.checkers.verdict import judge  # noqa: PLC0415
     from chaosctl.experiment.load import load_file  # noqa: PLC0415
     from chaosctl.history.findings import Measured  # noqa: PLC0415
     from chaosctl.history.folder import EXPERIMENT, read_run  # noqa: PLC0415
     from chaosctl.metrics import measure_all  # noqa: PLC0415
     from chaosctl.runner.plan import make_plan  # noqa: PLC0415
+    from chaosctl.verdict.decide import judge  # noqa: PLC0415
 
     run = read_run(folder)
     experiment = load_file(folder / EXPERIMENT, catalogue())

@@ -10,7 +10,7 @@ import msgspec
 import typer
 
 from chaosctl.checkers import OBJECT_CHECKS, QUEUE_CHECKS, SESSION_CHECKS
-from chaosctl.checkers.check import Judgement, Verdict, value_text
+from chaosctl.checkers.check import value_text
 from chaosctl.checkers.isolation.graph import LEVELS
 from chaosctl.checkers.isolation.txns import PARTS, READS, WRITES
 from chaosctl.checkers.linearizable_models import (
@@ -26,7 +26,6 @@ from chaosctl.checkers.linearizable_models import (
 from chaosctl.checkers.locks import names_owners, with_owners
 from chaosctl.checkers.objects import accepts, has_keys, is_keyed, is_named, recordings_of
 from chaosctl.checkers.preloaded import there_before
-from chaosctl.checkers.verdict import judge_check, written
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput
 from chaosctl.experiment.mistakes import unknown
@@ -36,6 +35,8 @@ from chaosctl.history.recording import Declared, Recording
 from chaosctl.history.records import Operation
 from chaosctl.history.transactions import opened_with
 from chaosctl.reports.evidence import Judged, text_of
+from chaosctl.verdict.decide import judge_check
+from chaosctl.verdict.result import CheckResult, Verdict
 
 
 def _any(_calls: list[Call]) -> bool:
@@ -222,9 +223,9 @@ def judge_history(path: Path, asked: Asked) -> Judged:
         _known("model", asked.model, KINDS)
     imported = import_history(path)
     history = _understood(path, imported, asked)
-    found = {name: written(_judge(name, history)) for name in asked.checks or _usual(history)}
+    found = {name: _judge(name, history) for name in asked.checks or _usual(history)}
     if not asked.checks and history.kind in WEAKER and all(check.valid != "pass" for check in found.values()):
-        found[WEAKER[history.kind]] = written(_judge(WEAKER[history.kind], history))
+        found[WEAKER[history.kind]] = _judge(WEAKER[history.kind], history)
     notes = [*history.notes, *([f"Assumed: {'; '.join(history.assumed)}."] if history.assumed else [])]
     if any(check.valid == "fail" for check in found.values()):
         notes += _other_reasons(history)
@@ -287,7 +288,7 @@ def _other_reasons(history: _History) -> list[str]:
     return notes
 
 
-def _judge(name: str, history: _History) -> Judgement:
+def _judge(name: str, history: _History) -> CheckResult:
     """Return what a check says; one that knows of a single object is asked about each key."""
     recording, model = history.recording, history.model
     if name in (*OBJECT_CHECKS, *QUEUE_CHECKS):

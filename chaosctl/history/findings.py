@@ -4,19 +4,38 @@ Both files are written by others (the checkers' verdict and `metrics.measure_all
 are passed over, so that a newer writer can say more.
 """
 
+from collections.abc import Sequence
+from enum import IntEnum, StrEnum
 from typing import Any
 
 import msgspec
 
 
-class Finding(msgspec.Struct, kw_only=True):
-    """One piece of evidence: a sentence, and the rows it rests on (indexes, ids, occurrences)."""
+class Verdict(StrEnum):
+    """Of several the worst counts: fail, then unknown, then pass."""
+
+    PASS = "pass"  # noqa: S105 (a verdict, not a password)
+    FAIL = "fail"
+    UNKNOWN = "unknown"
+
+    @classmethod
+    def worst(cls, verdicts: Sequence["Verdict"]) -> "Verdict":
+        """Return the verdict that outranks the others; PASS where there is none."""
+        return min(verdicts, key=[cls.FAIL, cls.UNKNOWN, cls.PASS].index, default=cls.PASS)
+
+
+class Evidence(msgspec.Struct, frozen=True):
+    """One thing that was seen: a sentence for people, and the rows it rests on."""
 
     text: str
-    operations: list[int] = []
-    events: list[str] = []
-    messages: list[int] = []
-    faults: list[int] = []
+    operations: tuple[int, ...] = ()
+    """Indexes of operations (their `index`)."""
+    events: tuple[str, ...] = ()
+    """Ids of events."""
+    messages: tuple[int, ...] = ()
+    """Ids of messages."""
+    faults: tuple[int, ...] = ()
+    """Occurrences of faults."""
     time_ns: int | None = None
 
 
@@ -67,15 +86,38 @@ class Cycle(msgspec.Struct, kw_only=True):
     steps: list[CycleStep] = []
 
 
-class CheckResult(msgspec.Struct, kw_only=True):
-    """What one check said: `valid` is pass, fail or unknown."""
+class Rank(IntEnum):
+    """The order in which reports show failed checks: damaged data, a broken rule of the protocol, missing progress."""
 
-    valid: str
+    DATA = 0
+    PROTOCOL = 1
+    PROGRESS = 2
+
+
+class Overdue(msgspec.Struct, frozen=True):
+    """Something that has not happened yet. `verdict.result.overdue` explains the fields."""
+
+    since_ns: int
+    waits_for: tuple[str, ...]
+    needs_ns: int | None = None
+    until_ns: int | None = None
+
+
+class CheckResult(msgspec.Struct, frozen=True):
+    """What one check says about one recording: the verdict, why in one sentence, and the shortest evidence."""
+
+    valid: Verdict
     why: str = ""
-    evidence: list[Finding] = []
+    evidence: list[Evidence] = []
     counts: dict[str, int] = {}
     contradiction: Contradiction | None = None
+    """Why no order of effects exists, for the drawing."""
     cycle: Cycle | None = None
+    """The dependency cycle between transactions, for the drawing."""
+    overdue: Overdue | None = None
+    """Set if the finding is about something that may still happen."""
+    rank: Rank = Rank.PROTOCOL
+    is_safety: bool = False
 
 
 class ThresholdResult(msgspec.Struct, kw_only=True):

@@ -13,7 +13,7 @@ from chaosctl.checkers.linearizable import MOST_EXPECTED
 from chaosctl.checkers.telling import most_telling_first
 from chaosctl.errors import BadInput
 from chaosctl.history.calls import calls_of
-from chaosctl.history.findings import CheckResult, Contradiction, Finding
+from chaosctl.history.findings import CheckResult, Contradiction, Evidence
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Phases
 from chaosctl.history.recording import Recording
@@ -38,7 +38,7 @@ class Step(msgspec.Struct, frozen=True):
     rows: list[str] = msgspec.field(default_factory=list)
 
 
-class Evidence(msgspec.Struct, frozen=True):
+class Explanation(msgspec.Struct, frozen=True):
     """A check that failed or is unknown. Empty texts have no line in a report.
 
     `decisive_ns` is when the last thing was seen in the run proper, not in its final reads (0: nothing has a time).
@@ -69,7 +69,7 @@ class Evidence(msgspec.Struct, frozen=True):
         yield from [f"next: {self.next}"] if self.next else []
 
 
-def evidence(run: StoredRun, symbols: Symbols) -> list[Evidence]:
+def evidence(run: StoredRun, symbols: Symbols) -> list[Explanation]:
     """Return what there is to say of every check that did not pass, the most telling first."""
     checks = run.verdict.checks if run.verdict is not None else {}
     failed = most_telling_first((n for n, c in checks.items() if c.valid == "fail"), run.experiment.expect.violates)
@@ -78,7 +78,7 @@ def evidence(run: StoredRun, symbols: Symbols) -> list[Evidence]:
     return [_of_check(run, name, checks[name], archive) for name in names]
 
 
-def _of_check(run: StoredRun, name: str, check: CheckResult, archive: "_Archive") -> Evidence:
+def _of_check(run: StoredRun, name: str, check: CheckResult, archive: "_Archive") -> Explanation:
     found = check.evidence
     if all(finding.time_ns is not None for finding in found):
         found = sorted(found, key=lambda finding: finding.time_ns or 0)
@@ -88,7 +88,7 @@ def _of_check(run: StoredRun, name: str, check: CheckResult, archive: "_Archive"
         shown = [*found[: MOST_STEPS - 2], *found[-2:]]  # How it ended says more than what came in between.
     lost = archive.lost(found) if check.valid == "fail" else None
     last_ns = _decisive_ns(run, found)
-    return Evidence(
+    return Explanation(
         name=plain(name),
         valid=check.valid,
         why=plain(check.why),
@@ -112,13 +112,13 @@ def _expected(name: str, check: CheckResult) -> str:
     return " ".join((text or "").split("\n\n")[0].split())
 
 
-def _decisive_ns(run: StoredRun, found: Sequence[Finding]) -> int:
+def _decisive_ns(run: StoredRun, found: Sequence[Evidence]) -> int:
     """Return the time of the last finding of the run proper, not of its final reads; 0 where none has a time."""
     times = sorted(finding.time_ns for finding in found if finding.time_ns is not None)
     return max((time_ns for time_ns in times if time_ns < run.recording.declared.end_ns), default=max(times, default=0))
 
 
-def _fault(run: StoredRun, found: Sequence[Finding], last_ns: int, dropped_by: int | None) -> str:
+def _fault(run: StoredRun, found: Sequence[Evidence], last_ns: int, dropped_by: int | None) -> str:
     """Return the faults that the findings name, or else those that were active at the last one, or the last before."""
     phases = Phases.of(run.recording)
     named = {number for finding in found for number in finding.faults} | ({dropped_by} - {None})
@@ -150,7 +150,7 @@ def _next(run: StoredRun, check: CheckResult, archive: "_Archive", last_ns: int)
 class _Archive:
     """The rows of a run by what findings call them; of messages only those that are wanted."""
 
-    def __init__(self, run: StoredRun, symbols: Symbols, findings: list[Finding]) -> None:
+    def __init__(self, run: StoredRun, symbols: Symbols, findings: list[Evidence]) -> None:
         self._symbols = symbols
         calls = [call[:2] for call in calls_of(run.recording)]
         self._operations = {row.index: call for call in calls for row in call if row is not None}
@@ -169,7 +169,7 @@ class _Archive:
     def _lost(self) -> list[tuple[MessageRow, set[Any], int]]:
         return lost_messages(self._run) if self._faults else []
 
-    def lost(self, findings: Sequence[Finding]) -> tuple[MessageRow, int] | None:
+    def lost(self, findings: Sequence[Evidence]) -> tuple[MessageRow, int] | None:
         """Return the message that carried an update of these findings and was lost, and the fault that dropped it."""
         calls = [self._operations[i] for finding in findings for i in finding.operations if i in self._operations]
         updates = [
@@ -184,7 +184,7 @@ class _Archive:
         told = f'"{row.type}" message from {row.process} to {row.dest} at {time_text(row.time)}'
         return plain(f"{told}, dropped by {fault}")
 
-    def step(self, finding: Finding) -> Step:
+    def step(self, finding: Evidence) -> Step:
         """Return a finding with its rows; its time stands before it, not in it."""
         when = "" if finding.time_ns is None else time_text(finding.time_ns)
         calls = [self._operations[i] for i in finding.operations if i in self._operations]

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.checkers.delays import is_disturbed, slowdown_advised
 from chaosctl.checkers.telling import most_telling_first
 from chaosctl.experiment.values import system_text
 from chaosctl.history.findings import Findings, Measured, ThresholdResult
@@ -22,6 +21,7 @@ from chaosctl.metrics.demand import demand_of
 from chaosctl.reports.causes import causes
 from chaosctl.reports.happened import happened, value_of
 from chaosctl.reports.words import as_expected, bounds, brief, plain, time_text
+from chaosctl.verdict.machine import is_disturbed, slowdown_advised
 
 MOST_METRICS = 4
 MOST_SENTENCES = 2

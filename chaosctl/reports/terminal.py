@@ -21,7 +21,7 @@ from chaosctl.history.leadership import LeaderTerm, terms_of
 from chaosctl.history.phases import Occurrence, Phases
 from chaosctl.metrics.demand import availability_windows
 from chaosctl.reports import summary
-from chaosctl.reports.evidence import Evidence, evidence
+from chaosctl.reports.evidence import Explanation, evidence
 from chaosctl.reports.story import Story, run_argument, story_of
 from chaosctl.reports.words import Symbols, number, plain, symbols_for
 
@@ -289,7 +289,7 @@ def _statement(valid: str, name: str, text: str, style: str, symbols: Symbols, w
     return Group(head, _indented(text, width))
 
 
-def _labelled(one: Evidence, *, is_whole: bool) -> RenderableType:
+def _labelled(one: Explanation, *, is_whole: bool) -> RenderableType:
     table = Table.grid(padding=(0, 3, 0, 0))
     table.add_column(style="dim", no_wrap=True)
     table.add_column(overflow="fold")

@@ -6,7 +6,6 @@ from functools import cached_property
 
 from msgspec.structs import asdict
 
-from chaosctl.checkers.delays import SCRIPT
 from chaosctl.errors import BadInput, Mistake
 from chaosctl.experiment.fault_validation import POWER_CUT
 from chaosctl.experiment.model import Experiment
@@ -18,6 +17,7 @@ from chaosctl.node.host import Settings
 from chaosctl.node.pattern import Backend, BrokerSync, Options, Pattern, server_of
 from chaosctl.runner.members import Blueprint
 from chaosctl.systems.system import FOREIGN_TIMEOUT, LEADER_EVENTS, System, load_system
+from chaosctl.verdict.machine import SCRIPT
 from chaosctl.workloads.workload import Workload
 
 SCRIPT_STEP = 0.005

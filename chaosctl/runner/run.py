@@ -18,8 +18,6 @@ import msgspec
 import trio
 
 from chaosctl import __version__
-from chaosctl.checkers.delays import slowdown_needed
-from chaosctl.checkers.verdict import RunVerdict, judge
 from chaosctl.errors import BadInput, ExitCode, Missing, RunBroke, cannot_write, explained
 from chaosctl.experiment.service import mechanism
 from chaosctl.experiment.toml import dump
@@ -39,6 +37,8 @@ from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.small_disk import enter_namespace
 from chaosctl.systems.beneath import load_beneath
 from chaosctl.systems.power_cut import disks
+from chaosctl.verdict.decide import RunVerdict, judge
+from chaosctl.verdict.machine import slowdown_needed
 
 if TYPE_CHECKING:
     from chaosctl.systems.packets import Packets

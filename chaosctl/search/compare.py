@@ -22,7 +22,6 @@ from typing import Any
 
 import tomli
 
-from chaosctl.checkers.delays import is_disturbed, slowdown_needed
 from chaosctl.errors import BadInput, ExitCode, RunBroke
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml import dump
@@ -37,6 +36,7 @@ from chaosctl.runtimes.delays import MOST, choose_slowdown
 from chaosctl.search.pool import Died, Pool
 from chaosctl.search.sweep import Search, Sweep, keep_worst
 from chaosctl.search.trial import BROKEN, Result, Trial, flat, plan_of
+from chaosctl.verdict.machine import is_disturbed, slowdown_needed
 
 WINDOWS = 80
 """Points in a variant's availability over time."""

@@ -13,7 +13,6 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
-from chaosctl.checkers.verdict import RunVerdict
 from chaosctl.errors import BadInput, RunBroke
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, Step, Table
@@ -24,6 +23,7 @@ from chaosctl.history.folder import safe_name
 from chaosctl.history.records import Operation
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import judge_in_simulation, run_slow_enough
+from chaosctl.verdict.decide import RunVerdict
 
 # Making an experiment smaller: lists with fewer entries, tables back at their defaults, numbers that are lower.
 #

@@ -14,12 +14,12 @@ from typing import Any
 import msgspec
 
 from chaosctl.catalogue import load_pattern, load_workload
-from chaosctl.checkers.verdict import judge
 from chaosctl.errors import RunBroke
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import Finished, run_in_simulation, run_slow_enough
 from chaosctl.search.pool import Died
 from chaosctl.search.swarm import loaded, swarmed
+from chaosctl.verdict.decide import judge
 
 BROKEN = "broken"
 """The verdict of a seed whose run could not be carried out."""

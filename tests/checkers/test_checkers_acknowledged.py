@@ -3,7 +3,7 @@
 import pytest
 from stories import Story
 
-from chaosctl.checkers.verdict import judge_check
+from chaosctl.verdict.decide import judge_check
 
 PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
 G, H = (f"n1 message_acknowledged message={gid} consumer=n2" for gid in "gh")

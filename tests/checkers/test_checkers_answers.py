@@ -3,8 +3,8 @@
 import pytest
 from stories import MS, Story
 
-from chaosctl.checkers.verdict import judge_check
 from chaosctl.history.records import MessageRow
+from chaosctl.verdict.decide import judge_check
 
 LAST_MS = 20_000
 

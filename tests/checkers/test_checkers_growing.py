@@ -5,7 +5,7 @@ from ast import literal_eval
 import pytest
 from stories import Story
 
-from chaosctl.checkers.verdict import judge_check
+from chaosctl.verdict.decide import judge_check
 
 
 def story(text, **others):

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from chaosctl.checkers.check import Judgement
 from chaosctl.checkers.isolation.graph import LEVELS, MEANINGS, SUFFIXES
-from chaosctl.checkers.verdict import judge_check
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.decide import judge_check
+from chaosctl.verdict.result import CheckResult
 from tests.checkers.planted import PLANTED
 from tests.checkers.txn_stores import Committed, Serial, Snapshot, history, told
 
@@ -18,7 +18,7 @@ SNAPSHOT = [*READ_COMMITTED, "strong-session-read-committed", "snapshot-isolatio
 SNAPSHOT += ["strong-session-snapshot-isolation", "strong-snapshot-isolation"]
 
 
-def judged(story: str, level: str) -> Judgement:
+def judged(story: str, level: str) -> CheckResult:
     return judge_check(level, told(story))
 
 

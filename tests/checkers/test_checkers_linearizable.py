@@ -11,9 +11,9 @@ from chaosctl.checkers.linearizable import judge_objects
 from chaosctl.checkers.linearizable_models import KeyValue, Queue, Register
 from chaosctl.checkers.linearizable_search import search
 from chaosctl.checkers.objects import steps_of
-from chaosctl.checkers.verdict import judge_check
 from chaosctl.history.calls import calls_of
 from chaosctl.history.importing import import_history
+from chaosctl.verdict.decide import judge_check
 
 PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
 

@@ -1,7 +1,7 @@
 import pytest
 from stories import Story
 
-from chaosctl.checkers.verdict import judge_check
+from chaosctl.verdict.decide import judge_check
 
 A, B = '{"client":"c1","number":1}', '{"client":"c2","number":1}'
 

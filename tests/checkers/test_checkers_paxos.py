@@ -3,7 +3,7 @@
 import pytest
 from stories import Story, ballot
 
-from chaosctl.checkers.verdict import judge_check
+from chaosctl.verdict.decide import judge_check
 
 PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
 CHOSEN_1 = "n1 accepted ballot=1n1 value=1; n2 accepted ballot=1n1 value=1"

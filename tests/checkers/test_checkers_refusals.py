@@ -3,7 +3,7 @@
 import pytest
 from stories import Story
 
-from chaosctl.checkers.verdict import judge_check
+from chaosctl.verdict.decide import judge_check
 
 REFUSED = '@500 n1 decided gid=c1-1 decision=abort cause="business-refusal"'
 RESERVED = 'n2 prepared gid=g effects={"a0":-60}'

@@ -9,7 +9,7 @@ from stories import Story
 
 from chaosctl.checkers.linearizable_models import IMPOSSIBLE
 from chaosctl.checkers.values import hashable
-from chaosctl.checkers.verdict import judge_check
+from chaosctl.verdict.decide import judge_check
 
 PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
 RYW, MR, MW, WFR = "read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads"

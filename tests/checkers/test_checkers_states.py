@@ -4,7 +4,7 @@ import pytest
 from stories import Story
 
 from chaosctl.catalogue import load_pattern
-from chaosctl.checkers.verdict import judge_check
+from chaosctl.verdict.decide import judge_check
 from tests.mutants.single_faults import PATTERNS
 
 PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"

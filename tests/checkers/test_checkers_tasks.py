@@ -1,7 +1,7 @@
 import pytest
 from stories import Story
 
-from chaosctl.checkers.verdict import judge_check
+from chaosctl.verdict.decide import judge_check
 
 
 def told(events: str = "", answered: str = "", audits: str = "", **declared) -> Story:

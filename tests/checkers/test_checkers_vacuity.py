@@ -3,8 +3,8 @@
 import pytest
 from stories import Story
 
-from chaosctl.checkers.vacuity import missing_need, reasons_for_unknown
 from chaosctl.history.records import MessageRow
+from chaosctl.verdict.coverage import missing_need, reasons_for_unknown
 
 LEADS = {"leader_event": "became_leader", "stepped_down_event": "stepped_down"}
 

@@ -5,11 +5,11 @@ import pytest
 from stories import Story
 
 from chaosctl import checkers, metrics
-from chaosctl.checkers.check import Verdict
-from chaosctl.checkers.delays import DAMAGE, LIVENESS
-from chaosctl.checkers.verdict import judge, judge_check
 from chaosctl.experiment.model import Expect, Threshold
 from chaosctl.metrics import load
+from chaosctl.verdict.decide import judge, judge_check
+from chaosctl.verdict.machine import DAMAGE, LIVENESS
+from chaosctl.verdict.result import Verdict
 
 GOOD = "n1 became_leader term=1; n1 voted term=1 candidate=n1; n2 voted term=1 candidate=n1"
 TWO = "n1 became_leader term=1; n2 became_leader term=1; n1 voted term=1 candidate=n1"

@@ -4,9 +4,9 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
-from chaosctl.checkers.verdict import judge_check, written
 from chaosctl.history.importing import import_history
 from chaosctl.reports.drawing import drawing_of
+from chaosctl.verdict.decide import judge_check
 from tests.checkers.planted import PLANTED
 from tests.checkers.txn_stores import told
 
@@ -14,7 +14,7 @@ SVG = "{http://www.w3.org/2000/svg}"
 
 
 def drawn(recording, level="serializable"):
-    picture = drawing_of(recording, written(judge_check(level, recording)))
+    picture = drawing_of(recording, judge_check(level, recording))
     assert picture is not None
     return ET.fromstring(picture)  # noqa: S314 - our own picture.
 
@@ -55,4 +55,4 @@ def test_the_picture_is_well_formed_whatever_the_keys_are(tmp_path):
 
 def test_a_pass_has_nothing_to_draw():
     recording = told("0: +x1; 1: x[1]")
-    assert drawing_of(recording, written(judge_check("serializable", recording))) is None
+    assert drawing_of(recording, judge_check("serializable", recording)) is None

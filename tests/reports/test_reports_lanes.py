@@ -8,8 +8,8 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "checkers"))
 
 from stories import Story
 
-from chaosctl.checkers.verdict import judge_check
 from chaosctl.reports.lanes import draw, picture_of
+from chaosctl.verdict.decide import judge_check
 
 SVG = "{http://www.w3.org/2000/svg}"
 

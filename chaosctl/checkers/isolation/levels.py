@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from chaosctl.checkers.check import Evidence, Judgement, Verdict, count_text, passed, unknown
+from chaosctl.checkers.check import count_text
 from chaosctl.checkers.isolation.graph import (
     ANTI,
     IS_ANTI,
@@ -30,6 +30,7 @@ from chaosctl.checkers.isolation.txns import NEVER, NoTransactions, Txn, kind_of
 from chaosctl.checkers.objects import who
 from chaosctl.history.findings import Cycle, CycleStep
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.result import CheckResult, Evidence, Verdict, passed, untested
 
 # Cycles of dependencies: which kinds a graph has, the worst first, and of each component the shortest that is found.
 #
@@ -153,14 +154,14 @@ class Isolation:
     needs: ClassVar[tuple[str, ...]] = ("f:txn", "complete")
     level: ClassVar[str]
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict; unknown where nothing was read that another transaction had anything to do with."""
         try:
             return self._judge(recording)
         except NoTransactions as why:
-            return unknown(str(why))
+            return untested(str(why))
 
-    def _judge(self, recording: Recording) -> Judgement:
+    def _judge(self, recording: Recording) -> CheckResult:
         level = LEVELS[self.level]
         txns = txns_of(recording)
         inference = infer(txns, level, recording.declared.held_at_first)
@@ -173,9 +174,9 @@ class Isolation:
         oks = sum(txn.outcome == "ok" for txn in txns)
         edges = sum(map(len, inference.graph.out))
         if not edges or not inference.reads:
-            return unknown("No two transactions used the same key, so nothing was compared.")
+            return untested("No two transactions used the same key, so nothing was compared.")
         if not inference.is_whole:
-            return unknown("Too many transactions overwrote values of the same key. Use more keys.")
+            return untested("Too many transactions overwrote values of the same key. Use more keys.")
         why = f"{count_text(inference.reads, 'read')} compared: no anomaly that {self.level} forbids."
         if not inference.is_saturated:
             why += f" Anomalies that follow from several reads are sought in {MOST_SATURATED} transactions at most."
@@ -275,7 +276,7 @@ def infer(txns: list[Txn], level: Level, initial: Callable[[Any], Any] = lambda 
     return RwRegister(txns, initial, level.order, writes_only="G-single" not in level.forbids, is_serial=is_serial)
 
 
-def _convict(inference: Inference, anomalies: list[Anomaly]) -> Judgement:
+def _convict(inference: Inference, anomalies: list[Anomaly]) -> CheckResult:
     """Return the conviction: of each kind the one with the fewest transactions in words, and the worst cycle drawn."""
     by_name: dict[str, list[Anomaly]] = {}
     for anomaly in anomalies:
@@ -288,7 +289,7 @@ def _convict(inference: Inference, anomalies: list[Anomaly]) -> Judgement:
     counts = {name: len(of) for name, of in by_name.items()}
     drawn = next((anomaly for anomaly in told if anomaly.edges), None)
     cycle = None if drawn is None else _cycle(inference, drawn)
-    return Judgement(Verdict.FAIL, why, evidence, counts, cycle=cycle)
+    return CheckResult(Verdict.FAIL, why, evidence, counts, cycle=cycle)
 
 
 def _told(inference: Inference, anomaly: Anomaly) -> list[Evidence]:

@@ -6,11 +6,12 @@ snapshot isolation does not. As in Jepsen's test of that name, a read of a key t
 
 from typing import Any, ClassVar
 
-from chaosctl.checkers.check import Judgement, count_text, failed, passed, told, unknown, value_text
+from chaosctl.checkers.check import count_text, operation_evidence, value_text
 from chaosctl.checkers.isolation.txns import NoTransactions, Txn, parts_text, txns_of
 from chaosctl.checkers.objects import who
 from chaosctl.checkers.values import hashable
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.result import CheckResult, passed, untested, violated
 
 NOTHING = (None, ())
 """What a key shows that nobody has written."""
@@ -24,15 +25,15 @@ class LongFork:
 
     needs: ClassVar[tuple[str, ...]] = ("ok:txn", "complete")
 
-    def judge(self, recording: Recording) -> Judgement:
+    def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict; unknown where no transaction saw one key written and another one not."""
         try:
             txns = txns_of(recording)
         except NoTransactions as why:
-            return unknown(f"{why}.")
+            return untested(f"{why}.")
         written = [key for txn in txns for key in {key for f, key, _value in txn.parts if f != "r"}]
         if len(set(written)) < len(written):
-            return unknown("Some keys were written more than once. Check snapshot-isolation instead.")
+            return untested("Some keys were written more than once. Check snapshot-isolation instead.")
         first = {key: hashable(recording.declared.held_at_first(key)) for txn in txns for _f, key, _value in txn.parts}
         orders: dict[tuple[Any, Any], Txn] = {}
         """For two keys the first transaction that saw the one written and the other one not."""
@@ -48,7 +49,7 @@ class LongFork:
                         return _forked(before, txn, other, one)
                     orders.setdefault((one, other), txn)
         if not compared:
-            return unknown("Nothing was compared: no transaction saw one key written and another one not.")
+            return untested("Nothing was compared: no transaction saw one key written and another one not.")
         return passed(f"{count_text(len(compared), 'state')} compared: all fit one order of the writes.")
 
 
@@ -64,8 +65,10 @@ def _read(txn: Txn, first: dict[Any, Any]) -> tuple[frozenset[Any], frozenset[An
     return frozenset(key for key in seen if seen[key]), frozenset(key for key in seen if not seen[key])
 
 
-def _forked(one: Txn, other: Txn, first: Any, second: Any) -> Judgement:
+def _forked(one: Txn, other: Txn, first: Any, second: Any) -> CheckResult:
     """Return the conviction: `one` saw the first key written and not the second, and `other` the opposite."""
     keys = f"{value_text(first)} and {value_text(second)}"
-    evidence = [told(txn.call.last, f"{who(txn.call)} read {parts_text(txn.parts)}") for txn in (one, other)]
-    return failed(f"Two transactions saw the writes of keys {keys} in opposite orders.", *evidence)
+    evidence = [
+        operation_evidence(txn.call.last, f"{who(txn.call)} read {parts_text(txn.parts)}") for txn in (one, other)
+    ]
+    return violated(f"Two transactions saw the writes of keys {keys} in opposite orders.", *evidence)

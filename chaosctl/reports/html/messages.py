@@ -13,7 +13,7 @@ from statistics import median
 
 from chaosctl.errors import BadInput
 from chaosctl.history.calls import calls_of
-from chaosctl.history.findings import CheckResult, Finding
+from chaosctl.history.findings import CheckResult, Evidence
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Phases
 from chaosctl.history.records import MessageRow, Operation
@@ -190,7 +190,7 @@ def _named(run: StoredRun, check: CheckResult) -> _Named:
     found = list(check.evidence)
     if check.contradiction is not None:
         wanted = [*check.contradiction.involved, check.contradiction.stuck]
-        found.append(Finding(text="", operations=wanted))
+        found.append(Evidence(text="", operations=tuple(wanted)))
     wanted_calls = {index for finding in found for index in finding.operations[:MOST_NAMED]}
     events = {name for finding in found for name in finding.events[:MOST_NAMED]}
     messages = {number for finding in found for number in finding.messages[:MOST_NAMED]}

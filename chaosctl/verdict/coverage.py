@@ -7,13 +7,13 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 
 from chaosctl.checkers.check import at
-from chaosctl.checkers.delays import busy_machine
 from chaosctl.history.calls import calls_of
 from chaosctl.history.downtimes import down_at
 from chaosctl.history.events import events_of, runner_events
 from chaosctl.history.leadership import leading_between
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import OWN_RULES, Event, FaultRow
+from chaosctl.verdict.machine import busy_machine
 
 STEADY_NS = 500_000_000
 """So long before the first fault the system must have been steady."""

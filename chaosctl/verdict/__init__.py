@@ -1,0 +1,5 @@
+"""From the results of checks to the verdict on a run.
+
+`result` is what a check can report. `liveness` decides about what is overdue, `thresholds` about metrics, `coverage`
+about runs that tested nothing, and `machine` reads the measured delays. `decide` puts them together.
+"""

@@ -1,0 +1,157 @@
+"""The verdict on a run: every check, every threshold, what makes it prove nothing, and the exit code.
+
+A conviction outranks `unknown`, `unknown` outranks a pass. A demonstration
+(`verdict = "fail"`) is as expected when every check that it names has convicted; that others did too is said.
+"""
+
+import gc
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+from msgspec.structs import replace
+
+from chaosctl.checkers import load
+from chaosctl.checkers.linearizable_models import Model
+from chaosctl.checkers.telling import most_telling_first
+from chaosctl.errors import ExitCode
+from chaosctl.experiment.model import Expect
+from chaosctl.history.findings import Findings, ThresholdResult
+from chaosctl.history.recording import Recording
+from chaosctl.verdict.coverage import missing_need, reasons_for_unknown
+from chaosctl.verdict.machine import (
+    busy_machine,
+    disturbance,
+    is_liveness,
+    short_grace,
+    short_timeouts,
+)
+from chaosctl.verdict.result import CheckResult, Evidence, Verdict, untested
+from chaosctl.verdict.thresholds import judge_thresholds
+
+RunVerdict = Findings
+"""What verdict.json holds."""
+
+
+def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metrics: Mapping[str, Any]) -> RunVerdict:
+    """Return the verdict on a recording, and whether it is what the experiment expects.
+
+    `metrics` has the form of metrics.json. Checks that `expect` names are judged whether `check_names` has them or not.
+    """
+    names = dict.fromkeys([*check_names, *expect.checks, *expect.violates])
+    with _nothing_collected():
+        checks = {name: _judged(name, recording, must_fail=name in expect.violates) for name in names}
+    thresholds = judge_thresholds(expect.thresholds, metrics, recording)
+    reasons = reasons_for_unknown(recording)
+    if not checks and not thresholds:
+        reasons.insert(0, "Nothing was checked. Name checks or thresholds in [expect].")
+    verdict = Verdict.worst(
+        [
+            *(judgement.valid for judgement in checks.values()),
+            *(Verdict(threshold.valid) for threshold in thresholds),
+            *(Verdict.UNKNOWN for _ in reasons),
+        ]
+    )
+    if verdict is Verdict.UNKNOWN and recording.complete and (cause := short_timeouts(recording)):
+        reasons.insert(0, cause)
+    exit_code, remark = _compare(expect, verdict, checks, thresholds)
+    telling = {name: checks[name] for name in most_telling_first(checks, expect.violates)}
+    why = _why(verdict, telling, thresholds, reasons)
+    return Findings(
+        verdict=verdict.value,
+        expected=expect.verdict,
+        as_expected=exit_code == ExitCode.PASSED,
+        exit_code=int(exit_code),
+        why=f"{why.removesuffix('.')}. {remark}" if remark else why,
+        reasons=reasons,
+        checks=checks,
+        thresholds=thresholds,
+        disturbance=disturbance(recording),
+    )
+
+
+def judge_check(name: str, recording: Recording, model: Model | None = None) -> CheckResult:
+    """Return what one check says; unknown where the recording lacks what it needs, or the check itself breaks.
+
+    `model` is what the recording is of: OBJECT_CHECKS and QUEUE_CHECKS take it, and else go by the operations' names.
+    """
+    with _nothing_collected():
+        return _judged(name, recording, model)
+
+
+def _judged(name: str, recording: Recording, model: Model | None = None, *, must_fail: bool = False) -> CheckResult:
+    check = load(name, model)
+    if missing := missing_need(recording, check.needs):
+        return untested(missing)
+    try:
+        judgement = check.judge(recording)
+    except Exception as error:  # What nodes wrote may be anything; a check that it breaks has proven nothing.
+        return untested(f"This check does not fit what was recorded ({type(error).__name__}: {error}).")
+    excuse = ""
+    if judgement.valid is not Verdict.FAIL:
+        excuse = busy_machine(recording) if must_fail else ""
+    elif is_liveness(name, recording) and not judgement.is_safety:
+        busy = busy_machine(recording, is_order_needed=False)
+        excuse = busy or short_timeouts(recording) or short_grace(name, recording)
+    if excuse and judgement.valid is not Verdict.UNKNOWN:
+        return replace(
+            judgement, valid=Verdict.UNKNOWN, why=excuse, evidence=[Evidence(judgement.why), *judgement.evidence]
+        )
+    return judgement
+
+
+@contextmanager
+def _nothing_collected() -> Iterator[None]:
+    """Have the garbage collector rest: of many calls, none in a cycle, looking for cycles takes half the time."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+def _compare(
+    expect: Expect, verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult]
+) -> tuple[ExitCode, str]:
+    """Return the exit code, and what is to be said of an expectation that was not met."""
+    limits = Verdict.worst([Verdict(threshold.valid) for threshold in thresholds])
+    convicted = [name for name, judgement in checks.items() if judgement.valid is Verdict.FAIL]
+    if (expected := Verdict(expect.verdict)) is not Verdict.FAIL:
+        return _code(verdict, expected), ""
+    if not convicted:
+        return (ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED), "A failure was expected."
+    if missed := [name for name in expect.violates if checks[name].valid is Verdict.PASS]:
+        return ExitCode.REGRESSED, f"{', '.join(missed)} should have failed, but did not."
+    if undecided := [name for name in expect.violates if checks[name].valid is Verdict.UNKNOWN]:
+        return ExitCode.UNKNOWN, f"{undecided[0]} should have failed too: {checks[undecided[0]].why}"
+    others = [name for name in convicted if expect.violates and name not in expect.violates]
+    remark = f"Also failed: {', '.join(others)}." if others else ""
+    if limits is Verdict.PASS:
+        return ExitCode.PASSED, remark
+    return (
+        ExitCode.REGRESSED if limits is Verdict.FAIL else ExitCode.UNKNOWN
+    ), f"{remark} A threshold was not met.".strip()
+
+
+def _code(verdict: Verdict, expected: Verdict) -> ExitCode:
+    if verdict is expected:
+        return ExitCode.PASSED
+    return ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
+
+
+def _why(
+    verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult], reasons: Sequence[str]
+) -> str:
+    """Return the first thing that made the verdict what it is; `checks` are in the order in which to tell them."""
+    of_checks = [f"{name}: {judgement.why}" for name, judgement in checks.items() if judgement.valid is verdict]
+    of_thresholds = [f"{limit.metric}: {limit.why}" for limit in thresholds if limit.valid == verdict.value]
+    match verdict:
+        case Verdict.FAIL:
+            return (of_checks + of_thresholds)[0]
+        case Verdict.UNKNOWN:
+            return ([*reasons, *of_checks, *of_thresholds])[0]
+        case _:
+            counted = ((len(checks), "check", "passed"), (len(thresholds), "threshold", "met"))
+            return ", ".join(f"{count} {name}{'s' * (count != 1)} {how}" for count, name, how in counted if count)
