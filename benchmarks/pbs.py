@@ -15,12 +15,12 @@ from math import comb
 from random import Random
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
+from chaosctl.experiment.latency import Sampler, sampler
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.calls import load_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.registers import reads_of, writes_of
-from chaosctl.network.latency import Sampler, sampler
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import judge_in_simulation
 

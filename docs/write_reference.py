@@ -59,7 +59,16 @@ def reference() -> str:
         lines += [f"### {title}", "", *_prose(table), "", "| key | default | meaning |", "|---|---|---|"]
         lines += [f"| `{key}` | {default} | {text} |" for key, default, text in _keys(table)]
         lines.append("")
-    lines += ["### Latency", "", '`latency = { distribution = "exponential", mean = "1ms" }`. Distributions:', ""]
+    lines += [
+        "### Latency",
+        "",
+        "The default timeouts of patterns and clients suit a round trip of up to 20 ms: twice the mean of",
+        "`network.latency`, plus `disk.sync`. They are twice as long up to 40 ms, and so on. Link rules and",
+        "faults do not change them. `chaosctl validate` shows them, and names timeouts in the file that are too short.",
+        "",
+        '`latency = "100ms"`, or `latency = { distribution = "exponential", mean = "1ms" }`. Distributions:',
+        "",
+    ]
     for name, distribution in model.DISTRIBUTIONS.items():
         keys = ", ".join(f"`{key}`" for key in distribution.model_fields if key != "distribution")
         lines.append(f"- `{name}` ({keys}): {_prose(distribution)[0]}")

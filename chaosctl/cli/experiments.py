@@ -107,12 +107,17 @@ def validate(
 
 def _show(name: str, experiment: "Experiment", *, as_json: bool) -> None:
     from chaosctl.experiment.drawing import draw_schedule, glyphs_for  # noqa: PLC0415
+    from chaosctl.experiment.timeouts import Timeouts  # noqa: PLC0415
 
+    pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
+    notes = list(Timeouts(experiment, pattern).notes())
     if as_json:
-        print_json({"file": name, "valid": True, "name": experiment.name, "mistakes": []})
+        print_json({"file": name, "valid": True, "name": experiment.name, "mistakes": [], "notes": notes})
         return
     glyphs = glyphs_for(sys.stdout.encoding or "ascii")
     typer.echo(f"{name}: valid")
+    for note in notes:
+        typer.echo(note)
     typer.echo(draw_schedule(experiment, width=shutil.get_terminal_size().columns, glyphs=glyphs) + "\n")
 
 

@@ -14,6 +14,7 @@ from pydantic.fields import FieldInfo
 
 from chaosctl.errors import BadInput
 from chaosctl.experiment.fault_validation import check_faults, check_when
+from chaosctl.experiment.latency import timeout_factor
 from chaosctl.experiment.mistakes import (
     KeyPath,
     Mistakes,
@@ -45,6 +46,7 @@ from chaosctl.experiment.model import (
 )
 from chaosctl.experiment.service import add_defaults, check_service
 from chaosctl.experiment.thresholds import convert_thresholds
+from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml import apply_overrides, decode, parse, read_text
 from chaosctl.experiment.validation import (
     Known,
@@ -57,7 +59,7 @@ from chaosctl.experiment.validation import (
     check_workload,
     durations,
 )
-from chaosctl.experiment.values import toml_text, toml_value
+from chaosctl.experiment.values import duration_text, parse_duration, toml_text, toml_value
 
 # From parsed TOML to the model's tables, with every mistake noted and none hiding another.
 #
@@ -97,7 +99,7 @@ class Tables:
     def build(self, model: type[T], raw: dict[str, Any], path: KeyPath = ()) -> T:
         """Return the table, whole where nothing is wrong in it, else with defaults (or None) for what is."""
         chosen, raw, is_known = self._dispatch(model, raw, path)
-        fields = {field.alias or name: field for name, field in chosen.model_fields.items()}
+        fields = _fields(chosen)
         values = {}
         raw = self._mended(chosen, raw, path, list(fields)) if is_known else raw
         for key in [key for key in raw if key in fields]:
@@ -150,6 +152,8 @@ class Tables:
     def _table(self, model: type[Table], value: Any, path: KeyPath, *, alone: bool) -> Any:
         if isinstance(value, dict):
             return self.build(model, value, path)
+        if model is Latency and not isinstance(value, list):
+            return self._constant_latency(value, path)
         if not alone:
             return value
         if isinstance(value, list) and value and all(isinstance(each, dict) for each in value):
@@ -159,6 +163,15 @@ class Tables:
         hint = ' such as { distribution = "constant", mean = "5ms" }' if model is Latency else ""
         self.mistakes.add(path, f"must be a table{hint}, not {toml_value(value)}.")
         return None
+
+    def _constant_latency(self, value: Any, path: KeyPath) -> Latency | None:
+        """Return the table that `latency = "100ms"` stands for; None where the value is no duration."""
+        try:
+            parse_duration(value)
+        except ValueError as error:
+            self.mistakes.add(path, str(error))
+            return None
+        return self.build(Latency, {"distribution": "constant", "mean": value}, path)
 
     def _list(self, model: type[Table], value: Any, path: KeyPath) -> Any:
         name = ".".join(str(part) for part in path if isinstance(part, str))
@@ -193,7 +206,7 @@ class Tables:
 
     def _refuse_key(self, model: type[Table], key: str, path: KeyPath, keys: list[str]) -> None:
         """Say that a table has no such key, and to which one it belongs."""
-        homes = [name for name, home in _HOMES.items() if home is not model and key in home.model_fields]
+        homes = [name for name, home in _HOMES.items() if home is not model and key in _fields(home)]
         homes += [f"{name}.options" for name, options in self.options.items() if key in options]
         if "" in homes and path:
             self.misplaced.add(key)
@@ -239,6 +252,11 @@ class Tables:
             sentence = wrong_type(annotation, field.metadata, value)
         self.mistakes.add(place, sentence)
         return key
+
+
+def _fields(model: type[Table]) -> dict[str, FieldInfo]:
+    """Return the fields of a table by their keys in the file."""
+    return {field.alias or name: field for name, field in model.model_fields.items()}
 
 
 def _partial(model: type[Table], values: dict[str, Any]) -> Any:
@@ -311,7 +329,10 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = "<text>", overr
             except BadInput as error:
                 mistakes.add(("swarm", key), f"{written} does not work: {error.mistakes[0].what}", at_key=True)
     mistakes.raise_if_any()
-    return experiment.model_copy(update=checked)
+    experiment = experiment.model_copy(update=checked)
+    _check_ranges(experiment, named, mistakes)
+    mistakes.raise_if_any()
+    return experiment.model_copy(update={"workload": experiment.workload.for_network(timeout_factor(experiment))})
 
 
 def _check_choices(data: dict[str, Any], mistakes: Mistakes) -> None:
@@ -342,6 +363,18 @@ def _check_sizes(experiment: Experiment, named: Named, checked: Mapping[str, Con
             mistakes.add(("workload", "options", name), f"must be at most {there}, as system.options.{name} says.")
         elif used is None and not experiment.workload.script:
             check_options(struct, {name: there}, ("system", "options"), mistakes)
+
+
+def _check_ranges(experiment: Experiment, named: Named, mistakes: Mistakes) -> None:
+    """Note a time `x_min` that is above `x_max`. One of them may be a default, which depends on the network."""
+    names = durations(named.pattern.options) if named.pattern else frozenset()
+    for high in sorted(names):
+        if high.endswith("_max") and (low := f"{high.removesuffix('max')}min") in names:
+            lengths = Timeouts(experiment, named.pattern).lengths
+            if lengths[low] > lengths[high]:
+                values = f"{duration_text(lengths[low])} and {duration_text(lengths[high])}"
+                path = ("system", "options", high if high in experiment.system.options else low)
+                mistakes.add(path, f"{low} must not be above {high}, but they are {values}.")
 
 
 def _configured(table: Configured, named: Named, name: str, mistakes: Mistakes) -> Configured:

@@ -23,7 +23,7 @@ class Table(BaseModel):
 
 
 class Latency(Table):
-    """How long a message takes; `distribution` names the subclass (network/latency.py draws from it)."""
+    """How long a message takes; `distribution` names the subclass (experiment/latency.py draws from it)."""
 
     distribution: str
 
@@ -320,7 +320,7 @@ class Network(Table):
     """The network between nodes, and between clients and nodes."""
 
     latency: Latency = Constant.model_construct(mean=0.001)
-    """Time that a message takes. See the distributions below."""
+    """Time that a message takes: a duration, or one of the distributions below."""
     loss: float = Field(0.0, ge=0, le=1)
     """Share of messages that is lost, 0 to 1."""
     duplicate: float = Field(0.0, ge=0, le=1)
@@ -377,6 +377,10 @@ class Step(Table):
 MIN_DEFAULT_CLIENTS = 5
 
 
+CLIENT_TIMEOUT_S = 1.0
+"""The default timeout of clients on a local network."""
+
+
 class Workload(Configured):
     """What the clients do. With a script, they do only that."""
 
@@ -392,12 +396,25 @@ class Workload(Configured):
     """chaosctl adds no client beyond this number. Then operations wait for a client, which counts as latency."""
     burst: int = Field(1, ge=1, le=10_000)
     """Number of operations that start at the same time, on different nodes. The `rate` stays the same."""
-    timeout: Duration = 1.0
-    """An operation without an answer by then is indeterminate and counts against availability."""
+    given_timeout: Duration | None = Field(None, alias="timeout")
+    """An operation without an answer by then is indeterminate and counts against availability. Default: 1 s, and more
+    on a slow network."""
     hang_up: bool = False
     """Clients notice at once that their node was killed, as with a broken connection. Default for services: true."""
     script: list[Step] = []
     """Operations to send, one by one."""
+    _default_timeout: float = PrivateAttr(CLIENT_TIMEOUT_S)
+
+    @property
+    def timeout(self) -> float:
+        """Seconds that a client waits for an answer."""
+        return self._default_timeout if self.given_timeout is None else self.given_timeout
+
+    def for_network(self, timeout_factor: int) -> "Workload":
+        """Return a copy whose default timeout is longer by this factor."""
+        copy = self.model_copy()
+        copy._default_timeout = timeout_factor * CLIENT_TIMEOUT_S
+        return copy
 
     def client_count(self, nodes: int) -> int:
         """Return the number of clients at the start of a run in which so many nodes serve clients."""

@@ -6,7 +6,7 @@ mean together (a target that the pattern has not, a trigger that nobody emits) n
 
 from typing import Any, cast
 
-from pydantic import BaseModel
+from pydantic import BaseModel, TypeAdapter
 from pydantic.json_schema import models_json_schema
 
 from chaosctl.experiment.meanings import meanings
@@ -30,6 +30,7 @@ from chaosctl.experiment.model import (
     When,
     Workload,
 )
+from chaosctl.experiment.values import Duration
 
 REFERENCE = "#/$defs/{model}"
 
@@ -63,6 +64,7 @@ def schema(catalogue: Catalogue) -> dict[str, Any]:
         _fix(found[name_of[distribution]], "distribution", name)
     found[name_of[FaultTable]] = _one_of([name_of[model] for model in faults.values()])
     found[name_of[Latency]] = _one_of([name_of[model] for model in DISTRIBUTIONS.values()])
+    found[name_of[Latency]]["oneOf"].append(TypeAdapter(Duration).json_schema())
     for table, key, names in (
         (System, "pattern", catalogue.patterns),
         (Workload, "kind", catalogue.workloads),

@@ -30,7 +30,7 @@ latency = {{ distribution = "exponential", mean = "1ms" }}
 kind = "{workload}"{others}
 clients = 5
 rate = 100                      # operations per second of all clients. Without it, each client sends after an answer.
-timeout = "1s"                  # without an answer by then, an operation may have happened or not
+# timeout = "1s"                # without an answer by then, an operation may have happened or not
 
 [workload.options]
 {workload_options}

@@ -326,14 +326,9 @@ def _check_whole(struct: type[Any], right: dict[str, Any], path: KeyPath, mistak
     if mistakes.touches(*path):
         return
     try:
-        whole = msgspec.convert(right, struct)
+        msgspec.convert(right, struct)
     except msgspec.ValidationError as error:
         mistakes.add(path, re.sub(r" - at `\$.*`$", "", str(error)), at_key=True)
-        return
-    for most in (name for name in struct.__struct_fields__ if name.endswith("_max")):
-        least = f"{most.removesuffix('max')}min"
-        if getattr(whole, least, 0) > getattr(whole, most):
-            mistakes.add((*path, most if most in right else least), f"{least} must not be above {most}.")
 
 
 def _holds_duration(kind: Any) -> bool:

@@ -4,6 +4,7 @@ from typing import Any, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
+from chaosctl.experiment.latency import sampler
 from chaosctl.experiment.model import Latency, Match, When
 from chaosctl.experiment.toml import as_written
 from chaosctl.experiment.values import Duration, Moment, Range
@@ -20,7 +21,6 @@ from chaosctl.faults.targets import (
     resolve_ends,
     words_of,
 )
-from chaosctl.network.latency import sampler
 from chaosctl.network.network import OPAQUE, Concerns, Effect
 
 

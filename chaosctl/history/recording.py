@@ -58,6 +58,8 @@ class Declared(msgspec.Struct, frozen=True):
     longer: float = 0.0
     answer: float = 0.0
     short_timeouts: tuple[str, ...] = ()
+    timeout_advice: str = ""
+    """Which timeouts of the file are too short for its network, with values that work; empty if none is."""
     is_service: bool = False
     """Whether the nodes are servers, whose messages to each other are not in the log."""
 

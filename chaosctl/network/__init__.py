@@ -1,4 +1,4 @@
 """Links: the one place a message is delayed, lost, doubled, held or cut. Imports experiment and node, nothing above.
 
-latency.py draws from distributions; network.py has the links, what faults do to them, and what is held.
+network.py has the links, what faults do to them, and what is held.
 """

@@ -12,9 +12,9 @@ from typing import Any, Protocol
 
 import msgspec
 
+from chaosctl.experiment.latency import Fixed, Sampler, mean_ns, sampler
 from chaosctl.experiment.model import LinkRule, is_client
 from chaosctl.experiment.model import Network as NetworkModel
-from chaosctl.network.latency import Fixed, Sampler, mean_ns, sampler
 
 OPAQUE = "tcp"
 """The type of messages that nobody reads: bytes of a connection, or a packet. No operation of a client is called so."""

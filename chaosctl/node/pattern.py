@@ -14,8 +14,14 @@ from chaosctl.registry import load
 Duration = Annotated[float, msgspec.Meta(ge=0, extra={"unit": "seconds"})]
 """An option in seconds; the experiment file writes it as a string with a unit ("50ms")."""
 
-Period = Annotated[float, msgspec.Meta(gt=0, extra={"unit": "seconds"})]
-"""A Duration after which something happens again: without a pause in between it would never let anything else be."""
+Timeout = Annotated[float, msgspec.Meta(gt=0, title="timeout", extra={"unit": "seconds"})]
+"""How long a node waits for another one. It must be longer than a round trip; its default grows on a slow network."""
+
+Interval = Annotated[float, msgspec.Meta(gt=0, title="interval", extra={"unit": "seconds"})]
+"""Time until something happens again, such as a heartbeat. It is never too short; its default grows with timeouts."""
+
+Pause = Annotated[float, msgspec.Meta(ge=0, title="pause", extra={"unit": "seconds"})]
+"""An Interval that may be zero."""
 
 Rate = Annotated[float, msgspec.Meta(ge=0, lt=1)]
 """How far a clock's rate may be from true time, as a share."""

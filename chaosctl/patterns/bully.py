@@ -18,7 +18,7 @@ or obeys it. A coordinator that can send but not receive still wins every electi
 from typing import Literal
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Duration, Pattern, Period, Variants, majority
+from chaosctl.node.pattern import Interval, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.failure_detector import DetectorOptions, Suspicion
 from chaosctl.patterns.leadership import (
@@ -270,15 +270,15 @@ class BullyOptions(DetectorOptions, frozen=True):
     """
     tie_breaker: str = ""
     """A node: half of the members is enough if it is among them."""
-    heartbeat: Period = 0.02
+    heartbeat: Interval = 0.02
     """Time between heartbeats of the leader."""
-    suspect: Duration = 0.12
+    suspect: Timeout = 0.12
     """With "fixed": time without a heartbeat until a member suspects the leader. Also how long a member waits for the
     new leader after an election.
     """
-    answer_timeout: Duration = 0.06
+    answer_timeout: Timeout = 0.06
     """A member without an answer by then counts as crashed (2 T_m + T_p in the paper)."""
-    patience: Duration = 0.2
+    patience: Timeout = 0.2
     """How long a member waits for the answer to a request that it forwards."""
 
 

@@ -27,7 +27,7 @@ from msgspec import Meta
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
-from chaosctl.node.pattern import Duration, Options, Pattern, Period, Variants
+from chaosctl.node.pattern import Options, Pattern, Pause, Timeout, Variants
 from chaosctl.node.requests import is_new
 from chaosctl.node.role import Role
 from chaosctl.patterns.key_value import Read, ReadOk, Write, WriteOk
@@ -612,15 +612,15 @@ class EventualOptions(Options, frozen=True):
     """Replicas that must answer a write."""
     ask: Literal["all", "quorum"] = "all"
     """Send each request to "all" replicas, or only to a random "quorum"."""
-    gossip: Duration = 0.05
+    gossip: Pause = 0.05
     """Time between exchanges with a random node. 0 means never."""
     read_repair: bool = True
     """A read updates old replicas."""
     handoff: bool = True
     """A node keeps writes for a silent replica and sends them later."""
-    handoff_retry: Period = 0.1
+    handoff_retry: Timeout = 0.1
     """Time between these attempts."""
-    patience: Duration = 0.15
+    patience: Timeout = 0.15
     """Time until a replica counts as silent. After twice this time, the request fails."""
 
 

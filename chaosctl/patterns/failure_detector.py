@@ -27,7 +27,7 @@ from typing import Literal, Protocol
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import Duration, Options, Pattern, Period, Variants
+from chaosctl.node.pattern import Interval, Options, Pattern, Timeout, Variants
 from chaosctl.node.role import Role
 
 # The three rules.
@@ -43,11 +43,11 @@ LEAST_DEVIATION = 0.05
 class DetectorOptions(Options, frozen=True):
     """When a silent node is suspected."""
 
-    heartbeat: Period = 0.02
+    heartbeat: Interval = 0.02
     """Time between heartbeats."""
     detector: Literal["fixed", "phi-accrual"] = "fixed"
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats."""
-    suspect: Duration = 0.25
+    suspect: Timeout = 0.25
     """With "fixed": time without a heartbeat until a node is suspected."""
     phi: float = 8.0
     """With "phi-accrual": level of suspicion that counts. A higher one means fewer errors and later detection."""
@@ -60,7 +60,7 @@ class NfdOptions(DetectorOptions, frozen=True):
     """"fixed": suspects a node after a fixed time. "phi-accrual": adapts to the usual time between heartbeats. "nfd-s":
     expects each heartbeat at its own time, and needs synchronised clocks.
     """
-    shift: Duration = 0.1
+    shift: Timeout = 0.1
     """With "nfd-s": how late a heartbeat may be."""
 
 

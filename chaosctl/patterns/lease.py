@@ -21,7 +21,7 @@ from functools import partial
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
-from chaosctl.node.pattern import Duration, Options, Pattern, Period, Placement, Rate, Variants, majority
+from chaosctl.node.pattern import Options, Pattern, Placement, Rate, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.leadership import BecameLeader, Executor, Resource, SteppedDown, WhoLeads, WhoLeadsOk
 
@@ -234,13 +234,13 @@ class Holder(Role):
 class LeaseOptions(Options, frozen=True):
     """How long a lease lasts, and how exact clocks must be."""
 
-    duration: Period = 0.4
+    duration: Timeout = 0.4
     """How long a lease lasts."""
     drift: Rate = 0.1
     """How much faster or slower clocks may run. 0.1 means one second in ten."""
-    retry: Period = 0.06
+    retry: Timeout = 0.06
     """How often nodes request or renew the lease."""
-    patience: Duration = 0.2
+    patience: Timeout = 0.2
     """How long the holder waits for the resource."""
 
     def lingers(self) -> float:

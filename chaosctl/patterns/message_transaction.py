@@ -22,7 +22,7 @@ import msgspec
 
 from chaosctl.events import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import BrokerSync, Duration, Pattern, Period, Placement, Variants
+from chaosctl.node.pattern import BrokerSync, Pattern, Placement, Timeout, Variants
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.patterns import accounts
 from chaosctl.patterns.accounts import (
@@ -418,17 +418,17 @@ class MessageTransactionOptions(Holdings, frozen=True):
 
     limit: int = 0
     """Highest balance of an account. A message that would exceed it becomes a dead letter. 0 means no limit."""
-    half_timeout: Duration = 0.1
+    half_timeout: Timeout = 0.1
     """How long a producer waits for the broker."""
-    check_after: Period = 0.15
+    check_after: Timeout = 0.15
     """Time until the broker asks for the outcome of a transaction, and asks again."""
-    retry: Period = 0.1
+    retry: Timeout = 0.1
     """Time until an unconsumed message is delivered again."""
     most_deliveries: int = 16
     """Failed deliveries after which a message becomes a dead letter."""
-    forward_timeout: Duration = 0.3
+    forward_timeout: Timeout = 0.3
     """How long a node waits for the answer to a request that it forwards."""
-    lock_timeout: Duration = 1.0
+    lock_timeout: Timeout = 1.0
     """How long a transaction waits for a locked row."""
 
 

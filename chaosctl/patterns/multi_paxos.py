@@ -19,7 +19,7 @@ from functools import partial
 import msgspec
 
 from chaosctl.node.messages import Message
-from chaosctl.node.pattern import Duration, Pattern, Period, Rate, Variants, majority
+from chaosctl.node.pattern import Duration, Interval, Pattern, Rate, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.key_value import Read
 from chaosctl.patterns.leadership import BecameLeader, SteppedDown
@@ -455,15 +455,15 @@ class LeasedStore(ReadIndexStore):
 class MultiPaxosOptions(FlexibleQuorums, frozen=True):
     """Timers, quorums, snapshots and leases."""
 
-    heartbeat: Period = 0.02
+    heartbeat: Interval = 0.02
     """Time between messages of the leader."""
-    election_timeout_min: Period = 0.1
+    election_timeout_min: Timeout = 0.1
     """Shortest time without such a message until a node tries to lead."""
-    election_timeout_max: Duration = 0.2
+    election_timeout_max: Timeout = 0.2
     """Longest such time. Each node chooses a random time in between."""
-    retry: Period = 0.05
+    retry: Timeout = 0.05
     """Time until a command is submitted again."""
-    patience: Duration = 0.4
+    patience: Timeout = 0.4
     """Time until a node gives up a command."""
     snapshot: int = 0
     """Number of log entries after which a node saves its state and deletes them. 0 means never."""

@@ -12,7 +12,7 @@ has heard the other one since its start. So a copy that restarts alone waits: it
 
 from typing import Literal
 
-from chaosctl.node.pattern import Duration, Pattern
+from chaosctl.node.pattern import Pattern, Timeout
 from chaosctl.patterns.primary_backup import Entry, PrimaryBackupOptions, Server, View
 
 
@@ -20,7 +20,7 @@ class NoPartitionOptions(PrimaryBackupOptions, frozen=True):
     """The options of `primary-backup`, with an automatic switch."""
 
     switch: Literal["manual", "automatic"] = "automatic"
-    suspect: Duration = 0.3
+    suspect: Timeout = 0.3
 
 
 class AnswersFirst(Server):

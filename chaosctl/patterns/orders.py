@@ -20,7 +20,7 @@ import msgspec
 
 from chaosctl.events import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Duration, Options, Pattern, Period
+from chaosctl.node.pattern import Interval, Options, Pattern, Timeout
 from chaosctl.node.role import Role
 
 # Messages: what customers ask, what the parts tell each other, and what audits ask.
@@ -504,11 +504,11 @@ class OrdersOptions(Options, frozen=True):
     """Number of items."""
     units: int = 60
     """Units of each item, in all stocks together."""
-    refresh: Period = 0.05
+    refresh: Interval = 0.05
     """How often a storefront gets new data from the stocks and the other storefronts."""
-    expiry: Duration = 0.3
+    expiry: Timeout = 0.3
     """Maximum age of these data."""
-    patience: Duration = 0.1
+    patience: Timeout = 0.1
     """Time until an unanswered request is sent again."""
 
 

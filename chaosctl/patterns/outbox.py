@@ -22,7 +22,7 @@ import msgspec
 
 from chaosctl.events import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import BrokerKind, BrokerSync, Duration, Pattern, Period, Variants
+from chaosctl.node.pattern import BrokerKind, BrokerSync, Interval, Pattern, Timeout, Variants
 from chaosctl.node.role import LockTimeout, Role, Transaction
 from chaosctl.patterns import accounts
 from chaosctl.patterns.accounts import (
@@ -662,22 +662,22 @@ class OutboxOptions(Holdings, frozen=True):
     """When Redis writes messages to disk: at its next snapshot ("default"), once per second ("everysec"), or before it
     confirms them ("always").
     """
-    in_transit: Duration = 1.0
+    in_transit: Timeout = 1.0
     """With "redis": how long an acknowledged message may take before it counts as missing."""
 
     limit: int = 0
     """Highest balance of an account. If a transfer would exceed it, the money goes back. 0 means no limit."""
-    poll: Period = 0.02
+    poll: Interval = 0.02
     """How often a node reads its message table."""
-    retry: Period = 0.1
+    retry: Timeout = 0.1
     """Time until an unanswered message is sent again."""
     most_tries: int = 5
     """Attempts after which a message becomes a dead letter."""
-    reconcile: Period = 0.5
+    reconcile: Interval = 0.5
     """How often nodes compare sent and received messages."""
-    forward_timeout: Duration = 0.2
+    forward_timeout: Timeout = 0.2
     """How long a node waits for the answer to a request that it forwards."""
-    lock_timeout: Duration = 1.0
+    lock_timeout: Timeout = 1.0
     """How long a transaction waits for a locked row."""
 
 

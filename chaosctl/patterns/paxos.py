@@ -19,7 +19,7 @@ import msgspec
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Message, RpcError
-from chaosctl.node.pattern import Duration, Options, Pattern, Period, Variants, majority
+from chaosctl.node.pattern import Options, Pattern, Pause, Timeout, Variants, majority
 from chaosctl.node.role import Role
 
 # Messages: the two phases of section 2.2, then what learners and clients need.
@@ -449,17 +449,17 @@ class FlexibleQuorums(Options, frozen=True):
 class PaxosOptions(FlexibleQuorums, frozen=True):
     """What the paper leaves open, mostly for proposers."""
 
-    retransmit: Period = 0.05
+    retransmit: Timeout = 0.05
     """Time until an unanswered request is sent again."""
-    backoff: Duration = 0.01
+    backoff: Pause = 0.01
     """After a refusal, a proposer waits for a random part of this time. It doubles with each refusal."""
-    backoff_max: Duration = 0.2
+    backoff_max: Pause = 0.2
     """Limit of this doubling."""
     proposers: Literal["duelling", "distinguished"] = "duelling"
     """"duelling": each node proposes the values of its clients. "distinguished": it leaves them to the first node that
     answers (2.4).
     """
-    patience: Duration = 0.1
+    patience: Timeout = 0.1
     """With "distinguished" proposers: how long a node waits for that answer."""
     learners: Literal["all", "distinguished"] = "all"
     """"all": acceptors inform every learner. "distinguished": they inform one, which informs the others (2.3)."""

@@ -21,7 +21,7 @@ from typing import Any, Literal, NamedTuple, TypeVar
 
 from chaosctl.events import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Duration, Pattern, Period, Variants
+from chaosctl.node.pattern import Duration, Interval, Pattern, Timeout, Variants
 from chaosctl.node.requests import name_of
 from chaosctl.node.role import Role
 from chaosctl.patterns.failure_detector import DetectorOptions, Suspicion
@@ -341,9 +341,9 @@ class PrimaryBackupOptions(DetectorOptions, frozen=True):
 
     mode: Literal["synchronous", "asynchronous"] = "synchronous"
     """"synchronous": the primary confirms a write when the backup has it. "asynchronous": it does not wait."""
-    heartbeat: Period = 0.03
+    heartbeat: Interval = 0.03
     """Time between heartbeats."""
-    patience: Duration = 0.15
+    patience: Timeout = 0.15
     """How long the primary waits for the backup."""
     lag: Duration = 0.1
     """With "asynchronous": how long the primary collects writes before it sends them."""

@@ -26,7 +26,7 @@ from msgspec import Meta
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, ErrorCode, Message
-from chaosctl.node.pattern import Duration, Options, Pattern, Period, Variants, majority
+from chaosctl.node.pattern import Options, Pattern, Timeout, Variants, majority
 from chaosctl.node.requests import is_new
 from chaosctl.node.role import Role
 from chaosctl.patterns.key_value import Read, ReadOk, Write, WriteOk
@@ -230,9 +230,9 @@ class RegisterOptions(Options, frozen=True):
     """Replicas that must answer a read. 0 means a majority."""
     w: Annotated[int, Meta(ge=0)] = 0
     """Replicas that must answer a write. 0 means a majority."""
-    retry: Period = 0.05
+    retry: Timeout = 0.05
     """Time until an unanswered request is sent again."""
-    patience: Duration = 0.5
+    patience: Timeout = 0.5
     """Time until a node gives up a request."""
 
 

@@ -17,7 +17,7 @@ import msgspec
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Duration, Options, Pattern, Period, Variants, majority
+from chaosctl.node.pattern import Interval, Options, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.leadership import (
     BecameLeader,
@@ -711,17 +711,17 @@ class ReplicatedStore(ReadIndexStore):
 class VoterOptions(Options, frozen=True):
     """Timers of the election, and two additions that protect a working leader."""
 
-    heartbeat: Period = 0.02
+    heartbeat: Interval = 0.02
     """Time between heartbeats of the leader."""
-    election_timeout_min: Period = 0.1
+    election_timeout_min: Timeout = 0.1
     """Shortest time without a heartbeat until a node starts an election. Use 10 to 20 message delays."""
-    election_timeout_max: Duration = 0.2
+    election_timeout_max: Timeout = 0.2
     """Longest such time. Each node chooses a random time in between."""
     pre_vote: bool = True
     """A node asks whether a majority would vote for it before it starts an election (thesis, 9.6)."""
     check_quorum: bool = True
     """A leader without answers from a majority steps down. Nodes with a leader do not vote (6.2, 4.2.3)."""
-    patience: Duration = 0.2
+    patience: Timeout = 0.2
     """How long a node waits for the answer to a request that it forwards."""
 
     def log_end(self, voter: str) -> LogEnd:  # noqa: ARG002 (it is the same for all)
@@ -774,9 +774,9 @@ RAFT_ELECTION = Pattern(
 class RaftLogOptions(VoterOptions, frozen=True):
     """Timers of the election and the store."""
 
-    retry: Period = 0.05
+    retry: Timeout = 0.05
     """Time until a command is submitted again."""
-    patience: Duration = 0.4
+    patience: Timeout = 0.4
     """Time until a node gives up a command."""
     batch: Annotated[int, msgspec.Meta(ge=1)] = 200
     """Maximum number of log entries in a message."""

@@ -17,7 +17,7 @@ price of a ring: N message delays in a row for each answer.
 """
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Duration, Pattern, Period, Variants, majority
+from chaosctl.node.pattern import Interval, Pattern, Timeout, Variants, majority
 from chaosctl.node.role import Role
 from chaosctl.patterns.failure_detector import DetectorOptions, Suspicion
 from chaosctl.patterns.leadership import (
@@ -285,11 +285,11 @@ def rank(name: str) -> tuple[int, str]:
 class RingOptions(DetectorOptions, frozen=True):
     """How often the leader sends its message round the ring, and when members react to silence."""
 
-    heartbeat: Period = 0.03
+    heartbeat: Interval = 0.03
     """Time between these messages."""
-    hop_timeout: Duration = 0.03
+    hop_timeout: Timeout = 0.03
     """A member that does not acknowledge a message by then is skipped until it answers again."""
-    patience: Duration = 0.2
+    patience: Timeout = 0.2
     """How long a member waits for the answer to a request that it forwards."""
 
 

@@ -21,7 +21,7 @@ from functools import partial
 import msgspec
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Duration, Pattern, Period, Placement, Variants
+from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import is_new
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns import accounts
@@ -287,11 +287,11 @@ class SagaOptions(Holdings, frozen=True):
     """Highest balance of an account. If a transfer would exceed it, the earlier steps are compensated. 0 means no
     limit.
     """
-    retry: Period = 0.05
+    retry: Timeout = 0.05
     """Time until an unanswered step or compensation is sent again."""
     tries: int = 3
     """Attempts until a step before the last one is given up. After a crash, there is no maximum."""
-    lock_timeout: Duration = 0.5
+    lock_timeout: Timeout = 0.5
     """How long a transaction waits for a locked row."""
 
 

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from chaosctl.events import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Duration, Options, Pattern
+from chaosctl.node.pattern import Options, Pattern, Timeout
 from chaosctl.node.requests import is_new
 from chaosctl.node.role import Role
 from chaosctl.patterns.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
@@ -20,7 +20,7 @@ M = TypeVar("M", bound=Message)
 class SingleOptions(Options, frozen=True):
     """How long requests wait."""
 
-    patience: Duration = 0.5
+    patience: Timeout = 0.5
     """How long the other nodes wait for the one that stores the data."""
 
 

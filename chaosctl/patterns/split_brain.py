@@ -22,7 +22,7 @@ import msgspec
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
-from chaosctl.node.pattern import Duration, Pattern, Variants, majority
+from chaosctl.node.pattern import Pattern, Pause, Variants, majority
 from chaosctl.node.requests import for_client
 from chaosctl.node.role import Role
 from chaosctl.patterns.bully import BullyOptions, Member
@@ -369,7 +369,7 @@ class SplitBrainOptions(BullyOptions, frozen=True):
 
     opening: int = 1000
     """Opening balance."""
-    gather: Duration = 0.04
+    gather: Pause = 0.04
     """How long a new leader waits for the account entries of the other nodes."""
 
 

@@ -26,7 +26,7 @@ import msgspec
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
-from chaosctl.node.pattern import Duration, Pattern, Period, Placement, Variants
+from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import is_new
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns import accounts
@@ -330,11 +330,11 @@ class ResourceManager(Participant):
 class TccOptions(Holdings, frozen=True):
     """The accounts and timeouts of the protocol."""
 
-    try_timeout: Duration = 0.1
+    try_timeout: Timeout = 0.1
     """A transaction without all answers to Try by then is cancelled."""
-    retry: Period = 0.05
+    retry: Timeout = 0.05
     """Time until an unanswered Confirm or Cancel is sent again."""
-    lock_timeout: Duration = 0.5
+    lock_timeout: Timeout = 0.5
     """How long a transaction waits for a locked row."""
 
 

@@ -25,7 +25,7 @@ import msgspec
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, Message, RpcError
-from chaosctl.node.pattern import Duration, Pattern, Period, Placement, Variants
+from chaosctl.node.pattern import Pattern, Placement, Timeout, Variants
 from chaosctl.node.requests import is_new
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.patterns import accounts
@@ -461,13 +461,13 @@ class ResourceManager(Role):
 class TwoPhaseCommitOptions(Holdings, frozen=True):
     """The accounts and timeouts of the protocol."""
 
-    vote_timeout: Duration = 0.1
+    vote_timeout: Timeout = 0.1
     """A transaction without all votes by then is aborted."""
-    retry: Period = 0.05
+    retry: Timeout = 0.05
     """Time until an unanswered commit is sent again."""
-    inquiry: Period = 0.05
+    inquiry: Timeout = 0.05
     """How often a participant in doubt asks for the decision."""
-    lock_timeout: Duration = 0.05
+    lock_timeout: Timeout = 0.05
     """A participant that waits longer for a locked row votes "no". This also ends deadlocks between nodes."""
 
 

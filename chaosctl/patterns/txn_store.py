@@ -16,7 +16,7 @@ import msgspec
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Message, Request
-from chaosctl.node.pattern import Duration, Options, Pattern
+from chaosctl.node.pattern import Options, Pattern, Timeout
 from chaosctl.node.requests import is_new
 from chaosctl.node.role import Role
 
@@ -54,7 +54,7 @@ class SinceOk(Message):
 class TxnStoreOptions(Options, frozen=True):
     """How long requests wait."""
 
-    patience: Duration = 0.5
+    patience: Timeout = 0.5
     """How long the other nodes wait for the first one, which stores the data."""
 
 

@@ -8,11 +8,11 @@ from msgspec.structs import asdict
 
 from chaosctl.errors import BadInput, Mistake
 from chaosctl.experiment.fault_validation import POWER_CUT
+from chaosctl.experiment.latency import typical_s
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.validation import durations
+from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.faults.targets import words_of
 from chaosctl.history.recording import Declared
-from chaosctl.network.latency import mean_ns
 from chaosctl.node.host import Settings
 from chaosctl.node.pattern import Backend, BrokerSync, Options, Pattern, server_of
 from chaosctl.runner.members import Blueprint
@@ -23,33 +23,8 @@ from chaosctl.workloads.workload import Workload
 SCRIPT_STEP = 0.005
 """Seconds. The steps of a script rely on the order of messages, which a few delays of this length change."""
 
-SHORTEST_LATENCY = 0.001
-"""Seconds. Shorter ones can't be told from none on real processes."""
-
 COMMAND_GRACE = 2.0
 """Seconds of grace for a user's own nodes where the file does not say."""
-
-TIMEOUTS_IN_A_ROW = 2
-"""A system may have to wait so often for each of its timeouts until it serves again: two nodes may compete to lead."""
-
-ANSWERS_IN_A_ROW = 10
-"""So many answers, one after another, a system may need until it serves again."""
-
-NO_TIMEOUTS = frozenset(
-    {
-        "assign_cost",
-        "backoff",
-        "checkpoint",
-        "gather",
-        "gossip",
-        "heartbeat",
-        "poll",
-        "reconcile",
-        "refresh",
-        "work",
-    }
-)
-"""Options with a time in which no answer is awaited."""
 
 EVENTS_OF_A_LINK = 3_000
 """Simulated events per second that a link between two nodes may cause: three messages per millisecond."""
@@ -103,22 +78,12 @@ class Plan:
     @property
     def longer(self) -> float:
         """Seconds that the system may need longer than usual, by its own timeouts, its network and its disks."""
-        if self._options is None:
-            return 0.0
-        usual = type(self._options)()
-        waits: float = sum(max(0.0, length - getattr(usual, name)) for name, length in self._timeouts.items())
-        return TIMEOUTS_IN_A_ROW * waits + ANSWERS_IN_A_ROW * (self.answer - 2 * SHORTEST_LATENCY)
+        return self.timeouts.extra_recovery_s
 
-    @property
-    def answer(self) -> float:
-        """Seconds until another node can answer: there and back, and a sync in between."""
-        return 2 * self.latency + self.experiment.disk.sync
-
-    @property
-    def short_timeouts(self) -> tuple[str, ...]:
-        """The options with a timeout that is over before an answer can come."""
-        lengths = self._timeouts.items()
-        return tuple(name for name, length in lengths if name not in NO_TIMEOUTS and 0 < length <= self.answer)
+    @cached_property
+    def timeouts(self) -> Timeouts:
+        """The options that are times, with the defaults for this network."""
+        return Timeouts(self.experiment, self.pattern)
 
     @property
     def check_names(self) -> tuple[str, ...]:
@@ -172,7 +137,7 @@ class Plan:
         waits: list[tuple[float, str]] = [(self.experiment.workload.timeout, "workload.timeout")]
         if not self.can_run_slower:
             return min([*waits, (self.described.patience if self.described else FOREIGN_TIMEOUT, "")])
-        waits += [(length, f"system.options.{name}") for name, length in self._timeouts.items()]
+        waits += [(length, f"system.options.{name}") for name, length in self.timeouts.lengths.items()]
         return min(wait for wait in waits if wait[0] > 0)
 
     @property
@@ -184,7 +149,7 @@ class Plan:
     @property
     def latency(self) -> float:
         """The mean latency of links in seconds; at least 1 ms, which timers on real processes need."""
-        return max(mean_ns(self.experiment.network.latency) / 1e9, SHORTEST_LATENCY)
+        return typical_s(self.experiment.network.latency)
 
     @property
     def events_per_s(self) -> int:
@@ -222,7 +187,7 @@ class Plan:
         settings = Settings(
             pattern=system.pattern or "",
             placement={role: list(hosts) for role, hosts in self.placement.items()} or None,
-            options=system.options,
+            options=self.timeouts.options,
             broken=system.broken,
             seed=self.seed,
             origin_ns=origin_ns,
@@ -286,8 +251,9 @@ class Plan:
             is_simulated=is_simulated,
             recovery=self.recovery,
             longer=self.longer,
-            short_timeouts=self.short_timeouts,
-            answer=self.answer,
+            short_timeouts=self.timeouts.too_short,
+            timeout_advice=self.timeouts.advice,
+            answer=self.timeouts.round_trip_s,
         )
 
     def _quorums(self) -> tuple[int | None, int | None]:
@@ -302,16 +268,9 @@ class Plan:
         return self.placement[role] if role else self.nodes
 
     @cached_property
-    def _timeouts(self) -> dict[str, float]:
-        """The pattern's options that are times, in seconds; none for a user's command."""
-        if self._options is None:
-            return {}
-        return {name: getattr(self._options, name) for name in sorted(durations(type(self._options)))}
-
-    @cached_property
     def _options(self) -> Options | None:
         """The pattern's options, defaults included; None for a user's command."""
-        return self.pattern.options(**self.experiment.system.options) if self.pattern else None
+        return self.pattern.options(**self.timeouts.options) if self.pattern else None
 
 
 def make_plan(

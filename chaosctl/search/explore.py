@@ -21,8 +21,8 @@ from chaosctl.catalogue import catalogue, load_check, load_pattern, load_workloa
 from chaosctl.errors import ExitCode, RunBroke
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, FaultTable, Match, When
+from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml import dump
-from chaosctl.experiment.validation import durations
 from chaosctl.experiment.values import Range, duration_text
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss
 from chaosctl.faults.node_faults import Crash, Operator, Stall
@@ -89,11 +89,8 @@ class Patience(NamedTuple):
     @classmethod
     def of(cls, experiment: Experiment, pattern: Pattern | None) -> "Patience":
         """Return what the pattern's options say; a pattern without any has the clients' timeout."""
-        timeouts: list[float] = []
-        if pattern is not None:
-            options = pattern.options(**experiment.system.options)
-            timeouts = [getattr(options, name) for name in durations(pattern.options)]
-        timeouts = [each for each in timeouts if isinstance(each, float) and each > 0] or [experiment.workload.timeout]
+        lengths = Timeouts(experiment, pattern).lengths.values()
+        timeouts = [each for each in lengths if each > 0] or [experiment.workload.timeout]
         return cls(round(SOONER_THAN * min(timeouts), 6), round(LATER_THAN * max(timeouts), 6))
 
 

@@ -93,11 +93,7 @@ def busy_machine(recording: Recording, *, is_order_needed: bool = True) -> str:
 def short_timeouts(recording: Recording) -> str:
     """Return which timeouts are too short for this network and these disks, and what to do; empty where none is."""
     declared = recording.declared
-    if not declared.short_timeouts:
-        return ""
-    names = ", ".join(f"{name} ({declared.options[name] * 1e3:g} ms)" for name in declared.short_timeouts)
-    answer = f"An answer from another node takes {1e3 * declared.answer:g} ms"
-    return f"{answer}. Increase these timeouts in system.options: {names}."
+    return declared.timeout_advice if declared.short_timeouts else ""
 
 
 def short_grace(name: str, recording: Recording) -> str:

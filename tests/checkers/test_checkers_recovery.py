@@ -19,14 +19,6 @@ at = "{at}"
 restart_after = "100ms"
 """
 
-FAR_APART = """
-name = "far-apart"
-duration = "2s"
-system = {{ pattern = "{pattern}", nodes = 3 }}
-network = {{ latency = {{ distribution = "constant", mean = "80ms" }} }}
-workload = {{ clients = 3, rate = 10 }}
-"""
-
 AS_IN_PRODUCTION = {
     "raft-election": 'heartbeat = "100ms", election_timeout_min = "2s", election_timeout_max = "4s"',
     "bully": 'heartbeat = "500ms", suspect = "3s", answer_timeout = "1s"',
@@ -52,12 +44,3 @@ def test_a_grace_period_that_is_too_short_convicts_nobody(simulate):
 def test_a_shorter_grace_period_still_shows_lost_data(simulate):
     run = simulate("primary-backup/acknowledges-first", overrides=['grace="10ms"'])
     assert run.verdict == "fail"
-
-
-@pytest.mark.parametrize("pattern", ["raft-election", "saga", "orders"])
-def test_timeouts_that_are_too_short_for_the_network_are_named(pattern, simulate):
-    text = FAR_APART.format(pattern=pattern)
-    assert simulate(text, seed=1, overrides=['network.latency.mean="10ms"']).verdict == "pass"
-    run = simulate(text, seed=1)
-    assert run.verdict == "unknown"
-    assert "An answer from another node takes 160 ms. Increase these timeouts in system.options: " in run.why

@@ -241,7 +241,7 @@ def written(value):
 
 
 def test_a_range_whose_end_lies_before_its_begin_is_refused():
-    text = 'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n[system.options]\nelection_timeout_max = "0s"\n'
+    text = 'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n[system.options]\nelection_timeout_max = "1ms"\n'
     with pytest.raises(BadInput, match="election_timeout_min must not be above election_timeout_max"):
         load(text, catalogue())
 

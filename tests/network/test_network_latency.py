@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from chaosctl.experiment.latency import mean_ns, sampler
 from chaosctl.experiment.model import (
     Constant,
     Exponential,
@@ -15,7 +16,6 @@ from chaosctl.experiment.model import (
     Pareto,
     Uniform,
 )
-from chaosctl.network.latency import mean_ns, sampler
 
 EXPONENTIAL = Exponential.model_validate({"mean": "4ms"})
 SLOW = Constant.model_validate({"mean": "100ms"})

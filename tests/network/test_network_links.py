@@ -6,9 +6,9 @@ from random import Random
 from hypothesis import given
 from hypothesis import strategies as some
 
+from chaosctl.experiment.latency import sampler
 from chaosctl.experiment.model import Exponential
 from chaosctl.experiment.values import Range
-from chaosctl.network.latency import sampler
 from chaosctl.network.network import Effect, Link, Message, deliveries
 
 LATENCY = sampler(Exponential.model_validate({"mean": "2ms"}))

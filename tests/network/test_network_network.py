@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from chaosctl.experiment.latency import Fixed
 from chaosctl.experiment.model import Constant, LinkRule
 from chaosctl.experiment.model import Network as NetworkModel
-from chaosctl.network.latency import Fixed
 from chaosctl.network.network import Effect, Message, Network
 
 MS = 1_000_000

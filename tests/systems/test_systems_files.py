@@ -135,7 +135,7 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
         (service(top='faults = [{ kind = "crash", when = { message = "vote" } }]'), 'has no message "vote"'),
         (service(top='faults = [{ kind = "crash", target = "leader" }]'), 'does not know the "leader"'),
         (service(top='faults = [{ kind = "delay", amount = "1ms", match = { nth = 3 } }]'), "no single messages"),
-        (service(top='faults = [{ kind = "delay", latency = "20ms" }]'), 'such as { distribution = "constant"'),
+        (service(top='faults = [{ kind = "delay", latency = 20 }]'), "must be a duration with a unit"),
         (service().replace("start =", "strat ="), 'unknown key "strat". Did you mean "start"?'),
         (service(more='endpoints = ["http://10.0.0.1:80"]'), "cannot stand beside `endpoints`"),
         (running('"10.0.0.1:8080"'), "must be an address without a path"),

@@ -17,7 +17,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from chaosctl.node.pattern import Duration, Pattern, Period, Placement, Variants
+from chaosctl.node.pattern import Duration, Interval, Pattern, Placement, Timeout, Variants
 from chaosctl.patterns.failure_detector import DetectorOptions
 from chaosctl.patterns.leader_workers.supervisor import Supervisor
 from chaosctl.patterns.leader_workers.worker import Arbiter, Worker
@@ -32,7 +32,7 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     """"automatic": the standby takes over when a majority suspects the leader. "manual": an operator sends `promote`.
     "election": the first supervisor that wins an election leads. Give this role to every node.
     """
-    checkpoint: Period = 0.2
+    checkpoint: Interval = 0.2
     """With "cold": time between copies."""
     work: Duration = 0.01
     """How long a worker needs for a task."""
@@ -40,11 +40,11 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     """How long the leader needs to assign up to `batch` tasks."""
     batch: Annotated[int, msgspec.Meta(ge=1)] = 1
     """Maximum number of tasks in one assignment."""
-    task_timeout: Duration = 0.15
+    task_timeout: Timeout = 0.15
     """Time until an unfinished task goes to another worker."""
-    retry: Period = 0.05
+    retry: Timeout = 0.05
     """Time until an unanswered message is sent again."""
-    patience: Duration = 0.5
+    patience: Timeout = 0.5
     """How long a node waits for the answer to a request that it forwards."""
 
 

@@ -8,13 +8,15 @@ from bisect import bisect_right
 from collections.abc import Callable
 from functools import partial
 from itertools import accumulate
-from math import erf, exp, fsum, inf, pi, sqrt
+from math import ceil, erf, exp, fsum, inf, pi, sqrt
 from random import Random
+from statistics import fmean
 
 import msgspec
 
 from chaosctl.experiment.model import (
     Constant,
+    Experiment,
     Exponential,
     Latency,
     Lognormal,
@@ -23,6 +25,12 @@ from chaosctl.experiment.model import (
     Pareto,
     Uniform,
 )
+
+MIN_LATENCY_S = 0.001
+"""Timers of real processes cannot tell a shorter latency from none."""
+
+MAX_LOCAL_ROUND_TRIP_S = 0.02
+"""The default timeouts of patterns and clients suit round trips up to this length."""
 
 Sampler = Callable[[Random], float]
 """Draws a delay in seconds, never below zero."""
@@ -53,6 +61,25 @@ def sampler(latency: Latency) -> Sampler:
 def mean_ns(latency: Latency) -> float:
     """Return the distribution's mean in nanoseconds; infinite for a Pareto tail with alpha up to 1."""
     return _mean(latency) * 1e9
+
+
+def typical_s(latency: Latency) -> float:
+    """Return the mean, at least MIN_LATENCY_S. Where it is infinite, the slowest tenth of messages is left out."""
+    mean = mean_ns(latency) / 1e9
+    if mean == inf:
+        draw, random = sampler(latency), Random(0)
+        mean = fmean(sorted(draw(random) for _ in range(1000))[:900])
+    return max(mean, MIN_LATENCY_S)
+
+
+def round_trip_s(experiment: Experiment) -> float:
+    """Return how long an answer from another node takes: there and back, with a disk sync in between."""
+    return 2 * typical_s(experiment.network.latency) + experiment.disk.sync
+
+
+def timeout_factor(experiment: Experiment) -> int:
+    """Return by which factor default timeouts grow on the experiment's network; 1 on a local one."""
+    return ceil(round(round_trip_s(experiment) / MAX_LOCAL_ROUND_TRIP_S, 6))
 
 
 def _tailed_sampler(latency: Latency) -> Sampler:

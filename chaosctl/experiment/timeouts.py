@@ -1,0 +1,114 @@
+"""The timeouts of a run: defaults that follow from the network, and the time that the system needs to recover.
+
+The defaults of patterns and clients are made for a local network. Where a round trip takes longer, they all grow by
+the same factor, so the protocol behaves as it does there, only slower. What the file sets is never changed.
+"""
+
+from collections.abc import Iterator
+from typing import Any, get_type_hints
+
+from chaosctl.experiment.latency import MIN_LATENCY_S, round_trip_s, timeout_factor
+from chaosctl.experiment.model import CLIENT_TIMEOUT_S, Experiment
+from chaosctl.experiment.validation import durations
+from chaosctl.experiment.values import duration_text
+from chaosctl.node.pattern import Interval, Options, Pattern, Pause, Timeout
+
+TIMEOUTS_IN_A_ROW = 2
+"""How often each timeout may expire until a system serves again: two nodes may compete to lead."""
+
+ROUND_TRIPS_IN_A_ROW = 10
+"""How many round trips a system may need until it serves again."""
+
+MAX_AWAITED_S = 60.0
+"""An option that is longer than this and than the experiment means "never", as in `reconcile = "1h"`."""
+
+
+class Timeouts:
+    """The options of an experiment that are times, in seconds. Without a pattern, only clients have a timeout."""
+
+    def __init__(self, experiment: Experiment, pattern: Pattern | None) -> None:
+        struct = pattern.options if pattern else Options
+        self._experiment = experiment
+        self._grace_s = pattern.grace if pattern else None
+        self._given = experiment.system.options
+        self._types = get_type_hints(struct, include_extras=True)
+        self._local: dict[str, float] = {name: getattr(struct(), name) for name in sorted(durations(struct))}
+        """The defaults for a local network."""
+        self._given_timeouts = [name for name in self._local if name in self._given and self._types[name] == Timeout]
+        self._factor = timeout_factor(experiment)
+        self.round_trip_s = round_trip_s(experiment)
+        self.lengths: dict[str, float] = {name: self._given.get(name, self._default(name)) for name in self._local}
+        """The value of each option in this run."""
+
+    @property
+    def options(self) -> dict[str, Any]:
+        """The options that nodes get: those of the file, and the derived ones."""
+        return self._given | self._derived
+
+    @property
+    def extra_recovery_s(self) -> float:
+        """How much longer than usual a pattern may need to recover, because of its options, network and disks."""
+        if self._grace_s is None:
+            return 0.0
+        awaited = [name for name in self.lengths if not self._means_never(name)]
+        waits = sum(max(0.0, self.lengths[name] - self._default(name)) for name in awaited)
+        messages = ROUND_TRIPS_IN_A_ROW * (self.round_trip_s - 2 * MIN_LATENCY_S)
+        return (self._factor - 1) * self._grace_s + TIMEOUTS_IN_A_ROW * waits + messages
+
+    @property
+    def too_short(self) -> tuple[str, ...]:
+        """The options with a timeout that expires before an answer can arrive."""
+        return tuple(name for name in self._given_timeouts if self._given[name] <= self.round_trip_s)
+
+    @property
+    def advice(self) -> str:
+        """Which timeouts to set to which values; empty if all of them suit the network.
+
+        If one is too short, all that are below their default are named: otherwise the next run would find the next one.
+        """
+        pairs = {f"system.options.{name}": (self._given[name], self._default(name)) for name in self._given_timeouts}
+        pairs["workload.timeout"] = (self._experiment.workload.timeout, self._factor * CLIENT_TIMEOUT_S)
+        is_tight = self._factor > 1 and any(given < default / 2 for given, default in pairs.values())
+        if not is_tight and all(given > self.round_trip_s for given, _ in pairs.values()):
+            return ""
+        longer = {key: default for key, (given, default) in pairs.items() if given < default}
+        return f"Some timeouts are too short for {self._round_trip_text}. Set {_settings(longer)}."
+
+    def notes(self) -> Iterator[str]:
+        """Yield what a user should know before a run: derived defaults, and times that are too short or too long."""
+        derived = {f"system.options.{name}": length for name, length in self._derived.items()}
+        if self._factor > 1 and self._experiment.workload.given_timeout is None:
+            derived["workload.timeout"] = self._experiment.workload.timeout
+        if derived:
+            yield f"These timeouts and intervals follow from {self._round_trip_text}: {_settings(derived)}."
+        if self.advice:
+            yield self.advice
+        for name in filter(self._means_never, self.lengths):
+            yield f'system.options.{name} is longer than the run, so it means "never". chaosctl does not wait for it.'
+
+    @property
+    def _derived(self) -> dict[str, float]:
+        lengths = self.lengths.items()
+        return {name: length for name, length in lengths if name not in self._given and length != self._local[name]}
+
+    @property
+    def _round_trip_text(self) -> str:
+        sync = " with its disk sync" if self._experiment.disk.sync else ""
+        return f"a round trip of {round(1e3 * self.round_trip_s, 1):g} ms{sync}"
+
+    def _default(self, name: str) -> float:
+        factor = 1
+        if self._types[name] == Timeout:
+            factor = self._factor
+        elif self._types[name] in (Interval, Pause):
+            # Heartbeats must not outgrow a timeout that the file sets.
+            limits = (int(round(self._given[each] / self._local[each], 6)) for each in self._given_timeouts)
+            factor = max(1, min([self._factor, *limits]))
+        return round(factor * self._local[name], 9)
+
+    def _means_never(self, name: str) -> bool:
+        return self.lengths[name] > max(self._factor * MAX_AWAITED_S, self._experiment.duration)
+
+
+def _settings(lengths: dict[str, float]) -> str:
+    return ", ".join(f'{key} = "{duration_text(length)}"' for key, length in lengths.items())

@@ -1,0 +1,71 @@
+"""Default timeouts follow from the network, and chaosctl names those of the file that cannot work."""
+
+import re
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.catalogue import catalogue
+from chaosctl.cli.app import app
+from chaosctl.experiment.toml import dump
+from tests.conftest import plan_of
+
+
+def far_apart(pattern):
+    return f"""
+name = "far-apart"
+duration = "8s"
+seed = 1
+system = {{ pattern = "{pattern}", nodes = 4 }}
+network = {{ latency = "100ms" }}
+workload = {{ rate = 5 }}
+faults = [{{ kind = "crash", target = "n1", at = "6s", restart_after = "1s" }}]
+"""
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("pattern", catalogue().patterns)
+def test_every_pattern_passes_on_a_slow_network_with_its_defaults(pattern, simulate):
+    assert simulate(far_apart(pattern)).verdict == "pass"
+
+
+def test_the_values_that_validate_and_the_run_name_work_at_the_next_try(simulate, tmp_path):
+    text = far_apart("raft-election")
+    short = ["system.options.election_timeout_min=100ms", "system.options.election_timeout_max=201ms"]
+    short += ["workload.timeout=300ms"]
+    file = tmp_path / "far.toml"
+    file.write_text(text)
+    shown = CliRunner().invoke(app, ["validate", str(file), *(f"--set={each}" for each in short)]).stdout
+    derived, advice = shown.splitlines()[1:3]
+    assert 'a round trip of 200 ms: system.options.patience = "2s"' in derived
+    run = simulate(text, overrides=short)
+    assert run.verdict == "unknown"
+    assert advice in run.why
+    better = [f"{key}={value}" for key, value in re.findall(r'(\S+) = "(\w+)"', advice)]
+    assert len(better) == len(short)
+    assert simulate(text, overrides=better).verdict == "pass"
+
+
+def test_a_saved_experiment_keeps_the_timeouts_of_the_file_and_derives_the_others_again():
+    given = dump(plan_of(far_apart("raft"), overrides=["workload.timeout=1s"]).experiment)
+    assert plan_of(given).experiment.workload.timeout == 1
+    derived = dump(plan_of(far_apart("raft")).experiment)
+    assert plan_of(derived).experiment.workload.timeout == 10
+    assert list(plan_of(derived, overrides=["network.latency=1ms"]).timeouts.notes()) == []
+
+
+def test_heartbeats_stay_shorter_than_a_timeout_of_the_file():
+    lengths = plan_of(far_apart("primary-backup"), overrides=["system.options.suspect=250ms"]).timeouts.lengths
+    assert 3 * lengths["heartbeat"] < lengths["suspect"]
+
+
+@pytest.mark.parametrize("option", ["reconcile", "lock_timeout"])
+def test_a_run_does_not_wait_for_a_time_that_means_never(option):
+    text = far_apart("outbox")
+    assert plan_of(text, overrides=[f"system.options.{option}=1h"]).grace == plan_of(text).grace
+    assert plan_of(text, overrides=[f"system.options.{option}=30s"]).grace > 30
+
+
+def test_a_latency_without_a_finite_mean_gives_a_finite_run():
+    heavy = 'network.latency={ distribution = "pareto", min = "1ms", alpha = 1 }'
+    assert plan_of(far_apart("raft"), overrides=[heavy]).grace < 10
