@@ -1,8 +1,8 @@
-"""A pytest plugin: `pytest --chaos experiments/` makes each seed of each experiment file a test, in simulation.
+"""A pytest plugin: `pytest --chaos experiments/` makes each seed of each experiment file a test.
 
-An item fails where the run is not as its file expects, and where nothing was proven; its failure names the command that
-shows the same run again. A file that can't be simulated is skipped, with the reason. Without --chaos the plugin does
-nothing, and loads nothing of chaosctl but this.
+A test passes exactly where `chaosctl run` would exit with 0, and its failure names the command that repeats the run.
+Experiments are simulated where that is possible. The others run on real processes and are recorded in `results/`.
+Without --chaos the plugin does nothing, and loads nothing else of chaosctl.
 """
 
 from collections.abc import Iterator
@@ -11,15 +11,25 @@ from typing import Any
 
 import pytest
 
-MOST_LINES = 12
+RESULTS = "results"
+
+MAX_LINES = 12
 """Of the evidence so many lines are shown in a failure; the command shows all."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Declare --chaos and --chaos-seeds."""
     group = parser.getgroup("chaosctl")
-    group.addoption("--chaos", action="store_true", help="Run chaosctl's experiment files (*.toml), simulated.")
+    group.addoption("--chaos", action="store_true", help="Run chaosctl's experiment files (*.toml).")
     group.addoption("--chaos-seeds", type=int, help="Run seeds 0 to N-1 of each file, in place of the file's own.")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Leave out recorded runs, which contain copies of their experiments: `results/`, and run folders elsewhere."""
+    if not config.getoption("--chaos"):
+        return None
+    is_run = all((collection_path / name).is_file() for name in ("run.json", "experiment.toml"))
+    return is_run or collection_path == config.invocation_params.dir / RESULTS or None
 
 
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> "ExperimentFile | None":
@@ -47,6 +57,7 @@ class ExperimentFile(pytest.File):
     def collect(self) -> "Iterator[pytest.Item]":
         """Yield an item a seed; raises where the file is wrong, with every mistake in it."""
         from chaosctl.catalogue import catalogue  # noqa: PLC0415
+        from chaosctl.cli.common import load_plan  # noqa: PLC0415
         from chaosctl.errors import BadInput  # noqa: PLC0415
         from chaosctl.experiment.load import load_file  # noqa: PLC0415
 
@@ -54,42 +65,52 @@ class ExperimentFile(pytest.File):
             experiment = load_file(self.path, catalogue())
         except BadInput as error:
             raise self.CollectError(str(error)) from None
+        try:
+            load_plan(self.path, seed=0, overrides=(), simulate=True)
+            simulate = True
+        except BadInput:  # If it cannot run on processes either, its tests fail and say why.
+            simulate = False
         count = self.config.getoption("--chaos-seeds")
         for seed in range(count) if count else (experiment.seed or 0,):
-            yield SeedItem.from_parent(self, name=f"seed-{seed}", seed=seed)
+            yield SeedItem.from_parent(self, name=f"seed-{seed}", seed=seed, simulate=simulate)
 
 
 class SeedItem(pytest.Item):
     """One seed of an experiment."""
 
-    def __init__(self, *, seed: int, **others: Any) -> None:
+    def __init__(self, *, seed: int, simulate: bool, **others: Any) -> None:
         super().__init__(**others)
         self.seed = seed
+        self.simulate = simulate
 
     def runtest(self) -> None:
-        """Simulate the seed; raises NotAsExpected where it is not as the file expects."""
+        """Run the seed; raises NotAsExpected where it is not as the file expects, or cannot run."""
         from chaosctl.cli.common import load_plan  # noqa: PLC0415
-        from chaosctl.errors import BadInput  # noqa: PLC0415
-        from chaosctl.runner.run import run_in_simulation  # noqa: PLC0415
+        from chaosctl.errors import ChaosctlError, ExitCode  # noqa: PLC0415
+        from chaosctl.runner.run import run_in_simulation, run_slow_enough  # noqa: PLC0415
 
+        results = self.config.invocation_params.dir / RESULTS
         try:
-            plan = load_plan(self.path, seed=self.seed, overrides=(), simulate=True)
-        except BadInput as error:
-            pytest.skip(str(error))
-        found = run_in_simulation(plan, None).verdict
-        if found.as_expected:
+            plan = load_plan(self.path, seed=self.seed, overrides=(), simulate=self.simulate)
+            finished = run_in_simulation(plan, None) if self.simulate else run_slow_enough(plan, results)
+        except ChaosctlError as error:
+            raise NotAsExpected(str(error)) from None
+        if finished.interrupted:
+            raise KeyboardInterrupt
+        if finished.exit_code == ExitCode.PASSED:
             return
+        found = finished.verdict
         said = [found.why, *found.reasons]
         for name, check in found.checks.items():
             if check.valid == "fail":
                 said += [f"{name}: {check.why}", *(f"    {finding.text}" for finding in check.evidence)]
         verdict = f"{found.verdict}, expected {found.expected}"
-        raise NotAsExpected("\n".join([verdict, *dict.fromkeys(said[:MOST_LINES]), f"to repeat: {self.command}"]))
+        raise NotAsExpected("\n".join([verdict, *dict.fromkeys(said[:MAX_LINES]), f"to repeat: {self.command}"]))
 
     @property
     def command(self) -> str:
         """The command that runs the same again and keeps it."""
-        return f"chaosctl run --simulate --seed {self.seed} {self.path}"
+        return f"chaosctl run{' --simulate' if self.simulate else ''} --seed {self.seed} {self.path}"
 
     def repr_failure(self, excinfo: pytest.ExceptionInfo[BaseException], style: Any = None) -> Any:
         """Return the run's own words, without a traceback; a bug of ours keeps its own."""

@@ -7,6 +7,7 @@ import typer
 
 from chaosctl.cli.help import Recorded
 from chaosctl.cli.histories import Asked, judge_history, show_history
+from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput, ExitCode, Mistake, cannot_write
 from chaosctl.history.findings import CheckResult
 from chaosctl.history.recording import Recording
@@ -58,7 +59,7 @@ def check(
 
     Example: chaosctl check history.edn --model list-append --check snapshot-isolation
     """
-    histories = [name for name in runs or [] if Path(name).is_file()]
+    histories = [name for name in runs or [] if _is_history(Path(name))]
     others = [name for name in runs or [] if name not in histories]
     asked = Asked(model, checks or (), initial, keyed, null_is_unknown)
     if (others or not histories) and asked != Asked():
@@ -71,12 +72,17 @@ def check(
         try:
             one = judge_history(Path(name), asked)
         except BadInput as error:
-            mistakes += error.mistakes
+            mistakes += _unreadable(name, error, as_json=as_json)
             continue
         show_history(one, as_json=as_json)
         codes += [EXIT[found.valid] for found in one.checks.values()]
         drawing = drawing or (_first_drawing(one.recording, one.checks) if svg else None)
-    for run, verdict in _judge_runs(others, results, write=write) if others or not histories else []:
+    for run_name in others if runs else [None]:
+        try:
+            run, verdict = _judge_run(run_name, results, write=write)
+        except BadInput as error:
+            mistakes += _unreadable(run_name or str(results), error, as_json=as_json)
+            continue
         _show(run, as_json=as_json)
         codes.append(ExitCode(verdict.exit_code))
         drawing = drawing or (_first_drawing(run.recording, verdict.checks) if svg else None)
@@ -87,18 +93,27 @@ def check(
     raise typer.Exit(ExitCode.worst(codes))
 
 
-def _judge_runs(names: list[str], results: Path, *, write: bool) -> "list[tuple[StoredRun, Findings]]":
-    """Return the runs that are named, with their new verdicts, written into their folders where that is wanted."""
+def _is_history(path: Path) -> bool:
+    """Return whether a name means a file with a history, which may be missing, and not a run."""
+    return path.is_file() or (not path.exists() and path.suffix in (".edn", ".json", ".jsonl", ".log", ".gz"))
+
+
+def _unreadable(name: str, error: BadInput, *, as_json: bool) -> list[Mistake]:
+    """Return what is wrong with an input. With --json it gets an object, like every other input."""
+    if as_json:
+        print_json({"file": name, "error": str(error)})
+    return list(error.mistakes)
+
+
+def _judge_run(name: str | None, results: Path, *, write: bool) -> "tuple[StoredRun, Findings]":
+    """Return a run (None: the newest) with its new verdict, which `write` saves in its folder; raises BadInput."""
     from chaosctl.history.folder import find_runs  # noqa: PLC0415
 
-    judged = []
-    for folder in find_runs(names, results):
-        run = judge_again(folder)
-        assert run.verdict is not None, "a checked run has a verdict"
-        if write:
-            _write(run)
-        judged.append((run, run.verdict))
-    return judged
+    run = judge_again(find_runs([name] if name else [], results)[0])
+    assert run.verdict is not None, "a checked run has a verdict"
+    if write:
+        _write(run)
+    return run, run.verdict
 
 
 def judge_again(folder: Path) -> "StoredRun":

@@ -1,5 +1,6 @@
 """`chaosctl report`: show runs that were recorded: on a terminal, as Markdown, JSON, or as files in their folders."""
 
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -38,7 +39,7 @@ def report(
     """Show a run: what happened, metrics and evidence.
 
     RUNS are run folders, or experiment names for their newest run. Default: the newest run. Two runs are shown side by
-    side.
+    side. By default, --html and --junit cover all runs of the last command.
 
     Example: chaosctl report raft-election/leader-crash --markdown
     """
@@ -52,6 +53,9 @@ def report(
         from chaosctl.cli.common import save_baselines  # noqa: PLC0415 - the other reports simulate nothing.
 
         save_baselines(runs or [])
+        return
+    if (as_html or as_junit) and not runs:
+        _write_last_command(results, as_html=as_html, as_junit=as_junit)
         return
     folders = find_runs(runs or [], results)
     if as_html or as_junit:
@@ -103,6 +107,21 @@ def _print_text(run: "StoredRun", *, quiet: bool, show_all: bool) -> None:
         terminal.render(run, console, is_whole=show_all)
     if run.baseline is not None and not run.is_worse:
         print_comparison(run.baseline, quiet=quiet)
+
+
+def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None:
+    """Write the reports of all runs of the last command. Experiments that gave no run are errors in JUnit."""
+    from chaosctl.history.folder import JUNIT, create, last_command, write_text  # noqa: PLC0415
+    from chaosctl.reports import junit  # noqa: PLC0415
+
+    command = last_command(results)
+    write_files(command.folders(results), as_html=as_html, as_junit=as_junit)
+    if command.errors and as_junit:
+        file = create(results, "not-run", 0, time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())) / JUNIT
+        write_text(file, junit.render_errors(command.errors))
+        typer.echo(str(file))
+    elif command.errors:
+        typer.echo(f"No report of {', '.join(command.errors)}: the last command could not run it.", err=True)
 
 
 def write_files(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:

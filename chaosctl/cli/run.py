@@ -4,6 +4,8 @@ import re
 import shlex
 import shutil
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -14,6 +16,7 @@ from chaosctl.cli.output import exit_code_of, file_for_github, in_github, print_
 from chaosctl.errors import BadInput, ChaosctlError, ExitCode
 
 if TYPE_CHECKING:
+    from chaosctl.history.folder import CommandRuns
     from chaosctl.search.replay import Replay
 
 
@@ -49,33 +52,51 @@ def run(
     from chaosctl.cli.common import compare_with_baseline, load_plans, read_baselines, run_one  # noqa: PLC0415
     from chaosctl.history.folder import BASELINE, write_json  # noqa: PLC0415
 
-    plans = load_plans(experiments, seed=seed, overrides=overrides or [], simulate=simulate)
-    if slowdown is not None:
-        _refuse_slowdown(plans, simulate=simulate)
-    baselines = read_baselines(experiments, overrides or []) if baseline else [None] * len(plans)
-    codes: list[ExitCode] = []
-    for name, plan, before in zip(experiments, plans, baselines, strict=True):
-        try:
-            finished = run_one(plan, results, simulate=simulate, verbose=verbose, slowdown=slowdown)
-        except ChaosctlError as error:
-            typer.echo(str(error), err=True)
-            codes.append(error.exit_code)
-            continue
-        codes.append(finished.exit_code)
-        assert finished.folder is not None, "a run that is kept has a folder"
-        compared = None
-        if before is not None and not finished.interrupted:
-            compared = compare_with_baseline(*before, name)
-            write_json(finished.folder / BASELINE, compared)
-            codes.append(exit_code_of(compared))
-        show(finished, as_json=as_json, quiet=quiet, show_all=show_all)
-        if compared is not None and as_json:
-            print_comparison(compared, as_json=True)
-        if in_github():
-            _tell_github(finished.folder, name)
-        if finished.interrupted:
-            break
+    with _recorded_command(results, " ".join(experiments)) as command:
+        plans = load_plans(experiments, seed=seed, overrides=overrides or [], simulate=simulate)
+        if slowdown is not None:
+            _refuse_slowdown(plans, simulate=simulate)
+        baselines = read_baselines(experiments, overrides or []) if baseline else [None] * len(plans)
+        codes: list[ExitCode] = []
+        for name, plan, before in zip(experiments, plans, baselines, strict=True):
+            try:
+                finished = run_one(plan, results, simulate=simulate, verbose=verbose, slowdown=slowdown)
+            except ChaosctlError as error:
+                typer.echo(str(error), err=True)
+                codes.append(error.exit_code)
+                command.errors[name] = str(error)
+                continue
+            codes.append(finished.exit_code)
+            assert finished.folder is not None, "a run that is kept has a folder"
+            command.add(finished.folder)
+            compared = None
+            if before is not None and not finished.interrupted:
+                compared = compare_with_baseline(*before, name)
+                write_json(finished.folder / BASELINE, compared)
+                codes.append(exit_code_of(compared))
+            show(finished, as_json=as_json, quiet=quiet, show_all=show_all)
+            if compared is not None and as_json:
+                print_comparison(compared, as_json=True)
+            if in_github():
+                _tell_github(finished.folder, name)
+            if finished.interrupted:
+                break
     raise typer.Exit(ExitCode.worst(codes))
+
+
+@contextmanager
+def _recorded_command(results: Path, name: str) -> "Iterator[CommandRuns]":
+    """Record the runs of a command for `report --junit`, and under `name` an error that ends it."""
+    from chaosctl.history.folder import CommandRuns, save_command  # noqa: PLC0415
+
+    command = CommandRuns()
+    try:
+        yield command
+    except Exception as error:
+        command.errors[name] = str(error)
+        raise
+    finally:
+        save_command(results, command)
 
 
 def _refuse_slowdown(plans: list[Any], *, simulate: bool) -> None:
@@ -205,11 +226,13 @@ def try_node(
     if log_net:
         typer.echo("chaosctl always records messages. After the run, use: chaosctl report --transcript", err=True)
     seeds = [None if seed is None else seed + number for number in range(test_count)]
-    codes = (_run(text, results, seed=each, as_json=as_json, verbose=verbose) for each in seeds)
-    raise typer.Exit(next((code for code in codes if code != ExitCode.PASSED), ExitCode.PASSED))
+    with _recorded_command(results, f"test-{workload}") as command:
+        codes = (_run(text, results, command, seed=each, as_json=as_json, verbose=verbose) for each in seeds)
+        code = next((code for code in codes if code != ExitCode.PASSED), ExitCode.PASSED)
+    raise typer.Exit(code)
 
 
-def _run(text: str, results: Path, *, seed: int | None, **shown: bool) -> ExitCode:
+def _run(text: str, results: Path, command: "CommandRuns", *, seed: int | None, **shown: bool) -> ExitCode:
     from chaosctl.catalogue import catalogue  # noqa: PLC0415
     from chaosctl.cli.common import plan_of, run_one  # noqa: PLC0415
     from chaosctl.experiment.load import load  # noqa: PLC0415
@@ -217,6 +240,8 @@ def _run(text: str, results: Path, *, seed: int | None, **shown: bool) -> ExitCo
     where = Path("chaosctl-test")
     plan = plan_of(load(text, catalogue(), file=str(where)), where, seed=seed, simulate=False)
     finished = run_one(plan, results, simulate=False, verbose=shown["verbose"])
+    assert finished.folder is not None, "a run that is kept has a folder"
+    command.add(finished.folder)
     show(finished, as_json=shown["as_json"])
     return finished.exit_code
 

@@ -26,6 +26,7 @@ HISTORY, EVENTS, MESSAGES, FAULTS = "history.jsonl", "events.jsonl", "messages.j
 BASELINE = "baseline.json"
 HTML, JUNIT = "report.html", "junit.xml"
 LATEST = "latest"
+LAST_COMMAND = ".last-command.json"
 
 
 LOG_BYTES = 65_536
@@ -228,6 +229,56 @@ def find_runs(names: Sequence[str], results: Path) -> list[Path]:
     return found
 
 
+class CommandRuns(msgspec.Struct):
+    """What one command did, so that the reports for CI agree with its exit code."""
+
+    runs: list[tuple[str, str]] = []
+    """The folder of each run, as its two names below the results."""
+    errors: dict[str, str] = {}
+    """By experiment, why it gave no run."""
+    newest: str = ""
+    """The newest run of all when the command ended. Another one shows that a later command has run."""
+
+    def add(self, folder: Path) -> None:
+        """Add a run."""
+        self.runs.append((folder.parent.name, folder.name))
+
+    def folders(self, results: Path) -> list[Path]:
+        """Return the folders of the runs."""
+        return [results / experiment / run for experiment, run in self.runs]
+
+
+def save_command(results: Path, command: CommandRuns) -> None:
+    """Record what a command did, unless the newest run says it all; raises RunBroke where it can't be written."""
+    if not results.is_dir():
+        return
+    if command.errors or len(command.runs) > 1:
+        write_json(results / LAST_COMMAND, msgspec.structs.replace(command, newest=_newest_name(results)))
+    else:
+        (results / LAST_COMMAND).unlink(missing_ok=True)
+
+
+def last_command(results: Path) -> CommandRuns:
+    """Return what the last command did; raises BadInput where there is nothing, or it can't be read."""
+    file = results / LAST_COMMAND
+    if file.is_file():
+        command = _convert(file, _json(file), CommandRuns)
+        if any(name == ".." or "/" in name for names in command.runs for name in names):
+            raise BadInput(f"{file}: invalid run file: it names a folder outside {results}.")
+        if command.newest == _newest_name(results):
+            return command
+    command = CommandRuns()
+    command.add(_newest_of_all(results))
+    return command
+
+
+def _newest_name(results: Path) -> str:
+    try:
+        return _newest_of_all(results).relative_to(results).as_posix()
+    except BadInput:
+        return ""
+
+
 def _find_run(name: str, results: Path) -> Path:
     if name == LATEST and not Path(name).exists():
         return _newest_of_all(results)
@@ -265,8 +316,8 @@ def _runs_in(experiment: Path) -> list[Path]:
 
 
 def _age(run: Path) -> tuple[str, int]:
-    """Order runs by the time in their names; those of one second by when they were last written to."""
-    return run.name.partition("Z-")[0], run.stat().st_mtime_ns
+    """Order runs by the time in their names; those of one second by when they ended."""
+    return run.name.partition("Z-")[0], (run / RUN).stat().st_mtime_ns
 
 
 def _about(folder: Path) -> dict[str, Any]:

@@ -6,7 +6,7 @@ skipped, with its reason. A demonstration that is convicted as its file expects 
 output.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from chaosctl.history.folder import StoredRun
@@ -14,7 +14,7 @@ from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.evidence import evidence
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import Statement
-from chaosctl.reports.words import UNICODE
+from chaosctl.reports.words import UNICODE, plain
 
 OUTCOMES = {"failure": "failures", "error": "errors", "skipped": "skipped"}
 """What a case may hold, and the suite's attribute that counts it."""
@@ -38,6 +38,21 @@ def render(run: StoredRun) -> str:
     for name in ("seed", "runtime", "mechanism"):
         SubElement(properties, "property", name=name, value=str(run.about.get(name, "")))
     suite.insert(0, properties)
+    return _document(suites)
+
+
+def render_errors(errors: Mapping[str, str]) -> str:
+    """Return a document with an error for each experiment that gave no run. `errors` says why, by experiment."""
+    counts = {"tests": str(len(errors)), "errors": str(len(errors)), "failures": "0", "skipped": "0"}
+    suites = Element("testsuites", counts, name="chaosctl")
+    suite = SubElement(suites, "testsuite", counts, name="not-run")
+    for name, why in errors.items():
+        case = SubElement(suite, "testcase", classname=plain(name), name="verdict")
+        _say(SubElement(case, "error", message="not run", type="verdict"), [plain(line) for line in why.splitlines()])
+    return _document(suites)
+
+
+def _document(suites: Element) -> str:
     indent(suites)
     return '<?xml version="1.0" encoding="UTF-8"?>\n' + tostring(suites, encoding="unicode") + "\n"
 

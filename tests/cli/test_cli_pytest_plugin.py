@@ -39,11 +39,27 @@ def run_pytest(tmp_path):
 def test_each_seed_is_an_item_and_a_failure_names_the_command_that_shows_it_again(run_pytest, tmp_path):
     files = {"passes.toml": PASSES, "fails.toml": FAILS, "own.toml": COMMAND, "pyproject.toml": "[project]\n"}
     done = run_pytest(files, "--chaos", "--chaos-seeds", "2", "-rs", ".")
-    assert "2 failed, 2 passed, 2 skipped" in done.stdout
+    assert "4 failed, 2 passed" in done.stdout
     assert f"to repeat: chaosctl run --simulate --seed 1 {tmp_path}/fails.toml" in done.stdout
     assert "latency-p50" in done.stdout
-    assert "cannot be simulated" in done.stdout
+    assert "no such file: x.py" in done.stdout
     assert "Traceback" not in done.stdout
+
+
+WRONG_ECHO = """
+import json, sys
+for message in map(json.loads, sys.stdin):
+    body = {"type": message["body"]["type"] + "_ok", "in_reply_to": message["body"]["msg_id"], "echo": "other"}
+    print(json.dumps({"src": message["dest"], "dest": message["src"], "body": body}), flush=True)
+"""
+
+
+def test_a_buggy_program_runs_and_fails_and_its_recording_is_no_test(run_pytest):
+    own = 'grace = "0s"\n' + COMMAND + 'rate = 20\ntimeout = "30s"\n[expect]\nchecks = ["echo"]\n'
+    done = run_pytest({"own.toml": own, "x.py": WRONG_ECHO}, "--chaos")
+    assert done.returncode == 1
+    assert "fail, expected pass" in done.stdout
+    assert "1 test collected" in run_pytest({}, "--chaos", "--collect-only").stdout
 
 
 def test_a_wrong_file_is_an_error_that_says_where_and_what(run_pytest):

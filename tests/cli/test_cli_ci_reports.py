@@ -1,0 +1,40 @@
+"""What CI reads agrees with the exit code."""
+
+import json
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+
+GOOD = 'name = "good"\nduration = "500ms"\nseed = 1\nsystem.pattern = "single"\nworkload.rate = 30\n'
+BAD = GOOD.replace("good", "bad") + '[[expect.thresholds]]\nmetric = "latency-p50"\nmax = 0.001\n'
+
+
+@pytest.fixture
+def command(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("good.toml").write_text(GOOD)
+    Path("bad.toml").write_text(BAD)
+    return lambda words: CliRunner().invoke(app, words.split())
+
+
+def test_junit_covers_all_that_the_last_command_did_and_nothing_older(command):
+    for files, fails, are_red in [
+        ("bad.toml good.toml", True, [True, False]),
+        ("good.toml", False, [False]),
+        ("good.toml missing.toml", True, [True]),
+    ]:
+        assert bool(command(f"run --simulate -q {files}").exit_code) == fails
+        for _ in range(2):
+            roots = [tree.getroot() for tree in map(ET.parse, command("report --junit").stdout.split())]
+            assert [(root.get("failures"), root.get("errors")) != ("0", "0") for root in roots] == are_red
+
+
+def test_check_prints_an_object_for_each_input_that_it_cannot_read(command):
+    Path("torn.edn").write_text("{:process")
+    done = command("check --json torn.edn missing.edn no-run")
+    assert done.exception.exit_code == 2
+    assert [json.loads(line)["file"] for line in done.stdout.splitlines()] == ["torn.edn", "missing.edn", "no-run"]
