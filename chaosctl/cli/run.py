@@ -168,12 +168,19 @@ def try_node(
     ] = "strict-serializable",
     key_count: Annotated[int | None, _option("NUMBER", "Number of keys in use at the same time.", min=1)] = None,
     max_txn_length: Annotated[int | None, _option("NUMBER", "For txn workloads: longest transaction.", min=1)] = None,
-    max_writes_per_key: Annotated[int | None, _option("NUMBER", "For txn workloads: writes per key.", min=1)] = None,
+    max_writes_per_key: Annotated[int | None, _option("NUMBER", "For txn and kafka: writes per key.", min=1)] = None,
     without: Annotated[
         str, _option("OPERATIONS", "Operations that your program lacks: cas for lin-kv, commit_offsets for kafka.")
     ] = "",
     balance: Annotated[int | None, _option("NUMBER", "For bank: initial balance of each account.")] = None,
-    settle: Annotated[str | None, _option("SECONDS", "Idle time before the final reads. Default: 10")] = None,
+    settle: Annotated[
+        str | None,
+        _option(
+            "SECONDS",
+            "Idle time before the final reads. Default: 10 for broadcast, sets and counters, "
+            "1 for kafka and bank, else 0",
+        ),
+    ] = None,
     seed: Annotated[int | None, _option("NUMBER", "Seed of all random choices. Default: random", min=0)] = None,
     test_count: Annotated[
         int, _option("NUMBER", "Repeat the test this many times. Stop at the first failure.", min=1)
@@ -198,7 +205,7 @@ def try_node(
     of_workload: dict[str, Any] = {"topology": topology, "keys": key_count, "longest": max_txn_length}
     of_workload |= {
         "balance": balance,
-        "writes_a_key": max_writes_per_key,
+        "writes_per_key": max_writes_per_key,
         "cas": 0.2 if workload == "lin-kv" else None,
     }
     text = experiment_text(

@@ -17,7 +17,7 @@ from chaosctl.network.network import Fate, Message, Network
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.members import INIT_CLIENT, Members
-from chaosctl.runner.services import Service, ask
+from chaosctl.runner.services import Service
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
 
@@ -253,7 +253,7 @@ class Router:
             self._mistake(message.process, "malformed-line", line, str(error))
             return "malformed"
         msg_id = request.get("msg_id")
-        reply = ask(self.services[service], envelope.src, request)
+        reply = self.services[service].answer(envelope.src, request)
         raw = msgspec.Raw(_encode(reply if msg_id is None else reply | {"in_reply_to": msg_id}))
         answer = b'{"src":"%b","dest":"%b","body":%b}' % (service.encode(), envelope.src.encode(), bytes(raw))
         header = Header(type=str(reply["type"]), in_reply_to=msg_id if isinstance(msg_id, int) else None)

@@ -5,6 +5,9 @@ it names, and no other (in Maelstrom none ever, doc/services.md). They never cra
 comes of the run's seed.
 
 seq-kv is stale by at most KEPT_STATES changes: a reader never goes back, and a change sees the newest state.
+
+As in Maelstrom, a missing field is null: many JSON libraries leave nulls out. Errors have its words, which some
+programs search for.
 """
 
 from collections import deque
@@ -32,20 +35,12 @@ class Service(Protocol):
     """Something that answers requests at once, one after another."""
 
     def answer(self, src: str, body: Body) -> Body:
-        """Return the answer, without in_reply_to; raises KeyError where a field is missing."""
+        """Return the answer, without in_reply_to."""
 
 
 def services(random: Callable[[], Random]) -> dict[str, Service]:
     """Return each service of a run under its id."""
     return {"lin-kv": LinKv(), "seq-kv": SeqKv(random), "lww-kv": LwwKv(random), "lin-tso": LinTso()}
-
-
-def ask(service: Service, src: str, body: Body) -> Body:
-    """Return a service's answer; what it can't understand is an error, as any node's."""
-    try:
-        return service.answer(src, body)
-    except KeyError as error:
-        return _error(ErrorCode.MALFORMED_REQUEST, f"a {body.get('type')} without {error}")
 
 
 class LinKv:
@@ -140,7 +135,7 @@ class _Nothing:
 
 
 def _key(body: Body) -> bytes:
-    return msgspec.json.encode(body["key"], order="deterministic")
+    return msgspec.json.encode(body.get("key"), order="deterministic")
 
 
 def _apply(body: Body, value: Any, *, may_create: bool = True) -> tuple[Body, Any]:
@@ -149,7 +144,7 @@ def _apply(body: Body, value: Any, *, may_create: bool = True) -> tuple[Body, An
         case "read":
             return (_missing() if value is _Nothing else {"type": "read_ok", "value": value}), _Nothing
         case "write":
-            return {"type": "write_ok"}, body["value"]
+            return {"type": "write_ok"}, body.get("value")
         case "cas":
             return _cas(body, value, may_create=may_create)
         case _:
@@ -157,13 +152,13 @@ def _apply(body: Body, value: Any, *, may_create: bool = True) -> tuple[Body, An
 
 
 def _cas(body: Body, value: Any, *, may_create: bool) -> tuple[Body, Any]:
-    expected, new = body["from"], body["to"]
+    expected, new = body.get("from"), body.get("to")
     if value is _Nothing:
         if may_create and body.get("create_if_not_exists"):
             return {"type": "cas_ok"}, new
         return _missing(), _Nothing
     if not _are_equal(value, expected):
-        return _error(ErrorCode.PRECONDITION_FAILED, f"expected {expected!r}, but had {value!r}"), _Nothing
+        return _error(ErrorCode.PRECONDITION_FAILED, f"current value {value!r} is not {expected!r}"), _Nothing
     return {"type": "cas_ok"}, new
 
 
@@ -173,7 +168,7 @@ def _are_equal(one: Any, other: Any) -> bool:
 
 
 def _missing() -> Body:
-    return _error(ErrorCode.KEY_DOES_NOT_EXIST, "there is no such key")
+    return _error(ErrorCode.KEY_DOES_NOT_EXIST, "key does not exist")
 
 
 def _not_supported(body: Body) -> Body:

@@ -225,7 +225,7 @@ class TxnOptions(workload.Options, frozen=True):
 
     keys: workload.Count = 5
     """Number of keys in use at a time."""
-    writes_a_key: workload.Count = 16
+    writes_per_key: workload.Count = 16
     """Writes after which a new key replaces this one."""
     longest: workload.Count = 4
     """Maximum number of reads and writes in a transaction."""
@@ -289,7 +289,7 @@ class _Txn(workload.Workload):
         if random.random() < self.options.reads:
             return ["r", key, None]
         self._written[key] += 1
-        if self._written[key] == self.options.writes_a_key:
+        if self._written[key] == self.options.writes_per_key:
             self._keys[place], self._new_key = self._new_key, self._new_key + 1
         return [self.write, key, self._written[key]]
 

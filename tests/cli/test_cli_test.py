@@ -52,7 +52,7 @@ def test_options_mean_what_they_mean_there():
 def test_transactions_have_maelstroms_options_and_are_judged_by_each_model_that_is_named(workload):
     words = "--key-count 3 --max-txn-length 2 --max-writes-per-key 4 --consistency-models"
     experiment, table = printed("-w", workload, *words.split(), "read-committed, snapshot-isolation")
-    assert table["workload"]["options"] == {"keys": 3, "longest": 2, "writes_a_key": 4}
+    assert table["workload"]["options"] == {"keys": 3, "longest": 2, "writes_per_key": 4}
     assert experiment.expect.checks == ["read-committed", "snapshot-isolation"]
     assert printed("-w", workload)[0].expect.checks == ["strict-serializable"]
 

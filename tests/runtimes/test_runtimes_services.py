@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.runner.services import KEPT_STATES, ask, services
+from chaosctl.runner.services import KEPT_STATES, services
 
 
 @pytest.fixture
@@ -15,7 +15,7 @@ def told():
     made = services(lambda: random)
 
     def tell(service, kind, src="n1", **fields):
-        reply = ask(made[service], src, {"type": kind, **{key.rstrip("_"): value for key, value in fields.items()}})
+        reply = made[service].answer(src, {"type": kind, **{key.rstrip("_"): value for key, value in fields.items()}})
         return reply.get("code", reply.get("value", reply.get("ts", reply["type"])))
 
     return tell
@@ -68,7 +68,10 @@ def test_a_request_that_a_service_does_not_know_is_refused_not_left_unanswered(t
     assert told(service, "drop", key=1) == ErrorCode.NOT_SUPPORTED
 
 
-@pytest.mark.parametrize("service", ["lin-kv", "seq-kv", "lww-kv"])
-def test_a_request_that_lacks_a_field_is_malformed(told, service):
-    assert told(service, "write", key=1) == ErrorCode.MALFORMED_REQUEST
-    assert told(service, "read") == ErrorCode.MALFORMED_REQUEST
+@pytest.mark.parametrize("service", ["lin-kv", "seq-kv"])
+def test_a_missing_field_is_null_as_in_maelstrom(told, service):
+    told(service, "cas", key=1, to=5, create_if_not_exists=True)
+    assert told(service, "cas", key=1, to=6) == ErrorCode.PRECONDITION_FAILED
+    told(service, "write", key=1)
+    told(service, "cas", key=1, to=7)
+    assert told(service, "read", key=1) == 7

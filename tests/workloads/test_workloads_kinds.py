@@ -116,7 +116,7 @@ def test_a_counter_is_incremented_by_amounts_and_read_through_every_node_in_the_
 
 
 def test_transactions_write_each_value_to_its_key_but_once_and_replace_a_key_after_so_many_writes():
-    workload, random = TxnListAppend(TxnOptions(keys=3, writes_a_key=4), NODES, {}), Random(1)
+    workload, random = TxnListAppend(TxnOptions(keys=3, writes_per_key=4), NODES, {}), Random(1)
     parts = [part for _ in range(300) for part in workload.next(0, random).value]
     writes = [(key, value) for f, key, value in parts if f == "append"]
     assert len(set(writes)) == len(writes)
@@ -201,6 +201,23 @@ def test_null_is_an_empty_list_as_go_writes_it_and_maelstrom_reads_it():
     assert broadcast.outcome(Invocation("read"), {"type": "read_ok", "messages": None}) == Outcome("ok", [])
     polled = kafka.outcome(Invocation("poll", {"k1": 0}), {"type": "poll_ok", "msgs": {"k1": None}})
     assert polled == Outcome("ok", {"k1": []})
+
+
+def test_kafka_has_numeric_keys_and_short_logs_and_finally_polls_one_after_the_other():
+    kafka, random, logs = Kafka(Kafka.Options(sends=1, writes_per_key=3), NODES, {}), Random(1), {}
+    for _ in range(90):
+        send = kafka.next(0, random)
+        log = logs.setdefault(send.value[0], [])
+        kafka.ended(send, Outcome("ok", len(log)))
+        log.append([len(log), send.value[1]])
+    assert all(key.isdigit() and len(log) <= 3 for key, log in logs.items())
+    poll, seen = kafka.final()[0], {key: [] for key in logs}
+    while poll:
+        ((key, offset),) = poll.value.items()
+        answer = logs[key][offset : offset + random.randrange(2)]  # Half of the answers are stale.
+        seen[key] += answer
+        poll = kafka.ended(poll, Outcome("ok", {key: answer}))
+    assert seen == logs
 
 
 def test_a_read_of_a_key_that_is_not_there_has_read_nothing():
