@@ -62,6 +62,24 @@ def test_a_cold_standby_asks_back_what_a_hot_one_has(simulate):
     assert [run.figure("lost-writes") for run in runs.values()] == [0, 0, 0]
 
 
+@pytest.mark.parametrize(("standby", "later"), [("hot", 0), ("cold", 0.3 + 2 * 0.1)])
+def test_only_a_cold_standby_takes_time_to_start_and_to_load_its_tasks(standby, later, simulate):
+    two_tasks = ", ".join(f'{{ at = "600ms", node = "n4", f = "task", value = {task} }}' for task in (1, 2))
+    run = simulate(
+        f"""name = "two-tasks"
+        duration = "2s"
+        workload = {{ clients = 2, script = [{two_tasks}] }}
+        faults = [{{ kind = "crash", target = "n1", at = "1s" }}]
+        [system]
+        pattern = "leader-workers"
+        nodes = 4
+        options = {{ standby = "{standby}", suspect = "250ms", start_cost = "300ms", load_rate = 10 }}
+    """,
+        seed=1,
+    )
+    assert run.figure("takeover-time") == pytest.approx(0.25 + later, abs=0.05)
+
+
 @pytest.mark.thorough
 def test_the_leaders_own_speed_ends_the_growth_until_it_assigns_several_tasks_at_once():
     eighteen, cheap = "system.nodes=18", 'system.options.work="80ms"'  # 16 workers: 200 tasks a second at most.

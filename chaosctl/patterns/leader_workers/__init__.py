@@ -8,9 +8,10 @@ Two nodes and a heartbeat cannot tell a crashed leader from an isolated one. So 
 to lead. A majority of all nodes decides whether it may: they are the arbiters, and refuse every older leader. So a task
 is never lost once a client was told of it, and it has one effect.
 
-Each design has its price. A cold standby must first hear from every worker what its copy lacks. A hot standby that is
-lost stops the leader until a majority knows that this standby may not take over. Without a standby, nobody is served
-while the leader is down. Messages may be lost, late or doubled, and a node comes back from a crash with what it synced.
+Each design has its price. A cold standby must start, load its copy, and ask every worker for what the copy lacks. A hot
+standby that is lost stops the leader until a majority knows that this standby may not take over. Without a standby, no
+task is done while the leader is down. Messages may be lost, late or doubled, and a node comes back from a crash with
+what it synced.
 """
 
 from typing import Annotated, Literal
@@ -34,6 +35,10 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     """
     checkpoint: Interval = 0.2
     """With "cold": time between copies."""
+    start_cost: Duration = 0.2
+    """With "cold": how long the standby needs to start before it can take over."""
+    load_rate: Annotated[int, msgspec.Meta(ge=1)] = 10_000
+    """With "cold": tasks per second that the standby then loads from its copy."""
     work: Duration = 0.01
     """How long a worker needs for a task."""
     assign_cost: Duration = 0.0

@@ -484,6 +484,8 @@ class Supervisor(Role):
         is_first = self.node_id == self.supervisors[0] and self.options.switch != "election"
         self.has_led: bool = self.store.get("has-led", bool, is_first)
         self.is_replayed: bool = self.store.get("is-replayed", bool, True)
+        # The start of the last leader is part of the time for which it was down.
+        self.is_loaded = self.has_led or self.options.standby != "cold"
         self.leader_term: LeaderTerm | None = None
         self.candidacy: Candidacy | None = None
         self.is_ordered, self.is_joining, self.surveys = False, False, 0
@@ -501,7 +503,15 @@ class Supervisor(Role):
         while True:
             await self.sleep(self.options.heartbeat * self.random.uniform(0.75, 1.25))
             if self.leader_term is None and (by := self.reason()):
-                await self.ask_to_lead(by)
+                if not self.is_loaded:
+                    await self.load()
+                if self.reason() == by:  # The leader may have come back meanwhile.
+                    await self.ask_to_lead(by)
+
+    async def load(self) -> None:
+        """Take the time that a cold standby needs to start its service, and to read its checkpoint."""
+        await self.sleep(self.options.start_cost + len(self.entries) / self.options.load_rate)
+        self.is_loaded = True
 
     def reason(self) -> str:
         """Return the reason why this node should lead, or ""."""
@@ -603,6 +613,7 @@ class Supervisor(Role):
         self.entries = {}
         for entry in entries:
             self.keep(entry)
+        self.is_loaded = self.options.standby != "cold"
         self.joined = joined
         self.store.put("joined", joined)
         self.note_led(has_led=False)
