@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.conftest import every_third
+from tests.conftest import every_third, text_of
 from tests.mutants.mutant import convictions
 
 pytestmark = pytest.mark.thorough
@@ -40,7 +40,9 @@ def test_what_is_sold_is_gone_from_stock_and_paid_by_somebody_and_the_hot_item_i
 @pytest.mark.parametrize("pattern", PATTERNS)
 @pytest.mark.parametrize("seed", every_third(range(1, 4)))
 def test_doubled_and_lost_messages_and_two_crashes_leave_no_order_half_done(pattern, seed, simulate):
-    run = simulate(f"{pattern}/order-crash", seed=seed, overrides=DOUBLED_AND_LOST)
+    # The loss is a fault: it aborts so many orders that the shop is not steady before the crashes.
+    lossy = text_of(f"{pattern}/order-crash") + '[[faults]]\nkind = "loss"\nprobability = 0.03\n'
+    run = simulate(lossy, seed=seed, overrides=["network.duplicate=0.3"])
     assert run.verdict == "pass", run.why
 
 
