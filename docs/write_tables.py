@@ -5,7 +5,8 @@
 
 A table belongs to the command above it. Its rows are listed in the page, each with a label and where its values are:
 `label | metric/phase/slice`. An output is a `console` block that begins with `$ chaosctl ...`; of a report, it is the
-part up to the next command. Tests fail if a page is out of date.
+part up to the next command. Tests fail if a page is out of date, or if a sentence of results.md no longer follows from
+its table (tests/cli/test_cli_results.py).
 """
 
 import json

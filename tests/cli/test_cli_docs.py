@@ -44,7 +44,8 @@ def test_the_documentation_has_seven_short_pages():
     english = [page for page in PAGES if page.name != "results.zh.md"]
     assert len(english) == 7
     read = [page.read_text("utf-8") for page in english if page.name != "reference.md"]
-    texts = [write_findings.TABLE.sub("", text) for text in read]  # This table and the reference are looked up.
+    # Generated tables and the reference are looked up, not read.
+    texts = [write_tables.TABLE.sub("", write_findings.TABLE.sub("", text)) for text in read]
     assert sum(len(re.findall(r"[^\s|%]+", text)) for text in texts) <= 8_000
 
 
