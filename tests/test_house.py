@@ -28,7 +28,7 @@ BELOW = {
     "patterns": {"node"},
     "faults": {"network", "history", "experiment", "node"},
     "workloads": {"network", "history", "experiment", "node"},
-    "verdict": {"checkers", "network", "history", "experiment", "node"},
+    "verdict": {"checkers", "metrics", "network", "history", "experiment", "node"},
     "checkers": {"verdict", "network", "history", "experiment", "node"},
     "metrics": {"network", "history", "experiment", "node"},
     "backends": {"node"},

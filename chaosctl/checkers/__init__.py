@@ -1,7 +1,7 @@
 """Verdicts from recordings: each check reads what a run left and says pass, fail or unknown, with its evidence.
 
 What a recording says is read in history/; how it is told stands in `check`. A check is a class in one of the other
-files and a line here; `verdict` asks them all.
+files and a line here; `verdict.decide` asks them all.
 """
 
 from typing import TYPE_CHECKING, cast

@@ -15,7 +15,7 @@ from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import Ballot, ballot_of, events_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import option
-from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 
 BOOKINGS = ("deposit", "withdraw")
 MOST_SHOWN = 5
@@ -43,6 +43,7 @@ class Listed:
 class AcknowledgedKept:
     """Every acknowledged deposit and withdrawal is in the final statement of every node."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:statement", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -116,6 +117,7 @@ class StatementOrder:
 class NeverOverdrawn:
     """Clients never withdraw more than the opening balance and all deposits."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("ok:withdraw",)
 
     def judge(self, recording: Recording) -> CheckResult:

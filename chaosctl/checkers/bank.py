@@ -9,11 +9,18 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from chaosctl.checkers.check import audited, count_text, event_evidence, legs_text, operation_evidence, value_text
-from chaosctl.checkers.excuses import held_up, pending_dead_letters, were_down
+from chaosctl.checkers.check import (
+    REDELIVER,
+    audited,
+    count_text,
+    event_evidence,
+    legs_text,
+    operation_evidence,
+    value_text,
+)
 from chaosctl.checkers.objects import who
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.downtimes import down_at, forgetful_nodes
+from chaosctl.history.downtimes import forgetful_nodes
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import (
@@ -36,9 +43,7 @@ from chaosctl.history.transactions import (
     untold_commits,
     worked_on_after,
 )
-from chaosctl.verdict.result import CheckResult, Evidence, Verdict, passed, untested, violated
-
-CONVICTED_FIRST = (Verdict.FAIL, Verdict.UNKNOWN, Verdict.PASS)
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, overdue, passed, untested, violated
 
 TRANSFER = ("from", "to", "amount")
 """What the value of a transfer says."""
@@ -53,6 +58,7 @@ class Conservation:
     In a history without audits, such as one of Jepsen's bank test, all reads of all accounts must have the same total.
     """
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("ok:audit|read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -71,6 +77,7 @@ class Conservation:
 class NoOverdraft:
     """No account balance is ever below zero."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ()
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -116,14 +123,9 @@ class AckTruth:
                 done[moved].append(transaction)
             elif transaction.all("committed"):
                 return untested(f"{transaction.gid} was committed, but no node reported its effects.")
-        doubt: CheckResult | None = None
-        for moved in (*calls, *(other for other in done if other not in calls)):
-            judgement = _compare(recording, moved, calls[moved], done[moved])
-            if judgement is not None and judgement.valid is Verdict.FAIL:
-                return judgement
-            doubt = judgement or doubt
-        if doubt is not None:
-            return doubt
+        moves = (*calls, *(other for other in done if other not in calls))
+        if finding := most_severe(_compare(recording, moved, calls[moved], done[moved]) for moved in moves):
+            return finding
         told_ok = sum(1 for like in calls.values() for call in like if call.outcome == "ok")
         if not told_ok:
             return untested("No client received the outcome of a transaction.")
@@ -169,8 +171,8 @@ def _judge_parts(recording: Recording, audits: list[Audit], opened: dict[str, in
         for account, balance in audit.balances.items():
             difference[is_goods(account)] += balance - opened.get(account, 0)
     wrong = [_account_for(recording, audits, goods, by) for goods, by in difference.items() if by]
-    if wrong:
-        return min(wrong, key=lambda judgement: CONVICTED_FIRST.index(judgement.valid))
+    if finding := most_severe(wrong):
+        return finding
     total = sum(sum(audit.balances.values()) for audit in audits)
     return passed("The final balances add up to the opening total.", total=total)
 
@@ -203,23 +205,20 @@ def _account_for(recording: Recording, audits: list[Audit], goods: bool, differe
     for audit in audits:
         if untold := untold_commits(recording, audit.node):
             gid = untold[0][0].fields["gid"]
-            return untested(f"The final audits do not add up, but {audit.node} was still in doubt about {gid}.")
-    if difference == sum(sums.values()) and (excuse := _held_up(recording, half)):
-        return untested(f"The final audits do not add up, but {excuse}.")
+            why = f"The final audits do not add up, but {audit.node} was still in doubt about {gid}."
+            return untested(f'{why} Set settle = "{2 * recording.declared.recovery:g}s".')
     evidence = [_half_done(transaction, sums[transaction.gid]) for transaction in half[:MOST_SHOWN]]
     what = "units of goods" if goods else "units of money"
     why = f"The final audits found {abs(difference)} {what} {'more' if difference > 0 else 'less'} than at the start."
-    return violated(why, *(audited(audit) for audit in audits), *evidence)
-
-
-def _held_up(recording: Recording, half: list[Transaction]) -> str:
-    """Return why all of these transfers may be on their way yet, in words; empty where one is stuck."""
-    late = worked_on_after(recording, settled_by_ns(recording))
-    if half and all(transfer_of(one.gid) in late for one in half):
-        return f"{half[0].gid} was still in progress"
-    if half and {transfer_of(one.gid) for one in half} <= {transfer_of(gid) for gid in dead_letters(recording)}:
-        return pending_dead_letters(recording)
-    return held_up(recording) if half else ""
+    evidence = [*map(audited, audits), *evidence]
+    if not half or difference != sum(sums.values()):  # No open transfer explains the difference.
+        return violated(why, *evidence)
+    dead = {transfer_of(gid) for gid in dead_letters(recording)}
+    if not (pending := [one for one in half if transfer_of(one.gid) not in dead]):
+        return untested(f"{why} But dead letters are pending: {', '.join(sorted(dead)[:MOST_SHOWN])}. {REDELIVER}")
+    steps = worked_on_after(recording, 0)
+    since_ns = min(steps.get(transfer_of(one.gid), one.all("committed")[-1]).time for one in pending)
+    return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.declared.nodes)
 
 
 def _half_done(transaction: Transaction, change: int) -> Evidence:
@@ -319,11 +318,17 @@ def _compare(
     what = legs_text(moved)
     acked, refused = by_outcome["ok"], by_outcome["fail"]
     if len(acked) > len(whole) + len(coming):
-        if down := down_at(recording, recording.declared.end_ns):
-            return untested(f"{were_down(down)}, and may still complete acknowledged transfers.")
         missing = [one for one in transactions if not one.is_committed]
         why = f"{len(acked)} transfers of {what} were acknowledged, but only {len(whole)} took effect."
-        return violated(why, *_calls(acked, what), *_commits(missing))
+        evidence = [*_calls(acked, what), *_commits(missing)]
+        if len(acked) > len(whole) + sum(not one.all("aborted") for one in missing):  # Too few can still commit.
+            return violated(why, *evidence)
+        since_ns = min(
+            max((branch.last.time for branch in one.branches.values()), default=0)
+            for one in missing
+            if not one.all("aborted")
+        )
+        return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.declared.nodes)
     if begun and not calls:
         return violated(f"Nodes moved {what}, but no client requested this.", *_commits(begun))
     if len(begun) > len(acked) + len(by_outcome["info"]):

@@ -1,13 +1,15 @@
-"""What a check is: something that reads a recording and says pass, fail or unknown, with the shortest evidence."""
+"""The `Check` protocol, and the functions with which checks word their evidence."""
 
 from typing import Any, ClassVar, Protocol
 
 from chaosctl.checkers.values import encode
+from chaosctl.history.calls import Call
+from chaosctl.history.downtimes import forgetful_nodes
 from chaosctl.history.events import Ballot, incarnation_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, Operation
 from chaosctl.history.transactions import Audit, Legs
-from chaosctl.verdict.result import CheckResult, Evidence
+from chaosctl.verdict.result import CheckResult, Evidence, overdue, untested
 
 
 class Check(Protocol):
@@ -16,7 +18,7 @@ class Check(Protocol):
     `needs` names what must be there, or the verdict is unknown: "operations", "events:<name>", "f:<operation>",
     "ok:<operation>" (one that completed), "messages", "quorum" (the experiment declares one), and "complete" (the
     recording is whole: for a check that convicts by what is missing in it). "|" stands between names of which one is
-    enough, in events, f and ok.
+    enough, in events, f and ok. An optional `rank` (see `Rank`) says how early reports show a failure of this check.
     """
 
     needs: ClassVar[tuple[str, ...]]
@@ -25,7 +27,30 @@ class Check(Protocol):
         """Return the verdict on the recording."""
 
 
-# How facts are told to people.
+REDELIVER = 'Add a fault with kind = "operator" and command = "redeliver".'
+"""The advice for dead letters, which wait for an operator and not for time."""
+
+
+def missing_from_read(recording: Recording, read: Call, since_ns: int, finding: CheckResult) -> CheckResult:
+    """Return a finding as overdue: a final read lacks an update of `since_ns` that other nodes may still deliver."""
+    declared = recording.declared
+    return overdue(
+        finding.why,
+        *finding.evidence,
+        since_ns=min(since_ns, read.invoked.time),
+        waits_for=declared.nodes,
+        needs_ns=declared.settle_needed_ns,
+        until_ns=max(read.invoked.time, declared.end_ns + 1),
+        **finding.counts,
+    )
+
+
+def after_disk_loss(recording: Recording, finding: CheckResult) -> CheckResult:
+    """Return a finding, or `untested` if a fault erased synced data: the history does not say which."""
+    if not (nodes := ", ".join(sorted(forgetful_nodes(recording)))):
+        return finding
+    why = f'{finding.why} But the disk of {nodes} lost data. Remove "disk" from the crash fault.'
+    return untested(why, **finding.counts)
 
 
 def ballot_text(ballot: Ballot) -> str:

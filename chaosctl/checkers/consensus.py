@@ -15,7 +15,7 @@ from chaosctl.history.calls import calls_of
 from chaosctl.history.events import Ballot, as_ballot, ballot_of, by_node, events_of, incarnation_of, key_of, slot_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, MessageRow
-from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 
 SINGLE_DECREE = "consensus"
 """The workload whose answers are the chosen value itself."""
@@ -36,6 +36,7 @@ class Agreement:
     This includes the textbook's integrity: a learner that changes its value has learned two.
     """
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ()
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -57,6 +58,7 @@ class Agreement:
 class Validity:
     """Only values that a client proposed are chosen."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:propose", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:

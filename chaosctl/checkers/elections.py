@@ -5,24 +5,29 @@ Diego Ongaro, "Consensus: Bridging Theory and Practice" (2014), section 3.2 (ele
 
 from collections import defaultdict
 from collections.abc import Iterator
-from itertools import chain, zip_longest
+from itertools import chain, pairwise, zip_longest
 from typing import ClassVar
 
 from msgspec.structs import replace
 
-from chaosctl.checkers.check import at, event_evidence, operation_evidence
-from chaosctl.checkers.excuses import were_down
+from chaosctl.checkers.check import (
+    at,
+    event_evidence,
+    operation_evidence,
+)
 from chaosctl.checkers.objects import who
 from chaosctl.history.calls import calls_of
 from chaosctl.history.downtimes import DEATHS, down_at
 from chaosctl.history.events import by_node, events_of, incarnation_of, term_of
-from chaosctl.history.leadership import changes_by, leading_between
+from chaosctl.history.leadership import changes_by, changes_of, leading_between
 from chaosctl.history.phases import occurrences
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, Operation
 from chaosctl.history.suspicions import Pair, Span, overlaps, pairs_of
 from chaosctl.node.messages import RUNNER
-from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.verdict.liveness import suspected
+from chaosctl.verdict.machine import busy_machine, lost_ns
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 
 
 class ElectionSafety:
@@ -260,6 +265,7 @@ class OneEffectiveLeader:
 class LeaderInTheEnd:
     """After the grace period, exactly one node leads."""
 
+    rank: ClassVar[Rank] = Rank.PROGRESS
     needs: ClassVar[tuple[str, ...]] = ("complete",)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -273,14 +279,19 @@ class LeaderInTheEnd:
         sets = leading_between(recording, start_ns, declared.end_ns)
         if any(len(leading) == 1 for leading in sets):
             return passed("At the end, one node led.")
-        if down := down_at(recording, declared.end_ns):
-            return untested(f"{', '.join(sorted(down))} was down at the end of the run, so this check has no result.")
+        changes = [one for one in changes_of(recording) if one.time_ns <= declared.end_ns]
+        since_ns = max((after.time_ns for one, after in pairwise(changes) if len(one.leading) == 1), default=0)
         if leading := max(sets, key=len):
             evidence = (event_evidence(event, "became leader and did not step down") for event in leading.values())
-            return violated(f"At the end, {' and '.join(sorted(leading))} lead at the same time.", *evidence)
+            return overdue(
+                f"At the end, {' and '.join(sorted(leading))} lead at the same time.",
+                *evidence,
+                since_ns=since_ns,
+                waits_for=declared.nodes,
+            )
         last = events_of(recording, declared.leader_event)[-1:]
         evidence = (event_evidence(event, "was the last node that became leader") for event in last)
-        return violated("At the end, no node leads.", *evidence)
+        return overdue("At the end, no node leads.", *evidence, since_ns=since_ns, waits_for=declared.nodes)
 
 
 def _judge_work(recording: Recording) -> CheckResult:
@@ -358,6 +369,7 @@ def _done(work: dict[str, object], source: Evidence) -> Evidence:
 class LeaderAgreed:
     """After the grace period, all running members name the same leader, and that leader is running."""
 
+    rank: ClassVar[Rank] = Rank.PROGRESS
     needs: ClassVar[tuple[str, ...]] = ("events:leader_seen", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -366,19 +378,26 @@ class LeaderAgreed:
         members = _members(recording)
         start_ns, last = declared.end_ns - end_span_ns(recording), dict[str, Event]()
         changes = changes_by(recording, {"leader_seen", declared.leader_event})
+        since_ns = 0
         for change, after in zip_longest(changes, changes[1:]):
-            if change.time_ns > declared.end_ns or (after is not None and after.time_ns < start_ns):
+            if change.time_ns > declared.end_ns:
                 continue
             last = named = change.leading
             live = members - down_at(recording, max(change.time_ns, start_ns))
             leaders = {_leader(named[node]) if node in named else "" for node in live}
             if len(leaders) == 1 and leaders <= live:
+                if after is not None and after.time_ns < start_ns:
+                    since_ns = after.time_ns
+                    continue
                 return passed(f"At the end, all members named {leaders.pop()} as leader.", members=len(live))
-        if down := down_at(recording, declared.end_ns):
-            return untested(f"{were_down(down)}, and the other nodes did not name the same leader.")
         names = ", ".join(f"{node}: {_leader(last[node]) if node in last else 'none'}" for node in sorted(members))
         evidence = (event_evidence(event, f"named {_leader(event)} as leader") for event in last.values())
-        return violated(f"At the end, the members do not name the same leader ({names}).", *evidence)
+        return overdue(
+            f"At the end, the members do not name the same leader ({names}).",
+            *evidence,
+            since_ns=since_ns,
+            waits_for=declared.nodes,
+        )
 
 
 class MinoritySilent:
@@ -467,7 +486,7 @@ class LeasesDisjoint:
         """
         held: dict[str, tuple[Event, int]] = {}
         dead: set[tuple[str, int]] = set()
-        leases = 0
+        leases, doubt = 0, None
         for event in recording.events:
             held = {node: lease for node, lease in held.items() if lease[1] > event.time}
             if event.role == RUNNER and event.event in DEATHS:
@@ -482,13 +501,17 @@ class LeasesDisjoint:
                 other, until_ns = others[0]
                 why = f"{event.node} held the lease under token {term_of(event)} while {other.node} still held it."
                 earlier = f"held it under token {term_of(other)} until {until_ns / 1e9:.3f} s, from"
-                return violated(
+                finding = violated(
                     why,
                     event_evidence(other, earlier),
                     event_evidence(event, f"held it under token {term_of(event)}, from"),
                 )
+                # A lease seems to last longer if the runner heard of it late.
+                if until_ns - event.time > lost_ns(recording, 2 * other.time - until_ns, until_ns):
+                    return finding
+                doubt = suspected(finding, busy_machine(recording))
             held[event.node] = (event, event.time + round(float(event.fields["at_most"]) * 1e9))
-        return passed("No two nodes held the lease at the same time.", leases=leases)
+        return doubt or passed("No two nodes held the lease at the same time.", leases=leases)
 
 
 # What a failure detector must do in the end: T. Chandra, S. Toueg, "Unreliable Failure Detectors" (1996), class <>P.
@@ -509,15 +532,20 @@ class StrongCompleteness:
         pairs = pairs_of(recording)
         if not pairs:
             return untested("No node monitors another node.")
-        grace_ns, deaths = round(recording.declared.grace * 1e9), 0
+        grace_ns = round(max(recording.declared.grace, recording.declared.recovery) * 1e9)
+        deaths, doubt = 0, None
         for pair in pairs:
             for since_ns, until_ns in overlaps(pair.dead, pair.watching):
                 due = (since_ns + grace_ns, until_ns)
                 if due[0] < due[1]:
                     deaths += 1
                     if overlaps(pair.suspecting, [due]) != [due]:
-                        return _not_suspected(pair, since_ns, due)
-        return passed(
+                        finding = _not_suspected(pair, since_ns, due)
+                        right_ns = sum(end - start for start, end in overlaps(pair.suspecting, [due]))
+                        if due[1] - due[0] - right_ns >= lost_ns(recording, since_ns, until_ns):
+                            return finding
+                        doubt = suspected(finding, busy_machine(recording))
+        return doubt or passed(
             "Every node that stayed down was suspected by all running nodes.", pairs=len(pairs), deaths=deaths
         )
 
@@ -538,7 +566,9 @@ class EventualAccuracy:
                 since_ns = next(begin for begin, until in pair.suspecting if begin < end_ns <= until)
                 text = f"{pair.monitor} began to suspect {pair.watched} {at(since_ns)}, and never trusted it again"
                 why = f"At the end, {pair.monitor} still suspects {pair.watched}, although {pair.watched} is running."
-                return violated(why, Evidence(text, time_ns=since_ns))
+                return overdue(
+                    why, Evidence(text, time_ns=since_ns), since_ns=since_ns, waits_for=(pair.monitor, pair.watched)
+                )
         return passed("At the end, every node trusted all running nodes.", pairs=len(pairs))
 
 

@@ -13,7 +13,7 @@ from chaosctl.checkers.check import operation_evidence
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import OWN_RULES, Operation
-from chaosctl.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Rank, passed, untested, violated
 
 FOREVER = 2**63
 
@@ -24,6 +24,7 @@ class MutualExclusion:
     An owner holds it from the answer to `acquire` until it sends `release`, or until the `lease` of the workload ends.
     """
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
 
     def judge(self, recording: Recording) -> CheckResult:

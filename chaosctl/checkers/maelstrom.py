@@ -10,7 +10,7 @@ from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import down_at
 from chaosctl.history.events import key_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 
 MOST_SHOWN = 5
 """Wrong answers are alike; so many are evidence enough."""
@@ -19,6 +19,7 @@ MOST_SHOWN = 5
 class Echo:
     """Each `echo` returns its own text."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("ok:echo",)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -52,6 +53,7 @@ def _echoes(answer: Any) -> list[Any]:
 class UniqueIds:
     """No two requests return the same ID. `1` and `"1"` are different."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("ok:generate",)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -101,6 +103,7 @@ class SetFull:
     does not fail the check. Use `linearizable` for sets that promise more.
     """
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:add|broadcast", "f:read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -184,6 +187,7 @@ class CounterSums:
     Indeterminate adds may be included or not. Failed adds must not be. A read may miss adds that run at the same time.
     """
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("ok:add", "f:read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:

@@ -9,11 +9,15 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from typing import ClassVar
 
-from chaosctl.checkers.check import at, event_evidence, legs_text, operation_evidence
-from chaosctl.checkers.excuses import held_up, unfinished, were_down
+from chaosctl.checkers.check import (
+    REDELIVER,
+    after_disk_loss,
+    event_evidence,
+    legs_text,
+    operation_evidence,
+)
 from chaosctl.history.acknowledged import acknowledged_of, never_taken
 from chaosctl.history.calls import Call
-from chaosctl.history.downtimes import down_at, forgetful_nodes
 from chaosctl.history.events import events_of, runner_events
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
@@ -30,7 +34,8 @@ from chaosctl.history.transactions import (
     worked_on_after,
 )
 from chaosctl.node.pattern import MESSAGE_BROKER
-from chaosctl.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.verdict.liveness import time_advice
+from chaosctl.verdict.result import CheckResult, Rank, most_severe, overdue, passed, untested, violated
 
 MOST_SHOWN = 3
 """Of like transfers so many are shown."""
@@ -70,6 +75,7 @@ class Transfer:
 class EventualAtomicity:
     """At the end, each transfer is complete, or its money is back."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("events:committed", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -81,20 +87,13 @@ class EventualAtomicity:
         counts = {"transfers": len(transfers), "half": len(half)}
         if not half:
             return passed("Every transfer is complete or undone.", **counts)
-        if excuse := _transfer_excuse(recording):
-            return untested(f"{half[0].gid} is incomplete, but {excuse}.", **counts)
-        late = worked_on_after(recording, settled_ns)
-        if late.keys() >= {one.gid for one in half}:
-            last = late[half[0].gid]
-            why = f"{half[0].gid} is incomplete, but was still in progress."
-            return untested(why, event_evidence(last, f"{last.event.replace('_', ' ')} {half[0].gid}"), **counts)
-        worst = next(one for one in half if one.gid not in late)
+        steps = worked_on_after(recording, 0)
+        idle_since_ns = {one.gid: steps.get(one.gid, one.effects[-1][0]).time for one in half}
+        worst = min(half, key=lambda one: idle_since_ns[one.gid])
         why = f"{worst.gid} is neither complete nor undone: in total it changed {_effects_text(worst.net)}."
-        return violated(
-            why,
-            *(event_evidence(event, f"committed {_effects_text(effects)}") for event, effects in worst.effects),
-            **counts,
-        )
+        shown = [event_evidence(event, f"committed {_effects_text(effects)}") for event, effects in worst.effects]
+        finding = overdue(why, *shown, since_ns=idle_since_ns[worst.gid], waits_for=recording.declared.nodes, **counts)
+        return after_disk_loss(recording, finding)
 
 
 class AcksSettled:
@@ -108,9 +107,11 @@ class AcksSettled:
         accepted: dict[Legs, list[Event]] = defaultdict(list)
         for event in {str(event.fields["gid"]): event for event in events_of(recording, "accepted_transfer")}.values():
             accepted[tuple(sorted(event.fields["legs"].items()))].append(event)
-        for moved in sorted(calls.keys() | accepted.keys()):
-            if (judgement := _compare(recording, moved, calls[moved], accepted[moved])) is not None:
-                return judgement
+        results = [
+            _compare(recording, legs, calls[legs], accepted[legs]) for legs in sorted(calls.keys() | accepted.keys())
+        ]
+        if finding := most_severe(results):
+            return finding
         acked = sum(1 for like in calls.values() for call in like if call.outcome == "ok")
         if not acked:
             return untested("No transfer was acknowledged.")
@@ -127,6 +128,7 @@ class NothingLeft:
     A message becomes a dead letter after `most_deliveries` failed deliveries. An operator can have it delivered again.
     """
 
+    rank: ClassVar[Rank] = Rank.PROGRESS
     needs: ClassVar[tuple[str, ...]] = ("events:message_stored", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -143,19 +145,19 @@ class NothingLeft:
         if gone:
             message = gone[0].fields["message"]
             why = f"An operator made {gone[0].node} deliver its dead letters again, but it did not deliver {message}"
-            if excuse := _transfer_excuse(recording):
-                return untested(f"{why}: {excuse}.", **counts)
-            return violated(f"{why}.", event_evidence(gone[0], f"made {message} a dead letter"), **counts)
+            shown = event_evidence(gone[0], f"made {message} a dead letter")
+            finding = overdue(f"{why}.", shown, since_ns=gone[0].time, waits_for=recording.declared.nodes, **counts)
+            return after_disk_loss(recording, finding)
         if not left:
             why = "At the end, only dead letters were left." if dead else "At the end, no message was left."
             return passed(why, **counts)
-        if excuse := _transfer_excuse(recording):
-            return untested(f"At the end, {len(left)} messages were left, but {excuse}.", **counts)
         oldest = min(left, key=lambda event: event.time)
         seconds = (end_ns - oldest.time) / 1e9
         message = oldest.fields["message"]
         why = f"{oldest.node} still held message {message} at the end, {seconds:.3f} s after it stored it."
-        return violated(why, event_evidence(oldest, f"stored {oldest.fields['message']}"), **counts)
+        shown = event_evidence(oldest, f"stored {message}")
+        finding = overdue(why, shown, since_ns=oldest.time, waits_for=recording.declared.nodes, **counts)
+        return after_disk_loss(recording, finding)
 
 
 def _delivered_too_often(recording: Recording) -> Event | None:
@@ -200,34 +202,20 @@ def _compare(recording: Recording, moved: Legs, calls: list[Call], accepted: lis
     what = legs_text(moved)
     outcomes = Counter(call.outcome for call in calls)
     if outcomes["ok"] > len(accepted):
-        if excuse := _transfer_excuse(recording):
-            return untested(
-                f"{outcomes['ok']} transfers of {what} were acknowledged, {len(accepted)} accepted: {excuse}."
-            )
         acked = [call for call in calls if call.outcome == "ok"][:MOST_SHOWN]
         why = f"{outcomes['ok']} transfers of {what} were acknowledged, but only {len(accepted)} were accepted."
-        return violated(
-            why,
-            *(
-                operation_evidence(call.last, f"{call.last.client} received an acknowledgement for {what}")
-                for call in acked
-            ),
-        )
+        shown = [
+            operation_evidence(call.last, f"{call.last.client} received an acknowledgement for {what}")
+            for call in acked
+        ]
+        # A node that crashed reports what it had accepted only after its restart.
+        return after_disk_loss(recording, overdue(why, *shown, since_ns=0, waits_for=recording.declared.nodes))
     if len(accepted) > outcomes["ok"] + outcomes["info"]:
         why = f"{len(accepted)} transfers of {what} were accepted, but {outcomes['fail']} of {len(calls)} were refused."
         return violated(
             why, *(event_evidence(event, f"accepted {event.fields['gid']}") for event in accepted[:MOST_SHOWN])
         )
     return None
-
-
-def _transfer_excuse(recording: Recording) -> str:
-    """Return why what is missing in the end may be nobody's fault; empty where there is no excuse."""
-    if down := down_at(recording, recording.declared.end_ns):
-        return were_down(down)
-    if forgetful := forgetful_nodes(recording):
-        return f"the disk of {', '.join(sorted(forgetful))} lost data"
-    return held_up(recording)
 
 
 def _effects_text(effects: dict[str, int]) -> str:
@@ -244,6 +232,7 @@ def _effects_text(effects: dict[str, int]) -> str:
 class AcknowledgedMessages:
     """Every message that the message broker acknowledged reaches its consumer."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("events:message_acknowledged", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -256,20 +245,22 @@ class AcknowledgedMessages:
         by = _broker(recording)
         if not due:
             return passed(f"The consumers received all {len(messages)} messages that {by} acknowledged.", **counts)
-        if excuse := _consumer_excuse(recording, {message.consumer for message in due}):
-            return untested(f"{len(due)} of {len(messages)} messages were not received, but {excuse}.", **counts)
         if not lost:
-            where = (
-                "still wait for their consumers" if all(one.is_kept for one in due) else "may still be in their queues"
-            )
-            return untested(f"{len(due)} of {len(messages)} messages {where}.", **counts)
+            why = f"{len(due)} of {len(messages)} messages still wait for their consumers."
+            if any(one.is_kept for one in due):  # The broker has delivered it, and the consumer may have refused it.
+                more_time = time_advice({"grace": 2 * max(recording.declared.grace, recording.declared.recovery)})
+                return untested(f"{why} {REDELIVER if dead_letters(recording) else more_time}", **counts)
+            # A queue that still moves is not stuck.
+            since_ns = max([due[0].event.time, *(one.taken.time for one in messages if one.taken is not None)])
+            return overdue(why, since_ns=since_ns, waits_for={one.consumer for one in due}, **counts)
         shown = [
             event_evidence(
                 one.event, f"received the acknowledgement of {one.name}, which {one.consumer} never received,"
             )
             for one in lost[:MOST_SHOWN]
         ]
-        return violated(f"{len(lost)} of {len(messages)} messages that {by} acknowledged were lost.", *shown, **counts)
+        why = f"{len(lost)} of {len(messages)} messages that {by} acknowledged were lost."
+        return overdue(why, *shown, since_ns=lost[0].event.time, waits_for={one.consumer for one in lost}, **counts)
 
 
 def _broker(recording: Recording) -> str:
@@ -278,22 +269,6 @@ def _broker(recording: Recording) -> str:
         if event.fields.get("server") == MESSAGE_BROKER:
             return f"{event.fields['kind']} ({event.fields['promise']})"
     return "the broker"
-
-
-def _consumer_excuse(recording: Recording, consumers: set[str]) -> str:
-    """Return why what is missing in the end may come yet; empty where there is no excuse."""
-    if down := down_at(recording, recording.declared.end_ns) & consumers:
-        return were_down(down)
-    states = [
-        event
-        for name in ("server_started", "server_killed", "server_exited")
-        for event in runner_events(recording, name)
-        if event.fields.get("server") == MESSAGE_BROKER and event.time <= recording.declared.end_ns
-    ]
-    last = max(states, key=lambda event: event.time, default=None)
-    if last is not None and last.event != "server_started":
-        return f"the message broker was down from {at(last.time).removeprefix('at ')} to the end"
-    return held_up(recording)
 
 
 # Reconciliation finds exactly what is wrong: every discrepancy that was injected, and no other (reference I9).
@@ -333,16 +308,15 @@ class ReconcilesExactly:
                 else "There was no error, and none was reported."
             )
             return passed("Nodes reported every injected error, and no other." if injected else lost, **counts)
-        if forgetful := forgetful_nodes(recording):
-            nodes = ", ".join(sorted(forgetful))
-            return untested(f"The disk of {nodes} lost data, and it is not known which.", **counts)
         if false:
             why = f"{false[0].node} reported {_repair_text(false[0])}, but there was no error."
-            return violated(why, event_evidence(false[0], f"reported {_repair_text(false[0])}"), **counts)
-        if excuse := unfinished(recording):
-            return untested(f"No node reported {_repair_text(missed[0])}, but {excuse}.", **counts)
+            return after_disk_loss(
+                recording, violated(why, event_evidence(false[0], f"reported {_repair_text(false[0])}"), **counts)
+            )
         why = f"No node reported {_repair_text(missed[0])}."
-        return violated(why, event_evidence(missed[0], f"was damaged: {_repair_text(missed[0])}"), **counts)
+        shown = event_evidence(missed[0], f"was damaged: {_repair_text(missed[0])}")
+        finding = overdue(why, shown, since_ns=missed[0].time, waits_for=recording.declared.nodes, **counts)
+        return after_disk_loss(recording, finding)
 
 
 def _lost(recording: Recording) -> set[Discrepancy]:

@@ -5,14 +5,12 @@ from typing import ClassVar
 
 from chaosctl.checkers.answers import ignored_requests, judge_silence
 from chaosctl.checkers.check import at, count_text, operation_evidence
-from chaosctl.checkers.excuses import were_down
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.downtimes import down_at
 from chaosctl.history.events import events_of
 from chaosctl.history.leadership import leading_between
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import OWN_RULES
-from chaosctl.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Rank, overdue, passed, untested, violated
 
 MOST_SHOWN = 3
 """Of operations in vain so many are shown for a node."""
@@ -25,6 +23,7 @@ class Progress:
     simulation, a running node must also answer or refuse every request that it reads, even in a partition.
     """
 
+    rank: ClassVar[Rank] = Rank.PROGRESS
     needs: ClassVar[tuple[str, ...]] = ("complete",)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -60,7 +59,7 @@ def _grace_period(recording: Recording) -> tuple[int, int]:
     heals = [row.time for row in recording.faults if row.phase == "healed"]
     if not heals:
         return 0, declared.end_ns
-    return max(heals) + 1, max(heals) + round(declared.grace * 1e9)
+    return max(heals) + 1, max(heals) + round(max(declared.grace, declared.recovery) * 1e9)
 
 
 def _since(start_ns: int) -> str:
@@ -79,8 +78,6 @@ def _judge_silence(recording: Recording, node: str, in_vain: list[Call], start_n
     """Return what it means that no operation through a node was ok."""
     if any(call.error in OWN_RULES for call in in_vain):
         return untested(f"{node} only refused operations, as its rules require.")
-    if down := down_at(recording, recording.declared.end_ns):
-        return untested(f"{were_down(down)} of the run, so this check has no result.")
     took_ns = [call.last.time - call.invoked.time for call in calls_of(recording) if call.outcome == "ok"]
     timeout_ns = recording.declared.timeout * 1e9
     if took_ns and median(took_ns) > timeout_ns / 2:  # Then many answers come too late, without any fault.
@@ -91,7 +88,7 @@ def _judge_silence(recording: Recording, node: str, in_vain: list[Call], start_n
         for call in in_vain[:MOST_SHOWN]
     )
     why = f"{node} completed no operation {_since(start_ns)}."
-    return violated(why, *shown, in_vain=len(in_vain))
+    return overdue(why, *shown, since_ns=start_ns, waits_for=recording.declared.nodes, in_vain=len(in_vain))
 
 
 def _ending(call: Call) -> str:
@@ -103,4 +100,4 @@ def _judge_by_leader(recording: Recording, start_ns: int, end_ns: int) -> CheckR
         return untested("Clients sent no operation after the last fault.")
     if any(leading_between(recording, start_ns, end_ns)):
         return passed("A node led after the last fault.")
-    return violated(f"No node led {_since(start_ns)}.")
+    return overdue(f"No node led {_since(start_ns)}.", since_ns=start_ns, waits_for=recording.declared.nodes)

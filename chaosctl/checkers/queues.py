@@ -19,7 +19,7 @@ from chaosctl.checkers.objects import has_keys, objects_of, who
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Rank, passed, untested, violated
 
 MOST_SHOWN = 3
 """Of lost messages so many are shown."""
@@ -61,6 +61,7 @@ class TotalQueue:
     more. A message is lost if a later dequeue found the queue empty.
     """
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:enqueue", "complete")
     is_strict: ClassVar[bool] = False
 
@@ -119,6 +120,7 @@ class TotalQueue:
 class FifoQueue(TotalQueue):
     """Every acknowledged message leaves the queue once, and in order."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     is_strict: ClassVar[bool] = True
 
 

@@ -10,17 +10,21 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from chaosctl.checkers.check import at, event_evidence, operation_evidence, value_text
-from chaosctl.checkers.excuses import unfinished, were_down
+from chaosctl.checkers.check import (
+    at,
+    event_evidence,
+    missing_from_read,
+    operation_evidence,
+    value_text,
+)
 from chaosctl.checkers.objects import who
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.downtimes import down_at
 from chaosctl.history.events import events_of, incarnation_of, key_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import MessageRow
 from chaosctl.history.registers import final_values, kept_values, values_of
 from chaosctl.history.transactions import settled_by_ns
-from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, overdue, passed, untested, violated
 
 FEWEST_COPIES = 2
 """One answer agrees with itself."""
@@ -41,21 +45,32 @@ class Convergence:
         for call in calls:
             if call.invoked.f == "read" and call.invoked.final and call.completed is not None and call.outcome == "ok":
                 answers[key_of(call.invoked.value[0])].append(call)
-        for copies in answers.values():
+        updated_ns = _last_updates_ns(calls)
+        differences = []
+        for key, copies in answers.items():
             if apart := next((call for call in copies if _value(call) != _value(copies[0])), None):
                 why = f"At the end, replicas differ: {_said(copies[0])}, {_said(apart)}."
-                return violated(why, _told(copies[0]), _told(apart))
-            if is_register and not _are_written(copies[0], written):
+                finding = violated(why, _told(copies[0]), _told(apart))
+                differences.append(missing_from_read(recording, copies[0], updated_ns.get(key, 0), finding))
+            elif is_register and not _are_written(copies[0], written):
                 return violated(
                     f"No client wrote the value that all replicas have at the end: {_said(copies[0])}.",
                     _told(copies[0]),
                 )
+        if oldest := most_severe(differences):
+            return oldest
         compared = [
             copies for copies in answers.values() if len({call.invoked.node for call in copies}) >= FEWEST_COPIES
         ]
         if not compared:
             return untested("No key has final reads from two nodes.")
         return passed("At the end, all replicas were equal.", keys=len(compared))
+
+
+def _last_updates_ns(calls: list[Call]) -> dict[bytes, int]:
+    """Return when a client last asked to change each key."""
+    updates = (call.invoked for call in calls if call.invoked.f != "read" and isinstance(call.invoked.value, list))
+    return {key_of(row.value[0]): row.time for row in updates}
 
 
 def _value(call: Call) -> Any:
@@ -95,6 +110,7 @@ class NoLostUpdate:
     (`replaced`).
     """
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -109,22 +125,27 @@ class NoLostUpdate:
         if any(call.invoked.f == "write" for call in acked) and not events_of(recording, "replaced"):
             return untested("The store does not report which values a write replaced.")
         lost = [*_lost_elements(calls, finals), *_lost_writes(recording, acked), *_wrong_sums(calls, finals)]
-        if lost and (down := down_at(recording, recording.declared.end_ns)):
-            return untested(f"{were_down(down)}, and may have the missing updates.")
         if lost:
-            _, why = lost[0]
+            first, why = lost[0]
             shown = [operation_evidence(each.last, text) for each, text in lost[:MOST_SHOWN]]
-            return violated(
+            finding = violated(
                 f"{why}. {len(lost) - 1} more updates are missing." if len(lost) > 1 else f"{why}.",
                 *shown,
                 lost=len(lost),
             )
+            since_ns = (
+                _last_updates_ns(calls).get(key_of(first.invoked.value[0]), 0)
+                if first.invoked.final
+                else first.last.time
+            )
+            return missing_from_read(recording, finals[0], since_ns, finding)
         return passed("Every acknowledged update was kept.", updates=len(acked))
 
 
 class NoResurrection:
     """A removed element does not come back."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("ok:remove", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -149,7 +170,7 @@ class NoResurrection:
                         operation_evidence(remove.last, "the removal was acknowledged"),
                         operation_evidence(read.last, f"{_where(read)}"),
                     )
-                    return violated(why, gone, back)
+                    return missing_from_read(recording, read, remove.last.time, violated(why, gone, back))
         return passed("No removed element came back.", removals=len(removed))
 
 
@@ -167,23 +188,22 @@ class HintsDelivered:
             body = msgspec.json.decode(hint.body)
             node, replica, key = hint.dest, body["home"], str(body["key"]).removeprefix("key/")
             if last.get((node, replica, key), -1) < hint.time:
-                if excuse := unfinished(recording) or _next_attempt(recording):
-                    return untested(f"{node} has not delivered all writes that {replica} missed, but {excuse}.")
                 why = f"{node} confirmed that it keeps a write of key {key} for {replica}, but never delivered it."
                 text = f"{node} received the write {at(hint.time)}"
-                return violated(why, Evidence(text, messages=(hint.id,), time_ns=hint.time))
+                shown = Evidence(text, messages=(hint.id,), time_ns=hint.time)
+                return overdue(
+                    why, shown, since_ns=hint.time, waits_for=(node, replica), needs_ns=_handoff_ns(recording)
+                )
         return passed("Every write that a node kept for another one was delivered.", hints=len(hints))
 
 
-def _next_attempt(recording: Recording) -> str:
-    """Return in words that nodes may try again only after the run; empty where the grace period is long enough.
-
-    Before that, a node may still wait for each other node in turn.
-    """
+def _handoff_ns(recording: Recording) -> int:
+    """Return how long a hint may take: the next attempt, after a timeout for each other node, plus a margin."""
     declared = recording.declared
-    seconds = declared.options.get("handoff_retry", 0) + len(declared.nodes) * declared.options.get("patience", 0)
-    is_late = declared.load_end_ns + seconds * 1e9 > declared.end_ns
-    return f"the next attempt may come {seconds:g} s after the last fault" if is_late else ""
+    seconds: float = declared.options.get("handoff_retry", 0) + len(declared.nodes) * declared.options.get(
+        "patience", 0
+    )
+    return round(1.5 * seconds * 1e9)
 
 
 def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:

@@ -9,13 +9,20 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import ClassVar
 
-from chaosctl.checkers.check import count_text, event_evidence, operation_evidence
+from chaosctl.checkers.check import (
+    count_text,
+    event_evidence,
+    missing_from_read,
+    operation_evidence,
+)
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import events_of
 from chaosctl.history.levels import levels_of, was_so
 from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import option
-from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.verdict.liveness import suspected
+from chaosctl.verdict.machine import busy_machine, lost_ns
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, untested, violated
 
 SLACK = 1.1
 """Soft state may be told for so many times its `expiry`: clocks may drift by a tenth (the pattern's model)."""
@@ -53,6 +60,7 @@ class Audit:
 class OrdersKept:
     """Every acknowledged order is in the final list of every storefront."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:books", "ok:order", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -61,17 +69,22 @@ class OrdersKept:
         if not books:
             return untested("No storefront returned its final list of orders.")
         taken = answered(recording, "order")
+        anywhere = {(number, item) for book in books for number, item, _status in book.result}
+        gone = [call for call in taken if (call.result["number"], call.result["item"]) not in anywhere]
         for book in books:
             listed = {(number, item) for number, item, _status in book.result}
-            lost = [call for call in taken if (call.result["number"], call.result["item"]) not in listed]
+            lost = gone or [call for call in taken if (call.result["number"], call.result["item"]) not in listed]
             if lost:
                 number = lost[0].result["number"]
-                return violated(
+                finding = violated(
                     f"{len(lost)} of {len(taken)} acknowledged orders are lost, first order {number}.",
                     operation_evidence(lost[0].last, f"{lost[0].last.node} acknowledged order {number}"),
                     operation_evidence(book.last, f"{book.last.node} listed {len(listed)} orders without it"),
                     lost=len(lost),
                 )
+                if gone and not Audit(recording).missing:  # No storefront has a copy to pass on.
+                    return finding
+                return missing_from_read(recording, book, lost[0].last.time, finding)
         return passed("Every storefront lists all acknowledged orders.", orders=len(taken))
 
 
@@ -85,13 +98,17 @@ class OrdersSettled:
         audit = Audit(recording)
         if audit.missing:
             return untested(f"Some final reads did not succeed: {audit.missing}.")
-        problem = next(self._problems(audit), None)
-        if problem is not None:
-            return violated(problem[0], *problem[1])
+        if finding := most_severe([*_refused_in_stock(recording), *self._findings(audit)]):
+            return finding
         orders = {number for book in audit.of("books") for number, *_ in book.result}
         return passed("All parts agree on every order.", orders=len(orders), sold=len(audit.sold))
 
-    def _problems(self, audit: Audit) -> Iterator[tuple[str, tuple[Evidence, ...]]]:
+    def _findings(self, audit: Audit) -> Iterator[CheckResult]:
+        placed_ns = {call.invoked.value["number"]: call.invoked.time for call in calls_of(audit.recording, "order")}
+
+        def pending(read: Call, number: int, why: str, evidence: Evidence) -> CheckResult:
+            return missing_from_read(audit.recording, read, placed_ns.get(number, 0), violated(why, evidence))
+
         sold = {number: call for number, _item, call in audit.sold}
         charged = dict(audit.charged)
         books = audit.of("books")
@@ -100,33 +117,27 @@ class OrdersSettled:
             for number, status in statuses.items():
                 said = operation_evidence(book.last, f"{node} listed order {number} as {status}")
                 if status not in ("filled", "refused"):
-                    yield f"At the end, order {number} is still {status}.", (said,)
+                    yield pending(book, number, f"At the end, order {number} is still {status}.", said)
                 for part, word in ((sold, "sold"), (charged, "charged")):
                     if status == "filled" and number not in part:
-                        yield f"Order {number} is filled, but was not {word}.", (said,)
+                        yield pending(book, number, f"Order {number} is filled, but was not {word}.", said)
                     if status == "refused" and number in part:
                         by = operation_evidence(part[number].last, f"{part[number].last.node} has {word} it")
-                        yield f"Order {number} is refused, but was {word}.", (said, by)
+                        yield violated(f"Order {number} is refused, but was {word}.", said, by)
             for other_book in books:
                 missed = {number for number, *_ in other_book.result} - statuses.keys()
                 if missed:
                     number, other = min(missed), other_book.last.node
                     said = operation_evidence(other_book.last, f"{other} listed order {number}")
-                    yield f"{other} lists order {number}, but {node} does not.", (said,)
-        yield from _refused_in_stock(audit.recording)
+                    yield pending(book, number, f"{other} lists order {number}, but {node} does not.", said)
         listed = {number for book in books for number, *_ in book.result}
         for number in sorted((sold.keys() | charged.keys()) - listed):
-            yield (
-                f"Order {number} was sold or charged, but no storefront lists it.",
-                (
-                    operation_evidence(
-                        (sold.get(number) or charged[number]).last, f"order {number} was sold or charged"
-                    ),
-                ),
-            )
+            read = sold.get(number) or charged[number]
+            said = operation_evidence(read.last, f"order {number} was sold or charged")
+            yield violated(f"Order {number} was sold or charged, but no storefront lists it.", said)
 
 
-def _refused_in_stock(recording: Recording) -> Iterator[tuple[str, tuple[Evidence, ...]]]:
+def _refused_in_stock(recording: Recording) -> Iterator[CheckResult]:
     """Yield each order that was refused before all stocks had sold the last unit."""
     items = {call.invoked.value["number"]: call.invoked.value["item"] for call in calls_of(recording, "order")}
     levels = levels_of(recording)
@@ -138,18 +149,17 @@ def _refused_in_stock(recording: Recording) -> Iterator[tuple[str, tuple[Evidenc
             until_then = [level for level in known if level.begin_ns <= refusal.time]
             if item == items[number] and until_then and all(level.left > 0 for level in until_then):
                 last = until_then[-1]
-                yield (
+                yield violated(
                     f"Order {number} was refused, but {stock} had {count_text(last.left, 'unit')} of item {item}.",
-                    (
-                        event_evidence(last.event, f"had {count_text(last.left, 'unit')}"),
-                        event_evidence(refusal, f"refused order {number}"),
-                    ),
+                    event_evidence(last.event, f"had {count_text(last.left, 'unit')}"),
+                    event_evidence(refusal, f"refused order {number}"),
                 )
 
 
 class SoldOnce:
     """No order is sold or charged twice."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:sales",)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -173,6 +183,7 @@ class SoldOnce:
 class NeverOversold:
     """No item is sold more often than it was in stock."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:sales",)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -210,6 +221,7 @@ class SoftStateBounded:
             return untested("The allowed age (expiry) is not declared.")
         levels = levels_of(recording)
         answers = answered(recording, "browse")
+        doubt = None
         for call in answers:
             since = call.invoked.time - round(expiry * SLACK * 1e9)
             for stock, left in call.result["left"].items():
@@ -218,5 +230,9 @@ class SoftStateBounded:
                     text = f"{call.last.node} told a client that {stock} has {left} units of item {call.result['item']}"
                     last = [event_evidence(level.event, "had fewer units") for level in shown if level.left < left][:1]
                     why = f"{text}, but this was not true at any time in the last {expiry:g} s."
-                    return violated(why, operation_evidence(call.last, text), *last, answers=len(answers))
-        return passed(f"No answer was older than {expiry:g} s.", answers=len(answers))
+                    finding = violated(why, operation_evidence(call.last, text), *last, answers=len(answers))
+                    margin_ns = lost_ns(recording, since, call.last.time)
+                    if not was_so(shown, left, since - margin_ns, call.last.time + margin_ns):
+                        return finding
+                    doubt = suspected(finding, busy_machine(recording))
+        return doubt or passed(f"No answer was older than {expiry:g} s.", answers=len(answers))

@@ -5,14 +5,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import ClassVar
 
-from chaosctl.checkers.check import event_evidence, operation_evidence
-from chaosctl.checkers.excuses import were_down
+from chaosctl.checkers.check import event_evidence, missing_from_read, operation_evidence
 from chaosctl.history.calls import Call, answered, calls_of
-from chaosctl.history.downtimes import down_at
 from chaosctl.history.events import by_node, events_of, term_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
-from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.verdict.liveness import suspected
+from chaosctl.verdict.machine import busy_machine, lost_ns
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 
 MANUAL = "manual"
 
@@ -20,6 +20,7 @@ MANUAL = "manual"
 class NoTaskLost:
     """At the end, every answered or accepted task is done."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:task", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -41,22 +42,23 @@ class NoTaskLost:
             if not missing:
                 continue
             worst = next((task for task in missing if task in done), missing[0])
-            down = down_at(recording, recording.declared.end_ns)
-            if worst not in done and down:
-                return untested(f"{were_down(down)}, and may have task {worst}.")
             why = (
                 f"Task {worst} was {'answered' if worst in done else 'accepted'}, but the final audit does not list it."
             )
             listed = operation_evidence(
                 audit.last, f"the final audit through {audit.invoked.node} listed {len(audit.result)} tasks"
             )
-            return violated(why, taken_on[worst], listed, lost=len(missing))
+            finding = violated(why, taken_on[worst], listed, lost=len(missing))
+            if worst in done:
+                return finding
+            return missing_from_read(recording, audit, taken_on[worst].time_ns or 0, finding)
         return passed("At the end, every accepted task was done.", tasks=len(taken_on))
 
 
 class OneEffectATask:
     """One run of each task counts, and all nodes and clients name the same one."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("f:task",)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -167,7 +169,11 @@ class RecoveryPoint:
                 newest = operation_evidence(
                     before[-1], f"task {before[-1].value['task']} was answered, the newest of {told_of},"
                 )
-                return violated(why, newest, serves, lost=told_of - done)
+                finding = violated(why, newest, serves, lost=told_of - done)
+                # The runner may have read the event late, after answers that really came later.
+                first_ns = before[done].time
+                is_late = lost_ns(recording, first_ns, event.time) >= event.time - first_ns
+                return suspected(finding, busy_machine(recording)) if is_late else finding
         return passed("Every new leader knew all answered tasks.", served=len(begun))
 
 

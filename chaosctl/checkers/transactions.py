@@ -10,11 +10,8 @@ from collections import defaultdict
 from collections.abc import Collection
 from typing import ClassVar
 
-from msgspec.structs import replace
-
-from chaosctl.checkers.check import audited, event_evidence
-from chaosctl.checkers.excuses import unfinished, were_down
-from chaosctl.history.downtimes import down_at, forgetful_nodes
+from chaosctl.checkers.check import REDELIVER, after_disk_loss, audited, event_evidence
+from chaosctl.history.downtimes import forgetful_nodes
 from chaosctl.history.events import by_node, events_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
@@ -28,7 +25,7 @@ from chaosctl.history.transactions import (
     transactions_of,
     transfer_of,
 )
-from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 
 WORDS = {"prepared": "prepared", "voted_no": "voted no on", "committed": "committed", "aborted": "aborted"}
 
@@ -39,36 +36,32 @@ class AtomicCommit:
     The decision never changes, unless a disk lost the first one.
     """
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         transactions = transactions_of(recording).values()
         settled_ns = settled_by_ns(recording)
-        down, forgetful = down_at(recording, recording.declared.end_ns), forgetful_nodes(recording)
-        impatient = events_of(recording, "heuristic_decision")
+        forgetful = forgetful_nodes(recording)
         for transaction in transactions:
             if (pair := _conflict(transaction)) is not None:
                 nodes = f"{pair[0].node} committed {transaction.gid}, but {pair[1].node} {WORDS[pair[1].event]} it."
-                failure = violated(nodes, *(_told(event) for event in pair))
-                return replace(failure, is_safety=not impatient)  # An operator who waits no longer may decide wrongly.
+                return violated(nodes, *(_told(event) for event in pair))
             if (pair := _reversal(transaction, forgetful)) is not None:
                 first, second = (event.fields["decision"] for event in pair)
                 why = f"{pair[0].node} decided {first} on {transaction.gid}, and then {second}."
-                failure = violated(
-                    why, *(event_evidence(event, f"decided {event.fields['decision']}") for event in pair)
-                )
-                return replace(failure, is_safety=not impatient)
+                return violated(why, *(event_evidence(event, f"decided {event.fields['decision']}") for event in pair))
         doubtful, dead = "", dead_letters(recording)
         for transaction in transactions:
             missing = sorted(transaction.participants - {event.node for event in transaction.all("committed")})
             if transaction.all("committed") and missing and transaction.is_decided_by(settled_ns):
                 if transaction.gid in dead:
-                    doubtful = f"{transaction.gid} is a dead letter, and {', '.join(missing)} may still commit it."
-                elif set(missing) & down:
-                    doubtful = f"{were_down(missing)}, and may still commit {transaction.gid}."
+                    doubtful = (
+                        f"{transaction.gid} is a dead letter, and {', '.join(missing)} may still commit it. {REDELIVER}"
+                    )
                 else:
-                    return _half(transaction, missing)
+                    return _half(recording, transaction, missing)
         if doubtful:
             return untested(doubtful)
         committed = sum(1 for transaction in transactions if transaction.all("committed"))
@@ -84,6 +77,7 @@ class AtomicCommit:
 class SingleEffect:
     """Each participant commits a transaction at most once, also if it receives the request again."""
 
+    rank: ClassVar[Rank] = Rank.DATA
     needs: ClassVar[tuple[str, ...]] = ("events:committed",)
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -113,6 +107,7 @@ class SingleEffect:
 class NothingInDoubt:
     """After the grace period, every prepared transaction is committed or aborted."""
 
+    rank: ClassVar[Rank] = Rank.PROGRESS
     needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -124,17 +119,16 @@ class NothingInDoubt:
         counts = {"prepared": len(prepared), "in_doubt": len(stuck)}
         if not stuck:
             return passed("At the end, no transaction was in doubt.", **counts)
-        if down := down_at(recording, end_ns):
-            return untested(f"{were_down(down)}, and other nodes may wait for it.", **counts)
         oldest = min(stuck, key=lambda branch: branch.last.time)
         seconds = (end_ns - oldest.last.time) / 1e9
         why = f"{oldest.node} was still in doubt about {oldest.last.fields['gid']} at the end, after {seconds:.3f} s."
-        return violated(why, _told(oldest.last), **counts)
+        return overdue(why, _told(oldest.last), since_ns=oldest.last.time, waits_for=recording.declared.nodes, **counts)
 
 
 class NothingReserved:
     """After the grace period, no reservation is left."""
 
+    rank: ClassVar[Rank] = Rank.PROGRESS
     needs: ClassVar[tuple[str, ...]] = ("events:frozen", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
@@ -153,11 +147,11 @@ class NothingReserved:
             return untested("During every audit, a transaction was in doubt.")
         if not left:
             return passed("At the end, no money was reserved.", audits=len(last))
-        if forgetful := forgetful_nodes(recording):
-            return untested(f"Money is still reserved, but the disk of {', '.join(sorted(forgetful))} lost data.")
         accounts = ", ".join(f"{amount} of {account}" for account, amount in left[0].fields["accounts"].items())
         why = f"At the end, {left[0].node} still reserves {accounts}, but no transaction needs it."
-        return violated(why, event_evidence(left[0], f"still had {accounts} reserved"), left=len(left))
+        return after_disk_loss(
+            recording, violated(why, event_evidence(left[0], f"still had {accounts} reserved"), left=len(left))
+        )
 
 
 def transaction_text(gid: str) -> str:
@@ -165,14 +159,21 @@ def transaction_text(gid: str) -> str:
     return f"the compensation of {transfer_of(gid)}" if gid.endswith("/back") else gid
 
 
-def _half(transaction: Transaction, missing: list[str]) -> CheckResult:
-    """Return the conviction of a transaction that some committed and others never did, though they had the time."""
+def _half(recording: Recording, transaction: Transaction, missing: list[str]) -> CheckResult:
+    """Return the finding that some participants have committed a transaction, and others not yet."""
     first = transaction.all("committed")[0]
     left = (transaction.branches[node].last for node in missing if node in transaction.branches)
     silent = [node for node in missing if node not in transaction.branches]
     never = [Evidence(f"{' and '.join(silent)} reported nothing about {transaction.gid}")] if silent else []
     why = f"{first.node} committed {transaction.gid}, but {' and '.join(missing)} did not."
-    return violated(why, _told(first), *(_told(event) for event in left), *never)
+    return overdue(
+        why,
+        _told(first),
+        *(_told(event) for event in left),
+        *never,
+        since_ns=first.time,
+        waits_for=recording.declared.nodes,
+    )
 
 
 def _conflict(transaction: Transaction) -> tuple[Event, Event] | None:
@@ -331,21 +332,18 @@ class HeuristicsTold:
         if not (missed or false):
             why = "Nodes reported every wrong heuristic decision." if decided else "No node decided heuristically."
             return passed(why, **counts)
-        if forgetful := forgetful_nodes(recording):
-            return untested(f"The disk of {', '.join(sorted(forgetful))} lost data.", **counts)
         if false:
             why = f"{false[0].node} reported damage to {false[0].fields['gid']}, but its decision was right."
-            return violated(why, event_evidence(false[0], f"reported damage to {false[0].fields['gid']}"), **counts)
-        if excuse := unfinished(recording):
-            return untested(
-                f"{missed[0].node} does not know how {missed[0].fields['gid']} ended, but {excuse}.", **counts
+            return after_disk_loss(
+                recording,
+                violated(why, event_evidence(false[0], f"reported damage to {false[0].fields['gid']}"), **counts),
             )
         text = f"decided {missed[0].fields['decision']} on {missed[0].fields['gid']}"
-        return violated(
-            f"{missed[0].node} {text}. This was wrong, and it never reported that.",
-            event_evidence(missed[0], text),
-            **counts,
+        why = f"{missed[0].node} {text}. This was wrong, and it never reported that."
+        finding = overdue(
+            why, event_evidence(missed[0], text), since_ns=missed[0].time, waits_for=recording.declared.nodes, **counts
         )
+        return after_disk_loss(recording, finding)
 
 
 def _by_branch(recording: Recording, name: str) -> dict[tuple[str, str], Event]:

@@ -59,8 +59,8 @@ def sweep(
 
     chaosctl simulates built-in patterns on all cores. It runs real systems and your own nodes one at a time. If no seed
     fails, it shows an upper bound on the failure rate. To resume an interrupted sweep, run the same
-    command again. The exit code is 4 if more than 5 % of the seeds are unknown, or if a rare event of the pattern never
-    happened with --swarm.
+    command again. The exit code is 4 if a seed may have found a bug, if more than 5 % of the seeds are unknown, or if
+    a rare event of the pattern never happened with --swarm.
 
     Example: chaosctl sweep raft-election/leader-crash --seeds 2000
     """

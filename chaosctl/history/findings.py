@@ -10,6 +10,8 @@ from typing import Any
 
 import msgspec
 
+from chaosctl.errors import ExitCode
+
 
 class Verdict(StrEnum):
     """Of several the worst counts: fail, then unknown, then pass."""
@@ -117,7 +119,10 @@ class CheckResult(msgspec.Struct, frozen=True):
     overdue: Overdue | None = None
     """Set if the finding is about something that may still happen."""
     rank: Rank = Rank.PROTOCOL
-    is_safety: bool = False
+    is_suspected: bool = False
+    """The check found something, but the run was too short or too disturbed to call it a failure."""
+    more_time_s: dict[str, float] = {}
+    """The value of `grace` or `settle` that clears or confirms the suspicion."""
 
 
 class ThresholdResult(msgspec.Struct, kw_only=True):
@@ -134,12 +139,13 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     value: float | None = None
     samples: int = 0
     why: str = ""
+    is_suspected: bool = False
 
 
 class Findings(msgspec.Struct, kw_only=True):
     """The whole of verdict.json.
 
-    `disturbance` says why metrics that depend on time describe the machine and not the system; empty where they do not.
+    `disturbance` says what a busy machine did, if that changed a result or chaosctl could not keep the rate.
     """
 
     verdict: str
@@ -151,6 +157,17 @@ class Findings(msgspec.Struct, kw_only=True):
     checks: dict[str, CheckResult] = {}
     thresholds: list[ThresholdResult] = []
     disturbance: str = ""
+
+    @property
+    def has_suspected_check(self) -> bool:
+        """Whether a check found something that may be a bug. Another run cannot clear that."""
+        return any(check.is_suspected for check in self.checks.values())
+
+    @property
+    def is_suspected(self) -> bool:
+        """Whether the run is not as expected because of a suspected check or threshold. No search tolerates that."""
+        is_open = self.has_suspected_check or any(limit.is_suspected for limit in self.thresholds)
+        return is_open and self.exit_code == ExitCode.UNKNOWN
 
 
 class Change(msgspec.Struct, kw_only=True):

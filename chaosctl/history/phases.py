@@ -69,7 +69,7 @@ class Phases(msgspec.Struct, frozen=True):
             duration_ns=min(recording.declared.load_end_ns or end_ns, end_ns),
             end_ns=end_ns,
             occurrences=tuple(faults),
-            fault_spans=tuple(_merged((fault.start_ns, fault.end_ns) for fault in faults)),
+            fault_spans=tuple(merged((fault.start_ns, fault.end_ns) for fault in faults)),
             sides=tuple(_sides(recording.declared.nodes, partitions)),
         )
 
@@ -131,7 +131,7 @@ def end_of(recording: Recording) -> int:
     return min(declared, seen) if declared > 0 else max(seen, 0)
 
 
-def _merged(spans: Iterable[Span]) -> list[Span]:
+def merged(spans: Iterable[Span]) -> list[Span]:
     """Return the spans in order, with those that overlap or touch joined."""
     merged: list[Span] = []
     for start_ns, end_ns in sorted(spans):
@@ -150,7 +150,7 @@ def _sides(nodes: tuple[str, ...], partitions: list[Occurrence]) -> list[Side]:
         active = [one.row.groups for one in partitions if one.start_ns <= start_ns and end_ns <= one.end_ns]
         for node in nodes if active else ():
             spans.setdefault(_reachable(node, nodes, active), []).append((start_ns, end_ns))
-    sides = [Side(group, 2 * len(group) > len(nodes), *span) for group in spans for span in _merged(spans[group])]
+    sides = [Side(group, 2 * len(group) > len(nodes), *span) for group in spans for span in merged(spans[group])]
     return sorted(sides, key=lambda side: (side.start_ns, sorted(side.nodes)))
 
 

@@ -54,6 +54,8 @@ class Declared(msgspec.Struct, frozen=True):
     initial: Any = None
     initial_by_key: dict[str, Any] = msgspec.field(default_factory=dict)
     is_simulated: bool = False
+    settle_needed_ns: int = 0
+    """How long the last write may need to reach all copies; 0 if that is not known."""
     recovery: float = 0.0
     longer: float = 0.0
     answer: float = 0.0

@@ -58,6 +58,11 @@ def load(name: str) -> "Metric":
     return cast("Metric", registry.load(METRICS[name])())
 
 
+def depends_on_time(name: str) -> bool:
+    """Return whether a slow machine can make this metric worse in a correct system."""
+    return name not in METRICS or getattr(load(name), "depends_on_time", True)
+
+
 def dimensions() -> dict[str, tuple[str, ...]]:
     """Return each metric's dimensions, for the catalogue: by which of phase, side, f and node it can be asked."""
     return {name: load(name).dimensions for name in METRICS}

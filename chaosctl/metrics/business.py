@@ -10,6 +10,7 @@ from chaosctl.metrics.metric import Observed, Value, counts_by_phase
 class ConflictingWrites:
     """Acknowledged account entries that share their place in the statement with another one."""
 
+    depends_on_time: ClassVar[bool] = False
     unit: ClassVar[str] = "writes"
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ()
@@ -25,6 +26,7 @@ class ConflictingWrites:
 class Overdrawn:
     """Money withdrawn beyond the opening balance and all deposits."""
 
+    depends_on_time: ClassVar[bool] = False
     unit: ClassVar[str] = "money"
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ()

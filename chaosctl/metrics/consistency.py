@@ -30,6 +30,7 @@ class LostWrites:
     final read, if a counter is wrong, or if a value that reads had missed was overwritten. Sets show every loss.
     """
 
+    depends_on_time: ClassVar[bool] = False
     unit: ClassVar[str] = "writes"
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)

@@ -85,6 +85,7 @@ class FencedWrites:
 class DamagingWrites:
     """Writes of old leaders that the resource accepted."""
 
+    depends_on_time: ClassVar[bool] = False
     unit: ClassVar[str] = "writes"
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)

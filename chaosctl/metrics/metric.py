@@ -70,6 +70,7 @@ class Metric(Protocol):
 
     `better` is "higher", "lower" or "" (a count that is neither); `dimensions` those of phase, side, f, node it has.
     For `validate`, it may also have `needs` (see experiment/measurable.py) and `types`, its values of `extra.type`.
+    A metric of damage, which no delay causes in a correct system, sets `depends_on_time = False`.
     """
 
     unit: ClassVar[str]

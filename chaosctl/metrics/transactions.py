@@ -103,6 +103,7 @@ class FracturedReads:
 class DirtyReads:
     """Share of audits that saw a transfer which was undone later."""
 
+    depends_on_time: ClassVar[bool] = False
     unit: ClassVar[str] = "share"
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)

@@ -10,7 +10,6 @@ import msgspec
 
 from chaosctl.checkers import CHECKS, load
 from chaosctl.checkers.linearizable import MOST_EXPECTED
-from chaosctl.checkers.telling import most_telling_first
 from chaosctl.errors import BadInput
 from chaosctl.history.calls import calls_of
 from chaosctl.history.findings import CheckResult, Contradiction, Evidence
@@ -22,6 +21,7 @@ from chaosctl.reports.deeds import fault_line
 from chaosctl.reports.lost_messages import lost_message, lost_messages
 from chaosctl.reports.story import run_argument
 from chaosctl.reports.words import Symbols, plain, time_text, value_text
+from chaosctl.verdict.result import in_report_order
 
 MOST_STEPS = 7
 """Findings that are shown of one check: the first ones and the last two; all of them are in verdict.json."""
@@ -72,7 +72,7 @@ class Explanation(msgspec.Struct, frozen=True):
 def evidence(run: StoredRun, symbols: Symbols) -> list[Explanation]:
     """Return what there is to say of every check that did not pass, the most telling first."""
     checks = run.verdict.checks if run.verdict is not None else {}
-    failed = most_telling_first((n for n, c in checks.items() if c.valid == "fail"), run.experiment.expect.violates)
+    failed = in_report_order({n: c for n, c in checks.items() if c.valid == "fail"}, run.experiment.expect.violates)
     names = [*failed, *(name for name, check in checks.items() if check.valid not in ("pass", "fail"))]
     archive = _Archive(run, symbols, [finding for name in names for finding in checks[name].evidence])
     return [_of_check(run, name, checks[name], archive) for name in names]

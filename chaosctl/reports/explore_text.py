@@ -4,6 +4,7 @@ Written from the exploration's JSON document (search/explore.py), so that both s
 """
 
 from collections.abc import Iterator, Mapping
+from textwrap import fill
 from typing import Any
 
 from chaosctl.reports.words import Symbols, as_expected, plain
@@ -73,7 +74,7 @@ def _rest(document: Mapping[str, Any], width: int) -> Iterator[str]:
     if document["unknown"]:
         yield from ("", "no verdict")
     for reason in document["unknown"][:REASONS_SHOWN]:
-        yield f"  {reason['count']:>7,}  {plain(reason['why'], width - 11)}"
+        yield fill(plain(reason["why"]), width, initial_indent=f"  {reason['count']:>7,}  ", subsequent_indent=11 * " ")
     if document["died"]:
         yield from ("", f"schedules that ended their worker process: {len(document['died']):,}")
         yield from (f"  {plain(each, width - 2)}" for each in document["died"][:REASONS_SHOWN])

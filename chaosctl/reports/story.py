@@ -11,17 +11,17 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.checkers.telling import most_telling_first
 from chaosctl.experiment.values import system_text
 from chaosctl.history.findings import Findings, Measured, ThresholdResult
 from chaosctl.history.folder import EXPERIMENT, LATEST, StoredRun
 from chaosctl.history.records import NOT_SENT
-from chaosctl.metrics import METRICS
+from chaosctl.metrics import METRICS, depends_on_time
 from chaosctl.metrics.demand import demand_of
 from chaosctl.reports.causes import causes
 from chaosctl.reports.happened import happened, value_of
 from chaosctl.reports.words import as_expected, bounds, brief, plain, time_text
-from chaosctl.verdict.machine import is_disturbed, slowdown_advised
+from chaosctl.verdict.machine import slowdown_advised
+from chaosctl.verdict.result import in_report_order
 
 MOST_METRICS = 4
 MOST_SENTENCES = 2
@@ -97,7 +97,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
     if found is None:
         yield from map(plain, run.recording.notes)
         return
-    failed = [name for name, check in found.checks.items() if check.valid == "fail"]
+    failed = {name: check for name, check in found.checks.items() if check.valid == "fail"}
     unmet = [name for name in run.experiment.expect.violates if name not in failed]
     missed = [name for name in unmet if found.checks[name].valid == "pass"]
     if found.expected == "fail" and (missed or found.verdict == "pass"):
@@ -106,7 +106,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         yield plain(f"{unmet[0]} should have failed too: {found.checks[unmet[0]].why}")
     match found.verdict:
         case "fail":
-            yield from _failures(run, most_telling_first(failed, run.experiment.expect.violates))
+            yield from _failures(run, in_report_order(failed, run.experiment.expect.violates))
         case "unknown":
             yield from map(plain, found.reasons[:MOST_REASONS] or [found.why])
             if (more := len(found.reasons) - MOST_REASONS) > 0:
@@ -196,7 +196,7 @@ def _highlight(run: StoredRun, name: str, limit: ThresholdResult | None) -> High
     if name == "availability" and not limit:
         is_one = (found := value_of(run, name)) is not None and found.samples == 1
         notes.append("of 1 operation" if is_one else _by_phase(run) or _start(run))
-    if is_disturbed(run.recording, name, unit):
+    if run.verdict is not None and run.verdict.disturbance and depends_on_time(name):
         notes = [f"disturbed{',' if any(notes) else ''}", *notes]
     return Highlight(plain(name), ("more than " if is_open else "") + brief(number, unit), plain(" ".join(notes)))
 
@@ -277,7 +277,7 @@ def _unit(run: StoredRun, metric: str) -> str:
 
 def _next(run: StoredRun, view: str) -> str:
     """Return what to do next: a command, or where to look."""
-    if run.verdict is not None and run.verdict.verdict != "fail" and (factor := slowdown_advised(run.recording)):
+    if run.verdict is not None and run.verdict.verdict == "unknown" and (factor := slowdown_advised(run.recording)):
         return f"chaosctl run --slowdown {factor:g} {plain(shlex.quote(str(run.folder / EXPERIMENT)))}"
     command = f"chaosctl report {view} {run_argument(run)}"
     return f"the evidence below, or {command}" if run.verdict is not None and run.verdict.verdict == "fail" else command

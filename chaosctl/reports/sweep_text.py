@@ -4,6 +4,7 @@ Written from the sweep's JSON document (search/sweep.py), so that both say the s
 """
 
 from collections.abc import Collection, Iterator, Mapping
+from textwrap import fill
 from typing import Any
 
 from chaosctl.experiment.values import toml_text
@@ -103,7 +104,8 @@ def _reasons(title: str, reasons: list[Mapping[str, Any]], width: int) -> Iterat
     if reasons:
         yield from ("", f"{title}: {sum(reason['count'] for reason in reasons):,}")
     for reason in reasons[:REASONS_SHOWN]:
-        yield f"  {reason['count']:>6,}  {plain(reason['why'], width - 10)}  (seed {reason['seeds'][0]})"
+        text = f"{plain(reason['why'])}  (seed {reason['seeds'][0]})"  # Not shortened: it ends with advice.
+        yield fill(text, width, initial_indent=f"  {reason['count']:>6,}  ", subsequent_indent=10 * " ")
     if len(reasons) > REASONS_SHOWN:
         yield f"          and {len(reasons) - REASONS_SHOWN} more reasons: --json has them all"
 

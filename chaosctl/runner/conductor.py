@@ -368,6 +368,7 @@ class Conductor:
                 delay_ns=delay.longest_ns,
                 timeout_ns=round(limit * 1e9),
                 timeout_key=key,
+                delays=[[at - (self.journal.zero_ns or 0), ns] for at, ns in delay.each if ns > limit * 1e9],
                 slowdown_needed=self._slower(delay.longest_ns, shortest[0]),
             )
         late_ns = delay.mean_ns + self._synced_ns / max(1, self.router.count)

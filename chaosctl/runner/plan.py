@@ -238,6 +238,7 @@ class Plan:
             progress=pattern is not None,
             timeout=workload.timeout,
             grace=self.grace,
+            settle_needed_ns=round((pattern.settle + self.longer) * 1e9) if pattern and pattern.settle else 0,
             load_end_ns=load_end_ns,
             end_ns=end_ns,
             tolerates_exits=system.on_exit == "restart",

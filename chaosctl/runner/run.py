@@ -30,7 +30,7 @@ from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.runner.conductor import Conductor
-from chaosctl.runner.plan import Plan
+from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.servers import Servers
 from chaosctl.runtimes.delays import CROWD, MOST, choose_slowdown
 from chaosctl.runtimes.runtime import Launch
@@ -38,6 +38,7 @@ from chaosctl.runtimes.small_disk import enter_namespace
 from chaosctl.systems.beneath import load_beneath
 from chaosctl.systems.power_cut import disks
 from chaosctl.verdict.decide import RunVerdict, judge
+from chaosctl.verdict.liveness import time_needed_s
 from chaosctl.verdict.machine import slowdown_needed
 
 if TYPE_CHECKING:
@@ -156,6 +157,9 @@ NO_LONGER_READ = {"CHAOSCTL_POSTGRES_DSN", "CHAOSCTL_MARIADB_DSN"}
 LAST_WORDS, LONGEST_WORD = 5, 300
 """So many lines of a node's stderr are shown where a run breaks, and so much of each."""
 
+MAX_EXTENSIONS = 3
+"""How often a search extends a suspected run. A system that still works on a finding needs more than one."""
+
 
 class Finished(msgspec.Struct, frozen=True):
     """A run that came to its end: where it lies (None: nowhere), what it saw, and what that amounts to."""
@@ -193,7 +197,32 @@ def run_slow_enough(
     if needed <= slowdown:
         return finished
     tell(f"This machine became busy during the run: repeating it {needed:g} times slower.")
-    return run_on_processes(plan, results, watch, needed)
+    again = run_on_processes(plan, results, watch, needed)
+    if finished.verdict.has_suspected_check and again.verdict.verdict == "pass":
+        tell("The repetition passed, but it cannot clear what a check found in the first run.")
+        return finished
+    return again
+
+
+def simulate_to_verdict(plan: Plan, results: Path | None, *, messages_wanted: bool = True) -> Finished:
+    """Simulate a plan. If it ends too early for a suspected finding, clear or confirm that in a longer run.
+
+    The seed makes it the same run. The metrics are those of the first one, so that they compare with other seeds.
+    """
+    first = last = run_in_simulation(plan, results, messages_wanted=messages_wanted)
+    for _ in range(MAX_EXTENSIONS):
+        if longer := extended(last.plan, last.verdict):
+            last = run_in_simulation(longer, results, messages_wanted=messages_wanted)
+    return msgspec.structs.replace(last, metrics=first.metrics)
+
+
+def extended(plan: Plan, verdict: RunVerdict) -> Plan | None:
+    """Return the plan with enough time for its suspected findings; None if more time would decide nothing."""
+    more_time = time_needed_s(verdict.checks.values())
+    if not (verdict.is_suspected and more_time):
+        return None
+    experiment = plan.experiment.model_copy(update={key: float(seconds) for key, seconds in more_time.items()})
+    return make_plan(experiment, plan.seed, plan.pattern, lambda _name: type(plan.workload))  # Workloads have state.
 
 
 def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, slowdown: float = 1.0) -> Finished:

@@ -70,6 +70,8 @@ class Delay(NamedTuple):
     process: str = ""
     longest_ns: int = 0
     mean_ns: int = 0
+    each: tuple[tuple[int, int], ...] = ()
+    """The start and length of the longest delay in each window of `WINDOW_S`."""
 
 
 class Stalls(NamedTuple):
@@ -121,7 +123,9 @@ def probe() -> Stalls:
 class Delays:
     """The longest delay of each process so far, in nanoseconds of run time; "runner" is our own."""
 
-    def __init__(self, slowdown: float) -> None:
+    def __init__(self, slowdown: float, now_ns: Callable[[], int]) -> None:
+        self._now_ns = now_ns
+        self._by_window: dict[int, tuple[int, int]] = {}
         self.longest_ns: dict[str, int] = {}
         self._slowdown = slowdown
         self._waited_ns: dict[str, int] = {}
@@ -132,7 +136,8 @@ class Delays:
     def take(self) -> Delay:
         """Return what there was since the last call."""
         process, longest_ns = max(self.longest_ns.items(), key=lambda one: one[1], default=("", 0))
-        found = Delay(process, longest_ns, round(self._late_ns / max(1, self._timers)))
+        found = Delay(process, longest_ns, round(self._late_ns / max(1, self._timers)), tuple(self._by_window.values()))
+        self._by_window.clear()
         self.longest_ns.clear()
         self._late_ns, self._timers = 0.0, 0
         return found
@@ -147,6 +152,11 @@ class Delays:
         """Take note of a delay."""
         if delay_ns > self.longest_ns.get(process, 0):
             self.longest_ns[process] = delay_ns
+        if delay_ns > 2 * self._rounding_ns:
+            now_ns = self._now_ns()
+            window = int(now_ns / 1e9 / WINDOW_S)
+            if delay_ns > self._by_window.get(window, (0, 0))[1]:
+                self._by_window[window] = now_ns - delay_ns, delay_ns
 
     async def watch(self, processes: Callable[[], Mapping[str, int]]) -> None:
         """Look after the processes, named by their ids, until cancelled."""

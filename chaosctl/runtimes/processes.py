@@ -184,7 +184,7 @@ class Timers:
     def __init__(self, slowdown: float = 1.0) -> None:
         self.origin_ns = time.monotonic_ns()
         self._slowdown = slowdown
-        self.delays = Delays(slowdown)
+        self.delays = Delays(slowdown, self.now_ns)
         self._heap: list[tuple[int, int, DueAction]] = []
         self._number = itertools.count()
         self._asleep: trio.CancelScope | None = None

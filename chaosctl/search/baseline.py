@@ -48,6 +48,7 @@ class Seed(msgspec.Struct, kw_only=True, omit_defaults=True):
     as_expected: bool
     why: str = ""
     violated: list[str] = []
+    is_suspected: bool = False
 
 
 class Baseline(msgspec.Struct, kw_only=True):
@@ -206,7 +207,13 @@ def _seed(result: Result | Died) -> Seed:
     if isinstance(result, Died):
         return Seed(verdict=BROKEN, as_expected=False, why=f"its worker process ended: {result.how}")
     violated = [name for name in result.violated if name not in METRICS]
-    return Seed(verdict=result.verdict, as_expected=result.as_expected, why=result.why, violated=violated)
+    return Seed(
+        verdict=result.verdict,
+        as_expected=result.as_expected,
+        why=result.why,
+        violated=violated,
+        is_suspected=result.is_suspected,
+    )
 
 
 def _rounded(value: float | None) -> float | None:
@@ -223,14 +230,14 @@ def _verdicts(before: Baseline, now: Baseline, level: float) -> Iterator[Change]
     """Yield the seeds with another verdict.
 
     A check that fails now and did not fail before is worse. A seed that misses a threshold, or proves nothing, may do
-    so by chance.
+    so by chance. A suspected seed is always worse.
     """
     pairs = list(zip(before.seeds, now.seeds, strict=False))
     is_chance = chance(old.as_expected - new.as_expected for old, new in pairs) > level
     for number, (old, new) in enumerate(pairs):
-        if (old.verdict, old.as_expected) != (new.verdict, new.as_expected):
+        if new.is_suspected or (old.verdict, old.as_expected) != (new.verdict, new.as_expected):
             is_proven = new.verdict == BROKEN or not set(new.violated) <= set(old.violated)
-            is_worse = old.as_expected and not new.as_expected and (is_proven or not is_chance)
+            is_worse = new.is_suspected or (old.as_expected and not new.as_expected and (is_proven or not is_chance))
             why = f"was {old.verdict}, now {new.verdict}: {new.why.removesuffix('.')}"
             yield Change(what="verdict", phase="all", is_worse=is_worse, seed=number, why=why)
 

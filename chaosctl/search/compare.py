@@ -31,7 +31,7 @@ from chaosctl.history.phases import AFTER, ALL, BEFORE, FAULTS
 from chaosctl.metrics import METRICS, load
 from chaosctl.metrics.demand import Window, availability_windows
 from chaosctl.node.seeds import stream
-from chaosctl.runner.run import Finished, run_in_simulation, run_on_processes
+from chaosctl.runner.run import Finished, run_on_processes, simulate_to_verdict
 from chaosctl.runtimes.delays import MOST, choose_slowdown
 from chaosctl.search.pool import Died, Pool
 from chaosctl.search.sweep import Search, Sweep, keep_worst
@@ -160,7 +160,7 @@ def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job
         )
 
     def run(jobs: Iterable[Job], *, may_restart: bool = can_run_slower) -> Outcomes:
-        jobs = list(jobs)
+        jobs, has_finding = list(jobs), False
         for job in jobs:
             results = _column_folder(comparison, job.column, folder)
             try:
@@ -171,9 +171,9 @@ def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job
             if finished.interrupted:
                 raise KeyboardInterrupt
             needed = min(MOST, slowdown_needed(finished.recording)) if finished.exit_code == ExitCode.UNKNOWN else 0
-            # A failure may not happen again, so it is never discarded.
-            has_failure = any(column.seen.having("fail") for column in comparison.columns)
-            if may_restart and needed > comparison.slowdown and not has_failure:
+            # A failure or a suspected finding may not happen again, so it is never discarded.
+            has_finding = has_finding or finished.verdict.verdict == "fail" or finished.verdict.has_suspected_check
+            if may_restart and needed > comparison.slowdown and not has_finding:
                 comparison.slowdown = needed
                 for column in comparison.columns:
                     column.outcomes.clear()
@@ -200,7 +200,7 @@ def _column_folder(comparison: Comparison, number: int, folder: Path) -> Path:
 def run_job(job: Job) -> Outcome:
     """Run one job in simulation; one that could not be carried out has the verdict BROKEN."""
     try:
-        return _outcome(job, run_in_simulation(plan_of(Trial(job.text, job.seed)), None))
+        return _outcome(job, simulate_to_verdict(plan_of(Trial(job.text, job.seed)), None))
     except RunBroke as error:
         return _broken(job, error)
 
@@ -219,6 +219,7 @@ def _outcome(job: Job, finished: Finished) -> Outcome:
         verdict=verdict.verdict,
         as_expected=verdict.as_expected,
         why=verdict.why,
+        is_suspected=verdict.is_suspected,
         violated=[name for name, check in verdict.checks.items() if check.valid == "fail"]
         + [limit.metric for limit in verdict.thresholds if limit.valid == "fail"],
         checked=(
@@ -227,7 +228,7 @@ def _outcome(job: Job, finished: Finished) -> Outcome:
         ),
         figures=flat(metrics),
         at_least=tuple(name for name, measured in metrics.items() if _never_ended(measured)),
-        is_disturbed=any(is_disturbed(finished.recording, name, metric["unit"]) for name, metric in metrics.items()),
+        is_disturbed=is_disturbed(finished.recording),
         windows=tuple(availability_windows(finished.recording, WINDOWS)),
         run=str(finished.folder or ""),
     )

@@ -33,7 +33,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.seeds import stream
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.run import judge_in_simulation
+from chaosctl.runner.run import MAX_EXTENSIONS, extended, judge_in_simulation
 from chaosctl.search.pool import Died, Pool
 
 # Where a fault can be aimed: the named points and the messages that a run has passed, and what may happen at each.
@@ -208,6 +208,9 @@ class Outcome:
     missed: bool = False
     places: tuple[tuple[int, Place], ...] = ()
     cpu_s: float = 0.0
+    is_suspected: bool = False
+    extended: Experiment | None = None
+    """The experiment that gave the verdict, if it needed more time than the file allows."""
 
 
 def try_schedule(attempt: Attempt) -> Outcome:
@@ -219,11 +222,16 @@ def try_schedule(attempt: Attempt) -> Outcome:
     wanted = bool(attempt.told) or any("messages" in load_check(name).needs for name in plan.check_names)
     try:
         recording, verdict = judge_in_simulation(plan, messages_wanted=wanted, points_told=bool(attempt.told))
+        for _ in range(MAX_EXTENSIONS):
+            if longer := extended(plan, verdict):
+                plan, verdict = longer, judge_in_simulation(longer, messages_wanted=wanted)[1]
     except RunBroke as error:
         return Outcome("unknown", str(error))
     return Outcome(
         verdict=verdict.verdict,
         why=verdict.why,
+        is_suspected=verdict.is_suspected,
+        extended=None if plan.experiment is faulty else plan.experiment,
         violated=tuple(name for name, check in verdict.checks.items() if check.valid == "fail"),
         missed=_happened(recording) < len(faulty.faults) - len(orders_of(faulty)),
         places=tuple(places_of(recording, attempt.told)) if attempt.told else (),
@@ -276,6 +284,7 @@ class Conviction:
     harms: Harms
     violated: tuple[str, ...]
     why: str
+    extended: Experiment | None = None
 
 
 @dataclass
@@ -295,6 +304,7 @@ class Exploration:
     pairs: Coverage = field(default_factory=Coverage)
     held: int = 0
     missed: int = 0
+    suspected: int = 0
     convictions: list[Conviction] = field(default_factory=list)
     unknown: Counter[str] = field(default_factory=Counter)
     died: list[str] = field(default_factory=list)
@@ -321,11 +331,13 @@ class Exploration:
         expect = self.experiment.expect
         if expect.verdict == "fail":
             proven = any(set(expect.violates) <= set(violated) for violated in found)
-            return ExitCode.PASSED if proven else ExitCode.REGRESSED
+            return ExitCode.PASSED if proven else ExitCode.UNKNOWN if self.suspected else ExitCode.REGRESSED
         if found:
             return ExitCode.REGRESSED
         unknown = sum(self.unknown.values())
-        is_proven = self.held and unknown <= UNKNOWN_AT_MOST * self.tried
+        is_proven = (
+            self.held and not (self.suspected or self.baseline.is_suspected) and unknown <= UNKNOWN_AT_MOST * self.tried
+        )
         return ExitCode.PASSED if is_proven else ExitCode.UNKNOWN
 
     @property
@@ -364,7 +376,10 @@ class Exploration:
     def _judge(self, harms: Harms, outcome: Outcome) -> None:
         self.cpu_s += outcome.cpu_s
         if outcome.verdict == "fail":
-            self.convictions.append(Conviction(harms, outcome.violated, outcome.why))
+            self.convictions.append(Conviction(harms, outcome.violated, outcome.why, outcome.extended))
+        elif outcome.is_suspected:
+            self.suspected += 1
+            self.unknown[outcome.why] += 1
         elif outcome.missed:
             self.missed += 1
         elif outcome.verdict == "unknown":
@@ -384,7 +399,8 @@ def write_files(done: Exploration, results: Path) -> dict[Harms, Path]:
         harms = conviction.harms
         path = folder / f"{number:03}-{safe_name('-'.join(map(str, harms)))}.toml"
         description = f"Found by explore: {words_of(harms, done.patience)}. {conviction.why}"
-        found = scheduled(done.experiment, harms, done.patience).model_copy(update={"description": description})
+        experiment = conviction.extended or scheduled(done.experiment, harms, done.patience)
+        found = experiment.model_copy(update={"description": description})
         path.write_text(dump(found), encoding="utf-8")
         written[harms] = path
     return written

@@ -22,7 +22,7 @@ from chaosctl.faults.schedule import fault_names
 from chaosctl.history.folder import safe_name
 from chaosctl.history.records import Operation
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.run import judge_in_simulation, run_slow_enough
+from chaosctl.runner.run import judge_in_simulation, run_slow_enough, simulate_to_verdict
 from chaosctl.verdict.decide import RunVerdict
 
 # Making an experiment smaller: lists with fewer entries, tables back at their defaults, numbers that are lower.
@@ -244,6 +244,8 @@ def shrink(
     is_real = experiment.system.is_yours
     run, attempts = (_run_for_real, ATTEMPTS) if is_real else (_run, 1)
     plan = _plan(experiment.model_copy(update={"seed": seed}))
+    if not is_real:
+        plan = simulate_to_verdict(plan, None).plan
     for _ in range(attempts):
         violated, why, _steps = run(plan)
         if violated:

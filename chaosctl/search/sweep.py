@@ -129,6 +129,11 @@ class Sweep:
         """Return whether any seed failed, broke or killed its worker."""
         return bool(self.died) or any(map(is_bad, self.results))
 
+    @property
+    def suspected(self) -> list[int]:
+        """The seeds with a finding that was neither cleared nor confirmed."""
+        return [result.seed for result in self.results if result.is_suspected]
+
     def groups(self) -> dict[str, list[Result]]:
         """Return failures by what they violate, the most frequent first."""
         grouped: dict[str, list[Result]] = {}
@@ -142,7 +147,7 @@ class Sweep:
         The rule of three, exactly: no failure in n seeds excludes rates above 1 - 0.05 ** (1 / n).
         """
         proven = len(self.having("pass"))
-        return None if self.has_failed or not proven else -math.expm1(math.log(0.05) / proven)
+        return None if self.has_failed or self.suspected or not proven else -math.expm1(math.log(0.05) / proven)
 
     def rate_between(self) -> tuple[float, float] | None:
         """Return the bounds of a real system's failure rate, with 95 % confidence; None without a failure.
@@ -163,6 +168,8 @@ class Sweep:
         if not done:
             limit = "" if self.search.seconds is None else f" within {self.search.seconds:g} s"
             doubts.append(f"No seed finished{limit}")
+        elif suspected := self.suspected:
+            doubts.append(f"{len(suspected):,} of {done:,} seeds may have found a bug, first seed {min(suspected)}")
         elif unknown > UNKNOWN_AT_MOST * done and self.experiment.expect.verdict != "unknown":
             doubts.append(f"{unknown:,} of {done:,} seeds are unknown, more than the allowed {UNKNOWN_AT_MOST:.0%}")
         if self.search.swarm and done:
@@ -185,7 +192,7 @@ class Sweep:
         if self.experiment.expect.verdict == "fail":
             if any(result.as_expected for result in self.results):
                 return ExitCode.PASSED
-            return ExitCode.REGRESSED if self.having("pass", "fail") else ExitCode.UNKNOWN
+            return ExitCode.REGRESSED if self.having("pass", "fail") and not self.suspected else ExitCode.UNKNOWN
         if any(not result.as_expected for result in self.having("pass", "fail")):
             return ExitCode.REGRESSED
         return ExitCode.UNKNOWN if self.doubts() else ExitCode.PASSED

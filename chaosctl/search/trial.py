@@ -16,7 +16,7 @@ import msgspec
 from chaosctl.catalogue import load_pattern, load_workload
 from chaosctl.errors import RunBroke
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.run import Finished, run_in_simulation, run_slow_enough
+from chaosctl.runner.run import Finished, run_slow_enough, simulate_to_verdict
 from chaosctl.search.pool import Died
 from chaosctl.search.swarm import loaded, swarmed
 from chaosctl.verdict.decide import judge
@@ -50,6 +50,7 @@ class Result(msgspec.Struct, kw_only=True):
     verdict: str
     as_expected: bool
     why: str
+    is_suspected: bool = False
     violated: list[str] = []
     figures: dict[str, float] = {}
     sometimes: dict[str, int] = {}
@@ -65,7 +66,7 @@ def run_trial(trial: Trial) -> Result:
     """Run one seed in memory and return what it gave; one that could not be carried out has the verdict BROKEN."""
     begun = time.perf_counter()
     try:
-        finished = run_in_simulation(plan_of(trial), None, messages_wanted=trial.messages_wanted)
+        finished = simulate_to_verdict(plan_of(trial), None, messages_wanted=trial.messages_wanted)
     except RunBroke as error:
         return Result(seed=trial.seed, verdict=BROKEN, as_expected=False, why=str(error))
     if trial.swarm and finished.verdict.verdict == "unknown":
@@ -95,7 +96,7 @@ class RealRuns:
 
 def keep_trial(trial: Trial, results: Path) -> Finished:
     """Run the same again, into a folder below `results`."""
-    return run_in_simulation(plan_of(trial), results)
+    return simulate_to_verdict(plan_of(trial), results)
 
 
 def plan_of(trial: Trial) -> Plan:
@@ -135,6 +136,7 @@ def _result(trial: Trial, finished: Finished, wall_s: float) -> Result:
         as_expected=verdict.as_expected,
         violated=violated,
         why=verdict.why,
+        is_suspected=verdict.is_suspected,
         figures=flat(finished.metrics),
         sometimes=counts,
         hit=sum(1 for row in recording.faults if row.phase == "healed" and row.touched),

@@ -1,7 +1,7 @@
-"""The verdict on a run: every check, every threshold, what makes it prove nothing, and the exit code.
+"""Decides the verdict on a run and its exit code, from its checks, its thresholds and its coverage.
 
-A conviction outranks `unknown`, `unknown` outranks a pass. A demonstration
-(`verdict = "fail"`) is as expected when every check that it names has convicted; that others did too is said.
+`fail` outranks `unknown`, and `unknown` outranks `pass`. A demonstration (`verdict = "fail"`) is as expected if every
+check that it names has failed.
 """
 
 import gc
@@ -13,20 +13,14 @@ from msgspec.structs import replace
 
 from chaosctl.checkers import load
 from chaosctl.checkers.linearizable_models import Model
-from chaosctl.checkers.telling import most_telling_first
 from chaosctl.errors import ExitCode
 from chaosctl.experiment.model import Expect
 from chaosctl.history.findings import Findings, ThresholdResult
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.coverage import missing_need, reasons_for_unknown
-from chaosctl.verdict.machine import (
-    busy_machine,
-    disturbance,
-    is_liveness,
-    short_grace,
-    short_timeouts,
-)
-from chaosctl.verdict.result import CheckResult, Evidence, Verdict, untested
+from chaosctl.verdict.liveness import decide_overdue, short_timeouts, time_advice, time_needed_s
+from chaosctl.verdict.machine import busy_machine, disturbance, is_disturbed, rate_not_kept
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, Verdict, in_report_order, untested
 from chaosctl.verdict.thresholds import judge_thresholds
 
 RunVerdict = Findings
@@ -40,14 +34,15 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
     """
     names = dict.fromkeys([*check_names, *expect.checks, *expect.violates])
     with _nothing_collected():
-        checks = {name: _judged(name, recording, must_fail=name in expect.violates) for name in names}
+        checks = {name: _run_check(name, recording, must_fail=name in expect.violates) for name in names}
+    checks = _with_common_advice(checks)
     thresholds = judge_thresholds(expect.thresholds, metrics, recording)
     reasons = reasons_for_unknown(recording)
     if not checks and not thresholds:
         reasons.insert(0, "Nothing was checked. Name checks or thresholds in [expect].")
     verdict = Verdict.worst(
         [
-            *(judgement.valid for judgement in checks.values()),
+            *(result.valid for result in checks.values()),
             *(Verdict(threshold.valid) for threshold in thresholds),
             *(Verdict.UNKNOWN for _ in reasons),
         ]
@@ -55,8 +50,8 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
     if verdict is Verdict.UNKNOWN and recording.complete and (cause := short_timeouts(recording)):
         reasons.insert(0, cause)
     exit_code, remark = _compare(expect, verdict, checks, thresholds)
-    telling = {name: checks[name] for name in most_telling_first(checks, expect.violates)}
-    why = _why(verdict, telling, thresholds, reasons)
+    ordered = {name: checks[name] for name in in_report_order(checks, expect.violates)}
+    why = _why(verdict, ordered, thresholds, reasons)
     return Findings(
         verdict=verdict.value,
         expected=expect.verdict,
@@ -66,7 +61,9 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
         reasons=reasons,
         checks=checks,
         thresholds=thresholds,
-        disturbance=disturbance(recording),
+        disturbance=_remark_on_machine(
+            recording, [*reasons, *(one.why for one in checks.values()), *(one.why for one in thresholds)]
+        ),
     )
 
 
@@ -76,28 +73,39 @@ def judge_check(name: str, recording: Recording, model: Model | None = None) -> 
     `model` is what the recording is of: OBJECT_CHECKS and QUEUE_CHECKS take it, and else go by the operations' names.
     """
     with _nothing_collected():
-        return _judged(name, recording, model)
+        return _run_check(name, recording, model)
 
 
-def _judged(name: str, recording: Recording, model: Model | None = None, *, must_fail: bool = False) -> CheckResult:
+def _run_check(name: str, recording: Recording, model: Model | None = None, *, must_fail: bool = False) -> CheckResult:
     check = load(name, model)
     if missing := missing_need(recording, check.needs):
         return untested(missing)
     try:
-        judgement = check.judge(recording)
+        result = check.judge(recording)
     except Exception as error:  # What nodes wrote may be anything; a check that it breaks has proven nothing.
         return untested(f"This check does not fit what was recorded ({type(error).__name__}: {error}).")
-    excuse = ""
-    if judgement.valid is not Verdict.FAIL:
-        excuse = busy_machine(recording) if must_fail else ""
-    elif is_liveness(name, recording) and not judgement.is_safety:
-        busy = busy_machine(recording, is_order_needed=False)
-        excuse = busy or short_timeouts(recording) or short_grace(name, recording)
-    if excuse and judgement.valid is not Verdict.UNKNOWN:
-        return replace(
-            judgement, valid=Verdict.UNKNOWN, why=excuse, evidence=[Evidence(judgement.why), *judgement.evidence]
-        )
-    return judgement
+    result = replace(decide_overdue(result, recording), rank=getattr(check, "rank", Rank.PROTOCOL))
+    if must_fail and result.valid is Verdict.PASS and (busy := busy_machine(recording)):
+        # A broken variant may need an exact order of events to show its bug.
+        return untested(busy, Evidence(result.why)) if recording.declared.pattern or is_disturbed(recording) else result
+    return result
+
+
+def _with_common_advice(checks: dict[str, CheckResult]) -> dict[str, CheckResult]:
+    """Make every suspected check name the time that is enough for all of them."""
+    advice = time_advice(time_needed_s(checks.values()))
+    return {
+        name: replace(check, why=check.why.replace(time_advice(check.more_time_s), advice))
+        if check.more_time_s
+        else check
+        for name, check in checks.items()
+    }
+
+
+def _remark_on_machine(recording: Recording, reasons: Sequence[str]) -> str:
+    """Return what the machine did if it is among the reasons for a result. A rate that was not kept is always told."""
+    remarks = filter(None, (disturbance(recording), busy_machine(recording)))
+    return rate_not_kept(recording) or next((remark for remark in remarks if any(remark in why for why in reasons)), "")
 
 
 @contextmanager
@@ -117,16 +125,16 @@ def _compare(
 ) -> tuple[ExitCode, str]:
     """Return the exit code, and what is to be said of an expectation that was not met."""
     limits = Verdict.worst([Verdict(threshold.valid) for threshold in thresholds])
-    convicted = [name for name, judgement in checks.items() if judgement.valid is Verdict.FAIL]
+    failed = [name for name, result in checks.items() if result.valid is Verdict.FAIL]
     if (expected := Verdict(expect.verdict)) is not Verdict.FAIL:
         return _code(verdict, expected), ""
-    if not convicted:
+    if not failed:
         return (ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED), "A failure was expected."
     if missed := [name for name in expect.violates if checks[name].valid is Verdict.PASS]:
         return ExitCode.REGRESSED, f"{', '.join(missed)} should have failed, but did not."
     if undecided := [name for name in expect.violates if checks[name].valid is Verdict.UNKNOWN]:
         return ExitCode.UNKNOWN, f"{undecided[0]} should have failed too: {checks[undecided[0]].why}"
-    others = [name for name in convicted if expect.violates and name not in expect.violates]
+    others = [name for name in failed if expect.violates and name not in expect.violates]
     remark = f"Also failed: {', '.join(others)}." if others else ""
     if limits is Verdict.PASS:
         return ExitCode.PASSED, remark
@@ -145,7 +153,7 @@ def _why(
     verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult], reasons: Sequence[str]
 ) -> str:
     """Return the first thing that made the verdict what it is; `checks` are in the order in which to tell them."""
-    of_checks = [f"{name}: {judgement.why}" for name, judgement in checks.items() if judgement.valid is verdict]
+    of_checks = [f"{name}: {result.why}" for name, result in checks.items() if result.valid is verdict]
     of_thresholds = [f"{limit.metric}: {limit.why}" for limit in thresholds if limit.valid == verdict.value]
     match verdict:
         case Verdict.FAIL:

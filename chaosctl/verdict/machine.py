@@ -1,110 +1,83 @@
-"""What a busy machine excuses: a correct system that gets no processor in time loses its leader and misses deadlines.
+"""The measured delays of the machine: how much time they took from a run, and how far they can move a metric.
 
-The runner measures how long processes waited (event `machine_busy`). After a delay that is longer than a timeout, a
-failed check of liveness proves nothing, nor does a broken variant that showed no failure. Safety holds at any speed:
-lost writes and two leaders in one term count. L. Lamport, "Proving the Correctness of Multiprocess Programs" (1977).
+The runner records three events: `machine_busy` if a process waited for a processor longer than a timeout,
+`messages_late` if messages were late on average, and `rate_not_kept` if chaosctl sent operations late.
 """
 
 from chaosctl.history.events import runner_events
+from chaosctl.history.phases import Phases, merged
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
 
-LIVENESS = frozenset(
-    {
-        "acknowledged-messages",
-        "ack-truth",
-        "acks-settled",
-        "atomic-commit",
-        "conservation",
-        "convergence",
-        "eventual-accuracy",
-        "eventual-atomicity",
-        "heuristics-told",
-        "hints-delivered",
-        "leader-agreed",
-        "leader-in-the-end",
-        "leases-disjoint",
-        "no-lost-update",
-        "no-resurrection",
-        "no-task-lost",
-        "nothing-in-doubt",
-        "nothing-left",
-        "nothing-reserved",
-        "one-leader-serves",
-        "orders-kept",
-        "orders-settled",
-        "progress",
-        "reconciles-exactly",
-        "recovery-point",
-        "soft-state-bounded",
-        "strong-completeness",
-    }
-)
-"""Checks of what must happen in time: in the grace period, before a lease ends, until the final reads."""
+DELAY_COST = 3
+"""A delay disturbs a system for this many times its length: queues must drain, and a leader may be elected."""
 
-RECOVERY = frozenset({"eventual-accuracy", "leader-agreed", "leader-in-the-end", "progress", "strong-completeness"})
-"""Those of them for which a correct system waits until timeouts are over. So it may fail them if the run ends soon."""
+MAX_SERIAL_MESSAGES = 10
+"""A measured time includes at most this many messages in a row. A transaction has six."""
 
-ENOUGH = 0.75
-"""This share of the time that a system may need to recover is enough, but for rare cases."""
+MIN_SERVED_SHARE = 0.6
+"""With late messages, a pattern still serves this share of its usual load. See `runtimes.delays.LATE`."""
 
-DAMAGE = frozenset({"conflicting-writes", "damaging-writes", "dirty-reads", "lost-writes", "overdrawn"})
-"""Metrics that no delay makes worse where the system is correct. All others depend on time."""
+MAX_LOST_SHARE = 0.05
+"""If delays take more of a run than this, its metrics cannot be compared with those of other runs."""
 
-TIMES, SUCCESS = ("ms", "s", "1/s", "row s"), ("share", "operations")
-"""Units of metrics that late messages change."""
-
-IN_A_ROW = 10
-"""What a metric times is longer by so many late messages at most: a transaction has six in a row."""
-
-STILL_SERVED = 0.6
-"""Late messages leave at least this share of what succeeds else; measured as `runtimes.delays.LATE` says."""
-
-SCRIPT = "workload.script"
-"""Key of a delay that only changes the order of a script's steps: a broken variant may need it, no correct system."""
-
-MOST_ADVISED = 100
+MAX_ADVISED_SLOWDOWN = 100
 """Nobody waits for a run of 5 s that takes longer than 8 minutes."""
 
-
-def is_liveness(name: str, recording: Recording) -> bool:
-    """Return whether a check may fail because of delays: not where your own nodes had many seconds to settle."""
-    has_settled = name in ("ack-truth", "conservation") and not recording.declared.pattern
-    return name in LIVENESS and not has_settled
+SCRIPT = "workload.script"
+"""The key of a delay that exceeds no timeout, but can change the order of a script's steps."""
 
 
-def busy_machine(recording: Recording, *, is_order_needed: bool = True) -> str:
-    """Return how long the machine delayed whom, and what to do about it; empty where no timeout was in danger.
+def lost_ns(recording: Recording, start_ns: int, end_ns: int, min_delay_ns: float = 0) -> int:
+    """Return how much of an interval was disturbed by delays that were longer than a timeout and `min_delay_ns`."""
+    return sum(max(0, min(end, end_ns) - max(start, start_ns)) for start, end in _disturbed(recording, min_delay_ns))
 
-    `is_order_needed`: nor the order of a script's steps.
-    """
+
+def metric_margin(recording: Recording, value: float, unit: str, better: str, phase: str) -> float | None:
+    """Return how far the machine may have moved a metric that depends on time; None if no bound is known."""
+    declared = recording.declared
+    spans = Phases.of(recording).spans(phase)
+    total_ns = sum(lost_ns(recording, *span) for span in spans)
+    share = total_ns / max(1, sum(end - start for start, end in spans))
+    late_ns = MAX_SERIAL_MESSAGES * _measured(recording, "messages_late", "mean_ns")
+    if lag_ns := _measured(recording, "rate_not_kept", "lag_ns"):
+        lagged = _measured(recording, "rate_not_kept", "late") / _measured(recording, "rate_not_kept", "due")
+        share += lagged * min(1, DELAY_COST * lag_ns / (declared.timeout * 1e9))
+    # Late messages make the transactions of a pattern collide. Your own programs have far longer timeouts.
+    served = MIN_SERVED_SHARE if late_ns and declared.pattern else 1
+    collisions = 1 / served - 1 if better == "higher" else 1 - served
+    match unit:
+        case "ms":
+            longest_ns = max((end - start for start, end in _disturbed(recording)), default=0)
+            return (longest_ns + late_ns + lag_ns) / 1e6
+        case "s":
+            return (total_ns + late_ns + lag_ns) / 1e9
+        case "share":
+            return share + collisions * value
+        case "1/s" if share < 1 and not declared.is_closed_loop:
+            return value * (share / (1 - share) + collisions)
+        case "1/s" | "row s" | "operations" if late_ns:
+            return None
+    return None if lag_ns or _disturbed(recording) else 0
+
+
+def is_disturbed(recording: Recording) -> bool:
+    """Return whether the machine changed the timing of the run as a whole."""
+    end_ns = recording.declared.end_ns
+    is_late = bool(rate_not_kept(recording) or late_messages(recording))
+    return is_late or lost_ns(recording, 0, end_ns) > MAX_LOST_SHARE * end_ns
+
+
+def busy_machine(recording: Recording) -> str:
+    """Return how long the machine delayed whom, and what to do about it; empty where no timeout was in danger."""
     for event in runner_events(recording, "machine_busy"):
         said = event.fields
-        if said.get("timeout_key") == SCRIPT and not is_order_needed:
-            continue
         who = "chaosctl" if said["process"] == event.node else said["process"]
         timeout, key = f"{said['timeout_ns'] / 1e6:g} ms", said.get("timeout_key")
         is_assumed = key in (None, "", SCRIPT)
         compared = f"and {timeout} can change the result" if is_assumed else f"but {key} is {timeout}"
         return _busy(recording, f"{who} waited {said['delay_ns'] / 1e6:.0f} ms, {compared}")
     return ""
-
-
-def short_timeouts(recording: Recording) -> str:
-    """Return which timeouts are too short for this network and these disks, and what to do; empty where none is."""
-    declared = recording.declared
-    return declared.timeout_advice if declared.short_timeouts else ""
-
-
-def short_grace(name: str, recording: Recording) -> str:
-    """Return that the run gave the system too little time to recover, and what to do; empty where this excuses nothing.
-
-    The file may set a shorter time, for a short experiment. Then a failure of these checks proves nothing.
-    """
-    grace, needed = recording.declared.grace, recording.declared.recovery
-    if grace >= ENOUGH * needed or (grace and name not in RECOVERY):
-        return ""
-    return f'The system may need {needed:g} s to recover, but it had only {grace:g} s. Remove "grace" from the file.'
 
 
 def rate_not_kept(recording: Recording) -> str:
@@ -125,32 +98,9 @@ def late_messages(recording: Recording) -> str:
     return ""
 
 
-def without_late_messages(recording: Recording, value: float, unit: str, better: str) -> float:
-    """Return how good a metric would be at best if the machine had delayed no message."""
-    late_ns = max((float(event.fields["mean_ns"]) for event in runner_events(recording, "messages_late")), default=0)
-    if not late_ns:
-        return value
-    if unit in ("ms", "s"):
-        return value - IN_A_ROW * late_ns / (1e6 if unit == "ms" else 1e9)
-    return value / STILL_SERVED if better == "higher" else value * STILL_SERVED
-
-
 def disturbance(recording: Recording) -> str:
-    """Return why metrics that depend on time describe the machine and not the system; empty where they do not."""
+    """Return what the machine did to the run, and what to do about it; empty if it did nothing."""
     return rate_not_kept(recording) or busy_machine(recording) or late_messages(recording)
-
-
-def is_disturbed(recording: Recording, metric: str, unit: str) -> bool:
-    """Return whether a metric may describe the machine and not the system.
-
-    Late messages change times. They also slow the clients of a pattern down and make its transactions collide. Your own
-    programs have far longer timeouts.
-    """
-    if metric in DAMAGE or not disturbance(recording):
-        return False
-    if rate_not_kept(recording) or busy_machine(recording):
-        return True
-    return unit in TIMES or (bool(recording.declared.pattern) and unit in SUCCESS)
 
 
 def slowdown_needed(recording: Recording) -> float:
@@ -161,7 +111,22 @@ def slowdown_needed(recording: Recording) -> float:
 def slowdown_advised(recording: Recording) -> float:
     """Return the factor by which to repeat this run; 0 where that would not help, or take for ever."""
     needed = slowdown_needed(recording)
-    return needed if needed <= MOST_ADVISED else 0
+    return needed if needed <= MAX_ADVISED_SLOWDOWN else 0
+
+
+def _disturbed(recording: Recording, min_delay_ns: float = 0) -> list[tuple[int, int]]:
+    """Return the intervals that delays disturbed. `delays` lists the start and length of each one."""
+    return merged(
+        (start_ns, start_ns + DELAY_COST * length_ns)
+        for event in runner_events(recording, "machine_busy")
+        if event.fields.get("timeout_key") != SCRIPT
+        for start_ns, length_ns in event.fields.get("delays", ())
+        if length_ns >= min_delay_ns
+    )
+
+
+def _measured(recording: Recording, event: str, field: str) -> float:
+    return max((float(each.fields[field]) for each in runner_events(recording, event)), default=0)
 
 
 def _delays(recording: Recording) -> list[Event]:

@@ -5,11 +5,23 @@ was not applied yet is `overdue`. B. Alpern and F. Schneider, "Defining Liveness
 The types are defined in `history.findings`, because verdict.json stores them as they are.
 """
 
-from collections.abc import Iterable
+import math
+from collections.abc import Iterable, Mapping, Sequence
 
 from chaosctl.history.findings import CheckResult, Evidence, Overdue, Rank, Verdict
 
-__all__ = ["CheckResult", "Evidence", "Rank", "Verdict", "overdue", "passed", "untested", "violated"]
+__all__ = [
+    "CheckResult",
+    "Evidence",
+    "Rank",
+    "Verdict",
+    "in_report_order",
+    "most_severe",
+    "overdue",
+    "passed",
+    "untested",
+    "violated",
+]
 
 
 def passed(why: str, **counts: int) -> CheckResult:
@@ -43,3 +55,18 @@ def overdue(
 def untested(why: str, *evidence: Evidence, **counts: int) -> CheckResult:
     """Report that the recording has nothing to compare. `why` names the change that gives a result."""
     return CheckResult(Verdict.UNKNOWN, why, list(evidence), counts)
+
+
+def most_severe(results: Iterable[CheckResult | None]) -> CheckResult | None:
+    """Return the first violation, else what is overdue the longest, else an untested result, else a passed one."""
+
+    def mildness(result: CheckResult) -> tuple[bool, bool, float]:
+        since_ns = result.overdue.since_ns if result.overdue else -math.inf
+        return result.valid is not Verdict.FAIL, result.valid is Verdict.PASS, since_ns
+
+    return min(filter(None, results), key=mildness, default=None)
+
+
+def in_report_order(checks: Mapping[str, CheckResult], named: Sequence[str]) -> list[str]:
+    """Return the names of checks: those in `named` first, then suspected before untested ones, then by rank."""
+    return sorted(checks, key=lambda name: (name not in named, not checks[name].is_suspected, checks[name].rank))

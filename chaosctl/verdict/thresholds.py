@@ -1,16 +1,17 @@
 """Thresholds: limits from the experiment file, compared with the measured metrics."""
 
+import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from chaosctl.experiment.model import Threshold
 from chaosctl.history.findings import ThresholdResult
 from chaosctl.history.recording import Recording
+from chaosctl.metrics import depends_on_time, load
 from chaosctl.verdict.machine import (
-    DAMAGE,
     disturbance,
     is_disturbed,
-    without_late_messages,
+    metric_margin,
 )
 from chaosctl.verdict.result import Verdict
 
@@ -24,33 +25,27 @@ def judge_thresholds(
     """Return each threshold with what was measured; unknown where the machine may have changed the result."""
     results = [_judge(threshold, metrics) for threshold in thresholds]
     for result in results:
-        if _may_be_the_machine(result, metrics.get(result.metric, {}), recording):
+        if disturbance(recording) and _is_within_margin(result, recording):
+            result.is_suspected = result.valid == Verdict.FAIL
             result.valid, result.why = Verdict.UNKNOWN.value, disturbance(recording)
     return results
 
 
-def _may_be_the_machine(result: ThresholdResult, metric: Mapping[str, Any], recording: Recording) -> bool:
-    """Return whether a system without delays could give another result.
-
-    Delays make metrics worse, but do no damage. One long delay does not make them so bad that a threshold which asks
-    for that is met; late messages may, where it is hardly met.
-    """
-    if result.metric in DAMAGE:
-        is_damaged = result.valid == Verdict.FAIL and result.min is None
-        return disturbance(recording) != "" and result.valid != Verdict.PASS and not is_damaged
-    unit = metric.get("unit", "")
-    return is_disturbed(recording, result.metric, unit) and not (
-        result.valid == Verdict.PASS and _is_bad_enough(result, unit, metric.get("better", ""), recording)
-    )
-
-
-def _is_bad_enough(result: ThresholdResult, unit: str, better: str, recording: Recording) -> bool:
-    """Return whether a threshold that asks for a bad metric would be met without late messages too."""
-    assert result.value is not None, "a threshold is met by a value"
-    at_best = without_late_messages(recording, result.value, unit, better)
-    if better == "higher":
-        return result.max is None or at_best <= result.max
-    return better != "lower" or result.min is None or at_best >= result.min
+def _is_within_margin(result: ThresholdResult, recording: Recording) -> bool:
+    """Return whether the measured delays of the machine can explain the result."""
+    if result.value is None or result.valid == Verdict.UNKNOWN:
+        return is_disturbed(recording)
+    metric = load(result.metric)
+    low, high = -math.inf if result.min is None else result.min, math.inf if result.max is None else result.max
+    if not depends_on_time(result.metric):
+        return result.value < low  # Delays do no damage, but a demonstration may not have reached its damage.
+    margin = metric_margin(recording, result.value, metric.unit, metric.better, result.phase)
+    if result.valid == Verdict.FAIL:
+        return margin is None or low - margin <= result.value <= high + margin
+    # Delays make metrics worse. So they only help to meet a threshold that asks for a bad value.
+    if metric.better == "higher":
+        return min(result.value + (margin or 0), 1 if metric.unit == "share" else math.inf) > high
+    return metric.better == "lower" and max(0, result.value - (margin or 0)) < low
 
 
 def _judge(threshold: Threshold, metrics: Mapping[str, Any]) -> ThresholdResult:
@@ -85,7 +80,7 @@ def _judge(threshold: Threshold, metrics: Mapping[str, Any]) -> ThresholdResult:
 
 
 def _of_slice(threshold: Threshold, metrics: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """Return the figure's values for this slice, of all types."""
+    """Return the metric's values for this slice, of all types."""
     side = threshold.side or ""
     wanted = {
         "phase": threshold.phase,

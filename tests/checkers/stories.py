@@ -44,6 +44,7 @@ def declare(nodes: int = 3, **others) -> Declared:
         "progress": True,
         "timeout": 1.0,
         "grace": 2.0,
+        "recovery": others.get("grace", 2.0),
         "load_end_ns": 8000 * MS,
         "end_ns": 10_000 * MS,
     }

@@ -34,11 +34,12 @@ TOOK_G, TOOK_H = "n2 committed gid=g", "n2 committed gid=h"
         (f"{G}; {H}; {TOOK_H}; {AGAIN}", UNKNOWN),  # not taken yet, and the broker's node has it
         (f"{G}; {H}; {TOOK_H}; {AGAIN}; !runner server_killed server=message-broker; {BACK}", FAIL),  # and then had not
         (f"{G}; {H}; {TOOK_H}; !runner server_killed server=message-broker; {BACK}; {AGAIN}", UNKNOWN),
-        (f"{G}; {H}; {TOOK_G}", UNKNOWN),  # the queue's end may be delivered yet
+        (f"{G}; {H}; @9900 {TOOK_G}", UNKNOWN),  # the queue still moves
+        (f"{G}; {H}; {TOOK_G}", FAIL),  # it has not moved for 10 s
         (f"@9900 {G}; @9901 {H}; @9902 {TOOK_H}", PASS),  # acknowledged as the run ended
         (f"{G}; {H}; {TOOK_H}; !n2 killed incarnation=0", UNKNOWN),  # its consumer is down
         (f"{G}; {H}; {TOOK_H}; !runner server_killed server=message-broker", UNKNOWN),
-        (f"{G}; {H}; {TOOK_H}; !runner server_killed server=n2-db", FAIL),  # not the broker
+        (f"{G}; {H}; {TOOK_H}; !runner server_killed server=n2-db", UNKNOWN),  # the consumer cannot commit
         (TOOK_G, UNKNOWN),  # nothing was acknowledged
     ],
 )

@@ -126,7 +126,7 @@ def test_what_is_a_dead_letter_only_after_the_order_stays_one():
     assert judge_check("nothing-left", story.recording()).valid == PASS
 
 
-@pytest.mark.parametrize(("stalled_ms", "verdict"), [(500, FAIL), (1500, UNKNOWN)])
+@pytest.mark.parametrize(("stalled_ms", "verdict"), [(500, FAIL), (1500, FAIL), (2000, UNKNOWN)])
 def test_a_task_that_a_fault_held_up_into_the_grace_period_may_have_been_the_one_to_end_a_transfer(stalled_ms, verdict):
     story = Story(TAKEN)
     story.fault_row("armed", name="stall", kind="stall", targets=["n3"], details={"stall_ns": stalled_ms * 1_000_000})

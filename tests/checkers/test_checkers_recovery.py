@@ -38,7 +38,7 @@ def test_a_grace_period_that_is_too_short_convicts_nobody(simulate):
     assert simulate(text, seed=1).verdict == "pass"
     run = simulate(text, seed=1, overrides=['grace="0s"'])
     assert run.verdict == "unknown"
-    assert 'The system may need 1 s to recover, but it had only 0 s. Remove "grace" from the file.' in run.why
+    assert 'Set grace = "1s".' in run.why
 
 
 def test_a_shorter_grace_period_still_shows_lost_data(simulate):

@@ -49,11 +49,11 @@ def test_all_participants_commit_or_none(events, verdict):
     assert judge_check("atomic-commit", Story(events).recording()).valid == verdict
 
 
-def test_a_dead_node_excuses_nobody_else():
+def test_a_dead_node_hides_no_violation():
     half = f"{BEGAN}; {PREPARED}; n2 committed gid=g; "
-    other = "n1 prepared gid=h effects={}; n2 prepared gid=h effects={}; n2 committed gid=h"
+    other = "n1 prepared gid=h effects={}; n2 prepared gid=h effects={}; n2 committed gid=h; n1 aborted gid=h"
     story = Story(f"{half}; {other}; @9000 !n3 killed incarnation=0")
-    assert judge_check("atomic-commit", story.recording()).why == "n2 committed h, but n1 did not."
+    assert judge_check("atomic-commit", story.recording()).why == "n2 committed h, but n1 aborted it."
 
 
 def test_a_half_commit_is_shown_with_who_did_what_when():

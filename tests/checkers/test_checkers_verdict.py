@@ -4,11 +4,10 @@ import msgspec
 import pytest
 from stories import Story
 
-from chaosctl import checkers, metrics
+from chaosctl import checkers
 from chaosctl.experiment.model import Expect, Threshold
 from chaosctl.metrics import load
 from chaosctl.verdict.decide import judge, judge_check
-from chaosctl.verdict.machine import DAMAGE, LIVENESS
 from chaosctl.verdict.result import Verdict
 
 GOOD = "n1 became_leader term=1; n1 voted term=1 candidate=n1; n2 voted term=1 candidate=n1"
@@ -164,7 +163,7 @@ def test_every_check_says_unknown_of_an_empty_recording_and_what_it_is_in_words(
 
 BUSY = (
     "!runner machine_busy process=n2 delay_ns=230000000 timeout_ns=20000000 timeout_key=workload.timeout"
-    " slowdown_needed=18"
+    " slowdown_needed=18 delays=" + str([[ms * 10**6, 230 * 10**6] for ms in range(0, 10_000, 700)]).replace(" ", "")
 )
 HALF = "n2 prepared gid=g effects={}; n3 prepared gid=g effects={}; n2 committed gid=g"
 WHY = "The machine was busy: n2 waited 230 ms, but workload.timeout is 20 ms. Repeat with --slowdown 18."
@@ -178,16 +177,16 @@ WHY = "The machine was busy: n2 waited 230 ms, but workload.timeout is 20 ms. Re
         (GOOD, SAFE, [], "pass"),
         (GOOD, SAFE, [SAFE], "unknown"),  # The variant is broken, but may not have come so far.
         (f"{HALF}; n3 aborted gid=g", "atomic-commit", [], "fail"),  # No delay changes a decision,
-        (f"{HALF}; n3 aborted gid=g; n3 heuristic_decision gid=g", "atomic-commit", [], "unknown"),  # but an operator.
+        (f"{HALF}; n3 aborted gid=g; n3 heuristic_decision gid=g", "atomic-commit", [], "fail"),  # nor repairs one.
         (HALF, "atomic-commit", [], "unknown"),  # n3 may be about to commit.
     ],
 )
 def test_on_a_busy_machine_failures_count_that_no_delay_can_cause(events, check, violates, verdict):
-    story = _story(events, leader_event="became_leader")
+    story = _story(events, leader_event="became_leader", pattern="raft")
     expect = Expect(verdict="fail" if violates else "pass", violates=violates)
     found = judge(story.events(BUSY).recording(), expect, [check], {})
     assert found.verdict == verdict
-    assert found.why.startswith(f"{check}: {WHY}") == (verdict == "unknown")
+    assert (WHY in found.why) == (found.disturbance == WHY) == (verdict == "unknown")
 
 
 @pytest.mark.parametrize(
@@ -199,7 +198,7 @@ def test_on_a_busy_machine_failures_count_that_no_delay_can_cause(events, check,
     ],
 )
 def test_delays_of_a_script_excuse_a_variant_that_did_not_fail_but_no_failure(events, check, verdict, exit_code):
-    story = _story(events, leader_event="became_leader").events(
+    story = _story(events, leader_event="became_leader", pattern="raft").events(
         "!runner machine_busy process=n2 delay_ns=9000000 timeout_ns=5000000 timeout_key=workload.script"
         " slowdown_needed=3"
     )
@@ -221,7 +220,6 @@ def test_messages_that_are_a_bit_late_excuse_your_own_program_only_for_its_laten
     assert found.thresholds[0].valid == valid
 
 
-@pytest.mark.parametrize(("event", "hardly"), [(LATE, "unknown"), (BUSY, "pass")])
 @pytest.mark.parametrize(
     ("metric", "limits", "is_hardly_met"),
     [
@@ -233,13 +231,11 @@ def test_messages_that_are_a_bit_late_excuse_your_own_program_only_for_its_laten
         ("takeover-time", {"min": 0.4}, False),
     ],
 )
-def test_late_messages_count_for_thresholds_that_ask_for_a_bad_metric_and_are_hardly_met(
-    metric, limits, is_hardly_met, event, hardly
-):
+def test_late_messages_count_for_thresholds_that_ask_for_a_bad_metric_and_are_hardly_met(metric, limits, is_hardly_met):
     expect = Expect(thresholds=[Threshold(metric=metric, **limits)])
     measured = {metric: _metric(0.5) | {"unit": load(metric).unit, "better": load(metric).better}}
-    found = judge(_story(GOOD, pattern="raft").events(event).recording(), expect, [SAFE], measured)
-    assert found.thresholds[0].valid == (hardly if is_hardly_met else "pass")
+    found = judge(_story(GOOD, pattern="raft").events(LATE).recording(), expect, [SAFE], measured)
+    assert found.thresholds[0].valid == ("unknown" if is_hardly_met else "pass")
 
 
 def test_late_messages_excuse_no_failed_check():
@@ -254,7 +250,7 @@ def test_late_messages_excuse_no_failed_check():
         ("availability", {"min": 0.4}, "pass"),
         ("availability", {"min": 0.6}, "unknown"),
         ("takeover-time", {"max": 0.6}, "pass"),
-        ("takeover-time", {"max": 0.4}, "unknown"),
+        ("takeover-time", {"max": 0.495}, "unknown"),
         ("availability", {"min": 0.4, "phase": "faults"}, "unknown"),  # There is no sample.
         ("lost-writes", {"max": 0.4}, "fail"),
         ("lost-writes", {"min": 0.4}, "pass"),
@@ -267,7 +263,27 @@ def test_on_a_busy_machine_thresholds_count_that_no_delay_can_change(metric, lim
     found = judge(_story(GOOD, pattern=pattern).events(event).recording(), expect, [SAFE], measured)
     assert found.thresholds[0].valid == valid
     assert (found.thresholds[0].why == why) == (valid == "unknown")
-    assert found.disturbance == why
+    assert found.disturbance == (why if valid == "unknown" else "")
+
+
+@pytest.mark.parametrize(
+    ("metric", "value", "limits", "valid"),
+    [
+        ("availability", 0.58, {"min": 0.85}, "fail"),
+        ("availability", 0.84, {"min": 0.85}, "unknown"),
+        ("availability", 0.58, {"max": 0.85}, "pass"),
+        ("availability", 0.84, {"max": 0.85}, "unknown"),
+        ("latency-p99", 900, {"max": 100}, "fail"),
+        ("latency-p99", 200, {"max": 100}, "unknown"),
+        ("takeover-time", 3, {"max": 1}, "fail"),
+        ("throughput", 50, {"min": 90}, "fail"),
+    ],
+)
+def test_one_delay_of_180_ms_changes_only_the_thresholds_that_it_can_explain(metric, value, limits, valid):
+    busy = "!runner machine_busy process=n2 delay_ns=180e6 timeout_ns=50e6 slowdown_needed=0 delays=[[1e9,180e6]]"
+    expect = Expect(thresholds=[Threshold(metric=metric, **limits)])
+    found = judge(_story(GOOD).events(busy).recording(), expect, [SAFE], {metric: _metric(value)})
+    assert (found.verdict, bool(found.disturbance)) == (valid, valid == "unknown")
 
 
 @pytest.mark.parametrize(
@@ -280,8 +296,3 @@ def test_on_a_busy_machine_thresholds_count_that_no_delay_can_change(metric, lim
 )
 def test_a_check_of_another_protocol_proves_nothing(check, events):
     assert judge_check(check, Story(events).recording()).valid == "unknown"
-
-
-def test_what_a_busy_machine_excuses_is_named_as_the_registries_name_it():
-    assert checkers.CHECKS.keys() >= LIVENESS
-    assert metrics.METRICS.keys() >= DAMAGE

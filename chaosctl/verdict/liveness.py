@@ -1,0 +1,108 @@
+"""Decides whether the nodes had enough undisturbed time for an overdue finding.
+
+A finite run cannot show that something never happens, only that it took longer than the system may need. The time
+counts from the real end of the last fault, without the measured delays of the machine. If it was enough, the check
+fails. Otherwise it is unknown and *suspected*, and its reason names the change that gives a verdict.
+"""
+
+import math
+from collections.abc import Iterable, Iterator, Mapping
+
+from msgspec.structs import replace
+
+from chaosctl.history.downtimes import down_at, downtimes_of
+from chaosctl.history.events import runner_events
+from chaosctl.history.findings import Overdue
+from chaosctl.history.phases import occurrences
+from chaosctl.history.recording import Recording
+from chaosctl.verdict.machine import busy_machine, lost_ns
+from chaosctl.verdict.result import CheckResult, Evidence, Verdict
+
+MIN_TIME_SHARE = 0.75
+"""This share of a time limit is enough. Limits are generous, and nodes use a part of the grace period to restart."""
+
+MIN_DELAY_SHARE = 0.05
+"""The timeouts of your own system are unknown. A delay counts there if it takes this share of the time limit."""
+
+RESTART_NS = 1_000_000_000
+"""The time that advice allows for a node to start."""
+
+
+def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
+    """Return an overdue result as failed or as suspected, and any other result unchanged."""
+    finding, declared = result.overdue, recording.declared
+    if finding is None:
+        return result
+    until_ns = declared.end_ns if finding.until_ns is None else finding.until_ns
+    if advice := short_timeouts(recording):
+        return suspected(result, advice)
+
+    calm_ns = max(_fault_ends_ns(recording, finding, until_ns), default=0)
+    recovery_ns = round(declared.recovery * 1e9)
+    own_ns = recovery_ns if finding.needs_ns is None else finding.needs_ns
+    if down := sorted(down_at(recording, until_ns).intersection(finding.waits_for) | _servers_down(recording)):
+        were = f"{', '.join(down)} {'was' if len(down) == 1 else 'were'} down at the end."
+        return _ended_early(result, were, _more_time(recording, until_ns, RESTART_NS + max(own_ns, recovery_ns)))
+    limits = [(max(calm_ns, finding.since_ns), own_ns), *([(calm_ns, recovery_ns)] if calm_ns else [])]
+    for start_ns, needs_ns in sorted(limits, key=sum, reverse=True):  # The advice must cover the later deadline.
+        had_ns = until_ns - start_ns
+        if had_ns < MIN_TIME_SHARE * needs_ns:
+            more_time = _more_time(recording, until_ns, needs_ns - had_ns)
+            had = f"The system may need {needs_ns / 1e9:.3g} s, but it had only {max(0, had_ns) / 1e9:.3g} s."
+            return _ended_early(result, had, more_time)
+        min_delay_ns = 0 if declared.pattern else MIN_DELAY_SHARE * needs_ns
+        if had_ns - lost_ns(recording, start_ns, until_ns, min_delay_ns) < MIN_TIME_SHARE * needs_ns:
+            return suspected(result, busy_machine(recording))
+    return result
+
+
+def suspected(result: CheckResult, reason: str) -> CheckResult:
+    """Return a finding as unknown: it may be a bug, but `reason` can explain it too."""
+    evidence = result.evidence or [Evidence(result.why)]
+    return replace(result, valid=Verdict.UNKNOWN, why=f"{result.why} {reason}", evidence=evidence, is_suspected=True)
+
+
+def time_needed_s(results: Iterable[CheckResult]) -> dict[str, float]:
+    """Return the values of `grace` and `settle` that give all suspected results enough time."""
+    return dict(sorted(item for result in results for item in result.more_time_s.items()))  # The largest comes last.
+
+
+def time_advice(more_time_s: Mapping[str, float]) -> str:
+    """Return a sentence such as `Set grace = "2s".`."""
+    return "Set " + " and ".join(f'{key} = "{seconds:g}s"' for key, seconds in more_time_s.items()) + "."
+
+
+def short_timeouts(recording: Recording) -> str:
+    """Return which timeouts are too short for this network and these disks, and what to do; empty where none is."""
+    declared = recording.declared
+    return declared.timeout_advice if declared.short_timeouts else ""
+
+
+def _ended_early(result: CheckResult, reason: str, more_time_s: dict[str, float]) -> CheckResult:
+    return replace(suspected(result, f"{reason} {time_advice(more_time_s)}"), more_time_s=more_time_s)
+
+
+def _more_time(recording: Recording, until_ns: int, missing_ns: int) -> dict[str, float]:
+    """Return the period to extend, with its new length in seconds. Final reads need time without new writes."""
+    declared = recording.declared
+    if until_ns > declared.end_ns:
+        return {"settle": math.ceil((until_ns - declared.end_ns + missing_ns) / 1e9)}
+    return {"grace": math.ceil(max(declared.recovery, (declared.end_ns - declared.load_end_ns + missing_ns) / 1e9))}
+
+
+def _fault_ends_ns(recording: Recording, finding: Overdue, until_ns: int) -> Iterator[int]:
+    """Yield when each fault really ended. A stalled task and a restart outlast the fault that caused them."""
+    stalls = {row.occurrence: row.details["stall_ns"] for row in recording.faults if "stall_ns" in row.details}
+    for fault in occurrences(recording, recording.declared.load_end_ns):
+        yield max(fault.end_ns, fault.start_ns + stalls.get(fault.row.occurrence, 0))
+    for node in finding.waits_for:
+        yield from (one.ready_ns for one in downtimes_of(recording).get(node, ()) if 0 < one.ready_ns <= until_ns)
+    yield from (event.time for event in runner_events(recording, "server_started") if 0 < event.time <= until_ns)
+
+
+def _servers_down(recording: Recording) -> set[str]:
+    """Return the database servers and message brokers that were down at the end. Any node may wait for them."""
+    names = ("server_started", "server_killed", "server_exited")
+    events = sorted((event for name in names for event in runner_events(recording, name)), key=lambda one: one.time)
+    last = {str(one.fields.get("server")): one.event for one in events if one.time <= recording.declared.end_ns}
+    return {server for server, state in last.items() if state != "server_started"}
