@@ -94,7 +94,7 @@ def test_two_phase_commit_is_slow_with_contention():
     assert 1 < outbox_spread / spread < 1.5
     assert outbox_hot / hot > 2
     assert rows["latency, median"][0] < 1.5 * rows["latency, median"][2]
-    assert [share > 0 for share in rows["aborted"]] == [False, True, False, False]
+    assert rows["aborted"] == [0] * 4, "the table compares lock timeouts, not patterns"
 
 
 def test_one_acceptance_chooses_no_value():
