@@ -181,7 +181,7 @@ def _clients(run: StoredRun, phases: Phases) -> Iterator[str]:
         if whole > max(TRIFLE_S, before):
             yield f"Clients waited up to {span_text(whole)} for answers."
         return
-    sides = {side: _outage(run, FAULTS, side) for side in phases.named_sides}
+    sides = {side: _outage(run, "all", side) for side in phases.named_sides}
     if sides and whole <= max(sides.values()):
         noticed = {side: span_text(seconds) for side, seconds in sides.items() if seconds > max(TRIFLE_S, before)}
         told = [f"for up to {span} on the {side} side" for side, span in noticed.items()]

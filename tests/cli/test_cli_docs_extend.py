@@ -71,8 +71,8 @@ def test_the_fault_of_nodes_the_metric_and_the_workload_serve_one_experiment(sav
     run = simulate(SINGLE_FAULT.format(kind="overload", more=""))
     assert run.verdict == "pass", run.why
     assert [row.touched for row in run.finished.recording.faults if row.kind == "overload"] == [0, 1]
-    assert {row.value[0] for row in run.finished.recording.operations} == {0, 1}
-    assert 0.5 <= (run.figure("busiest-node") or 0) <= 1
+    assert {row.value[0] for row in run.finished.recording.operations} == {0, 1, 2}
+    assert run.figure("busiest-node") == pytest.approx(1 / 3, abs=0.1)
 
 
 def test_the_pattern_of_the_page_passes_and_its_broken_variant_fails(saved, simulate):

@@ -259,7 +259,7 @@ def test_json_holds_what_the_files_say_and_what_reports_work_out(store):
     content = json.loads(msgspec.json.encode(document.as_json(run)))
     assert (content["schema"], content["verdict"]["verdict"], content["complete"]) == (1, "fail", True)
     assert [row["node"] for row in content["leaders"]] == ["n1", "n2"]
-    assert sum(window["started"] for window in content["availability"]) == 200
+    assert {0, 1} <= {window["share"] for window in content["availability"]}
     assert content["metrics"]["availability"]["unit"] == "share"
     assert [row["phase"] for row in content["faults"]] == ["applied", "healed"]
 

@@ -45,7 +45,7 @@ def partitioned():
 
 def test_the_side_of_a_partition_whose_clients_got_no_answer_is_named(store):
     told = story_of(store(partitioned(), PASS)).happened
-    assert told.endswith("Clients got no successful answer for up to 992 ms on the minority side.")
+    assert told.endswith("Clients got no successful answer for up to 1.00 s on the minority side.")
 
 
 def test_each_side_of_a_partition_has_a_line_of_its_own_while_it_lasts(store):
@@ -55,17 +55,21 @@ def test_each_side_of_a_partition_has_a_line_of_its_own_while_it_lasts(store):
     assert drawn["minority side"].index(UNICODE.none) == drawn["partition"].index(UNICODE.held)
 
 
-@pytest.mark.parametrize(("pattern", "shown"), [("", ["availability", "missed"]), ("raft", ["availability"])])
-def test_operations_that_were_not_sent_are_shown_where_availability_leaves_them_out(store, pattern, shown):
-    written = Written(pattern=pattern).call(10, 5).event(500, "", "missed", role="runner", f="")
-    assert [metric.name for metric in story_of(store(written, PASS)).metrics] == shown
+def test_operations_that_were_not_sent_are_shown_beside_availability(store):
+    metrics = story_of(store(Written().call(10, 5).call(500, 0, "fail:not-sent"), PASS)).metrics
+    assert [(metric.name, metric.value) for metric in metrics] == [("availability", "50.0 %"), ("not sent", "1")]
+
+
+def test_a_restart_that_the_file_did_not_ask_for_is_explained(store):
+    written = Written().call(10, 5).fault(1000, 8000, "crash", targets=["n3"])
+    assert "chaosctl restarted it for the final reads" in story_of(store(written, PASS)).happened
 
 
 @pytest.mark.parametrize("failed_until_ms", [0, 200])
-def test_availability_before_the_faults_says_that_it_includes_the_first_election(store, failed_until_ms):
+def test_availability_before_the_faults_says_when_the_system_was_ready(store, failed_until_ms):
     written = answered(Written(), (0, failed_until_ms)).event(200, "n2", "became_leader", term=1)
     (availability, *_) = story_of(store(written.fault(1000, 2000, "crash", targets=["n3"]), PASS)).metrics
-    assert ("(with the first election)" in availability.note) == (failed_until_ms > 0)
+    assert ("before 100 % (ready at 0.202 s)" in availability.note) == (failed_until_ms > 0)
 
 
 @pytest.mark.parametrize(

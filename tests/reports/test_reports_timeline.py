@@ -65,7 +65,8 @@ def test_faults_of_one_kind_share_a_row(store):
 def test_the_timeline_counts_refusals_by_the_rules_as_the_availability_does(store):
     written = Written(pattern="")
     for at_ms in range(0, 10_000, 20):
-        written.call(at_ms, 5, "fail:precondition-failed" if at_ms % 200 else "ok", f="cas", value=[1, 2])
+        refused = at_ms % 200 > 0
+        written.call(at_ms, 5, "fail:precondition-failed" if refused else "ok", f="cas", value=[1, 2], refused=refused)
     run = store(written)
     assert {value.value for value in run.metrics["availability"].values} == {1.0}
     assert set(rows(run)["availability"]) <= {UNICODE.levels[-1], UNICODE.nothing}
