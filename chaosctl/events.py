@@ -26,3 +26,7 @@ class Event(msgspec.Struct, tag_field="event", tag=snake_case):
 def fields_of(event: Event) -> dict[str, Any]:
     """Return an event's fields as they stand in its row."""
     return {name: value for name, value in msgspec.structs.asdict(event).items() if value is not msgspec.UNSET}
+
+
+LEADER_SILENT, LEADER_CONFIRMED = "leader_silent", "leader_confirmed"
+"""A real server that led could not be asked whether it still does; and it has answered again that it does."""

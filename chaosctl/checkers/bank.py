@@ -86,7 +86,7 @@ class NoOverdraft:
         for call in audits:
             for account, balance in call.result.items():
                 if balance < 0:
-                    text = f"an audit of {call.last.node} found {balance} on {account}"
+                    text = f"an audit of {call.last.node or who(call)} found {balance} on {account}"
                     return violated(
                         f"{account} was overdrawn: its balance was {balance}.", operation_evidence(call.last, text)
                     )

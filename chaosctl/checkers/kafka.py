@@ -78,7 +78,10 @@ class _Logs:
                         [poll],
                     )
                 elif send.outcome == "fail":
-                    yield f"Log {key} has {value_text(message)}, but {send.last.node} had refused it.", [send, poll]
+                    yield (
+                        f"Log {key} has {value_text(message)}, but {send.last.node or 'the log'} had refused it.",
+                        [send, poll],
+                    )
 
     def wrong_offsets(self) -> Iterator[Finding]:
         """Find two messages at one offset, and one message at two."""
@@ -190,7 +193,7 @@ def _shown(call: Call) -> list[tuple[str, int, Any]]:
 
 
 def _text(call: Call) -> str:
-    who, asked, answer = call.last.node or call.last.client, call.invoked.value, value_text(call.result)
+    who, asked, answer = call.last.node or call.last.client or "the log", call.invoked.value, value_text(call.result)
     match call.invoked.f:
         case "send":
             return f"{who} received {value_text(asked[1])} for log {asked[0]}: offset {answer}"

@@ -33,7 +33,8 @@ class Echo:
         evidence = (
             operation_evidence(
                 call.last,
-                f"{call.last.node} received {value_text(call.invoked.value)} and answered {value_text(call.result)},",
+                f"{call.last.node or 'a node'} received {value_text(call.invoked.value)} "
+                f"and answered {value_text(call.result)},",
             )
             for call in wrong[:MOST_SHOWN]
         )
@@ -70,7 +71,7 @@ class UniqueIds:
             return passed(f"All {len(given)} IDs are different.", **counts)
         first = [
             operation_evidence(
-                call.last, f"{call.last.client} received {value_text(call.result)} from {call.last.node}"
+                call.last, f"{who(call)} received {value_text(call.result)} from {call.last.node or 'a node'}"
             )
             for call in twice[0][:2]
         ]
@@ -128,7 +129,10 @@ class SetFull:
             for element in known.keys() - _elements(read.result):
                 is_late = by_element[element].outcome != "ok" and known[element] >= read.invoked.time
                 (late if is_late else lost).setdefault(element, read)
-        counts = {"elements": len(known), "lost": len(lost)} | _staleness(known, reads)
+        acknowledged = sum(by_element[element].outcome == "ok" for element in lost)
+        counts = {"elements": len(known), "lost": acknowledged} | _staleness(known, reads)
+        if acknowledged < len(lost):
+            counts["unacknowledged"] = len(lost) - acknowledged
         if unread and (not lost or unread & down_at(recording, recording.declared.end_ns)):
             return untested(_why_unread(unread), **counts)
         if not lost:
@@ -138,7 +142,8 @@ class SetFull:
         lacking = [read for read in finals if element not in _elements(read.result)]
         why, evidence = _told_lost(recording, by_element[element], reads, lacking)
         noun = _noun(by_element[element])
-        missing = f"{len(lost)} of {count_text(len(known), noun)} {'is' if len(lost) == 1 else 'are'} missing"
+        missing = f"{acknowledged} of {count_text(len(known), noun)} {'is' if acknowledged == 1 else 'are'} missing"
+        missing = missing if acknowledged else f"No acknowledged {noun} is missing"
         return violated(f"{missing} from final reads. {why}", *evidence, **counts)
 
 
@@ -160,9 +165,10 @@ def _told_lost(recording: Recording, add: Call, reads: list[Call], lacking: list
     if add.outcome == "ok":
         had[add.last.node] = add.last
     read = next((read for read in lacking if read.last.node in had), lacking[0])
-    first = add.last if add.outcome == "ok" else min((each.last for each in shown), key=lambda row: row.time)
+    witness = add if add.outcome == "ok" else min(shown, key=lambda each: each.last.time)
+    first = witness.last
     known = "acknowledged" if first is add.last else "returned"
-    evidence = [operation_evidence(first, f"{first.node or who(add)} {known} {what}")]
+    evidence = [operation_evidence(first, f"{_reader(witness)} {known} {what}")]
     node = _reader(read)
     if read.last.node in had:
         since = had[read.last.node]
@@ -174,6 +180,8 @@ def _told_lost(recording: Recording, add: Call, reads: list[Call], lacking: list
             text = f"{node} was killed {at(killed.time)}"
             evidence.append(Evidence(text, faults=(killed.occurrence,), time_ns=killed.time))
     evidence.append(operation_evidence(read.last, f"{node} returned its final read without {what}"))
+    if add.outcome != "ok" and read.last.node in had:
+        return f"Dirty read: {what} was read, but never acknowledged, and later undone.", evidence
     return f"{node} {'lost' if read.last.node in had else 'never returned'} {what}.", evidence
 
 

@@ -6,7 +6,9 @@ from itertools import pairwise
 
 import msgspec
 
+from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.history.downtimes import DEATHS
+from chaosctl.history.events import events_of
 from chaosctl.history.phases import end_of
 from chaosctl.history.recording import Recording, worked_out_once
 from chaosctl.history.records import Event
@@ -86,6 +88,18 @@ def terms_of(recording: Recording) -> list[LeaderTerm]:
                 current[node] = LeaderTerm(node, term if isinstance(term, int) else 0, event.time, end_ns)
                 terms.append(current[node])
     return terms
+
+
+def known_until_ns(recording: Recording, led: LeaderTerm) -> int:
+    """Return until when a node is known to have led: the term's end, or when it stopped answering for good.
+
+    chaosctl asks a real server who leads. One that does not answer may have stepped down long before it says so.
+    """
+    until_ns = led.end_ns
+    for event in events_of(recording, LEADER_SILENT, LEADER_CONFIRMED):
+        if event.node == led.node and led.start_ns <= event.time < led.end_ns:
+            until_ns = event.time if event.event == LEADER_SILENT else led.end_ns
+    return until_ns
 
 
 def leader_at(terms: list[LeaderTerm], time_ns: int) -> LeaderTerm | None:

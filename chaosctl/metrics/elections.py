@@ -1,8 +1,9 @@
 """Leadership as the nodes reported it: elections, times with two leaders, and the writes of old leaders."""
 
+from dataclasses import replace
 from typing import Any, ClassVar
 
-from chaosctl.history.leadership import leaders_between
+from chaosctl.history.leadership import LeaderTerm, known_until_ns, leaders_between
 from chaosctl.history.phases import ALL
 from chaosctl.history.suspicions import overlaps
 from chaosctl.metrics.metric import PHASES, Observed, Value, counts_by_phase
@@ -33,16 +34,18 @@ class DualLeaderTime:
     needs: ClassVar[tuple[str, ...]] = ("leader",)
 
     def measure(self, observed: Observed) -> list[Value]:
-        """Return the total per phase. `all` includes the grace period."""
+        """Return the total per phase. `all` includes the grace period. A leader that cannot be asked is left out."""
         if observed.recording.declared.leader_event is None:
             return []
         run = (0, observed.phases.end_ns)
-        dual = [(start, end) for start, end, leaders in leaders_between(observed.terms, *run) if leaders > 1]
-        return [
-            Value(sum(end - start for start, end in overlaps(dual, spans)) / 1e9, 1, phase)
-            for phase in PHASES
-            if (spans := [run] if phase == ALL else observed.phases.spans(phase))
-        ]
+        known = [replace(term, end_ns=known_until_ns(observed.recording, term)) for term in observed.terms]
+        values = []
+        for phase in PHASES:
+            if spans := [run] if phase == ALL else observed.phases.spans(phase):
+                certain_ns, possible_ns = (_dual_ns(terms, run, spans) for terms in (known, observed.terms))
+                extra = {"at_least": True} if certain_ns < possible_ns else {}
+                values.append(Value(certain_ns / 1e9, 1, phase, extra=extra))
+        return values
 
 
 class LeaderConvergenceTime:
@@ -101,6 +104,11 @@ class DamagingWrites:
                 times.append(write.time)
             highest = max(highest, token)
         return counts_by_phase(observed, times, len(writes))
+
+
+def _dual_ns(terms: list[LeaderTerm], run: tuple[int, int], spans: list[tuple[int, int]]) -> int:
+    dual = [(start, end) for start, end, leaders in leaders_between(terms, *run) if leaders > 1]
+    return sum(end - start for start, end in overlaps(dual, spans))
 
 
 def _convergence(observed: Observed, healed_ns: int) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from operator import itemgetter
 
 from chaosctl.history.findings import MeasuredValue
 from chaosctl.history.folder import StoredRun
-from chaosctl.history.leadership import LeaderTerm, leader_at, terms_of
+from chaosctl.history.leadership import LeaderTerm, known_until_ns, leader_at, terms_of
 from chaosctl.history.phases import FAULTS, MAJORITY, Occurrence, Phases
 from chaosctl.reports.deeds import counted, deed, names, sentence
 from chaosctl.reports.words import plain, span_text, time_text
@@ -140,6 +140,8 @@ def _after(
     new = min((other for other in terms if other.start_ns > fault.start_ns), key=lambda other: other.start_ns)
     if new.node == led.node:
         yield begin_ns, plain(f"{new.node} became leader again {when(begin_ns)}.")
+    elif is_partition and kept and known_until_ns(run.recording, led) < min(led.end_ns, fault.end_ns):
+        yield begin_ns, plain(f"{new.node} took over {when(begin_ns)}. {led.node} could not be asked whether it led.")
     elif is_partition and kept and begin_ns < fault.end_ns:
         is_other_side = any((led.node in group) != (new.node in group) for group in fault.row.groups)
         yield begin_ns, plain(f"{led.node} kept leading{' its side' if is_other_side else ''}.")

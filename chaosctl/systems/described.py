@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import ErrorCode
 from chaosctl.systems.requests import Doubtful
 from chaosctl.systems.system import LEADER_EVENTS, Node, Refused, load_system, path_of
@@ -60,17 +61,19 @@ class Described:
 
     def watch_leader(self, tell: Callable[[str, int], None]) -> None:
         """Tell when this node begins or ceases to lead, with the term. Never returns."""
-        led = None
+        led, was_silent = None, False
         while self.system.has_leader():
             try:
-                term = self._call(self.system.term_led)
+                term, is_silent = self._call(self.system.term_led), False
             except (Refused, Doubtful):
-                term = led  # Nobody knows.
+                term, is_silent = led, True
+            if led is not None and term == led and is_silent != was_silent:
+                tell(LEADER_SILENT if is_silent else LEADER_CONFIRMED, led)
             if led is not None and term != led:
                 tell(LEADER_EVENTS[1], led)
             if term is not None and term != led:
                 tell(LEADER_EVENTS[0], term)
-            led = term
+            led, was_silent = term, is_silent
             time.sleep(LOOK_S)
 
     def _call(self, method: Callable[..., Any], *arguments: Any) -> Any:

@@ -38,6 +38,40 @@ def test_a_history_that_nothing_explains_is_exit_1_with_the_order_that_worked(ch
     assert "process 0    write 1                  leaves 1" in output
 
 
+def history(*calls):
+    """Return calls (f, value, outcome) as EDN, one after the other, each of another process."""
+    return "".join(
+        f"{{:process {process} :type :{kind} :f :{f} :value {value}}}\n"
+        for process, (f, value, outcome) in enumerate(calls)
+        for kind in ("invoke", outcome)
+    )
+
+
+@pytest.mark.parametrize(
+    ("txns", "right", "wrong"),
+    [
+        (["[:r 1 []] [:append 1 1]", "[:r 1 []] [:append 1 2]", "[:r 1 [1 2]]"], "lost update", "skew"),
+        (["[:append 1 1]", "[:r 1 []] [:append 1 2]", "[:r 1 [1 2]]"], "lost update", "skew"),
+        (["[:r 1 nil] [:w 1 1]", "[:r 1 nil] [:w 1 2]"], "lost-update", "skew"),
+        (["[:append 1 1] [:append 2 1]", "[:r 1 []] [:r 2 [1]]"], "read skew", "lost"),
+        (["[:r 1 []] [:append 2 1]", "[:r 2 []] [:append 1 1]"], "write skew", "lost"),
+        (["[:w 1 1]", "[:w 1 2]"], "No transaction read", "same key"),
+    ],
+)
+def test_anomalies_of_transactions_have_their_textbook_names(check, txns, right, wrong):
+    _, output = check(history(*(("txn", f"[{txn}]", "ok") for txn in txns)), "--check", "serializable")
+    assert right in output
+    assert wrong not in output
+
+
+@pytest.mark.parametrize(("outcome", "said"), [("ok", "lost element 2"), ("info", "Dirty read")])
+def test_an_element_that_vanishes_is_lost_only_if_it_was_acknowledged(check, outcome, said):
+    calls = [("add", 1, "ok"), ("add", 2, outcome), ("read", "[1 2]", "ok"), ("read", "[1]", "ok")]
+    code, output = check(history(*calls), "--check", "set-full")
+    assert code == 1
+    assert said in " ".join(output.split())
+
+
 def test_a_history_that_has_an_order_is_exit_0(check):
     assert check(STALE.replace(":value nil", ":value 1"))[0] == 0
 

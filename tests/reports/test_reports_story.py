@@ -192,6 +192,16 @@ def test_a_leader_kept_leading_only_if_it_did_not_step_down_before_the_partition
     assert story_of(store(written, PASS)).happened == f"{isolated} {told}"
 
 
+@pytest.mark.parametrize(("answer", "has_led"), [("stepped_down", False), ("leader_confirmed", True)])
+def test_a_leader_that_could_not_be_asked_has_led_only_if_it_says_so_later(store, answer, has_led):
+    written = answered(Written()).event(1, "n3", "became_leader", term=1)
+    written.fault(1000, 2000, "partition", groups=[["n3"], ["n1", "n2"]]).event(1100, "n3", "leader_silent", term=1)
+    written.event(1220, "n1", "became_leader", term=2).event(2010, "n3", answer, term=1)
+    run = store(written, PASS)
+    assert ("n3 kept leading" if has_led else "n3 could not be asked") in story_of(run).happened
+    assert any(value.value for value in run.metrics["dual-leader-time"].values) == has_led
+
+
 def test_a_new_leader_that_was_replaced_during_the_fault_is_told_with_its_successor(store):
     written = answered(Written()).event(1, "n3", "became_leader", term=1)
     written.fault(1000, 2000, "partition", groups=[["n3"], ["n1", "n2"]]).event(1220, "n1", "became_leader", term=2)

@@ -308,11 +308,11 @@ MEANINGS = {
     "G1a": "aborted read: a transaction read a value of a failed transaction",
     "G1b": "intermediate read: a transaction read a value that its writer then overwrote",
     "G1c": "circular information flow: each transaction read or overwrote a value of the next one",
+    "lost-update": "several transactions read the same version, and each replaced it",
     "G-single": "read skew: a transaction saw one write of another transaction and missed another write",
     "G-nonadjacent": "a cycle of transactions that missed writes, which no snapshots explain",
     "G2-item": "write skew: each transaction missed a write of the next one",
     "G-SI": "overlapping transactions wrote the same key, and each missed a write of another one",
-    "lost-update": "several transactions read the same version, and each replaced it",
     "dirty-update": "a committed write is based on a value of a failed transaction",
     "incompatible-order": "two reads of a list show its elements in different orders",
     "internal": "a transaction missed its own earlier read or write",
@@ -373,11 +373,15 @@ class Anomaly:
     txns: tuple[int, ...]
     lines: tuple[str, ...] = ()
     edges: tuple[Edge, ...] = ()
+    is_lost_update: bool = False
+    """Whether the cycle is a lost update. It keeps Adya's name, which also covers read skew or write skew."""
 
     @property
     def meaning(self) -> str:
         """Return what such an anomaly is."""
         kind, order = self._kind
+        if self.is_lost_update:
+            return "lost update: a transaction read a key and wrote it, but missed another write of this key"
         if kind == "G-single" and order is not Order.NONE:
             return f"stale read: a transaction missed a write that came before it {IN_ORDER[order]}"
         return f"{MEANINGS[kind]}, {IN_ORDER[order]}" if order is not Order.NONE else MEANINGS[kind]
@@ -459,6 +463,20 @@ def lost_updates(readers: dict[tuple[Any, Any], list[int]]) -> Iterator[Anomaly]
             yield Anomaly(
                 "lost-update", tuple(numbers), (f"{len(numbers)} transactions read {what}, and each then wrote it",)
             )
+
+
+def is_lost_update(graph: Graph, cycle: list[Edge]) -> bool:
+    """Return whether a cycle has two transactions, of which one updated a key without seeing the other's write."""
+    if len(cycle) != 2 or any(edge.kind not in (Kind.WW, Kind.RW, Kind.CONFLICT) for edge in cycle):
+        return False
+    for edge in cycle:
+        reader, other = graph.txns[edge.before], graph.txns[edge.after]
+        first_use = {key: f for f, key, _value in reversed(reader.parts)}
+        has_updated = any(first_use[key] == "r" for key in _written(reader) & _written(other))
+        has_seen_other = (edge.before << SHIFT | Kind.WR) in graph.out[edge.after]
+        if edge.kind != Kind.WW and has_updated and not has_seen_other:
+            return True
+    return False
 
 
 def braced(text: str) -> str:

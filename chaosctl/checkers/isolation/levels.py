@@ -20,6 +20,7 @@ from chaosctl.checkers.isolation.graph import (
     Order,
     View,
     Ways,
+    is_lost_update,
     link_conflicts,
     step_text,
 )
@@ -95,7 +96,12 @@ def _found_by(graph: Graph, search: _Search, order: Order, suspects: set[int], t
         cycle = _single(graph, search, order, nodes, patience) if search.apart else None
         cycle = cycle or _shortest(graph, search, order, nodes, patience)
         if cycle is not None:
-            yield Anomaly(_name(cycle) + SUFFIXES[order], tuple(edge.before for edge in cycle), edges=tuple(cycle))
+            yield Anomaly(
+                _name(cycle) + SUFFIXES[order],
+                tuple(edge.before for edge in cycle),
+                edges=tuple(cycle),
+                is_lost_update=is_lost_update(graph, cycle),
+            )
     for nodes in new:
         told.update(nodes)
 
@@ -173,8 +179,12 @@ class Isolation:
             return _convict(inference, anomalies)
         oks = sum(txn.outcome == "ok" for txn in txns)
         edges = sum(map(len, inference.graph.out))
-        if not edges or not inference.reads:
-            return untested("No two transactions used the same key, so nothing was compared.")
+        if not inference.reads:
+            return untested("No transaction read a key before writing it, so nothing was compared. Add reads.")
+        if not edges:
+            return untested(
+                "No transaction read a key that another one wrote, so nothing was compared. Use fewer keys."
+            )
         if not inference.is_whole:
             return untested("Too many transactions overwrote values of the same key. Use more keys.")
         why = f"{count_text(inference.reads, 'read')} compared: no anomaly that {self.level} forbids."
