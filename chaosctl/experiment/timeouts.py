@@ -57,8 +57,8 @@ class Timeouts:
 
     @property
     def too_short(self) -> tuple[str, ...]:
-        """The options with a timeout that expires before an answer can arrive."""
-        return tuple(name for name in self._given_timeouts if self._given[name] <= self.round_trip_s)
+        """The options with a timeout with which a correct protocol may make no progress."""
+        return tuple(name for name in self._given_timeouts if self._is_short(self._given[name], self._default(name)))
 
     @property
     def advice(self) -> str:
@@ -68,8 +68,7 @@ class Timeouts:
         """
         pairs = {f"system.options.{name}": (self._given[name], self._default(name)) for name in self._given_timeouts}
         pairs["workload.timeout"] = (self._experiment.workload.timeout, self._factor * CLIENT_TIMEOUT_S)
-        is_tight = self._factor > 1 and any(given < default / 2 for given, default in pairs.values())
-        if not is_tight and all(given > self.round_trip_s for given, _ in pairs.values()):
+        if not any(self._is_short(*pair) for pair in pairs.values()):
             return ""
         longer = {key: default for key, (given, default) in pairs.items() if given < default}
         return f"Some timeouts are too short for {self._round_trip_text}. Set {_settings(longer)}."
@@ -105,6 +104,10 @@ class Timeouts:
             limits = (int(round(self._given[each] / self._local[each], 6)) for each in self._given_timeouts)
             factor = max(1, min([self._factor, *limits]))
         return round(factor * self._local[name], 9)
+
+    def _is_short(self, given: float, default: float) -> bool:
+        """Many timeouts span several round trips. On a slow network, the derived default says how many."""
+        return given <= self.round_trip_s or (self._factor > 1 and given < default / 2)
 
     def _means_never(self, name: str) -> bool:
         return self.lengths[name] > max(self._factor * MAX_AWAITED_S, self._experiment.duration)

@@ -26,7 +26,7 @@ class Declared(msgspec.Struct, frozen=True):
     `is_simulated`: the run had virtual time, so no busy machine delayed anything.
     `recovery`: seconds that the system may need to serve again after the last fault (0: not known). `longer` of them
     are due to its own long timeouts, a slow network or slow disks. `answer`: seconds until another node can answer.
-    `short_timeouts` are the options whose timeouts are over before that.
+    `short_timeouts` are the options whose timeouts are too short for that.
     """
 
     experiment: str

@@ -18,7 +18,7 @@ from chaosctl.experiment.model import Expect
 from chaosctl.history.findings import Findings, ThresholdResult
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.coverage import missing_need, reasons_for_unknown
-from chaosctl.verdict.liveness import decide_overdue, short_timeouts, time_advice, time_needed_s
+from chaosctl.verdict.liveness import decide_overdue, time_advice, time_needed_s
 from chaosctl.verdict.machine import busy_machine, disturbance, is_disturbed, rate_not_kept
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, Verdict, in_report_order, untested
 from chaosctl.verdict.thresholds import judge_thresholds
@@ -47,7 +47,7 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
             *(Verdict.UNKNOWN for _ in reasons),
         ]
     )
-    if verdict is Verdict.UNKNOWN and recording.complete and (cause := short_timeouts(recording)):
+    if verdict is Verdict.UNKNOWN and recording.complete and (cause := recording.declared.timeout_advice):
         reasons.insert(0, cause)
     exit_code, remark = _compare(expect, verdict, checks, thresholds)
     ordered = {name: checks[name] for name in in_report_order(checks, expect.violates)}
