@@ -92,7 +92,7 @@ def _recorded_command(results: Path, name: str) -> "Iterator[CommandRuns]":
     command = CommandRuns()
     try:
         yield command
-    except Exception as error:
+    except ChaosctlError as error:
         command.errors[name] = str(error)
         raise
     finally:

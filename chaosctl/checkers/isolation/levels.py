@@ -180,7 +180,7 @@ class Isolation:
         oks = sum(txn.outcome == "ok" for txn in txns)
         edges = sum(map(len, inference.graph.out))
         if not inference.reads:
-            return untested("No transaction read a key before writing it, so nothing was compared. Add reads.")
+            return untested("No transaction read a key that it had not written itself. Add such reads.")
         if not edges:
             return untested(
                 "No transaction read a key that another one wrote, so nothing was compared. Use fewer keys."
