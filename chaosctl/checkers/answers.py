@@ -6,26 +6,22 @@ for another node. Only requests far from all faults prove something against it.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import ClassVar
 
 from chaosctl.checkers.check import at, event_evidence
-from chaosctl.history.calls import calls_of
 from chaosctl.history.downtimes import NEVER, downtimes_of
 from chaosctl.history.events import events_of, runner_events
 from chaosctl.history.phases import occurrences
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
-from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Evidence, overdue, passed, untested, violated
 
-FEWEST = 3
+MIN_IGNORED = 3
 """Fewer requests without an answer are taken for bad luck."""
 
-FEWEST_LAST = 2
-"""Of the last requests of a run fewer are enough for doubt: each client waits for its own until the timeout."""
-
-PATIENCE_NS = 3_000_000_000
+MAX_ANSWER_NS = 3_000_000_000
 """A node on a busy machine may take so long for an answer, and twice as long as its slowest one in this run."""
 
 RECOVERY_NS = 5_000_000_000
@@ -34,7 +30,7 @@ RECOVERY_NS = 5_000_000_000
 OF_NODES = frozenset({"clock", "crash", "disk", "pause", "stall"})
 """Kinds of faults that keep a node itself from answering."""
 
-MOST_SHOWN = 3
+MAX_SHOWN = 3
 
 Span = tuple[int, int]
 """From when to when, in ns of the run."""
@@ -55,7 +51,7 @@ class Answers:
     """Every node answers each request that it reads, in the right form.
 
     chaosctl always checks this for your own nodes. Requests near a fault do not count, because the node may wait for
-    another one. If a node stops answering after the last fault, the verdict is unknown.
+    another one.
     """
 
     needs: ClassVar[tuple[str, ...]] = ("operations",)
@@ -65,20 +61,14 @@ class Answers:
         if malformed := runner_events(recording, "malformed-answer"):
             first = malformed[0]
             shown = [Evidence(f"{event.node}: {event.fields['why']} {at(event.time)}") for event in malformed]
-            return violated(f"{first.node} sent a malformed answer: {first.fields['why']}.", *shown[:MOST_SHOWN])
+            return violated(f"{first.node} sent a malformed answer: {first.fields['why']}.", *shown[:MAX_SHOWN])
         requests = requests_of(recording)
         end_ns = max(row.time for row in recording.operations)
         if ignored := _ignored(recording, requests, end_ns):
             return _judge_ignored(recording, ignored)
-        for asked in _by_node(requests).values():
-            last = _last_unanswered(recording, asked, end_ns)
-            if len(last) >= FEWEST_LAST:
-                return judge_silence(last, f"the last {len(last)} requests", untested)
         if not requests:
             return untested("Nothing was compared: no node read a request.")
-        refused = sorted({call.invoked.f for call in calls_of(recording) if call.error == "not-supported"})
-        why = f", but does not support {' and '.join(refused)}" if refused else ""
-        return passed(f"Every node answered{why}.", requests=len(requests))
+        return passed("Every node answered.", requests=len(requests))
 
 
 class DurableAnswers:
@@ -95,7 +85,7 @@ class DurableAnswers:
             what = early[0].fields["answer"]
             why = f'{early[0].node} answered "{what}" before its disk had what the request changed.'
             return violated(
-                why, *(event_evidence(event, "answered too early") for event in early[:MOST_SHOWN]), answers=len(early)
+                why, *(event_evidence(event, "answered too early") for event in early[:MAX_SHOWN]), answers=len(early)
             )
         return passed("Every answer came after the sync.")
 
@@ -122,37 +112,39 @@ def requests_of(recording: Recording) -> list[Request]:
 def ignored_requests(recording: Recording) -> list[Request]:
     """Return the requests that one node read in a simulation and never answered, although it was running.
 
-    Faults of the network excuse no node: it must not wait for others for ever. Faults of the node itself do. So does a
-    client that had given up before the node read its request.
+    A node must not wait for others for ever, so requests count during faults of the network too. They do not count
+    during faults of the node itself, or if the client had given up before the node read them.
     """
     if not recording.declared.is_simulated:
         return []
-    hurt: dict[str, list[Span]] = defaultdict(list)
+    disturbed: dict[str, list[Span]] = defaultdict(list)
     for one in occurrences(recording, NEVER):
         for node in one.row.targets if one.row.kind in OF_NODES else ():
-            hurt[node].append((one.start_ns, NEVER if one.row.kind == "stall" else one.end_ns))
+            disturbed[node].append((one.start_ns, NEVER if one.row.kind == "stall" else one.end_ns))
     for node, times in downtimes_of(recording).items():
-        hurt[node] += [(one.died_ns, one.ready_ns) for one in times if one.is_death]
+        disturbed[node] += [(one.died_ns, one.ready_ns) for one in times if one.is_death]
     timeout_ns = round(recording.declared.timeout * 1e9)
     requests = [each for each in requests_of(recording) if each.read_ns < each.sent_ns + timeout_ns]
     # The node may wait for others as long as the client waits for it, or until its own long timeouts are over.
-    patience_ns = 2 * timeout_ns + round(recording.declared.longer * 1e9)
-    return _most_in_vain(requests, patience_ns, recording.declared.end_ns, hurt)
+    allowed_ns = 2 * timeout_ns + round(recording.declared.longer * 1e9)
+    return _most_in_vain(requests, allowed_ns, recording.declared.end_ns, disturbed)
 
 
-def _most_in_vain(requests: list[Request], least_ns: int, end_ns: int, hurt: Mapping[str, list[Span]]) -> list[Request]:
+def _most_in_vain(
+    requests: list[Request], least_ns: int, end_ns: int, disturbed: Mapping[str, list[Span]]
+) -> list[Request]:
     """Return the requests that one node never answered, although it had the time, and no trouble in it.
 
     It had the time from `least_ns` on, and from twice the time that the slowest answer took.
     """
     slowest_ns = max((each.answered_ns - each.sent_ns for each in requests if each.answered_ns is not None), default=0)
-    patience_ns = max(least_ns, 2 * slowest_ns)
+    allowed_ns = max(least_ns, 2 * slowest_ns)
     found = [
         each
         for each in requests
         if each.answered_ns is None
-        and each.sent_ns + patience_ns <= end_ns
-        and not any(begin <= each.sent_ns + patience_ns and each.sent_ns <= end for begin, end in hurt[each.node])
+        and each.sent_ns + allowed_ns <= end_ns
+        and not any(begin <= each.sent_ns + allowed_ns and each.sent_ns <= end for begin, end in disturbed[each.node])
     ]
     return max(_by_node(found).values(), key=len, default=[])
 
@@ -164,7 +156,7 @@ def _judge_ignored(recording: Recording, ignored: list[Request]) -> CheckResult:
         return _wrote(unreadable[0], f"an unreadable line: {unreadable[0].fields['why']}")
     if astray := [event for event in runner_events(recording, "never-asked") if event.node == node]:
         return _wrote(astray[0], "answers whose in_reply_to is not the msg_id of a request.")
-    return judge_silence(ignored, f"{len(ignored)} requests, although no fault was near", violated)
+    return silence(recording, ignored, f"{len(ignored)} requests, although no fault was near")
 
 
 def _wrote(event: Event, what: str) -> CheckResult:
@@ -182,28 +174,29 @@ def _ignored(recording: Recording, requests: list[Request], end_ns: int) -> list
     """Return one node's requests that it never answered, although it had the time and no fault was near."""
     if any(row.why == "loss" for row in recording.messages()):
         return []
-    troubles = _troubles(recording)
-    worst = _most_in_vain(requests, PATIENCE_NS, end_ns, dict.fromkeys(recording.declared.nodes, troubles))
-    return worst if len(worst) >= FEWEST else []
+    troubles = _troubles(recording, requests)
+    worst = _most_in_vain(requests, MAX_ANSWER_NS, end_ns, dict.fromkeys(recording.declared.nodes, troubles))
+    return worst if len(worst) >= MIN_IGNORED else []
 
 
-def _troubles(recording: Recording) -> list[Span]:
-    """Return from when to when faults, or nodes that were down, may have kept any node from answering."""
+def _troubles(recording: Recording, requests: list[Request]) -> list[Span]:
+    """Return when faults, or nodes that were down, may have kept any node from answering.
+
+    That lasts until each node has answered each type of request again. The check `progress` bounds this time.
+    """
     faults = [(one.start_ns, one.end_ns) for one in occurrences(recording, NEVER)]
     down = (one for times in downtimes_of(recording).values() for one in times if one.is_death)
+    answered: dict[tuple[str, str], list[int]] = defaultdict(list)
+    for each in requests:
+        if each.answered_ns is not None:
+            answered[each.node, each.type].append(each.sent_ns)
+
+    def recovered_ns(end_ns: int) -> int:
+        again = (next((time for time in times if time >= end_ns), NEVER) for times in answered.values())
+        return max([end_ns + RECOVERY_NS, *again])
+
     spans = [*faults, *((one.died_ns, one.ready_ns) for one in down)]
-    return [(begin_ns, end_ns + RECOVERY_NS) for begin_ns, end_ns in spans]
-
-
-def _last_unanswered(recording: Recording, asked: list[Request], end_ns: int) -> list[Request]:
-    """Return a node's last requests if it answered none of them since all faults were over, but had the time to."""
-    down = downtimes_of(recording).get(asked[0].node, [])
-    changed_ns = [one.died_ns if one.ready_ns == NEVER else one.ready_ns for one in down]
-    healed_ns = [row.time for row in recording.faults if row.phase == "healed"]
-    whole_ns = max([*changed_ns, *healed_ns], default=0)
-    answered_ns = max((each.sent_ns for each in asked if each.answered_ns is not None), default=-1)
-    latest_ns = end_ns - round(recording.declared.timeout * 1e9)
-    return [each for each in asked if max(whole_ns, answered_ns + 1) <= each.sent_ns <= latest_ns]
+    return [(begin_ns, recovered_ns(end_ns)) for begin_ns, end_ns in spans]
 
 
 def _by_node(requests: Iterable[Request]) -> dict[str, list[Request]]:
@@ -213,8 +206,14 @@ def _by_node(requests: Iterable[Request]) -> dict[str, list[Request]]:
     return found
 
 
-def judge_silence(requests: list[Request], which: str, judged: Callable[..., CheckResult]) -> CheckResult:
-    """Return the verdict on a node that never answered these requests. `which` tells in words what they are."""
+def silence(recording: Recording, requests: list[Request], which: str) -> CheckResult:
+    """Report that a node never answered these requests. `which` says what they are."""
     first = requests[0]
-    shown = [Evidence(f"{each.node} read a {each.type} {at(each.sent_ns)}") for each in requests[:MOST_SHOWN]]
-    return judged(f'{first.node} never answered {which}. The first was "{first.type}" {at(first.sent_ns)}.', *shown)
+    return overdue(
+        f'{first.node} never answered {which}. The first was "{first.type}" {at(first.sent_ns)}.',
+        *(Evidence(f"{each.node} read a {each.type} {at(each.sent_ns)}") for each in requests[:MAX_SHOWN]),
+        since_ns=first.sent_ns,
+        waits_for=(),
+        needs_ns=0,  # These requests have had their time.
+        until_ns=max(recording.declared.end_ns, recording.operations[-1].time),
+    )

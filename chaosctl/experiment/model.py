@@ -255,8 +255,8 @@ class System(Configured):
     """How many nodes, or a list of their names."""
     broken: str | None = None
     """A broken variant of the pattern. A check must find its bug."""
-    on_exit: Literal["unknown", "restart"] = "unknown"
-    """If a node exits on its own: the verdict is `unknown`, or chaosctl starts the node again."""
+    on_exit: Literal["fail", "restart"] = "fail"
+    """If a node exits on its own: the run fails, or with `restart` chaosctl starts the node again."""
     roles: dict[str, list[str]] = {}
     """Which nodes have which role, such as `proposer = ["n1"]`."""
 
@@ -546,6 +546,8 @@ class Experiment(Table):
     """How long faults and workload run. Then all faults end."""
     grace: Duration | None = None
     """How long the workload continues after that. Default: long enough to recover with the system's timeouts."""
+    recovery_timeout: Duration | None = Field(None, gt=0)
+    """How long chaosctl then waits at most until every node serves again. Default for your own nodes: 30 s or more."""
     settle: Duration | None = None
     """Idle time between the workload and the final reads."""
     seed: int | None = Field(None, ge=0, le=2**63 - 1)

@@ -65,6 +65,17 @@ class Event(msgspec.Struct, kw_only=True, omit_defaults=True):
     fields: dict[str, Any] = {}
 
 
+class Unserved(msgspec.Struct, frozen=True):
+    """In the event `not_recovered`: a kind of operation that a node still did not serve, with the last error."""
+
+    node: str
+    kind: str
+    error: str
+    is_final: bool = False
+    is_required: bool = False
+    """Whether the run shows that a healthy system serves it."""
+
+
 class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):  # Millions of them, and none in a cycle.
     """A row of messages.jsonl: one step in the fate of the message `id`.
 

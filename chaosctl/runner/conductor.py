@@ -1,11 +1,14 @@
 """One run from the first start to the last read, the same over either runtime.
 
-Nodes start and answer init (time 0). Clients and faults are active for `duration`. Then all faults end, clients
-continue for `grace`, and the final reads follow. A node that takes long to start again has its `grace` too. If some
-nodes do not start, the run goes on without them. The conductor judges nothing.
+1. Nodes start and answer init. This is time 0. If some do not start, the run goes on without them.
+2. Clients and faults are active for `duration`. Then all faults end, and clients continue for `grace`.
+3. The conductor waits until reads work again, lets the system settle, and sends the final reads.
+4. It waits until all other operations work again. That comes last, because a write can hide lost data.
+
+The conductor records what it saw and judges nothing.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -20,7 +23,7 @@ from chaosctl.faults.control import Control
 from chaosctl.faults.schedule import Schedule
 from chaosctl.faults.triggers import Trigger
 from chaosctl.history.recorder import Recorder
-from chaosctl.history.records import Event, Operation
+from chaosctl.history.records import Event, FaultRow, Operation, Unserved
 from chaosctl.network.network import Network
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.points import EVERY_POINT
@@ -30,6 +33,7 @@ from chaosctl.runner.handles import Handles
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.members import Blueprint, Members
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.recovery import Health, Recovery
 from chaosctl.runner.router import Router
 from chaosctl.runner.servers import Servers
 from chaosctl.runner.services import services
@@ -38,48 +42,6 @@ from chaosctl.runtimes.delays import LATE, slowdown_for
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
 from chaosctl.workloads.workload import Workload
-
-# Scripted operations (`[[workload.script]]`): each invoked once, at its time or when its trigger fires.
-
-
-class Script:
-    """The steps of a file. `waiting` are those whose trigger has not fired; `wanted_types` the messages they need."""
-
-    def __init__(self, steps: Sequence[Step], workload: Workload, control: Control, clients: Clients) -> None:
-        self.waiting: list[tuple[Step, Trigger]] = []
-        self._steps, self._control, self._clients = steps, control, clients
-        self._workload = workload
-
-    @property
-    def wanted_types(self) -> set[str]:
-        """The message types that some waiting step wants to see."""
-        return {trigger.message for _, trigger in self.waiting if trigger.message}
-
-    def begin(self) -> None:
-        """Arm the triggers and schedule the rest, at time 0."""
-        for step in self._steps:
-            if step.when is not None:
-                self.waiting.append((step, Trigger(step.when, self._control)))
-            else:
-                self._control.call_at(round((step.at or 0.0) * 1e9), partial(self._invoke, step))
-
-    def saw_message(self, process: str, dest: str, message_type: str) -> None:
-        """See a message at its send; steps that waited for it are invoked before it is routed."""
-        self._fire([entry for entry in self.waiting if entry[1].saw_message(process, dest, message_type)])
-
-    def saw_event(self, event: Event) -> None:
-        """See a node's event."""
-        self._fire([entry for entry in self.waiting if entry[1].saw_event(event)])
-
-    def _fire(self, fired: list[tuple[Step, Trigger]]) -> None:
-        for entry in fired:
-            self.waiting.remove(entry)
-            self._invoke(entry[0])
-
-    def _invoke(self, step: Step) -> None:
-        invocation = self._workload.scripted(step.f, step.value)
-        self._clients.script(replace(invocation, node=step.node))
-
 
 FLUSH_NS = 100_000_000
 """What was seen is on its way to the disk after so long."""
@@ -92,8 +54,9 @@ MAX_LAGGED_SHARE = 0.02
 
 NOWHERE = Path()
 
-FINAL_LIMIT_NS = 10_000_000_000
-"""The final reads and audits end after so long, answered or not."""
+POLL_NS = 10_000_000
+
+MIN_REPORTED_WAIT_NS = 1_000_000_000
 
 ROUNDS = 3
 """What one node has missed may reach it by way of others: so many rounds of gossip later."""
@@ -176,8 +139,13 @@ class Conductor:
             random=stream(plan.seed, "faults"),
         )
         self.load_ns = round(experiment.duration * 1e9)
-        self.schedule = Schedule(experiment.faults, self.handles, self.journal.fault, self.load_ns)
+        self.schedule = Schedule(experiment.faults, self.handles, self._record_fault, self.load_ns)
         self.clients = Clients(experiment.workload, plan.workload, plan.served, _Wire(self), plan.seed)
+        health, random = Health(plan.workload, all_serve=plan.pattern is not None), stream(plan.seed, "recovery")
+        self.clients.on_outcome = health.saw_outcome
+        self.recovery = Recovery(
+            health, self.clients, plan.workload, random, self.journal.now_ns, self._finish_operations
+        )
         service = experiment.system.service
         self.trial = Trial(service, plan.workload, self.clients, self._finish_operations) if service else None
         self.script = Script(experiment.workload.script, plan.workload, self.handles, self.clients)
@@ -187,7 +155,7 @@ class Conductor:
         self.wanted_types: set[str] = set()
         self.load_end_ns = self.ended_ns = 0
         self._synced_ns = 0
-        self._is_over = False
+        self._is_over = self._has_given_up = False
         runtime.on_line = self.router.node_wrote
         runtime.on_exit = self._exited
         runtime.on_problem = self.router.node_garbled
@@ -208,7 +176,7 @@ class Conductor:
             await self._sleep_until(self.load_ns)
             self._heal()
             while self.commands.are_ending():
-                await self._sleep_until(self.journal.now_ns() + 10_000_000)
+                await self._sleep_until(self.journal.now_ns() + POLL_NS)
             await self._sleep_until(self.journal.now_ns() + grace_ns)
             if grace_ns and self.members.is_any_starting():
                 await self._wait_while(self.members.is_any_starting, self.members.init_timeout_ns)
@@ -216,10 +184,8 @@ class Conductor:
             self.ended_ns = self.journal.now_ns()
             self.clients.end_load()
             await self._wait_while(self.members.is_any_starting, self.members.init_timeout_ns)
-            await self._become_quiet(round(self.plan.experiment.workload.timeout * 1e9))
-            await self._sleep_until(self.journal.now_ns() + self._settle_ns)
-            self.clients.begin_final()
-            await self._become_quiet(FINAL_LIMIT_NS)
+            await self._finish_operations()
+            await self._recover()
             self.members.end()
         finally:
             if self.journal.zero_ns is not None and not self.load_end_ns:
@@ -239,6 +205,8 @@ class Conductor:
 
     def runner_line(self, node: str, body: msgspec.Raw) -> None:
         """Take what a node said to the runner: an event, a sync, a point reached, a problem."""
+        if self.journal.is_history_closed:
+            return
         try:
             said = _decode_said(body)
         except msgspec.MsgspecError:
@@ -308,16 +276,52 @@ class Conductor:
             return settle_ns
         return max(settle_ns, min(ROUNDS * self.router.longest_silence_ns, LONGEST_SETTLE_NS))
 
-    async def _finish_operations(self) -> None:
-        await self._become_quiet(FINAL_LIMIT_NS)
+    async def _recover(self) -> None:
+        """Do steps 3 and 4."""
+        began_ns = self.journal.now_ns()
+        if not self.plan.experiment.workload.script:  # The history of a script has only its steps.
+            await self._wait_for(self.recovery.wait_for_reads)
+        if self.journal.now_ns() > began_ns:
+            self.ended_ns = self.journal.now_ns()
+        await self._sleep_until(self.journal.now_ns() + self._settle_ns)
+        await self._wait_for(self.recovery.read_finally)
+        self.journal.close_history()
+        sent = self.clients.tally.invoked
+        await self._wait_for(self.recovery.wait)
+        service = self.plan.experiment.system.service
+        if service and service.endpoints and self.clients.tally.invoked > sent:
+            await self.recovery.read_finally(0)  # The service outlives the run: leave no lock and no message in it.
 
-    async def _become_quiet(self, limit_ns: int) -> None:
-        await self._wait_while(lambda: not self.clients.is_quiet, limit_ns)
+    async def _wait_for(self, wait: Callable[[int], Awaitable[list[Unserved]]]) -> None:
+        """Wait, and record a long or vain wait. After a vain one, or with a node gone, there is no more waiting."""
+        since_ns, timeout_ns = self.journal.now_ns(), round(self.plan.recovery_timeout * 1e9)
+        self._has_given_up |= self.members.is_any_gone()
+        unserved = await wait(0 if self._has_given_up else timeout_ns)
+        if self._has_given_up:
+            return
+        if unserved:
+            self._has_given_up = True
+            rows = msgspec.to_builtins(unserved)
+            self.journal.event(RUNNER, "not_recovered", since_ns=since_ns, timeout_ns=timeout_ns, unserved=rows)
+        elif (waited_ns := self.journal.now_ns() - since_ns) >= MIN_REPORTED_WAIT_NS:
+            self.journal.event(RUNNER, "recovered_late", waited_ns=waited_ns)
+
+    def _record_fault(self, row: FaultRow) -> None:
+        self.journal.fault(row)
+        if row.phase in ("applied", "healed"):
+            self.recovery.health.saw_fault(row.time)
+
+    async def _finish_operations(self, pause_ns: int = 0) -> None:
+        """Pause, and wait until all operations have ended. Their timeouts bound the wait."""
+        if pause_ns:
+            await self._sleep_until(self.journal.now_ns() + pause_ns)
+        while not self.clients.is_quiet:
+            await self._sleep_until(self.journal.now_ns() + POLL_NS)
 
     async def _wait_while(self, condition: Callable[[], bool], limit_ns: int) -> None:
         end_ns = self.journal.now_ns() + limit_ns
         while condition() and self.journal.now_ns() < end_ns:
-            await self._sleep_until(self.journal.now_ns() + 10_000_000)
+            await self._sleep_until(self.journal.now_ns() + POLL_NS)
 
     def _flush_now_and_then(self) -> None:
         if self._is_over:
@@ -388,6 +392,45 @@ class Conductor:
             return 0
         needed = slowdown_for(delay_ns / 1e9 * self.runtime.slowdown, limit)
         return needed if needed > self.runtime.slowdown else 0
+
+
+class Script:
+    """Sends each step of `workload.script` once. `waiting` are the steps whose trigger has not fired."""
+
+    def __init__(self, steps: Sequence[Step], workload: Workload, control: Control, clients: Clients) -> None:
+        self.waiting: list[tuple[Step, Trigger]] = []
+        self._steps, self._control, self._clients = steps, control, clients
+        self._workload = workload
+
+    @property
+    def wanted_types(self) -> set[str]:
+        """The message types that some waiting step wants to see."""
+        return {trigger.message for _, trigger in self.waiting if trigger.message}
+
+    def begin(self) -> None:
+        """Arm the triggers and schedule the rest, at time 0."""
+        for step in self._steps:
+            if step.when is not None:
+                self.waiting.append((step, Trigger(step.when, self._control)))
+            else:
+                self._control.call_at(round((step.at or 0.0) * 1e9), partial(self._invoke, step))
+
+    def saw_message(self, process: str, dest: str, message_type: str) -> None:
+        """See a message at its send; steps that waited for it are invoked before it is routed."""
+        self._fire([entry for entry in self.waiting if entry[1].saw_message(process, dest, message_type)])
+
+    def saw_event(self, event: Event) -> None:
+        """See a node's event."""
+        self._fire([entry for entry in self.waiting if entry[1].saw_event(event)])
+
+    def _fire(self, fired: list[tuple[Step, Trigger]]) -> None:
+        for entry in fired:
+            self.waiting.remove(entry)
+            self._invoke(entry[0])
+
+    def _invoke(self, step: Step) -> None:
+        invocation = self._workload.scripted(step.f, step.value)
+        self._clients.script(replace(invocation, node=step.node))
 
 
 class _Wire:

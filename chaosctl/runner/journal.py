@@ -33,6 +33,7 @@ class Journal:
         self.runtime = runtime
         self.recorder = recorder
         self.zero_ns: int | None = None
+        self.is_history_closed = False
         self.problems: Counter[tuple[str, str]] = Counter()
         self.message: Callable[[MessageRow], None] = self._keep
         self._early: list[Event | MessageRow] = []
@@ -55,6 +56,11 @@ class Journal:
             self.recorder.operation(operation)
         self._early_operations.clear()
 
+    def close_history(self) -> None:
+        """Record no further operations and messages. Checks rely on the final reads being the last operations."""
+        self.is_history_closed = True
+        self.message = lambda _row: None
+
     def event(self, node: str, event: str, role: str = RUNNER, **fields: Any) -> Event:
         """Record an event that the runner itself saw, and return it."""
         row = Event(time=self.now_ns(), node=node, event=event, role=role, fields=fields)
@@ -72,7 +78,7 @@ class Journal:
         """Record an invocation or a completion; what a trial did before time 0 is there at time 0."""
         if self.zero_ns is None:
             self._early_operations.append(row)
-        else:
+        elif not self.is_history_closed:
             self.recorder.operation(row)
 
     def fault(self, row: FaultRow) -> None:

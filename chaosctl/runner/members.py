@@ -94,6 +94,7 @@ class Members:
         self.on_start: Callable[[str], None] = lambda _name: None
         self.not_ready: dict[str, str] = {}
         self.are_strangers = blueprint.command is not None
+        self._has_lost_node = False
         self._blueprint = blueprint
         self._runtime = runtime
         self._journal = journal
@@ -152,6 +153,10 @@ class Members:
         """Return whether messages reach a node. While it starts, a pipe keeps them, but a service's port is closed."""
         state = self.members[name].state
         return state == "up" or (state == "starting" and not self._blueprint.leaves_group)
+
+    def is_any_gone(self) -> bool:
+        """Return whether a node has exited on its own and will not be started again."""
+        return self._has_lost_node
 
     def is_any_up(self) -> bool:
         """Return whether some node has answered init."""
@@ -262,12 +267,12 @@ class Members:
         expected = member.is_dying or of_its_disk
         if unread := self._runtime.inbox_left(name):
             self._journal.event(name, "unread", count=unread)
-        bug = {} if expected else self._bug_of(name)
+        was_starting = member.state == "starting"
+        cause = {} if expected else {"was_starting": was_starting, "error": self._error_of(name), **self._bug_of(name)}
         refusal = "" if expected else self._last_line(name, REFUSED)
-        self._journal.event(name, "exited", incarnation=incarnation, status=status, expected=expected, **bug)
+        self._journal.event(name, "exited", incarnation=incarnation, status=status, expected=expected, **cause)
         if refusal:
             raise RunBroke(f"{name} ended: {refusal}")
-        was_starting = member.state == "starting"
         self._went_down(member)
         member.is_dying = False
         if member.next_launch is not None:
@@ -279,6 +284,7 @@ class Members:
 
     def _died(self, member: Member, status: int, *, was_starting: bool) -> None:
         """Take note of a death that no fault brought about; start the node again where the system is meant so."""
+        self._has_lost_node = not self._blueprint.restarts_by_itself
         when = " before it answered init" if was_starting else ""
         why = f"ended{when} ({_status_text(status)}){self._stderr_of(member.name)}"
         self._journal.problem(member.name, "died", status=status, why=why)
@@ -328,15 +334,20 @@ class Members:
         why = f"no answer {how_long}{self._stderr_of(member.name)}"
         self._journal.problem(member.name, "no-init-ok", incarnation=member.incarnation, why=why)
 
+    def _error_of(self, name: str) -> str:
+        """Return the line of a node's stderr that most likely says why it ended."""
+        return "".join(self._runtime.stderr_edges(name)[1:2] or self._runtime.stderr_edges(name))
+
     def _bug_of(self, name: str) -> dict[str, str]:
         """Return the exception that ended a built-in pattern's node, with its file and line; empty where none did."""
         bug = self._last_line(name, BUG)
         return {"bug": bug} if bug else {}
 
     def _last_line(self, name: str, beginning: str) -> str:
-        """Return how a built-in pattern's node ended its stderr, after this beginning; empty where it did not."""
+        """Return the rest of a pattern's or an adapter's last line on stderr, if it has this beginning."""
+        is_ours = not self.are_strangers or self._blueprint.leaves_group
         last = "".join(self._runtime.stderr_edges(name)[-1:])
-        return last.removeprefix(beginning) if not self.are_strangers and last.startswith(beginning) else ""
+        return last.removeprefix(beginning) if is_ours and last.startswith(beginning) else ""
 
     def _stderr_of(self, name: str) -> str:
         """Return with which line an incarnation's stderr begins, and ends, in words; empty where it said nothing."""
@@ -345,7 +356,7 @@ class Members:
         edges = self._runtime.stderr_edges(name)
         if not edges:
             return ""
-        return f"; its stderr begins with {edges[0]!r}" + "".join(f" and ends with {line!r}" for line in edges[1:])
+        return f"; its stderr begins with {edges[0]!r}" + "".join(f" and ends with {line!r}" for line in edges[1:][-1:])
 
 
 def _status_text(status: int) -> str:

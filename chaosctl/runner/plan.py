@@ -26,6 +26,9 @@ SCRIPT_STEP = 0.005
 COMMAND_GRACE = 2.0
 """Seconds of grace for a user's own nodes where the file does not say."""
 
+RECOVERY_TIMEOUT_S, RECOVERY_MARGIN, MIN_RECOVERY_TRIES = 30.0, 3, 8
+"""The default `recovery_timeout`: for your own nodes, in recovery times of a pattern, and in timeouts of a client."""
+
 EVENTS_OF_A_LINK = 3_000
 """Simulated events per second that a link between two nodes may cause: three messages per millisecond."""
 
@@ -76,6 +79,14 @@ class Plan:
         return self.pattern.grace + self.longer if self.pattern else 0.0
 
     @property
+    def recovery_timeout(self) -> float:
+        """Seconds that chaosctl waits at most for the system to serve again: the file's, or far more than it needs."""
+        if self.experiment.recovery_timeout is not None:
+            return self.experiment.recovery_timeout
+        usual = RECOVERY_MARGIN * self.recovery if self.pattern else RECOVERY_TIMEOUT_S
+        return max(usual, MIN_RECOVERY_TRIES * self.experiment.workload.timeout)
+
+    @property
     def longer(self) -> float:
         """Seconds that the system may need longer than usual, by its own timeouts, its network and its disks."""
         return self.timeouts.extra_recovery_s
@@ -91,7 +102,9 @@ class Plan:
         expect = self.experiment.expect
         if self.pattern is None:
             is_judged = expect.checks or expect.violates or expect.thresholds
-            return tuple(dict.fromkeys([*expect.checks, *expect.violates, *(["answers"] if is_judged else [])]))
+            return tuple(
+                dict.fromkeys([*expect.checks, *expect.violates, *(["answers", "progress"] if is_judged else [])])
+            )
         always = (*self.pattern.checks, "durable-answers", "progress")
         return tuple(dict.fromkeys([*always, *expect.checks, *expect.violates]))
 

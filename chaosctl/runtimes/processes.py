@@ -391,7 +391,7 @@ class Processes:
         return self._left.get(node, 0)
 
     def stderr_edges(self, node: str) -> list[str]:
-        """Return the first and the last line that the node's last incarnation wrote to stderr."""
+        """Return the `edge_lines` of what the node's last incarnation wrote to stderr."""
         return edges_of_log(*self._logs[node]) if node in self._logs else []
 
     def random_seed(self) -> int:

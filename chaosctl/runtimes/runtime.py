@@ -1,5 +1,6 @@
 """What a runtime is: where nodes live, and whose time it is. The conductor (conductor.py) drives either alike."""
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Protocol
@@ -86,7 +87,7 @@ class Runtime(Protocol):
         """Return how many delivered lines the node's last incarnation left unread when it died."""
 
     def stderr_edges(self, node: str) -> list[str]:
-        """Return the first and the last line that the node's last incarnation wrote to stderr; fewer where it did."""
+        """Return the `edge_lines` of what the node's last incarnation wrote to stderr."""
 
     def random_seed(self) -> int:
         """Return the run's seed, from which every stream of randomness is derived by name."""
@@ -102,14 +103,25 @@ EDGE_LETTERS = 200
 """Of a line of a node's stderr so many letters are told."""
 
 
+ERROR_LINE = re.compile(r"(error|exception|panic|panicked|fatal)\b", re.IGNORECASE)
+
+SERVICE_ENDED = "chaosctl: the service ended"
+"""Begins the line that the adapter writes after a service's own last line."""
+
+
 def edge_lines(text: str) -> list[str]:
-    """Return the first and the last line of a text that say something, fewer where there are; long ones cut short."""
-    lines = [line.strip()[:EDGE_LETTERS] for line in text.splitlines() if line.strip()]
-    return lines if len(lines) < 2 else [lines[0], lines[-1]]
+    """Return the first line of a log, the node's own last error line, and the last line. Long ones are cut short."""
+    lines = [line for line in text.splitlines() if line.strip()]
+    own = [line for line in lines if not line.startswith(SERVICE_ENDED)] or lines
+    errors = [line for line in own if ERROR_LINE.search(line) and not line[0].isspace()]  # Stack frames are indented.
+    if own and own[-1].startswith("chaosctl"):
+        errors = own
+    edges = lines if len(lines) < 2 else [lines[0], (errors or own)[-1], lines[-1]]
+    return [line.strip()[:EDGE_LETTERS] for line in edges]
 
 
 def edges_of_log(path: Path, begin: int) -> list[str]:
-    """Return the first and the last line of a log from a place on; nothing where there is no such log."""
+    """Return the `edge_lines` of a log from a place on; nothing where there is no such log."""
     try:
         with path.open("rb") as log:
             log.seek(begin)

@@ -141,7 +141,7 @@ class Simulation:
         return len(self._hosts[node].inbox)
 
     def stderr_edges(self, node: str) -> list[str]:
-        """Return the first and the last line that the node's last incarnation wrote to stderr."""
+        """Return the `edge_lines` of what the node's last incarnation wrote to stderr."""
         return edge_lines("".join(self._machine(node).stderr[self._hosts[node].said_before :]))
 
     def stderr(self, node: str) -> str:

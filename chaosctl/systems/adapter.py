@@ -20,6 +20,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
+from chaosctl.errors import REFUSED
 from chaosctl.node.host import VARIABLE, read_settings
 from chaosctl.node.messages import RUNNER, ErrorCode
 from chaosctl.systems.described import Described, SystemInstructions
@@ -46,6 +47,8 @@ ANSWERS = {"audit": "balances", "acquire": "token", "txn": "txn"}
 
 Body = dict[str, Any]
 
+_ending = threading.Lock()
+
 
 def command() -> tuple[str, ...]:
     """Return the argv that starts the adapter of any node. It finds its instructions beside its data folder."""
@@ -60,7 +63,7 @@ def main() -> None:
     incarnation, has_disk = read_settings(os.environ).incarnation, Path("..", DISK).exists()
     if has_disk and incarnation:
         _restore_power(instructions.start_timeout)
-    service = Requests(instructions) if isinstance(instructions, Instructions) else Described(instructions)
+    service = Requests(instructions) if isinstance(instructions, Instructions) else Described(instructions, _abort)
     if commands := service.commands():
         _wait_for_ports(instructions.ports, instructions.start_timeout)
         for command in commands:
@@ -86,7 +89,7 @@ def _restore_power(timeout: float) -> None:
     try:
         restore_power(Path.cwd(), timeout)
     except OSError as error:
-        _end(f"cannot mount the disk after the power cut: {error}")
+        _abort(f"cannot mount the disk after the power cut: {error}")
 
 
 def _start(command: list[str], environment: dict[str, str]) -> subprocess.Popen[bytes]:
@@ -120,8 +123,8 @@ def _has_listener(ports: list[int]) -> bool:
 def _watch(service: subprocess.Popen[bytes]) -> None:
     """End with the service: the runner notes that this node has exited."""
     status = service.wait()
-    how = f"was killed by signal {-status}" if status < 0 else f"ended with status {status}"
-    _end(f"the service {how}" + ("; it must stay in the foreground" if status == 0 else ""), max(status, 1))
+    how = f"by signal {-status}" if status < 0 else f"with status {status}"
+    _end(f"the service ended {how}" + ("; it must stay in the foreground" if status == 0 else ""), max(status, 1))
 
 
 def _become_ready(service: Requests | Described, timeout: float) -> None:
@@ -146,7 +149,10 @@ def _do(service: Requests | Described, message: Body, answer: Callable[[Body, Bo
         code = ErrorCode.TEMPORARILY_UNAVAILABLE if name in HARMLESS else ErrorCode.CRASH
         answer(message, {"type": "error", "code": int(code), "text": str(doubt)})
     else:
-        answer(message, {"type": f"{name}_ok"} | ({ANSWERS.get(name, "value"): value} if name in ANSWERED else {}))
+        try:
+            answer(message, {"type": f"{name}_ok"} | ({ANSWERS.get(name, "value"): value} if name in ANSWERED else {}))
+        except TypeError as error:
+            _abort(f"{name} of the system description returned a value that is not JSON: {error}")
 
 
 def _answer(send: Callable[[str, Body], None], message: Body, body: Body) -> None:
@@ -165,13 +171,19 @@ def _send(lock: threading.Lock, node: str, dest: str, body: Body) -> None:
             line = line[os.write(1, line) :]
 
 
-def _end(why: str, status: int = 1) -> NoReturn:
+def _abort(why: str) -> NoReturn:
+    """End the whole run without a verdict: the service is not to blame."""
+    _end(why, prefix=REFUSED)
+
+
+def _end(why: str, status: int = 1, prefix: str = "chaosctl: ") -> NoReturn:
     """Say why, and end with everything that the service has started."""
-    sys.stderr.write(f"chaosctl: {why}\n")
-    sys.stderr.flush()
+    _ending.acquire()  # For good: another thread must not report the end of the service that this one kills.
     for pid in descendants(os.getpid()):
         try:
             os.kill(pid, signal.SIGKILL)
         except ProcessLookupError:
             continue
+    sys.stderr.write(f"{prefix}{why}\n")  # After the kills, because the runner reads the last line.
+    sys.stderr.flush()
     os._exit(status)

@@ -1,19 +1,29 @@
 """One node of a described system, as its adapter uses it: a client per thread, and what its exceptions mean."""
 
+import inspect
+import sys
 import threading
 import time
+import traceback
 from collections.abc import Callable
-from typing import Any
+from pathlib import Path
+from typing import Any, NoReturn
 
 import msgspec
 
 from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import ErrorCode
 from chaosctl.systems.requests import Doubtful
-from chaosctl.systems.system import LEADER_EVENTS, Node, Refused, load_system, path_of
+from chaosctl.systems.system import LEADER_EVENTS, OWN_FILE, Node, Refused, load_system, path_of
 
 ENVELOPE = ("type", "msg_id")
 """Fields of a request that are no argument of the operation."""
+
+BUGS = (NameError, ImportError, NotImplementedError, SyntaxError)
+"""Exceptions that no fault causes."""
+
+BUGS_IN_OWN_CODE = (AttributeError, TypeError, LookupError, ArithmeticError)
+"""Drivers raise these on broken connections too, so they count only if the description's own code does."""
 
 LOOK_S = 0.1
 """Seconds between two looks at who leads."""
@@ -32,18 +42,25 @@ class SystemInstructions(msgspec.Struct, tag="system"):
 
 
 class Described:
-    """Does operations by calling the description's methods."""
+    """Does operations by calling the description's methods. `abort` gets a programming error in the user's file."""
 
-    def __init__(self, instructions: SystemInstructions) -> None:
+    def __init__(self, instructions: SystemInstructions, abort: Callable[[str], NoReturn] = sys.exit) -> None:
         system = load_system(instructions.kind)
         options = msgspec.convert(instructions.options, system.Options)
-        self.system = system(instructions.node, options, instructions.timeout)
         self.environment: dict[str, str] = {}
-        self._local = threading.local()
+        self._local, self._abort = threading.local(), abort
+        self._own_file = inspect.getfile(system) if instructions.kind.endswith(OWN_FILE) else None
+        try:
+            self.system = system(instructions.node, options, instructions.timeout)
+        except Exception as error:
+            abort(self._located(error, system.__init__))
 
     def commands(self) -> list[list[str]]:
         """Return the commands that start the node."""
-        return [[path_of(program) or program, *map(str, words)] for program, *words in self.system.start()]
+        try:
+            return [[path_of(program) or program, *map(str, words)] for program, *words in self.system.start()]
+        except Exception as error:
+            self._abort(self._located(error, self.system.start))
 
     def is_ready(self) -> str:
         """Return why the node is not ready; empty where it is."""
@@ -87,7 +104,30 @@ class Described:
                 self._local.client = client
             raise
         except Exception as error:
-            said = f"{type(error).__name__}: {error}"
+            called = self.system.connect if client is None else method
+            said = self._located(error, called)
+            if self._is_bug(error, called):
+                self._abort(said)
             raise (Refused(f"no connection: {said}") if client is None else Doubtful(said)) from error
         self._local.client = client
         return answer
+
+    def _is_bug(self, error: Exception, method: Callable[..., Any]) -> bool:
+        if self._own_file is None:
+            return False
+        if method == self.system.is_ready and isinstance(error, LookupError):  # A starting server may leave fields out.
+            return False
+        # A method with the wrong parameters fails in this file.
+        is_own = traceback.extract_tb(error.__traceback__)[-1].filename in (self._own_file, __file__)
+        return isinstance(error, BUGS) or (is_own and isinstance(error, BUGS_IN_OWN_CODE))
+
+    def _located(self, error: Exception, method: Callable[..., Any]) -> str:
+        """Return an exception as one line, with its place in the user's file."""
+        said = " ".join(f"{type(error).__name__}: {error}".split())
+        if self._own_file is None:
+            return said
+        code = getattr(method, "__code__", None)
+        places = [(code, code.co_firstlineno)] if code else []
+        places += [(frame.f_code, line) for frame, line in traceback.walk_tb(error.__traceback__)]
+        lines = [f":{line}" for place, line in places if place.co_filename == self._own_file]
+        return f"{Path(self._own_file).name}{''.join(lines[-1:])}: {getattr(method, '__name__', 'it')} raised {said}"

@@ -1,13 +1,14 @@
-"""Nothing passes vacuously: why a run proves nothing, whatever its checks say.
+"""Whether a run tested anything: operations succeeded, faults had an effect, and the system worked before them.
 
-A conviction stands in spite of all this; a pass does not.
+A run that did not cannot pass, whatever its checks say. It can still fail.
 """
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from math import ceil
 
 from chaosctl.checkers.check import at
-from chaosctl.history.calls import calls_of
+from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import down_at
 from chaosctl.history.events import events_of, runner_events
 from chaosctl.history.leadership import leading_between
@@ -24,6 +25,11 @@ FROM_THE_START_NS = 20_000_000
 STEADY_SHARE = 0.9
 """So much of what ended in that time must have been ok."""
 
+MIN_TRIES = 10
+"""With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
+
+MAX_ERROR_CHARS = 200
+
 PROBLEMS = {
     "inbox-full": "its inbox overflowed, and messages were dropped that no fault had dropped",
     "no-init-ok": "it did not answer init",
@@ -39,6 +45,7 @@ def reasons_for_unknown(recording: Recording) -> list[str]:
     """
     problems = [*_problems(recording)]
     idle = [*_nothing_finished(recording), *_idle_faults(recording), *_unsteady(recording)]
+    idle = idle or [*_never_succeeded(recording)]
     # A busy machine may be the cause of these. In an interrupted run, the interrupt is the cause of idleness.
     busy = busy_machine(recording) if problems or (idle and recording.complete) else ""
     return [
@@ -49,7 +56,6 @@ def reasons_for_unknown(recording: Recording) -> list[str]:
         *problems,
         *_incomplete(recording),
         *idle,
-        *_unexpected_deaths(recording),
     ]
 
 
@@ -82,10 +88,12 @@ def _not_started(recording: Recording) -> Iterator[str]:
 def _nothing_finished(recording: Recording) -> Iterator[str]:
     load = [row for row in recording.operations if not row.final]
     if not load:
-        hint = " Increase workload.rate or duration." if recording.complete else ""  # Else it was interrupted.
+        rate = ceil(MIN_TRIES * 1e9 / max(recording.declared.load_end_ns, 1))
+        hint = f" Set workload.rate = {rate} or more." if recording.complete else ""  # Else it was interrupted.
         yield f"Clients sent no operation.{hint}"
     elif not any(row.type in ("ok", "fail") for row in load):
-        yield f"No operation finished{_answers_to_nothing(recording)}."
+        astray = _answers_to_nothing(recording)
+        yield f"No operation finished{astray}." + ("" if astray else f" {_longer_timeout(recording)}")
 
 
 def _answers_to_nothing(recording: Recording) -> str:
@@ -103,6 +111,12 @@ def _idle_faults(recording: Recording) -> Iterator[str]:
     rows: dict[str, list[FaultRow]] = defaultdict(list)
     for row in recording.faults:
         rows[row.name or row.kind].append(row)
+    is_idle = any(row.phase == "applied" for row in recording.faults) and not any(
+        row.touched for row in recording.faults
+    )
+    if is_idle and recording.declared.is_service:  # Its nodes may share state where no partition reaches.
+        yield 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
+        return
     for name, of in rows.items():
         if not any(row.phase == "applied" for row in of):
             why = next((row.why for row in of if row.phase == "never" and row.why), "its time did not come")
@@ -137,24 +151,64 @@ def _unsteady(recording: Recording) -> Iterator[str]:
         return
     served = min((row.time for row in recording.operations if row.type == "ok"), default=0)
     window = (max(first.time - STEADY_NS, min(served, first.time - 1)), first.time - 1)
-    ended = [
-        call.outcome
-        for call in calls_of(recording)
-        if call.completed and window[0] <= call.completed.time <= window[1] and call.error not in OWN_RULES
-    ]
+    earlier = [call for call in calls_of(recording) if call.invoked.time < first.time]
+    finished = _without_followers([call for call in earlier if call.completed and call.ended_ns < first.time])
+    ended = [call for call in finished if call.ended_ns >= window[0] and call.error not in OWN_RULES]
+    failed = [call for call in ended if call.outcome != "ok"]
     is_aimed = any(row.phase == "armed" and row.occurrence == first.occurrence for row in recording.faults)
-    if (first.time <= FROM_THE_START_NS or is_aimed) and "ok" not in ended:
+    if (first.time <= FROM_THE_START_NS or is_aimed) and len(failed) == len(ended):
         yield from _never_worked(recording)
         return
     before = f"in the 500 ms before the first fault {at(first.time)}"
-    oks = ended.count("ok")
-    if not ended:
-        yield f"No operation finished {before}."
+    later = f'Start the faults later, such as at = "{ceil(max(2 * first.time, served) / 1e9) + 1}s".'
+    oks = len(ended) - len(failed)
+    if not ended:  # At a low rate, nothing may have been due.
+        if any(
+            call.invoked.time < first.time - STEADY_NS and call.outcome != "ok" and call.ended_ns >= first.time
+            for call in earlier
+        ):
+            yield f"No operation finished {before}. {later}"
     elif oks < STEADY_SHARE * len(ended):
-        yield f"Only {oks} of {len(ended)} operations succeeded {before}."
+        advice = _longer_timeout(recording) if failed[-1].error == "net-timeout" else later
+        yield f"Only {oks} of {len(ended)} operations succeeded {before} ({_failure(failed[-1])}). {advice}"
     has_leader = recording.declared.leader_event is None or any(leading_between(recording, *window))
     if not has_leader:
-        yield f"No node led {before}."
+        yield f"No node led {before}. {later}"
+
+
+def _without_followers(calls: list[Call]) -> list[Call]:
+    """Leave out the operations that a node always refused while another node served them."""
+    served = {(call.invoked.node, call.invoked.f) for call in calls if call.outcome == "ok"}
+    names = {f for _, f in served}
+    return [
+        call
+        for call in calls
+        if (call.invoked.node, call.invoked.f) in served or call.invoked.f not in names or call.error == "net-timeout"
+    ]
+
+
+def _never_succeeded(recording: Recording) -> Iterator[str]:
+    """Yield the operations that clients sent in vain every time. No check has seen them work."""
+    calls = calls_of(recording)
+    for f in sorted({call.invoked.f for call in calls} - {call.invoked.f for call in calls if call.outcome == "ok"}):
+        tries = calls_of(recording, f)
+        if len(tries) < MIN_TRIES and recording.declared.pattern:  # A script may send only what a fault must hit.
+            continue
+        advice = f"Repair {f}, or leave it out in workload.options (chaosctl test: --without {f})."
+        if tries[0].error == "net-timeout":
+            advice = _longer_timeout(recording)
+        if len(tries) < MIN_TRIES and tries[0].error != "not-supported":
+            advice = f'Set duration = "{ceil(recording.declared.load_end_ns / 1e9 * 2 * MIN_TRIES / len(tries))}s".'
+        yield f"No {f} succeeded, of {len(tries)} sent ({_failure(tries[0])}). {advice}"
+
+
+def _failure(call: Call) -> str:
+    error = ": ".join(str(part) for part in call.last.error or ["no answer"] if part)
+    return f"{call.invoked.f} through {call.last.node}: {error[:MAX_ERROR_CHARS]}"
+
+
+def _longer_timeout(recording: Recording) -> str:
+    return f'If answers take longer, set workload.timeout = "{5 * recording.declared.timeout:g}s".'
 
 
 def _never_worked(recording: Recording) -> Iterator[str]:
@@ -180,22 +234,6 @@ def _past_network(recording: Recording) -> Iterator[str]:
     """Yield which nodes of a service had connections that no partition could separate."""
     first = {event.node: event for event in reversed(runner_events(recording, "past-network"))}
     yield from (str(event.fields["why"]) for _, event in sorted(first.items()))
-
-
-def _unexpected_deaths(recording: Recording) -> Iterator[str]:
-    """Yield who died by itself, and how often; who may do so must have answered init before."""
-    ready = {(event.node, event.fields.get("incarnation")) for event in runner_events(recording, "ready")}
-    deaths: dict[str, list[Event]] = defaultdict(list)
-    for event in runner_events(recording, "exited"):
-        was_ready = (event.node, event.fields.get("incarnation")) in ready
-        is_explained = event.fields.get("expected") is not False or "bug" in event.fields
-        if not is_explained and not (was_ready and recording.declared.tolerates_exits):
-            deaths[event.node].append(event)
-    for node, (first, *further) in deaths.items():
-        often = f" {len(further) + 1} times, first" if further else ""
-        started = "" if (node, first.fields.get("incarnation")) in ready else ", before it answered init"
-        status = f"with status {first.fields.get('status')}"
-        yield f"{node} exited on its own{often} {at(first.time)} {status}{started}."
 
 
 def _problems(recording: Recording) -> Iterator[str]:

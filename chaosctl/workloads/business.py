@@ -43,6 +43,7 @@ class Account(workload.Workload):
     Options = AccountOptions
     operations: ClassVar[tuple[str, ...]] = ("deposit", "withdraw", "balance", "statement")
     refusals: ClassVar[dict[str, tuple[str, ...]]] = {"withdraw": workload.BUSINESS_REFUSAL}
+    exhaustible: ClassVar[frozenset[str]] = frozenset({"withdraw"})
     idempotent: ClassVar[frozenset[str]] = frozenset({"balance", "statement"})
 
     def __init__(self, options: AccountOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
@@ -224,6 +225,7 @@ class OrderWorkload(workload.Workload):
     Options = OrderOptions
     operations: ClassVar[tuple[str, ...]] = ("buy", "audit")
     refusals: ClassVar[dict[str, tuple[str, ...]]] = {"buy": workload.BUSINESS_REFUSAL}
+    exhaustible: ClassVar[frozenset[str]] = frozenset({"buy"})
     idempotent: ClassVar[frozenset[str]] = frozenset({"audit"})
 
     def __init__(self, options: OrderOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
@@ -294,6 +296,7 @@ class Shop(workload.Workload):
     Options = ShopOptions
     operations: ClassVar[tuple[str, ...]] = ("browse", "order", "track", *AUDITS)
     refusals: ClassVar[dict[str, tuple[str, ...]]] = {"order": workload.BUSINESS_REFUSAL}
+    exhaustible: ClassVar[frozenset[str]] = frozenset({"order"})
     idempotent: ClassVar[frozenset[str]] = frozenset({"browse", "track", *AUDITS})
 
     def __init__(self, options: ShopOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:

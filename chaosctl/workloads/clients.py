@@ -27,9 +27,6 @@ from chaosctl.workloads.arrivals import arrivals
 from chaosctl.workloads.replies import outcome_of, outcome_without_reply
 from chaosctl.workloads.workload import Invocation, Outcome, Workload
 
-FINAL_TRIES = 5
-"""How often a final read is sent if it is refused or lost."""
-
 RETRY_PAUSE_NS = 5_000_000
 """A client that is refused without a hint waits this long before it tries the next node."""
 
@@ -76,7 +73,6 @@ class Client(msgspec.Struct, eq=False):
     invocation: Invocation | None = None
     timer: Any = None
     deadline_ns: int = 0
-    tries_left: int = 0
     is_refused: bool = False
     """Whether its request reached only a node that was down, and so cannot take effect."""
 
@@ -98,10 +94,11 @@ class Pool(msgspec.Struct):
 
 
 class Tally(msgspec.Struct):
-    """Counts of the operations so far, without final reads. `lagged` are those later than MAX_LAG_NS."""
+    """Counts of the operations so far. Only `final_answers` has final reads. `lagged` were later than MAX_LAG_NS."""
 
     invoked: int = 0
     answered: int = 0
+    final_answers: int = 0
     lagged: int = 0
     max_lag_ns: int = 0
     outcomes: dict[str, int] = msgspec.field(default_factory=lambda: {"ok": 0, "fail": 0, "info": 0})
@@ -112,6 +109,9 @@ class Clients:
 
     def __init__(self, table: WorkloadTable, workload: Workload, nodes: tuple[str, ...], wire: Wire, seed: int) -> None:
         self.tally = Tally()
+        self.unanswered_finals: list[Invocation] = []
+        self.on_outcome: Callable[[Invocation, str, int, Operation], None] = lambda *_: None
+        """Called with each operation that was sent, the node that was asked first, when, and how it ended."""
         self._table, self._workload, self._nodes, self._wire = table, workload, nodes, wire
         self._seed, self._random = seed, stream(seed, "workload")
         self._timeout_ns = round(table.timeout * 1e9)
@@ -120,7 +120,7 @@ class Clients:
         self._pools = {node: Pool() for node in nodes}
         self._clients: list[Client] = []
         self._by_id: dict[str, Client] = {}  # Former names too: late answers are still addressed to them.
-        self._finals: deque[tuple[Invocation, int]] = deque()
+        self._finals: deque[Invocation] = deque()
         self._last_reply_ns: defaultdict[str, int] = defaultdict(int)
         self._silent: set[str] = set()  # Nodes that have answered nothing for a whole timeout.
         self._regular = max(table.client_count(len(nodes)), len(nodes))
@@ -151,9 +151,17 @@ class Clients:
         """Let no further operation become due. Those under way may still end."""
         self._is_loading = False
 
-    def begin_final(self) -> None:
-        """Send the final reads, one after another on each client of the experiment file."""
-        self._finals.extend((invocation, FINAL_TRIES) for invocation in self._workload.final())
+    def probe(self, invocation: Invocation, node: str) -> None:
+        """Send one operation now, from a client of this node."""
+        self._submit(Due(invocation, self._wire.now_ns()), node if node in self._pools else self._nodes[0])
+
+    def send_finals(self, reads: list[Invocation]) -> None:
+        """Send final reads once, one after another on each client of the experiment file.
+
+        Those without an answer end in `unanswered_finals`. After one of them, the rest for that node go there unsent.
+        """
+        self.unanswered_finals = []
+        self._finals.extend(reads)
         for client in self._clients[: self._regular]:
             if self._finals and client.invocation is None:
                 self._pools[client.home].idle.remove(client)
@@ -276,8 +284,7 @@ class Clients:
         if pool.backlog:
             self._invoke(client, pool.backlog.popleft())
         elif self._finals:
-            final, client.tries_left = self._finals.popleft()
-            self._invoke(client, Due(final, now_ns))
+            self._invoke(client, Due(self._finals.popleft(), now_ns))
         elif is_closed_loop and (invocation := self._workload.next(client.number, self._random)):
             self._invoke(client, Due(invocation, now_ns))
         elif client.number < self._regular:
@@ -335,8 +342,10 @@ class Clients:
             self._complete(client, outcome_without_reply(self._workload, client.invocation, error))
 
     def _complete(self, client: Client, outcome: Outcome) -> None:
+        assert client.invocation is not None, "only an operation under way can end"
         client.timer.cancel()
-        self._record_outcome(client, outcome)
+        asked, sent_ns = client.invocation.node or client.home, client.deadline_ns - self._timeout_ns
+        self.on_outcome(client.invocation, asked, sent_ns, self._record_outcome(client, outcome))
         client.invocation = None
         client.msg_id += 1  # A late reply to this operation must not match the next one.
         if outcome.type == "info":
@@ -355,7 +364,7 @@ class Clients:
         row.waited = row.time - due.time_ns
         self._wire.operation(row)
 
-    def _record_outcome(self, client: Client, outcome: Outcome) -> None:
+    def _record_outcome(self, client: Client, outcome: Outcome) -> Operation:
         """Record how an operation ended, and queue the final reads that follow from it."""
         invocation = client.invocation
         assert invocation is not None, "only an operation under way can end"
@@ -367,10 +376,19 @@ class Clients:
         if not invocation.final:
             self.tally.answered += row.is_answer
             self.tally.outcomes[outcome.type] += 1
-        elif outcome.type != "ok" and client.tries_left > 1:
-            self._finals.append((invocation, client.tries_left - 1))
+        elif outcome.type == "ok" or (row.refused and row.f in self._workload.exclusive):
+            self.tally.final_answers += 1
+        else:
+            self._postpone(invocation)
         if following is not None:
-            self._finals.append((following, FINAL_TRIES))
+            self._finals.append(following)
+        return row
+
+    def _postpone(self, failed: Invocation) -> None:
+        """Put a node's final reads aside, the failed one last so that it cannot block the others."""
+        unsent = [read for read in self._finals if read.node and read.node == failed.node]
+        self._finals = deque(read for read in self._finals if not read.node or read.node != failed.node)
+        self.unanswered_finals += [*unsent, failed]
 
     def _row(self, client: Client, kind: str, value: Any, error: list[Any] | None = None) -> Operation:
         assert client.invocation is not None, "a row belongs to an operation"

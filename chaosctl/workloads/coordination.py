@@ -29,6 +29,7 @@ class Lock(workload.Workload):
     Options = LockOptions
     operations: ClassVar[tuple[str, ...]] = ("acquire", "release")
     refusals: ClassVar[dict[str, tuple[str, ...]]] = dict.fromkeys(operations, workload.CONDITION_FAILED)
+    exclusive: ClassVar[frozenset[str]] = frozenset(operations)
 
     def __init__(self, options: LockOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
         super().__init__(options, nodes, placement)

@@ -283,6 +283,10 @@ class _Txn(workload.Workload):
             Invocation("txn", [["r", key, None] for key in self._keys], node=node, final=True) for node in self.nodes
         ]
 
+    def kind_of(self, invocation: Invocation) -> str:
+        """Tell read-only transactions apart: they do not show that writes work."""
+        return "read-only txn" if all(part[0] == "r" for part in invocation.value) else "txn"
+
     def _part(self, random: Random) -> list[Any]:
         place = random.randrange(len(self._keys))
         key = self._keys[place]

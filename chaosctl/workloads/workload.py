@@ -75,6 +75,10 @@ class Workload:
     ambiguous: ClassVar[frozenset[str]] = frozenset()
     """Operations whose effect no later read can identify. Each one without an answer weakens the checks, so clients
     send only one at a time to a node that has stopped answering."""
+    exhaustible: ClassVar[frozenset[str]] = frozenset()
+    """Operations that a healthy system may refuse for ever, because money or stock is used up."""
+    exclusive: ClassVar[frozenset[str]] = frozenset()
+    """Operations on something that one client holds. A refusal is their last word, and may be due to a lost answer."""
 
     def __init__(self, options: Any, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
         self.options = options
@@ -106,6 +110,10 @@ class Workload:
 
     settle: ClassVar[float] = 0.0
     """Seconds without load before the final reads, where neither the file nor the pattern says."""
+
+    def kind_of(self, invocation: Invocation) -> str:
+        """Return the name under which an operation must work again after a fault."""
+        return invocation.f
 
     def greeting(self, node: str) -> dict[str, Any] | None:  # noqa: ARG002 - most have nothing to say.
         """Return a message body, without msg_id, that a node must answer after each start, before any operation."""

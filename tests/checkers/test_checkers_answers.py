@@ -50,19 +50,19 @@ def test_a_node_that_stops_answering_without_a_fault_fails_and_is_named():
         (lambda: Asked().ask(1000).ask(2000, answered_after_ms=5), "fail"),  # It left some out, and goes on.
         (Asked, "unknown"),  # No node read anything.
         (lambda: Asked().ask(1000, 2).ask(2000, answered_after_ms=5), "pass"),  # Too few to tell.
-        (lambda: Asked().ask(1000, 2), "unknown"),  # The last ones.
+        (lambda: Asked().ask(1000, 2), "pass"),  # Whether it has stopped for good is for `progress`.
         (lambda: Asked().ask(1000, answered_after_ms=15_000), "pass"),  # Slow
         (
             lambda: Asked().ask(0, answered_after_ms=9000).ask(5000).ask(6000, answered_after_ms=1),
             "pass",
         ),  # is not silent.
-        (lambda: Asked().log(0, "dropped", "loss", process="n1", dest="n2").ask(1000, 9), "unknown"),
+        (lambda: Asked().log(0, "dropped", "loss", process="n1", dest="n2").ask(1000, 9), "pass"),
         (lambda: Asked().fault(900, 1500).ask(1000).ask(9000, answered_after_ms=5), "pass"),  # The fault may be why,
-        (lambda: Asked().fault(900, 1500).ask(2000), "unknown"),  # but it never recovered,
-        (lambda: Asked().fault(900, 1500).ask(9000), "fail"),  # or had long done so.
+        (lambda: Asked().fault(900, 1500).ask(2000), "pass"),  # also afterwards,
+        (lambda: Asked().fault(900, 1500).ask(9000), "fail"),  # but not for long.
         (lambda: Asked().events("@1500 !n2 exited; @1600 !n2 ready").ask(1000), "pass"),  # It died of them.
         (lambda: Asked().events("@1500 !n2 exited").ask(1000), "pass"),
-        (lambda: Asked().events("@1500 !n1 exited").ask(1000), "unknown"),  # It may wait for n1.
+        (lambda: Asked().events("@1500 !n1 exited").ask(1000), "pass"),  # It may wait for n1.
     ],
 )
 def test_silence_proves_only_what_no_fault_explains(story, expected):
@@ -86,11 +86,6 @@ def test_answers_to_nothing_are_named_as_the_cause_of_silence():
     why = "n2 sent answers whose in_reply_to is not the msg_id of a request."
     judgement = judge_check("answers", story.recording())
     assert (judgement.valid, judgement.why) == ("fail", why)
-
-
-def test_what_nodes_do_not_support_is_said():
-    story = Asked().ask(0, answered_after_ms=5).call("cas", 5, 6, "fail:not-supported")
-    assert judge_check("answers", story.recording()).why == "Every node answered, but does not support cas."
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ def test_your_own_nodes_may_have_nothing_to_say_across_a_partition(pattern, prov
             lambda: _served(bad_from_ms=800).fault(1000, 2000),
             "Only 6 of 10 operations succeeded in the 500 ms",
         ),
-        (lambda: _served(until_ms=400).fault(1000, 2000), "No operation finished in the 500 ms"),
+        (lambda: _served(until_ms=400).call("propose", 400, None).fault(1000, 2000), "No operation finished in the 500 ms"),
         (lambda: _served().fault(1000, 2000, touched=0), '"split" had no effect'),
         (lambda: _served().fault(1000, None), '"split" had no effect'),  # not known to have touched anything
         (
@@ -60,14 +60,8 @@ def test_your_own_nodes_may_have_nothing_to_say_across_a_partition(pattern, prov
             '"crash" did not start: its trigger never fired',
         ),
         (lambda: _served().fault_row("armed", name="crash"), '"crash" did not start'),
-        (
-            lambda: _served().events("@700 !n2 exited expected=false status=1"),
-            "n2 exited on its own at 0.700 s with status 1",
-        ),
-        (
-            lambda: _served().events("@-0.4 !n2 exited expected=false status=1"),
-            "n2 exited on its own during the start with status 1",
-        ),
+        (lambda: _served().call("cas", 0, 9, "fail:not-supported"), "No cas succeeded, of 1 sent"),
+        (lambda: _served(is_service=True).fault(1000, 2000, cuts=[["n1", "n2"]], touched=0), 'kind = "crash"'),
         (lambda: _served().events("@700 !n2 inbox-full"), "n2: its inbox overflowed"),
         (lambda: _served().events("@700 !n2 no-init-ok"), "n2: it did not answer init"),
     ],
@@ -146,27 +140,21 @@ def test_a_fault_from_the_start_asks_that_the_system_worked_at_some_time():
 def test_a_fault_aimed_at_an_early_point_asks_that_the_system_worked_at_some_time():
     story = _served(from_ms=100).fault_row("armed", occurrence=0).fault(30, 2000, occurrence=0)
     assert reasons_for_unknown(story.recording()) == []
-    assert reasons_for_unknown(_served(from_ms=100).fault(30, 2000).recording()) != []  # not so by the clock
 
 
 def test_a_fault_that_comes_again_is_idle_only_if_it_always_was():
     assert reasons_for_unknown(_served().fault(1000, 1100, touched=0).fault(1200, 1300).recording()) == []
 
 
-def test_deaths_by_faults_and_tolerated_ones_are_no_accidents():
-    assert reasons_for_unknown(_served().events("@700 !n2 exited expected=true").recording()) == []
-    story = _served(tolerates_exits=True).events(
-        "@0 !n2 ready incarnation=0; @700 !n2 exited expected=false incarnation=0"
-    )
-    assert reasons_for_unknown(story.recording()) == []
+def test_a_low_rate_may_leave_the_time_before_a_fault_empty():
+    assert reasons_for_unknown(_served(until_ms=400).fault(1000, 2000).recording()) == []
 
 
-def test_who_may_end_by_itself_must_have_answered_init_before():
-    ends = (
-        "@700 !n2 exited expected=false incarnation=0 status=1; @800 !n2 exited expected=false incarnation=1 status=1"
-    )
-    [reason] = reasons_for_unknown(_served(tolerates_exits=True).events(ends).recording())
-    assert reason.startswith("n2 exited on its own 2 times, first at 0.700 s with status 1, before it answered init")
+def test_followers_may_refuse_what_the_leader_serves():
+    story = _served()
+    for begin in range(0, 1000, 50):
+        story.call("propose", begin, begin + 10, "fail:temporarily-unavailable", node="n2")
+    assert reasons_for_unknown(story.fault(1000, 2000).recording()) == []
 
 
 @pytest.mark.parametrize(

@@ -102,9 +102,10 @@ def test_a_wrong_answer_is_convicted(run_nodes):
     assert (run.verdict, run.violated) == ("fail", {"echo"})
 
 
-def test_a_node_that_exits_by_itself_leaves_nothing_proven_and_is_named(run_nodes):
+def test_a_node_that_exits_by_itself_fails_with_its_last_error(run_nodes):
     run = run_nodes("die", "n2")
-    assert run.verdict == "unknown"
+    assert run.verdict == "fail"
+    assert "on fire" in run.why
     assert "n2 exited on its own" in run.why
     assert "status 7" in run.why
     assert counted(run) == {"n2": {"died": 1}}
@@ -112,12 +113,12 @@ def test_a_node_that_exits_by_itself_leaves_nothing_proven_and_is_named(run_node
     assert (run.finished.folder / "nodes" / "n2" / "stderr.log").read_text() == "the disk is \x1b[5mon fire\n"
 
 
-def test_a_node_that_hangs_is_named_with_how_many_operations_it_left_without_an_answer(run_nodes):
+def test_a_node_that_hangs_without_any_fault_is_named(run_nodes):
     run = run_nodes("hang", "n2", duration="1500ms")
     assert run.outcomes("echo").count("ok") > 5  # n1 was served on.
     assert counted(run) == {}  # It said nothing wrong.
-    assert run.verdict == "unknown"
-    assert "answers: n2 never answered the last" in run.why
+    assert run.verdict != "pass"
+    assert "progress: n2 did not serve echo, although chaosctl waited" in run.why
 
 
 def test_verbose_shows_what_nodes_write_to_stderr_while_the_run_goes_on(program):
@@ -133,7 +134,7 @@ def test_verbose_shows_what_nodes_write_to_stderr_while_the_run_goes_on(program)
 def test_an_unfinished_last_line_is_a_problem(run_nodes):
     run = run_nodes("half-line", "n1")
     assert problem_events(run, "unfinished-line") == [("n1", '{"src": "n1", "de')]
-    assert run.verdict == "unknown"
+    assert run.verdict == "fail"  # It has exited.
 
 
 def test_a_node_that_may_exit_is_started_again_and_goes_on_serving(run_nodes):
@@ -163,8 +164,8 @@ def test_a_run_goes_on_without_a_node_that_ends_at_once_and_names_it_with_what_i
     run = run_nodes("die-at-init", "n2")
     assert counted(run) == {"n2": {"died": 1}}
     assert answering(run) == {"n1"}
-    assert run.verdict == "unknown"
-    assert "with status 7, before it answered init" in run.why
+    assert run.verdict == "fail"
+    assert "n2 could not start: it exited" in run.why
     assert "(exit status 7); its stderr begins with 'the disk is \\x1b[5mon fire'" in told(run)
 
 
@@ -172,8 +173,8 @@ def test_a_run_goes_on_without_a_node_that_is_started_again_and_never_answers_in
     run = run_nodes("die-at-init", "n2", on_exit="restart")
     assert counted(run)["n2"]["died"] > 1
     assert answering(run) == {"n1"}
-    assert run.verdict == "unknown"
-    assert "times, first during the start with status 7" in run.why
+    assert run.verdict == "fail"
+    assert "during the start with status 7" in run.why
 
 
 def test_a_run_goes_on_without_a_node_that_does_not_answer_init_within_the_limit(run_nodes, monkeypatch):
@@ -206,23 +207,23 @@ CRASH = '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "600ms"\nrestart_after 
 @pytest.mark.parametrize(
     ("habit", "problems", "why"),
     [
-        ("die-at-restart", {"died": 1}, "with status 7, before it answered init"),
-        ("silent-at-restart", {"no-init-ok": 1}, "no answer within 3 s"),
+        ("die-at-restart", {"died": 1}, "n2 could not start again"),
+        ("silent-at-restart", {"no-init-ok": 1}, "n2 did not serve echo"),
         pytest.param(
             "die-and-hang-at-restart",
             {"died": 1, "no-init-ok": 1},
-            "no answer within 3 s",
+            "n2 exited on its own",
             marks=pytest.mark.conformance,
         ),
     ],
 )
-def test_a_node_that_does_not_come_back_after_a_crash_leaves_nothing_proven(
+def test_a_node_that_does_not_come_back_after_a_crash_fails(
     run_nodes, monkeypatch, habit, problems, why
 ):
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", 3_000_000_000)  # As above.
     run = run_nodes(habit, "n2", duration="1800ms", more=CRASH)
     assert counted(run) == {"n2": problems}
-    assert run.verdict == "unknown"
+    assert run.verdict == "fail"
     assert why in run.why
 
 

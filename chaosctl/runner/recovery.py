@@ -1,0 +1,247 @@
+"""Waiting for a system to serve again, by asking it until it does or `recovery_timeout` is over.
+
+A system has recovered when every node answers each kind of operation that it answered before, and each kind that
+succeeded before succeeds again. Usually the load has shown that, and there is no wait. Otherwise clients send probes:
+operations of the workload, to the nodes that have not shown it yet.
+
+Some systems serve an operation only at their leader. There the other nodes may refuse it, a former leader too.
+"""
+
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterator
+from random import Random
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from chaosctl.history.records import NOT_SENT, Operation, Unserved
+from chaosctl.workloads.clients import Clients
+from chaosctl.workloads.workload import Invocation, Outcome, Workload
+
+MIN_ANSWERS = 2
+"""One answer may be luck."""
+
+MAX_REFUSALS = 5
+"""After this many refusals in a row, such as conflicts, an operation must show again that it can succeed."""
+
+MAX_DRAWS, MAX_MISSED_ROUNDS = 100, 10
+"""The workload chooses its operations at random. A kind that it does not choose in so many tries cannot be probed."""
+
+MIN_PAUSE_NS, MAX_PAUSE_NS = 10_000_000, 250_000_000
+
+SILENCE = frozenset({"net-timeout", "connection-refused", "connection-broken"})
+PERMANENT = frozenset({"not-supported", "malformed"})
+"""Errors that no repetition cures."""
+
+
+class Route(NamedTuple):
+    """One kind of operation (`Workload.kind_of`) through one node."""
+
+    node: str
+    kind: str
+
+
+class RouteState(msgspec.Struct):
+    """What clients have seen of a route."""
+
+    answers: int = 0
+    """Since the last fault, and since the last failure of the load."""
+    failure: Operation | None = None
+    """The last operation, if it got no answer."""
+    has_served: bool = False
+    served_before_faults: bool = False
+    failed_before_faults: bool = False
+    is_loaded: bool = False
+    """Whether more than final reads took it."""
+    missed_rounds: int = 0
+
+    @property
+    def error(self) -> str:
+        """The name of the last operation's error; empty if it was answered."""
+        return str(self.failure.error[0]) if self.failure and self.failure.error else ""
+
+
+class Health:
+    """Follows which nodes serve which operations. `all_serve`: every node is known to serve all of them."""
+
+    def __init__(self, workload: Workload, *, all_serve: bool) -> None:
+        self.routes: defaultdict[Route, RouteState] = defaultdict(RouteState)
+        self.is_probing = False
+        self._workload, self._all_serve = workload, all_serve
+        self._fault_ns: int | None = None
+        self._refusals: dict[str, int] = {}  # In a row, of each kind that has ever succeeded.
+        self._last_refusal: dict[str, Operation] = {}
+        self._last_server: dict[str, str] = {}
+        self._shared: set[str] = set()  # Kinds that two nodes served at the same time, before any fault.
+
+    def saw_fault(self, time_ns: int) -> None:
+        """Note that a fault began or ended: earlier answers no longer show that the system serves."""
+        self._fault_ns = time_ns
+        self._refusals = dict.fromkeys(self._refusals, MAX_REFUSALS)
+        for state in self.routes.values():
+            state.answers = state.missed_rounds = 0
+
+    def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
+        """Note how an operation ended that a client first sent to this node."""
+        kind = self._workload.kind_of(invocation)
+        state, is_answer = self.routes[Route(node, kind)], row.is_answer
+        if self._fault_ns is None and is_answer:
+            if state.answers and self._last_server[kind] != node:
+                self._shared.add(kind)
+            self._last_server[kind], state.served_before_faults = node, True
+        elif self._fault_ns is None:
+            state.failed_before_faults = True
+        state.has_served |= is_answer
+        state.is_loaded |= not row.final
+        if self._fault_ns is not None and sent_ns < self._fault_ns:
+            return
+        state.failure, state.missed_rounds = None if is_answer else row, 0
+        if is_answer:
+            state.answers += 1
+        elif not self.is_probing:  # A network that always loses messages must not keep the probes going.
+            state.answers = 0
+        if row.type == "ok" and row.f not in self._workload.exhaustible:
+            self._refusals[kind] = 0
+        elif row.refused and kind in self._refusals:
+            self._refusals[kind] += 1
+            self._last_refusal[kind] = row
+
+    def unproven(self) -> list[Route]:
+        """Return the routes that must serve and have not shown it."""
+        return [
+            route
+            for route, state in self.routes.items()
+            if (state.answers < MIN_ANSWERS or self.is_only_refused(route.kind))
+            and state.is_loaded
+            and state.missed_rounds < MAX_MISSED_ROUNDS
+            and self.must_serve(route)
+        ]
+
+    def is_only_refused(self, kind: str) -> bool:
+        """Return whether a kind of operation used to succeed, and has not done so lately."""
+        return self._refusals.get(kind, 0) >= MAX_REFUSALS
+
+    def must_serve(self, route: Route) -> bool:
+        """Return whether the run shows that a healthy system serves this route."""
+        if self._all_serve:
+            return True
+        state = self.routes[route]
+        if not state.has_served and state.failed_before_faults:
+            return False
+        return any(peer.has_served for peer in self._of_kind(route.kind).values()) and not self._other_leader(route)
+
+    def redirect(self, route: Route) -> str | None:
+        """Return the leader to ask instead, if nodes refused this kind of operation even before any fault."""
+        peers = self._of_kind(route.kind).values()
+        has_followers = any(peer.failed_before_faults and not peer.served_before_faults for peer in peers)
+        return self._other_leader(route) if has_followers and not self._all_serve else None
+
+    def unserved(self, route: Route) -> Unserved | None:
+        """Return how a route fails; None if nothing was seen to fail."""
+        row = self.routes[route].failure
+        if row is None and self.is_only_refused(route.kind):
+            row = self._last_refusal.get(route.kind)
+        if row is None:
+            return None
+        may_refuse = row.refused and row.f in self._workload.exclusive
+        error = ": ".join(str(part) for part in row.error or () if part)
+        return Unserved(route.node, route.kind, error, row.final, is_required=self.must_serve(route) and not may_refuse)
+
+    def _other_leader(self, route: Route) -> str | None:
+        """Return the one node that serves what this node refuses, unless several nodes used to serve it."""
+        peers, error = self._of_kind(route.kind), self.routes[route].error
+        served = sum(peer.served_before_faults for peer in peers.values())
+        all_served = served > 1 and not any(peer.failed_before_faults for peer in peers.values())
+        if not error or error in SILENCE or all_served or route.kind in self._shared:
+            return None
+        serving = [node for node, peer in peers.items() if peer.answers and peer.failure is None]
+        return serving[0] if len(serving) == 1 else None
+
+    def _of_kind(self, kind: str) -> dict[str, RouteState]:
+        return {route.node: state for route, state in self.routes.items() if route.kind == kind}
+
+
+class Recovery(msgspec.Struct, frozen=True):
+    """The ways to wait. Each needs the load to be stopped, and returns what was not served within `timeout_ns`."""
+
+    health: Health
+    clients: Clients
+    workload: Workload
+    random: Random
+    now_ns: Callable[[], int]
+    pause: Callable[[int], Awaitable[None]]
+    """Sleeps for so many ns, and then until all operations have ended."""
+
+    async def wait(self, timeout_ns: int) -> list[Unserved]:
+        """Wait until the system serves everything again. The probes change its data."""
+        return await self._probe(self.health.unproven, timeout_ns, may_write=True)
+
+    async def wait_for_reads(self, timeout_ns: int) -> list[Unserved]:
+        """Wait until the reads that fail are served again. No probe can overwrite or repair lost data."""
+
+        def failing() -> list[Route]:
+            reads = (route for route in self.health.unproven() if route.kind in self.workload.idempotent)
+            return [route for route in reads if self.health.routes[route].failure]
+
+        return await self._probe(failing, timeout_ns, may_write=False)
+
+    async def read_finally(self, timeout_ns: int) -> list[Unserved]:
+        """Repeat the final reads until all are answered. Each answer starts the timeout again."""
+        left, pauses = self.workload.final(), _pauses()
+        deadline_ns = self.now_ns() + timeout_ns
+        while left:
+            answered = self.clients.tally.final_answers
+            self.clients.send_finals([self._redirected(read) for read in left])
+            await self.pause(next(pauses))
+            left = self.clients.unanswered_finals
+            if self.clients.tally.final_answers > answered:
+                deadline_ns, pauses = self.now_ns() + timeout_ns, _pauses()
+            elif self.now_ns() >= deadline_ns or all(self._is_hopeless(read) for read in left):
+                break
+        routes = sorted({self._route(read) for read in left if read.f not in self.workload.exclusive})
+        return self._unserved(routes) or [Unserved(*route, "refused", is_final=True) for route in routes]
+
+    async def _probe(self, routes: Callable[[], list[Route]], timeout_ns: int, *, may_write: bool) -> list[Unserved]:
+        deadline_ns, pauses = self.now_ns() + timeout_ns, _pauses()
+        self.health.is_probing = True
+        while (left := routes()) and self.now_ns() < deadline_ns:
+            self.random.shuffle(left)
+            for route in left:
+                self._send_probe(route, may_write=may_write)
+            await self.pause(next(pauses))
+        self.health.is_probing = False
+        return self._unserved(left)
+
+    def _send_probe(self, route: Route, *, may_write: bool) -> None:
+        """Send an operation on this route. One may depend on another: a release on an acquire, a cas on a read."""
+        is_refused = self.health.is_only_refused(route.kind)
+        takes_any = may_write and is_refused and self.random.random() < 1 / 4
+        self.health.routes[route].missed_rounds += not takes_any
+        for draws_left in reversed(range(1 if takes_any else MAX_DRAWS)):
+            probe = self.workload.next(0, self.random)
+            if probe is None:
+                return
+            if (probe.node or route.node, self.workload.kind_of(probe)) == route or (may_write and not draws_left):
+                self.clients.probe(probe, route.node)
+                return
+            self.workload.ended(probe, Outcome("fail", error=[NOT_SENT]))
+
+    def _route(self, invocation: Invocation) -> Route:
+        return Route(invocation.node or "", self.workload.kind_of(invocation))
+
+    def _redirected(self, read: Invocation) -> Invocation:
+        return replace(read, node=self.health.redirect(self._route(read)) or read.node)
+
+    def _is_hopeless(self, read: Invocation) -> bool:
+        return self.health.routes[self._route(read)].error in PERMANENT
+
+    def _unserved(self, routes: list[Route]) -> list[Unserved]:
+        return [found for route in sorted(routes) if (found := self.health.unserved(route))]
+
+
+def _pauses() -> Iterator[int]:
+    pause_ns = MIN_PAUSE_NS
+    while True:
+        yield pause_ns
+        pause_ns = min(2 * pause_ns, MAX_PAUSE_NS)
