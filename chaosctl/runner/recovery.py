@@ -118,6 +118,14 @@ class Health:
             and self.must_serve(route)
         ]
 
+    def successors(self, routes: list[Route]) -> list[Route]:
+        """Return the routes that may have taken over from these, through a new leader."""
+        kinds = dict.fromkeys(
+            kind for node, kind in routes if self.routes[Route(node, kind)].failure or self.is_only_refused(kind)
+        )
+        others = (Route(node, kind) for kind in kinds for node in self._workload.nodes)
+        return [] if self._all_serve else [route for route in others if not self.routes[route].answers]
+
     def is_only_refused(self, kind: str) -> bool:
         """Return whether a kind of operation used to succeed, and has not done so lately."""
         return self._refusals.get(kind, 0) >= MAX_REFUSALS
@@ -206,8 +214,9 @@ class Recovery(msgspec.Struct, frozen=True):
         deadline_ns, pauses = self.now_ns() + timeout_ns, _pauses()
         self.health.is_probing = True
         while (left := routes()) and self.now_ns() < deadline_ns:
-            self.random.shuffle(left)
-            for route in left:
+            asked = list(dict.fromkeys([*left, *self.health.successors(left)]))
+            self.random.shuffle(asked)
+            for route in asked:
                 self._send_probe(route, may_write=may_write)
             await self.pause(next(pauses))
         self.health.is_probing = False
