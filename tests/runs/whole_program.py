@@ -21,6 +21,7 @@ def experiment(habit: str, *arguments: str, more: str = "", **keys: object) -> s
     """Return an experiment of two nodes with a habit; `keys` go into its main table or [system] (nodes, on_exit)."""
     system = {"nodes": 2, "command": [sys.executable, "-S", str(NODE), habit, *arguments]}
     table: dict[str, object] = {"name": habit or "polite", "duration": "300ms", "grace": "100ms", "seed": 1}
+    table["recovery_timeout"] = "2s"
     for key, value in keys.items():
         (system if key in {"nodes", "on_exit", "command"} else table)[key] = value
     lines = [f"{key} = {json.dumps(value)}" for key, value in table.items()]
