@@ -143,7 +143,9 @@ class SetFull:
         why, evidence = _told_lost(recording, by_element[element], reads, lacking)
         noun = _noun(by_element[element])
         missing = f"{acknowledged} of {count_text(len(known), noun)} {'is' if acknowledged == 1 else 'are'} missing"
-        missing = missing if acknowledged else f"No acknowledged {noun} is missing"
+        if acknowledged < len(lost):
+            some = count_text(acknowledged, f"acknowledged {noun}") if acknowledged else f"No acknowledged {noun}"
+            missing = f"{some} {'are' if acknowledged > 1 else 'is'} missing"
         return violated(f"{missing} from final reads. {why}", *evidence, **counts)
 
 

@@ -74,7 +74,7 @@ def test_a_set_that_only_grows_loses_doubles_and_invents_nothing(told, expected)
         ),
         (
             "add 7 info:net-timeout; n2 [7]; add 4; final n1 []; final n2 []",
-            "2 of 2 elements are missing from final reads. n1 lost element 4.",
+            "1 acknowledged element is missing from final reads. n1 lost element 4.",
             ["n1 acknowledged element 4", "n1 returned its final read without element 4"],
         ),
     ],

@@ -52,7 +52,10 @@ def test_your_own_nodes_may_have_nothing_to_say_across_a_partition(pattern, prov
             lambda: _served(bad_from_ms=800).fault(1000, 2000),
             "Only 6 of 10 operations succeeded in the 500 ms",
         ),
-        (lambda: _served(until_ms=400).call("propose", 400, None).fault(1000, 2000), "No operation finished in the 500 ms"),
+        (
+            lambda: _served(until_ms=400).call("propose", 400, None).fault(1000, 2000),
+            "No operation finished in the 500 ms",
+        ),
         (lambda: _served().fault(1000, 2000, touched=0), '"split" had no effect'),
         (lambda: _served().fault(1000, None), '"split" had no effect'),  # not known to have touched anything
         (

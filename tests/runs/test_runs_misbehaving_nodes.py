@@ -217,9 +217,7 @@ CRASH = '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "600ms"\nrestart_after 
         ),
     ],
 )
-def test_a_node_that_does_not_come_back_after_a_crash_fails(
-    run_nodes, monkeypatch, habit, problems, why
-):
+def test_a_node_that_does_not_come_back_after_a_crash_fails(run_nodes, monkeypatch, habit, problems, why):
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", 3_000_000_000)  # As above.
     run = run_nodes(habit, "n2", duration="1800ms", more=CRASH)
     assert counted(run) == {"n2": problems}
