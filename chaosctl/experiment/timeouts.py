@@ -5,6 +5,7 @@ the same factor, so the protocol behaves as it does there, only slower. What the
 """
 
 from collections.abc import Iterator
+from math import ceil
 from typing import Any, get_type_hints
 
 from chaosctl.experiment.latency import MIN_LATENCY_S, round_trip_s, timeout_factor
@@ -19,6 +20,9 @@ TIMEOUTS_IN_A_ROW = 2
 ROUND_TRIPS_IN_A_ROW = 10
 """How many round trips a system may need until it serves again."""
 
+LOCAL_START_S = 0.5
+"""How long a pattern may need to elect its first leader on a local network."""
+
 MAX_AWAITED_S = 60.0
 """An option that is longer than this and than the experiment means "never", as in `reconcile = "1h"`."""
 
@@ -30,6 +34,7 @@ class Timeouts:
         struct = pattern.options if pattern else Options
         self._experiment = experiment
         self._grace_s = pattern.grace if pattern else None
+        self._elects = pattern is not None and pattern.leader_event is not None
         self._given = experiment.system.options
         self._types = get_type_hints(struct, include_extras=True)
         self._local: dict[str, float] = {name: getattr(struct(), name) for name in sorted(durations(struct))}
@@ -62,6 +67,21 @@ class Timeouts:
 
     @property
     def advice(self) -> str:
+        """What to change so that the times in the file suit its network; empty if they do."""
+        return f"{self._timeout_advice} {self._start_advice}".strip()
+
+    @property
+    def _start_advice(self) -> str:
+        """By how much to delay faults that may come before the first election is over."""
+        starts = [fault.at.low for fault in self._experiment.faults if fault.at is not None and fault.at.low > 0]
+        needed_s = self._factor * LOCAL_START_S
+        if self._factor == 1 or not self._elects or not starts or min(starts) >= needed_s:
+            return ""
+        later = f'Add {ceil(needed_s - min(starts))} s to "duration" and to "at" of each fault.'
+        return f"The first election may take {needed_s:g} s on this network. {later}"
+
+    @property
+    def _timeout_advice(self) -> str:
         """Which timeouts to set to which values; empty if all of them suit the network.
 
         If one is too short, all that are below their default are named: otherwise the next run would find the next one.

@@ -54,6 +54,11 @@ def test_a_saved_experiment_keeps_the_timeouts_of_the_file_and_derives_the_other
     assert list(plan_of(derived, overrides=["network.latency=1ms"]).timeouts.notes()) == []
 
 
+def test_a_fault_that_comes_before_the_first_election_is_named():
+    assert plan_of(far_apart("raft")).timeouts.advice == ""
+    assert 'Add 4 s to "duration"' in plan_of(far_apart("raft"), overrides=["faults[0].at=1s"]).timeouts.advice
+
+
 def test_heartbeats_stay_shorter_than_a_timeout_of_the_file():
     lengths = plan_of(far_apart("primary-backup"), overrides=["system.options.suspect=250ms"]).timeouts.lengths
     assert 3 * lengths["heartbeat"] < lengths["suspect"]
