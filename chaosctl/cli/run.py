@@ -175,11 +175,7 @@ def try_node(
     balance: Annotated[int | None, _option("NUMBER", "For bank: initial balance of each account.")] = None,
     settle: Annotated[
         str | None,
-        _option(
-            "SECONDS",
-            "Idle time before the final reads. Default: 10 for broadcast, sets and counters, "
-            "1 for kafka and bank, else 0",
-        ),
+        _option("SECONDS", "Pause before final reads. Default: broadcast/g-set/counters 10, kafka/bank 1, others 0"),
     ] = None,
     seed: Annotated[int | None, _option("NUMBER", "Seed of all random choices. Default: random", min=0)] = None,
     test_count: Annotated[
