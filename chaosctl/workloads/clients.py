@@ -33,6 +33,9 @@ RETRY_PAUSE_NS = 5_000_000
 MAX_LAG_NS = 100_000_000
 """If chaosctl gets to an operation later than this after it was due, it has not kept the rate."""
 
+MAX_WAIT_SHARE = 0.9
+"""Share of the timeout that an operation may wait for a client. The rest is for its answer."""
+
 BEHIND = "chaosctl could not keep the rate"
 NO_CLIENT = "all clients were busy (workload.max_clients)"
 SILENT_NODE = "the node had stopped answering"
@@ -278,7 +281,7 @@ class Clients:
     def _continue(self, client: Client) -> None:
         """Give a free client its next operation, or return it to its pool."""
         pool, now_ns = self._pools[client.home], self._wire.now_ns()
-        while pool.backlog and pool.backlog[0].time_ns + self._timeout_ns <= now_ns:
+        while pool.backlog and now_ns - pool.backlog[0].time_ns > MAX_WAIT_SHARE * self._timeout_ns:
             self._skip(pool.backlog.popleft(), client.home, NO_CLIENT)
         is_closed_loop = self._is_loading and self._table.rate is None
         if pool.backlog:

@@ -92,6 +92,13 @@ def test_operations_that_no_client_could_send_are_unavailable(simulate):
     assert run.figure("availability") == about(2.1 / 4)  # Those of the last 100 ms can wait for the restart.
 
 
+def test_one_client_that_can_do_half_of_the_rate_gives_half_availability(simulate):
+    """Each operation takes 20 ms. In the 4 s and the 0.45 s that the last ones may wait, 222 of 400 are done."""
+    workload = 'rate = 100, timeout = "500ms", clients = 1, max_clients = 1'
+    run = simulate(experiment("", workload), overrides=["network.latency=10ms"])
+    assert run.figure("availability") == about(222 / 400)
+
+
 def test_a_silent_node_gets_one_increment_at_a_time(simulate):
     """The first timeout holds about 6 increments, and each of the other 19 at most one. Unbounded, it would be 120."""
     run = simulate(experiment(CRASH, 'kind = "counter", rate = 100, timeout = "100ms"', "eventual"))
