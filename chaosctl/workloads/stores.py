@@ -185,6 +185,7 @@ class Set(Mergeable):
 
     Options = SetOptions
     operations: ClassVar[tuple[str, ...]] = ("read", "add", "remove")
+    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"remove": workload.CONDITION_FAILED}
 
     def next(self, client: int, random: Random) -> Invocation | None:  # noqa: ARG002 - all clients do the same.
         """Return a read, a removal of what was shown, or an addition of what never was there."""
