@@ -47,6 +47,8 @@ class Read:
     missed: list[Write] = field(default_factory=list)
     unmerged: list[Write] = field(default_factory=list)
     """Surviving writes that had not arrived yet, even if the read returned a newer value."""
+    oldest_hidden: Write | None = None
+    """The oldest write that a stale read may lack without showing it, behind a sum or a newer value."""
 
 
 @dataclass
@@ -105,6 +107,7 @@ def _note_unmerged(writes: list[Write], reads: list[Read], replaced: list[Event]
             for parent in _identities(_as_list(event.fields.get("values"))):
                 ancestors[_identity(event.fields.get("value"))] |= ancestors[parent]
         for read in (read for read in reads if read.key == key):
+            read.oldest_hidden = None  # The ancestors of a value are known, so it hides nothing.
             absent = (1 << len(_acknowledged_between(acknowledged, -1, read.call.invoked.index))) - 1
             for value in _identities(read.values):
                 absent &= ~ancestors[value]
@@ -125,6 +128,9 @@ def _registers(recording: Recording, writes: list[Write], reads: list[Read]) -> 
         since = max((ended.get((read.key, value), -1) for value in _identities(read.values)), default=-1)
         between = _acknowledged_between(by_key[read.key], since, read.call.invoked.index)
         read.missed = [write for write in between if write.call.invoked.index > since]
+        if read.missed:
+            shown = _identities(read.values)
+            read.oldest_hidden = next((write for write in by_key[read.key] if write.value not in shown), None)
     vanished = _vanished(reads)
     lost = _missed_finally(reads) | _rolled_back(recording, vanished, reads)
     return Visibility(writes, reads, lost, is_exact=vanished.keys() <= lost)
@@ -253,6 +259,7 @@ def _sums(recording: Recording, writes: list[Write], reads: list[Read]) -> Visib
                 earlier.sort(key=lambda write: abs(write.value))
                 is_exact = False
             read.missed = list(_covering(gap, reversed(earlier)))
+            read.oldest_hidden = acknowledged[0] if read.missed else None
     lost = {write for read in reads if read.call.invoked.final for write in read.missed}
     return Visibility(writes, reads, lost, is_exact)
 

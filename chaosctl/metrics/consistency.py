@@ -73,10 +73,11 @@ class ConvergenceTime:
     """Longest time until a write was visible everywhere.
 
     It runs from the acknowledgement to the last read that missed the write, so it is as precise as reads are frequent.
-    Sets show it best: in a register or counter, later writes can hide that an earlier one has not arrived.
     A transfer takes from its first commit to its last, an order until it is settled, and a discrepancy until it is
-    repaired. A phase counts only its own part: `after` is the time from the end of a fault. If a write never became
-    visible, the time is a lower bound (`at_least`).
+    repaired. A phase counts only its own part: `after` is the time from the end of a fault.
+
+    The time is a lower bound (`at_least`) if a write never became visible, or if a stale read may lack older writes
+    than it shows: a counter's sum and a register's newer value hide them. Sets hide nothing.
     """
 
     unit: ClassVar[str] = "s"
@@ -90,13 +91,15 @@ class ConvergenceTime:
         lags = [*unseen, *_partial_transfers(observed), *_open_orders(observed), *_discrepancies(observed)]
         if not lags:
             return []
-        values = [longest(lags)]
-        if any(lag.is_open for lag in unseen):
-            values[0].extra["at_least"] = True
-        for phase in PHASES[1:]:
-            if spans := observed.phases.spans(phase):
-                parts = [max((lag.within(*span) for span in spans), key=lambda part: part.seconds) for lag in lags]
-                values.append(longest(parts, phase=phase))
+        hidden = _hidden_writes(observed.recording)
+        values = []
+        for phase in PHASES:
+            if parts := _parts_in(phase, lags, observed):
+                value = longest(parts, phase=phase)
+                may_be_longer = any(part.seconds > (value.value or 0) for part in _parts_in(phase, hidden, observed))
+                if may_be_longer or any(part.is_open for part in _parts_in(phase, unseen, observed)):
+                    value.extra["at_least"] = True
+                values.append(value)
         return values
 
 
@@ -145,6 +148,23 @@ def _unseen_writes(recording: Recording) -> list[Interval]:
         for write in found.writes
         if write.call.outcome == "ok"
     ]
+
+
+def _hidden_writes(recording: Recording) -> list[Interval]:
+    """Return for how long stale reads may have lacked a write without showing it."""
+    return [
+        Interval(read.oldest_hidden.call.ended_ns, read.call.invoked.time)
+        for read in visibility_of(recording).reads
+        if read.oldest_hidden
+    ]
+
+
+def _parts_in(phase: str, lags: list[Interval], observed: Observed) -> list[Interval]:
+    """Return the longest part of each lag within a phase; nothing if the run has no such phase."""
+    if phase == ALL:
+        return lags
+    spans = observed.phases.spans(phase)
+    return [max((lag.within(*span) for span in spans), key=lambda part: part.seconds) for lag in lags if spans]
 
 
 def _partial_transfers(observed: Observed) -> list[Interval]:

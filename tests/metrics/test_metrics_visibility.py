@@ -65,7 +65,7 @@ def test_writes_that_arrive_late_make_reads_stale_but_are_not_lost(workload):
     is_register = workload in ("key-value", "txn-rw-register")  # No read shows whether the second write ever arrived.
     assert measured(run, "lost-writes") == ((">=", 0) if is_register else 0)
     assert measured(run, "stale-reads") == 1 / 2
-    assert measured(run, "convergence-time") == pytest.approx(0.300 - 0.110)
+    assert measured(run, "convergence-time") == ((">=", 0.19) if "counter" in workload else 0.19)  # 300 - 110 ms
 
 
 @pytest.mark.parametrize("workload", DATA_TYPES)
@@ -104,6 +104,27 @@ def test_a_list_that_went_on_without_an_append_lost_it():
 def test_convergence_after_a_fault_counts_from_its_end():
     run = history("g-set", ("add", 1, 1), *[("read", None, [])] * 5, ("read!", None, [1])).fault(0, 450, "partition")
     assert [measured(run, "convergence-time", phase) for phase in ("all", "faults", "after")] == [0.49, 0.44, 0.05]
+
+
+@pytest.mark.parametrize(
+    ("workload", "f", "values"), [("g-counter", "add", [1, 1, 1]), ("key-value", "write", [[0, 1], [0, 2], [0, 3]])]
+)
+def test_a_lag_that_later_writes_can_hide_is_a_lower_bound(workload, f, values):
+    first, own, last = values  # At 300 ms, n2 has only its own write. It has lacked the first one for 290 ms.
+    steps = same(f, first) + same(f"{f}@n2", own) + same(f, last) + same("read@n2", own)
+    run = history(workload, *steps).fault(0, 250, "partition")
+    assert measured(run, "convergence-time") == (">=", 0.19 if workload == "g-counter" else 0.09)
+    assert measured(run, "convergence-time", "after") == 0.05
+
+
+def test_a_longer_lag_does_not_hide_a_write_that_never_arrives():
+    steps = [("add", 1, 1), *[("read", None, [])] * 4, ("add", 2, 2), ("read!", None, [1])]
+    assert measured(history("g-set", *steps).fault(0, 50, "partition"), "convergence-time", "after") == (">=", 0.35)
+
+
+def test_a_node_that_lacks_the_element_to_remove_has_answered(simulate):
+    run = simulate("eventual/set-partition")
+    assert run.figure("availability", f="remove") == 1
 
 
 def test_a_write_that_never_arrives_has_no_upper_bound():
