@@ -15,7 +15,8 @@ from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import Ballot, ballot_of, events_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import option
-from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
+from chaosctl.verdict.advice import not_applicable, too_few
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, violated
 
 BOOKINGS = ("deposit", "withdraw")
 MOST_SHOWN = 5
@@ -51,8 +52,9 @@ class AcknowledgedKept:
         statements = statements_of(recording)
         acknowledged = [call for call in bookings_of(recording) if call.outcome == "ok"]
         if not statements or not acknowledged:
-            return untested(
-                "No deposit or withdrawal was acknowledged." if statements else "No client received a final statement."
+            return too_few(
+                recording,
+                "No deposit or withdrawal was acknowledged." if statements else "No client received a final statement.",
             )
         for statement in statements:
             lost = [call for call in acknowledged if (_number(call), _amount(call)) not in statement.entries]
@@ -79,7 +81,7 @@ class AcknowledgedCopied:
         events = deque(events_of(recording, "accepted"))
         acknowledged = [call for call in bookings_of(recording) if call.outcome == "ok"]
         if not acknowledged:
-            return untested("No deposit or withdrawal was acknowledged.")
+            return too_few(recording, "No deposit or withdrawal was acknowledged.")
         for call in sorted(acknowledged, key=lambda call: call.last.time):
             while events and events[0].time <= call.last.time:
                 event = events.popleft()
@@ -104,8 +106,9 @@ class StatementOrder:
         """Return the verdict on the recording; lost bookings are another check's."""
         opening, statements = option(recording, "opening"), statements_of(recording)
         if opening is None or not statements:
-            return untested(
-                "No client received a final statement." if statements else "The opening balance is not declared."
+            return too_few(
+                recording,
+                "No client received a final statement." if statements else "The opening balance is not declared.",
             )
         longest = max(statements, key=lambda statement: len(statement.entries))
         problems = (*_against_each_other(statements, longest), *_against_clients(recording, longest, opening))
@@ -124,7 +127,7 @@ class NeverOverdrawn:
         """Return the verdict on the recording, at the withdrawal with which the sum went below zero."""
         opening = option(recording, "opening")
         if opening is None:
-            return untested("The opening balance is not declared.")
+            return not_applicable(recording, "The opening balance is not declared.")
         withdrawn, paid_in = withdrawn_and_paid_in(recording)
         if withdrawn <= opening + paid_in:
             return passed(

@@ -43,6 +43,7 @@ from chaosctl.history.transactions import (
     untold_commits,
     worked_on_after,
 )
+from chaosctl.verdict.advice import no_answer, not_applicable, too_few, unsettled
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, overdue, passed, untested, violated
 
 TRANSFER = ("from", "to", "amount")
@@ -67,7 +68,7 @@ class Conservation:
             return _compare_totals(recording)
         opened = opened_with(recording)
         if not opened:
-            return untested("The options do not contain the opening balances.")
+            return not_applicable(recording, "The options do not contain the opening balances.")
         audits = final_audits(recording)
         if len(audits) > 1 and all(audit.balances.keys() == opened.keys() for audit in audits):
             return _judge_replicas(audits, sum(opened.values()))
@@ -94,7 +95,7 @@ class NoOverdraft:
         if (overdraft := _overdraft(recording)) is not None:
             return overdraft
         if not audits and not commits:
-            return untested("No audit succeeded, and no node committed a transaction.")
+            return too_few(recording, "No audit succeeded, and no node committed a transaction.")
         return passed(
             "No account balance fell below zero.", audits=len(audits), commits=sum(map(len, commits.values()))
         )
@@ -128,7 +129,7 @@ class AckTruth:
             return finding
         told_ok = sum(1 for like in calls.values() for call in like if call.outcome == "ok")
         if not told_ok:
-            return untested("No client received the outcome of a transaction.")
+            return too_few(recording, "No client received the outcome of a transaction.")
         return passed(
             "Every acknowledged request took effect, and no refused one did.",
             ok=told_ok,
@@ -146,10 +147,12 @@ def _compare_totals(recording: Recording) -> CheckResult:
     """Compare what reads of all accounts add up to, with one another and with what there was at first."""
     reads, declared = _reads_of_all(recording), recording.declared
     if len(reads) < sum(call.outcome == "ok" for call in calls_of(recording, "read")):
-        return untested("Some reads did not return all balances as whole numbers.")
+        return not_applicable(recording, "Some reads did not return all balances as whole numbers.")
     is_told = declared.initial is not None or declared.initial_by_key
     if not is_told and len(reads) < 2:
-        return untested("Nothing was compared: the opening balances are unknown, and there was only one read.")
+        return too_few(
+            recording, "Nothing was compared: the opening balances are unknown, and there was only one read."
+        )
     balances = {account: declared.held_at_first(account) for account in reads[0].result} if is_told else reads[0].result
     first = sum(balance or 0 for balance in balances.values())
     for read in reads:
@@ -163,9 +166,11 @@ def _judge_parts(recording: Recording, audits: list[Audit], opened: dict[str, in
     """Return the verdict on nodes that hold some of the accounts each."""
     held = Counter(account for audit in audits for account in audit.balances)
     if len(held) < len(opened):
-        return untested(f"The final audits found only {len(held)} of {len(opened)} accounts.")
+        return no_answer(recording, f"The final audits found only {len(held)} of {len(opened)} accounts.")
     if twice := sorted(account for account, count in held.items() if count > 1):
-        return untested(f"Several nodes claim to hold the same account: {', '.join(twice[:MOST_SHOWN])}.")
+        return not_applicable(
+            recording, f"Several nodes claim to hold the same account: {', '.join(twice[:MOST_SHOWN])}."
+        )
     difference: Counter[bool] = Counter()
     for audit in audits:
         for account, balance in audit.balances.items():
@@ -193,7 +198,9 @@ def _account_for(recording: Recording, audits: list[Audit], goods: bool, differe
     matches = matches_of(recording)
     included = [commit for match in matches for commit in match.included or []]
     if young and (len(matches) < len(audits) or any(match.included is None for match in matches)):
-        return untested(f"The final audits do not add up, but {len(young)} transfers were still in progress.")
+        return unsettled(
+            recording, f"The final audits do not add up, but {len(young)} transfers were still in progress."
+        )
     sums: Counter[str] = Counter()
     for event, effects in included:
         transfer = transfer_of(str(event.fields["gid"]))  # A compensation counts with what it undoes.
@@ -206,7 +213,7 @@ def _account_for(recording: Recording, audits: list[Audit], goods: bool, differe
         if untold := untold_commits(recording, audit.node):
             gid = untold[0][0].fields["gid"]
             why = f"The final audits do not add up, but {audit.node} was still in doubt about {gid}."
-            return untested(f'{why} Set settle = "{2 * recording.declared.recovery:g}s".')
+            return unsettled(recording, why)
     evidence = [_half_done(transaction, sums[transaction.gid]) for transaction in half[:MOST_SHOWN]]
     what = "units of goods" if goods else "units of money"
     why = f"The final audits found {abs(difference)} {what} {'more' if difference > 0 else 'less'} than at the start."
@@ -252,10 +259,12 @@ def _compare_balances(recording: Recording) -> CheckResult:
     audits = final_audits(recording) or _last_read(recording)
     last_ns = max((audit.call.invoked.time for audit in audits), default=0)
     if not opened or not any(call.outcome != "info" and call.last.time < last_ns for call in transfers):
-        return untested("Nothing was compared. This needs answered transfers, and balances before and after them.")
+        return too_few(
+            recording, "Nothing was compared. This needs answered transfers, and balances before and after them."
+        )
     done = [call for call in transfers if call.outcome != "fail"]
     if not all(_is_transfer(call.invoked.value) for call in done):
-        return untested("The values of some transfers are not of the form {from, to, amount}.")
+        return not_applicable(recording, "The values of some transfers are not of the form {from, to, amount}.")
     acknowledged = [call for call in done if call.outcome == "ok"]
     for audit in audits:
         least, most = Counter(opened), Counter(opened)
@@ -411,7 +420,7 @@ class LocalConservation:
     def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; left out are nodes whose disk forgot, or that did not tell all."""
         if not opened_with(recording):
-            return untested("The options do not contain the opening balances.")
+            return not_applicable(recording, "The options do not contain the opening balances.")
         judged = 0
         for cut in _cuts(recording):
             if len(cut.meanwhile) <= MOST:

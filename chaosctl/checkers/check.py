@@ -27,6 +27,8 @@ class Check(Protocol):
         """Return the verdict on the recording."""
 
 
+KEEP_DISK = 'Remove "disk" from the crash fault.'
+
 REDELIVER = 'Add a fault with kind = "operator" and command = "redeliver".'
 """The advice for dead letters, which wait for an operator and not for time."""
 
@@ -49,7 +51,7 @@ def after_disk_loss(recording: Recording, finding: CheckResult) -> CheckResult:
     """Return a finding, or `untested` if a fault erased synced data: the history does not say which."""
     if not (nodes := ", ".join(sorted(forgetful_nodes(recording)))):
         return finding
-    why = f'{finding.why} But the disk of {nodes} lost data. Remove "disk" from the crash fault.'
+    why = f"{finding.why} But the disk of {nodes} lost data. {KEEP_DISK}"
     return untested(why, **finding.counts)
 
 

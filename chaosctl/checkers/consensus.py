@@ -15,7 +15,8 @@ from chaosctl.history.calls import calls_of
 from chaosctl.history.events import Ballot, as_ballot, ballot_of, by_node, events_of, incarnation_of, key_of, slot_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, MessageRow
-from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
+from chaosctl.verdict.advice import too_few
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, violated
 
 SINGLE_DECREE = "consensus"
 """The workload whose answers are the chosen value itself."""
@@ -51,7 +52,7 @@ class Agreement:
                 why = f"Two values were chosen for slot {choice.slot}: {both}."
                 return violated(why, *first.evidence, *choice.evidence)
         if not decided:
-            return untested("No value was chosen.")
+            return too_few(recording, "No value was chosen.")
         return passed("One value was chosen for every slot.", slots=len(decided), choices=count)
 
 
@@ -69,7 +70,7 @@ class Validity:
             if key_of(choice.value) not in proposed:
                 return violated(f"{value_text(choice.value)} was chosen, but no client proposed it.", *choice.evidence)
         if not choices:
-            return untested("No value was chosen.")
+            return too_few(recording, "No value was chosen.")
         return passed("Every chosen value was proposed by a client.", choices=len(choices), proposed=len(proposed))
 
 
@@ -100,7 +101,7 @@ class LearnedIsChosen:
                 why = f"{event.node} learned {value} before {quorum} acceptors had accepted it."
                 return violated(why, *evidence, _learning(event))
         if not learned:
-            return untested("No node learned a value.")
+            return too_few(recording, "No node learned a value.")
         return passed("Every learned value had been chosen.", learned=learned)
 
 
@@ -222,7 +223,7 @@ class Adoption:
             if not is_allowed(proposal, quorum):
                 return _convict(proposal, quorum)
         if not count:
-            return untested("No value was proposed to the acceptors.")
+            return too_few(recording, "No value was proposed to the acceptors.")
         return passed("Every proposal had the value that its promises require.", proposals=count)
 
 

@@ -25,6 +25,7 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, Operation
 from chaosctl.history.suspicions import Pair, Span, overlaps, pairs_of
 from chaosctl.node.messages import RUNNER
+from chaosctl.verdict.advice import not_applicable
 from chaosctl.verdict.liveness import suspected
 from chaosctl.verdict.machine import busy_machine, lost_ns
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
@@ -272,9 +273,9 @@ class LeaderInTheEnd:
         """Return the verdict on the recording: at some instant of its end exactly one live node leads."""
         declared = recording.declared
         if declared.leader_event is None:
-            return untested("The pattern does not declare which event makes a node leader.")
+            return not_applicable(recording, "The pattern does not declare which event makes a node leader.")
         if not events_of(recording):
-            return untested("The nodes reported no events.")
+            return not_applicable(recording, "The nodes reported no events.")
         start_ns = declared.end_ns - end_span_ns(recording)
         sets = leading_between(recording, start_ns, declared.end_ns)
         if any(len(leading) == 1 for leading in sets):
@@ -427,7 +428,8 @@ class MinoritySilent:
                     sent = operation_evidence(call.invoked, f"{who(call)} sent {call.invoked.f} to {call.invoked.node}")
                     return violated(why, replace(sent, faults=(occurrence,)), proof)
         if not asked and (sides or not recording.declared.pattern):
-            return untested("Clients sent no operation to a side without a majority.")
+            advice = f"Cut off a minority for at least {1 + recording.declared.lingers:g} s."
+            return untested(f"Clients sent no operation to a side without a majority. {advice}")
         return passed("No side without a majority completed an operation.", sides=len(sides), asked=asked)
 
 
@@ -531,7 +533,7 @@ class StrongCompleteness:
         """Return the verdict on the recording."""
         pairs = pairs_of(recording)
         if not pairs:
-            return untested("No node monitors another node.")
+            return not_applicable(recording, "No node monitors another node.")
         grace_ns = round(max(recording.declared.grace, recording.declared.recovery) * 1e9)
         deaths, doubt = 0, None
         for pair in pairs:
@@ -559,8 +561,8 @@ class EventualAccuracy:
         """Return the verdict on the recording: at some instant of its end each pair is without suspicion."""
         pairs, end_ns = pairs_of(recording), recording.declared.end_ns
         if not pairs:
-            return untested("No node monitors another node.")
-        end = (end_ns - end_span_ns(recording), end_ns)
+            return not_applicable(recording, "No node monitors another node.")
+        end = (end_ns - max(1, end_span_ns(recording)), end_ns)
         for pair in pairs:
             if pair.both_alive(end) == [end] and overlaps(pair.suspecting, [end]) == [end]:
                 since_ns = next(begin for begin, until in pair.suspecting if begin < end_ns <= until)

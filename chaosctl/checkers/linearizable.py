@@ -28,6 +28,7 @@ from chaosctl.checkers.objects import (
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.findings import Contradiction, Effect
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.advice import no_answer, not_applicable, too_few
 from chaosctl.verdict.result import CheckResult, Evidence, passed, untested, violated
 
 # Why a history has no order of effects: the shortest beginning of it that has none, and what is needed of that.
@@ -303,11 +304,12 @@ class Linearizable:
         model = self._model or model_of(calls)
         if model is None:
             names = ", ".join(sorted({call.invoked.f for call in calls}))
-            return untested(f"chaosctl has no model for these operations: {names}.")
+            return not_applicable(recording, f"chaosctl has no model for these operations: {names}.")
         if all(call.outcome != "ok" for call in calls):
-            return untested("No operation succeeded.")
+            return no_answer(recording, "No operation succeeded.")
         objects = objects_of(calls, model)
-        return judge_objects(objects, model, models=models_of(objects, model, recording.declared))
+        result = judge_objects(objects, model, models=models_of(objects, model, recording.declared))
+        return too_few(recording, result.why, **result.counts) if result.why == why_nothing_compared(model) else result
 
 
 def judge_objects(

@@ -13,6 +13,7 @@ from chaosctl.checkers.check import operation_evidence
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import OWN_RULES, Operation
+from chaosctl.verdict.advice import too_few
 from chaosctl.verdict.result import CheckResult, Rank, passed, untested, violated
 
 FOREVER = 2**63
@@ -36,7 +37,7 @@ class MutualExclusion:
         lease_ns = round(float(recording.declared.workload_options.get("lease") or 0) * 1e9) or FOREVER
         acquired = _acquired(recording)
         if len(acquired) < 2:
-            return untested("Nothing was compared: fewer than two acquires succeeded.")
+            return too_few(recording, "Nothing was compared: fewer than two acquires succeeded.")
         holder, until_ns, forgotten = acquired[0], 0, None
         for call in acquired:
             if call.last.time < until_ns:
@@ -99,7 +100,7 @@ class FencingTokens:
         """Return the verdict on all pairs of which one was answered before the other one was requested."""
         acquired = _acquired(recording)
         if len(acquired) < 2:
-            return untested("Nothing was compared: fewer than two acquires succeeded.")
+            return too_few(recording, "Nothing was compared: fewer than two acquires succeeded.")
         if without := next((call for call in acquired if "token" not in call.result), None):
             why = "An answer to acquire has no whole number as its token. For a service, set `answer` of acquire."
             return untested(

@@ -10,6 +10,7 @@ from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import down_at
 from chaosctl.history.events import key_of
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.advice import no_answer, too_few
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 
 MOST_SHOWN = 5
@@ -66,7 +67,7 @@ class UniqueIds:
         twice = [calls for calls in given.values() if len(calls) > 1]
         counts = {"ids": len(given), "given_twice": len(twice)}
         if not twice and len(given) == 1:
-            return untested("Nothing was compared: only one ID was generated.", **counts)
+            return too_few(recording, "Nothing was compared: only one ID was generated.", **counts)
         if not twice:
             return passed(f"All {len(given)} IDs are different.", **counts)
         first = [
@@ -117,7 +118,7 @@ class SetFull:
         finals = _final_reads(recording, adds, reads)
         unread = _unread(recording, finals)
         if not any(call.outcome == "ok" for call in adds):
-            return untested("No added element was acknowledged.")
+            return too_few(recording, "No added element was acknowledged.")
         if not finals and not unread:
             return untested(NO_FINAL_READ)
         by_element = {_key(call.invoked.value): call for call in sorted(adds, key=lambda call: call.outcome == "ok")}
@@ -226,7 +227,9 @@ class CounterSums:
         reachable = _sums(made, unsure)
         counts = {"adds": len(adds), "reads": len(reads)}
         if reachable is None:
-            return untested(f"Indeterminate adds allow more than {MOST_SUMS} sums: too many to compare.", **counts)
+            return no_answer(
+                recording, f"Indeterminate adds allow more than {MOST_SUMS} sums: too many to compare.", **counts
+            )
         for read in finals:
             if read.result not in reachable:
                 more = f", or {len(reachable) - 1} other sums with indeterminate adds" if len(reachable) > 1 else ""

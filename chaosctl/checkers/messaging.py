@@ -34,6 +34,7 @@ from chaosctl.history.transactions import (
     worked_on_after,
 )
 from chaosctl.node.pattern import MESSAGE_BROKER
+from chaosctl.verdict.advice import too_few
 from chaosctl.verdict.liveness import time_advice
 from chaosctl.verdict.result import CheckResult, Rank, most_severe, overdue, passed, untested, violated
 
@@ -114,7 +115,7 @@ class AcksSettled:
             return finding
         acked = sum(1 for like in calls.values() for call in like if call.outcome == "ok")
         if not acked:
-            return untested("No transfer was acknowledged.")
+            return too_few(recording, "No transfer was acknowledged.")
         return passed(
             "Every acknowledged transfer is complete or undone, and no refused one took effect.",
             ok=acked,

@@ -19,6 +19,7 @@ from chaosctl.checkers.objects import has_keys, objects_of, who
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.advice import no_answer, too_few
 from chaosctl.verdict.result import CheckResult, Rank, passed, untested, violated
 
 MOST_SHOWN = 3
@@ -103,10 +104,12 @@ class TotalQueue:
         elif self.is_strict and late:
             found = _reordered(*late[0])
         elif not counts["received"]:
-            found = untested("Nothing was compared: no client received a message.")
+            found = too_few(recording, "Nothing was compared: no client received a message.")
         elif any(messages.lost for messages in queues):
             unanswered = sum(messages.unanswered for messages in queues)
-            found = untested(f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them.")
+            found = no_answer(
+                recording, f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them."
+            )
         elif missing:
             found = untested(
                 f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty."

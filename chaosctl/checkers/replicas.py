@@ -24,7 +24,8 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import MessageRow
 from chaosctl.history.registers import final_values, kept_values, values_of
 from chaosctl.history.transactions import settled_by_ns
-from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, overdue, passed, untested, violated
+from chaosctl.verdict.advice import no_answer, not_applicable, too_few
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, overdue, passed, violated
 
 FEWEST_COPIES = 2
 """One answer agrees with itself."""
@@ -63,7 +64,7 @@ class Convergence:
             copies for copies in answers.values() if len({call.invoked.node for call in copies}) >= FEWEST_COPIES
         ]
         if not compared:
-            return untested("No key has final reads from two nodes.")
+            return no_answer(recording, "No key has final reads from two nodes.")
         return passed("At the end, all replicas were equal.", keys=len(compared))
 
 
@@ -119,11 +120,11 @@ class NoLostUpdate:
         finals = [call for call in calls if call.invoked.final and call.invoked.f == "read" and call.outcome == "ok"]
         acked = [call for call in calls if call.outcome == "ok" and call.invoked.f in ("add", "increment", "write")]
         if not finals:
-            return untested("No final read was answered.")
+            return no_answer(recording, "No final read was answered.")
         if not acked:
-            return untested("No update was acknowledged.")
+            return too_few(recording, "No update was acknowledged.")
         if any(call.invoked.f == "write" for call in acked) and not events_of(recording, "replaced"):
-            return untested("The store does not report which values a write replaced.")
+            return not_applicable(recording, "The store does not report which values a write replaced.")
         lost = [*_lost_elements(calls, finals), *_lost_writes(recording, acked), *_wrong_sums(calls, finals)]
         if lost:
             first, why = lost[0]
@@ -159,7 +160,7 @@ class NoResurrection:
         }
         finals = [call for call in calls if call.invoked.final and call.invoked.f == "read" and call.outcome == "ok"]
         if not removed or not finals:
-            return untested("No removal could be compared with a final read.")
+            return too_few(recording, "No removal could be compared with a final read.")
         for read in finals:
             key, elements = read.result
             for element in elements or ():

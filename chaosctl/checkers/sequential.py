@@ -28,6 +28,7 @@ from chaosctl.checkers.objects import (
 )
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.advice import no_answer, not_applicable, too_few
 from chaosctl.verdict.result import CheckResult, Evidence, Verdict, passed, untested, violated
 
 BUDGET = 300_000
@@ -56,11 +57,12 @@ class Sequential:
         calls = calls_of(recording)
         model = self._model or model_of(calls)
         if model is None:
-            return untested(
-                f"chaosctl has no model for these operations: {', '.join(sorted({call.invoked.f for call in calls}))}."
+            return not_applicable(
+                recording,
+                f"chaosctl has no model for these operations: {', '.join(sorted({call.invoked.f for call in calls}))}.",
             )
         if all(call.outcome != "ok" for call in calls):
-            return untested("No operation succeeded.")
+            return no_answer(recording, "No operation succeeded.")
         objects = objects_of(calls, model)
         models = models_of(objects, model, recording.declared)
         steps = {key: steps_of(of, model) for key, of in objects.items()}
@@ -71,7 +73,7 @@ class Sequential:
         else:
             found = _judge(objects, models, compared)
         if found.valid is Verdict.PASS and not compared:
-            return untested(why_nothing_compared(model), operations=len(calls))
+            return too_few(recording, why_nothing_compared(model), operations=len(calls))
         return found
 
 

@@ -17,7 +17,8 @@ from chaosctl.checkers.objects import call_text, has_keys
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.verdict.advice import not_applicable, too_few
+from chaosctl.verdict.result import CheckResult, passed, violated
 
 READS, WRITES = ("read", "get"), ("write", "put", "cas")
 
@@ -86,7 +87,7 @@ class SessionGuarantee:
     def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording; unknown where no read had anything to be held against."""
         if self._model is not None and not isinstance(self._model, Register | KeyValue):
-            return untested("Session guarantees are only checked for registers and key-value stores.")
+            return not_applicable(recording, "Session guarantees are only checked for registers and key-value stores.")
         sessions, ambiguous = _sessions_of(recording, self._model or Register())
         held = 0
         for broken in self.find(sessions):
@@ -100,7 +101,7 @@ class SessionGuarantee:
                 broken.why, *(operation_evidence(call.last, text) for call, text in zip(shown, texts, strict=True))
             )
         if not held:
-            return untested("Nothing was compared: no read came after anything that it had to show.")
+            return too_few(recording, "Nothing was compared: no read came after anything that it had to show.")
         return passed(f"{count_text(held, 'read')} compared: {self.promise}.", reads=held, ambiguous=ambiguous)
 
     def find(self, sessions: list[list[Access]]) -> Iterator[Broken | None]:

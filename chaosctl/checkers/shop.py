@@ -20,6 +20,7 @@ from chaosctl.history.events import events_of
 from chaosctl.history.levels import levels_of, was_so
 from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import option
+from chaosctl.verdict.advice import no_answer, not_applicable, too_few
 from chaosctl.verdict.liveness import suspected
 from chaosctl.verdict.machine import busy_machine, lost_ns
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, untested, violated
@@ -67,7 +68,7 @@ class OrdersKept:
         """Return the verdict on the recording, at the first order that is missing."""
         books = Audit(recording).of("books")
         if not books:
-            return untested("No storefront returned its final list of orders.")
+            return no_answer(recording, "No storefront returned its final list of orders.")
         taken = answered(recording, "order")
         anywhere = {(number, item) for book in books for number, item, _status in book.result}
         gone = [call for call in taken if (call.result["number"], call.result["item"]) not in anywhere]
@@ -97,7 +98,7 @@ class OrdersSettled:
         """Return the verdict on the recording, at the first disagreement."""
         audit = Audit(recording)
         if audit.missing:
-            return untested(f"Some final reads did not succeed: {audit.missing}.")
+            return no_answer(recording, f"Some final reads did not succeed: {audit.missing}.")
         if finding := most_severe([*_refused_in_stock(recording), *self._findings(audit)]):
             return finding
         orders = {number for book in audit.of("books") for number, *_ in book.result}
@@ -176,7 +177,7 @@ class SoldOnce:
                 )
                 return violated(f"Order {number} was {word} {times} times.", *evidence, times=times)
         if not audit.sold:
-            return untested("No item was sold.")
+            return too_few(recording, "No item was sold.")
         return passed("No order was sold or charged twice.", sold=len(audit.sold))
 
 
@@ -218,7 +219,7 @@ class SoftStateBounded:
         """Return the verdict on the recording, at the first answer that is too old, or never was true."""
         expiry = recording.declared.options.get("expiry")
         if not isinstance(expiry, int | float):
-            return untested("The allowed age (expiry) is not declared.")
+            return not_applicable(recording, "The allowed age (expiry) is not declared.")
         levels = levels_of(recording)
         answers = answered(recording, "browse")
         doubt = None

@@ -10,9 +10,10 @@ from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import by_node, events_of, term_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
+from chaosctl.verdict.advice import no_answer, too_few
 from chaosctl.verdict.liveness import suspected
 from chaosctl.verdict.machine import busy_machine, lost_ns
-from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, violated
 
 MANUAL = "manual"
 
@@ -27,7 +28,7 @@ class NoTaskLost:
         """Return the verdict on the recording; of several audits each must have all."""
         audits, done = answered(recording, "audit", final=True), set[str]()
         if not audits:
-            return untested("No final audit was answered.")
+            return no_answer(recording, "No final audit was answered.")
         taken_on: dict[str, Evidence] = {}
         for event in events_of(recording, "accepted"):
             if "task" in event.fields:
@@ -69,7 +70,7 @@ class OneEffectATask:
             if first_run != run:
                 return violated(f"Task {task} took effect twice: runs {first_run} and {run}.", first, evidence)
         if not counted:
-            return untested("No task was done.")
+            return too_few(recording, "No task was done.")
         return passed("No task took effect twice.", tasks=len(counted), started=len(events_of(recording, "started")))
 
 

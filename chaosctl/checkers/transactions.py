@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Collection
 from typing import ClassVar
 
-from chaosctl.checkers.check import REDELIVER, after_disk_loss, audited, event_evidence
+from chaosctl.checkers.check import KEEP_DISK, REDELIVER, after_disk_loss, audited, event_evidence
 from chaosctl.history.downtimes import forgetful_nodes
 from chaosctl.history.events import by_node, events_of
 from chaosctl.history.recording import Recording
@@ -25,6 +25,7 @@ from chaosctl.history.transactions import (
     transactions_of,
     transfer_of,
 )
+from chaosctl.verdict.advice import not_applicable, too_few, unsettled
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 
 WORDS = {"prepared": "prepared", "voted_no": "voted no on", "committed": "committed", "aborted": "aborted"}
@@ -66,7 +67,7 @@ class AtomicCommit:
             return untested(doubtful)
         committed = sum(1 for transaction in transactions if transaction.all("committed"))
         if not committed:
-            return untested("No transaction was committed.", transactions=len(transactions))
+            return too_few(recording, "No transaction was committed.", transactions=len(transactions))
         return passed(
             "Every transaction had the same outcome on all participants.",
             transactions=len(transactions),
@@ -90,7 +91,7 @@ class SingleEffect:
                 why = f"{branch.node} committed {transaction_text(twice[0].fields['gid'])} twice."
                 if branch.node not in forgetful:
                     return violated(why, *(_told(event) for event in twice))
-                doubtful = f"{why} But its disk may have lost the first commit."
+                doubtful = f"{why} But its disk may have lost the first commit. {KEEP_DISK}"
         for match in matches_of(recording):
             if match.included is None and match.is_certain:
                 return violated(
@@ -144,7 +145,7 @@ class NothingReserved:
         last = [event for node, event in newest.items() if event.event == "frozen" and node not in in_doubt]
         left = [event for event in last if event.fields["accounts"]]
         if not last:
-            return untested("During every audit, a transaction was in doubt.")
+            return unsettled(recording, "During every audit, a transaction was in doubt.")
         if not left:
             return passed("At the end, no money was reserved.", audits=len(last))
         accounts = ", ".join(f"{amount} of {account}" for account, amount in left[0].fields["accounts"].items())
@@ -242,10 +243,10 @@ class MonotoneStates:
         """Return the verdict on the recording."""
         order = recording.declared.states
         if not order:
-            return untested("The pattern does not declare an order of states.")
+            return not_applicable(recording, "The pattern does not declare an order of states.")
         histories, forgetful = _histories(recording), forgetful_nodes(recording)
         if not histories:
-            return untested("No node reported the state of a transaction or message.")
+            return too_few(recording, "No node reported the state of a transaction or message.")
         doubtful = ""
         for (node, subject), said in histories.items():
             if (pair := _step_back(said, order)) is not None:
@@ -256,7 +257,7 @@ class MonotoneStates:
                     return violated(
                         why, *(event_evidence(event, f"reported {subject} as {_words(event)}") for event in pair)
                     )
-                doubtful = f"{why} But its disk may have lost the first."
+                doubtful = f"{why} But its disk may have lost the first. {KEEP_DISK}"
         if doubtful:
             return untested(doubtful)
         return passed("No reported state went back.", histories=len(histories))

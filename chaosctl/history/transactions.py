@@ -141,11 +141,12 @@ def transactions_of(recording: Recording) -> dict[str, Transaction]:
 def settled_by_ns(recording: Recording) -> int:
     """Return until when a transaction must have been decided to be over by the end of the run.
 
-    Later ones may still be in progress. One that met a fault is always due, however short the grace period is.
+    Later ones may still be in progress. One that met a fault or its recovery is due, however short the grace period is.
     """
     declared = recording.declared
-    healed_ns = [row.time for row in recording.faults if row.phase == "healed"]
-    return min(declared.load_end_ns, max([declared.end_ns - round(declared.timeout * 1e9), *healed_ns]))
+    timeout_ns = round(declared.timeout * 1e9)
+    healed_ns = [row.time + timeout_ns for row in recording.faults if row.phase == "healed"]
+    return min(declared.load_end_ns, max([declared.end_ns - timeout_ns, *healed_ns]))
 
 
 def transfer_of(gid: str) -> str:

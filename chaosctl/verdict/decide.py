@@ -47,10 +47,13 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
             *(Verdict.UNKNOWN for _ in reasons),
         ]
     )
-    if verdict is Verdict.UNKNOWN and recording.complete and (cause := recording.declared.timeout_advice):
+    ordered = {name: checks[name] for name in in_report_order(checks, expect.violates)}
+    suspicions = [f"{name}: {check.why}" for name, check in ordered.items() if check.is_suspected]
+    if verdict is Verdict.UNKNOWN and suspicions:
+        reasons.insert(0, suspicions[0])  # It may be a bug, so no other reason may hide it.
+    elif verdict is Verdict.UNKNOWN and recording.complete and (cause := recording.declared.timeout_advice):
         reasons.insert(0, cause)
     exit_code, remark = _compare(expect, verdict, checks, thresholds)
-    ordered = {name: checks[name] for name in in_report_order(checks, expect.violates)}
     why = _why(verdict, ordered, thresholds, reasons)
     return Findings(
         verdict=verdict.value,

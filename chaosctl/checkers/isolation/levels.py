@@ -31,6 +31,7 @@ from chaosctl.checkers.isolation.txns import NEVER, NoTransactions, Txn, kind_of
 from chaosctl.checkers.objects import who
 from chaosctl.history.findings import Cycle, CycleStep
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.advice import too_few
 from chaosctl.verdict.result import CheckResult, Evidence, Verdict, passed, untested
 
 # Cycles of dependencies: which kinds a graph has, the worst first, and of each component the shortest that is found.
@@ -180,10 +181,10 @@ class Isolation:
         oks = sum(txn.outcome == "ok" for txn in txns)
         edges = sum(map(len, inference.graph.out))
         if not inference.reads:
-            return untested("No transaction read a key that it had not written itself. Add such reads.")
+            return too_few(recording, "No transaction read a key that it had not written itself. Add such reads.")
         if not edges:
-            return untested(
-                "No transaction read a key that another one wrote, so nothing was compared. Use fewer keys."
+            return too_few(
+                recording, "No transaction read a key that another one wrote, so nothing was compared. Use fewer keys."
             )
         if not inference.is_whole:
             return untested("Too many transactions overwrote values of the same key. Use more keys.")

@@ -11,6 +11,7 @@ from chaosctl.checkers.isolation.txns import NoTransactions, Txn, parts_text, tx
 from chaosctl.checkers.objects import who
 from chaosctl.checkers.values import hashable
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.advice import too_few
 from chaosctl.verdict.result import CheckResult, passed, untested, violated
 
 NOTHING = (None, ())
@@ -49,7 +50,7 @@ class LongFork:
                         return _forked(before, txn, other, one)
                     orders.setdefault((one, other), txn)
         if not compared:
-            return untested("Nothing was compared: no transaction saw one key written and another one not.")
+            return too_few(recording, "Nothing was compared: no transaction saw one key written and another one not.")
         return passed(f"{count_text(len(compared), 'state')} compared: all fit one order of the writes.")
 
 

@@ -1,0 +1,41 @@
+"""The usual reasons for an untested check, each with the change to the experiment that gives a result."""
+
+import math
+
+from chaosctl.history.recording import Recording
+from chaosctl.verdict.result import CheckResult, untested
+
+FACTOR = 4
+"""Advice multiplies a time by this much, so that one more try is usually enough."""
+
+
+def too_few(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that the operations which the check compares did not occur."""
+    return _advised(recording, why, _longer("duration", recording.declared.load_end_ns / 1e9), counts)
+
+
+def no_answer(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that answers are missing."""
+    return _advised(recording, why, _longer("workload.timeout", recording.declared.timeout), counts)
+
+
+def unsettled(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that the system was still at work during the final reads."""
+    end_ns = recording.declared.end_ns
+    read_ns = next((row.time for row in recording.operations if row.final), end_ns)
+    return _advised(recording, why, _longer("settle", max(1, (read_ns - end_ns) / 1e9)), counts)
+
+
+def not_applicable(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that the check does not fit this system or workload."""
+    return _advised(recording, why, "Remove this check from expect.checks.", counts)
+
+
+def _longer(key: str, seconds: float) -> str:
+    return f'Set {key} = "{math.ceil(FACTOR * seconds)}s".'
+
+
+def _advised(recording: Recording, why: str, advice: str, counts: dict[str, int]) -> CheckResult:
+    # An imported history has no experiment file, and an interrupted run needs no change.
+    is_useful = recording.declared.workload and recording.complete
+    return untested(f"{why} {advice}" if is_useful else why, **counts)

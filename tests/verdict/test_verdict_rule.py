@@ -1,0 +1,107 @@
+"""The rule for verdicts in both directions: time hides no violation, and makes no correct pattern fail."""
+
+import dataclasses
+import re
+
+import pytest
+from msgspec.structs import replace
+
+from chaosctl.errors import ExitCode
+from chaosctl.experiment.validation import durations
+from chaosctl.history.records import Event
+from chaosctl.runner.run import judge_in_simulation
+from chaosctl.search import baseline
+from chaosctl.search.sweep import Search, Sweep
+from chaosctl.search.trial import Result, Trial, run_trial
+from chaosctl.verdict.decide import judge
+from tests.conftest import EXPERIMENTS, SHIPPED_PATTERNS, plan_of, text_of
+
+LATE_FAULT = """
+name = "late-fault"
+duration = "1s"
+system = {{ pattern = "{pattern}", nodes = 5 }}
+workload = {{ rate = 30 }}
+faults = [{{ kind = "{kind}", target = "n1", at = "800ms" }}]
+"""
+
+BROKEN = [name for name in EXPERIMENTS if re.search(r'^broken = "', text_of(name), re.MULTILINE)]
+
+
+def sample(names, *in_ci):
+    return [pytest.param(name, marks=[] if name in in_ci else [pytest.mark.conformance]) for name in names]
+
+
+def simulated(text, *overrides):
+    plan = plan_of(text, overrides=list(overrides))
+    return plan, *judge_in_simulation(plan, messages_wanted=True)
+
+
+def delayed(recording, start_ns, length_ns):
+    """Return the recording with a measured delay of the machine."""
+    fields = {"process": "n1", "delay_ns": length_ns, "timeout_ns": 10**6, "slowdown_needed": 2}
+    fields["delays"] = [[start_ns, length_ns]]
+    event = Event(time=recording.declared.end_ns, node="runner", role="runner", event="machine_busy", fields=fields)
+    return dataclasses.replace(recording, events=[*recording.events, event])
+
+
+def failures(verdict):
+    return {name: check.why for name, check in verdict.checks.items() if check.valid == "fail"}
+
+
+@pytest.mark.parametrize("name", sample(BROKEN, "paxos/own-value", "saga/unlogged-begin", "orders/acknowledges-first"))
+def test_a_violation_stays_a_failure_and_an_overdue_finding_at_least_suspected(name):
+    """Other timeouts would give another history, so this judges the same one under other conditions."""
+    plan, recording, verdict = simulated(text_of(name))
+    declared = recording.declared
+    no_grace = replace(declared, grace=0.0)
+    impatient = replace(declared, timeout_advice="Set wait.", short_timeouts=("wait",))
+    for changed in (
+        dataclasses.replace(recording, declared=no_grace),
+        dataclasses.replace(recording, declared=impatient),
+        delayed(recording, declared.load_end_ns, 10**9),
+    ):
+        checks = judge(changed, plan.experiment.expect, plan.check_names, {}).checks
+        for check in failures(verdict):
+            assert checks[check].valid == "fail" or (verdict.checks[check].overdue and checks[check].is_suspected)
+
+
+@pytest.mark.parametrize("name", sample(BROKEN, "saga/unlogged-begin"))
+def test_a_search_finds_the_bug_without_a_grace_period(name):
+    text = 'grace = "0s"\n' + re.sub(r"(?m)^grace = .*", "", text_of(name))
+    result = run_trial(Trial(text, plan_of(text).seed))
+    assert result.verdict == plan_of(text).experiment.expect.verdict, result.why
+
+
+@pytest.mark.parametrize("pattern", sample(SHIPPED_PATTERNS, "two-phase-commit", "bully"))
+def test_a_correct_pattern_never_fails_for_lack_of_time_and_a_search_clears_it(pattern):
+    text = 'grace = "0s"\nsettle = "0s"' + LATE_FAULT.format(pattern=pattern, kind="crash")
+    assert not failures(simulated(text)[2])
+    result = run_trial(Trial(text, 0))
+    assert (result.violated, result.is_suspected) == ([], False), result.why
+
+
+@pytest.mark.parametrize("pattern", sample(SHIPPED_PATTERNS, "saga"))
+def test_a_correct_pattern_never_fails_with_timeouts_shorter_than_a_round_trip(pattern):
+    text = LATE_FAULT.format(pattern=pattern, kind="crash")
+    options = plan_of(text).pattern.options
+    usual = {name: getattr(options(), name) for name in durations(options)}
+    fixed = [f"system.options.{name}={seconds * 1e3:g}ms" for name, seconds in usual.items() if seconds]
+    slow = "network.latency={distribution='constant',mean='100ms'}"
+    assert not failures(simulated(text, slow, "grace=2s", *fixed)[2])
+
+
+@pytest.mark.parametrize("pattern", sample(SHIPPED_PATTERNS, "raft-election"))
+def test_a_correct_pattern_never_fails_when_the_machine_stops_a_node(pattern):
+    plan, recording, _ = simulated(LATE_FAULT.format(pattern=pattern, kind="pause"), "duration=2500ms", "grace=0s")
+    stopped = delayed(dataclasses.replace(recording, faults=[]), 800 * 10**6, 1700 * 10**6)
+    assert not failures(judge(stopped, plan.experiment.expect, plan.check_names, {}))
+
+
+@pytest.mark.parametrize("is_suspected", [False, True])
+def test_sweeps_and_baselines_tolerate_an_untested_seed_but_no_suspected_one(is_suspected):
+    passed = [Result(seed=seed, verdict="pass", as_expected=True, why="") for seed in range(40)]
+    results = [*passed[:-1], Result(seed=39, verdict="unknown", as_expected=False, why="", is_suspected=is_suspected)]
+    experiment = plan_of(LATE_FAULT.format(pattern="saga", kind="crash")).experiment
+    assert Sweep(experiment, Search(), results).exit_code == (ExitCode.UNKNOWN if is_suspected else ExitCode.PASSED)
+    changes = baseline.changes(baseline.summary("", passed), baseline.summary("", results), None)
+    assert [change.is_worse for change in changes] == [is_suspected]
