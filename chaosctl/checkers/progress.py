@@ -3,6 +3,8 @@
 The runner does the waiting (runner/recovery.py). If it gives up, it records the event `not_recovered`.
 """
 
+from collections.abc import Iterator
+from itertools import chain
 from statistics import median
 from typing import ClassVar
 
@@ -36,8 +38,9 @@ class Progress:
             return _judge_exits(exits)
         if not recording.complete or any("bug" in event.fields for event in runner_events(recording, "exited")):
             return untested("The recording is incomplete, so this check has no result.")
-        for event in runner_events(recording, "not_recovered"):
-            return _judge_outage(recording, event)
+        outages = (_judge_outage(recording, event) for event in runner_events(recording, "not_recovered"))
+        for result in chain(_hung_restarts(recording), outages):
+            return result
         calls = calls_of(recording)
         if any(call.error == "net-timeout" for call in calls) and (ignored := ignored_requests(recording)):
             return silence(recording, ignored, f"{count_text(len(ignored), 'request')}, although it was running")
@@ -59,9 +62,9 @@ def _own_exits(recording: Recording) -> list[Event]:
     ]
 
 
-def _was_ready_since(recording: Recording, exited: Event) -> bool:
-    ready = (event for event in runner_events(recording, "ready") if event.node == exited.node)
-    return any(event.fields["incarnation"] >= exited.fields["incarnation"] for event in ready)
+def _was_ready_since(recording: Recording, failure: Event) -> bool:
+    ready = (event for event in runner_events(recording, "ready") if event.node == failure.node)
+    return any(event.fields["incarnation"] >= failure.fields["incarnation"] for event in ready)
 
 
 def _judge_exits(exits: list[Event]) -> CheckResult:
@@ -77,6 +80,14 @@ def _exit_text(event: Event) -> str:
         what = f"could not start{' again' if fields.get('incarnation') else ''}: it exited"
     error = f": {fields['error']!r}" if fields.get("error") else ""
     return f"{event.node} {what} {at(event.time)} with status {fields.get('status')}{error}"
+
+
+def _hung_restarts(recording: Recording) -> Iterator[CheckResult]:
+    for event in runner_events(recording, "no-init-ok"):
+        if event.fields.get("incarnation") and not _was_ready_since(recording, event):
+            since_ns = max(one.time for one in runner_events(recording, "started") if one.node == event.node)
+            why = f"{event.node} could not start again: init got {event.fields['why']}."
+            yield overdue(why, since_ns=since_ns, waits_for=(), until_ns=recording.events[-1].time)
 
 
 def _judge_outage(recording: Recording, event: Event) -> CheckResult:

@@ -131,12 +131,9 @@ class Health:
         return self._refusals.get(kind, 0) >= MAX_REFUSALS
 
     def must_serve(self, route: Route) -> bool:
-        """Return whether the run shows that a healthy system serves this route."""
+        """Return whether to wait for a route: some node has served its kind, and no leader serves it instead."""
         if self._all_serve:
             return True
-        state = self.routes[route]
-        if not state.has_served and state.failed_before_faults:
-            return False
         return any(peer.has_served for peer in self._of_kind(route.kind).values()) and not self._other_leader(route)
 
     def redirect(self, route: Route) -> str | None:
@@ -147,12 +144,14 @@ class Health:
 
     def unserved(self, route: Route) -> Unserved | None:
         """Return how a route fails; None if nothing was seen to fail."""
-        row = self.routes[route].failure
+        state = self.routes[route]
+        row = state.failure
         if row is None and self.is_only_refused(route.kind):
             row = self._last_refusal.get(route.kind)
         if row is None:
             return None
-        may_refuse = row.refused and row.f in self._workload.exclusive
+        always_refused = state.failed_before_faults and not state.has_served and state.error not in SILENCE
+        may_refuse = (row.refused and row.f in self._workload.exclusive) or (always_refused and not self._all_serve)
         error = ": ".join(str(part) for part in row.error or () if part)
         return Unserved(route.node, route.kind, error, row.final, is_required=self.must_serve(route) and not may_refuse)
 

@@ -5,7 +5,8 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -50,17 +51,13 @@ class Described:
         self.environment: dict[str, str] = {}
         self._local, self._abort = threading.local(), abort
         self._own_file = inspect.getfile(system) if instructions.kind.endswith(OWN_FILE) else None
-        try:
+        with self._calling(system.__init__, may_fail=False):
             self.system = system(instructions.node, options, instructions.timeout)
-        except Exception as error:
-            abort(self._located(error, system.__init__))
 
     def commands(self) -> list[list[str]]:
         """Return the commands that start the node."""
-        try:
+        with self._calling(self.system.start, may_fail=False):
             return [[path_of(program) or program, *map(str, words)] for program, *words in self.system.start()]
-        except Exception as error:
-            self._abort(self._located(error, self.system.start))
 
     def is_ready(self) -> str:
         """Return why the node is not ready; empty where it is."""
@@ -97,20 +94,32 @@ class Described:
         """Call a method with this thread's client. After a failure, the next call gets a new one."""
         client = self._local.__dict__.pop("client", None)
         try:
-            client = client or self.system.connect()
-            answer = method(client, *arguments)
+            with self._calling(self.system.connect):
+                client = client or self.system.connect()
+        except Doubtful as error:
+            raise Refused(f"no connection: {error}") from error
+        try:
+            with self._calling(method):
+                answer = method(client, *arguments)
         except Refused as refused:
             if not refused.is_broken:
                 self._local.client = client
             raise
-        except Exception as error:
-            called = self.system.connect if client is None else method
-            said = self._located(error, called)
-            if self._is_bug(error, called):
-                self._abort(said)
-            raise (Refused(f"no connection: {said}") if client is None else Doubtful(said)) from error
         self._local.client = client
         return answer
+
+    @contextmanager
+    def _calling(self, method: Callable[..., Any], *, may_fail: bool = True) -> Iterator[None]:
+        """Abort on a programming error. Turn any other exception except Refused into Doubtful."""
+        try:
+            yield
+        except Refused:
+            raise
+        except Exception as error:
+            said = self._located(error, method)
+            if not may_fail or self._is_bug(error, method):
+                self._abort(said)
+            raise Doubtful(said) from error
 
     def _is_bug(self, error: Exception, method: Callable[..., Any]) -> bool:
         if self._own_file is None:

@@ -13,7 +13,7 @@ from chaosctl.history.downtimes import down_at
 from chaosctl.history.events import events_of, runner_events
 from chaosctl.history.leadership import leading_between
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import OWN_RULES, Event, FaultRow
+from chaosctl.history.records import NOT_SENT, OWN_RULES, Event, FaultRow
 from chaosctl.verdict.machine import busy_machine
 
 STEADY_NS = 500_000_000
@@ -47,7 +47,9 @@ def reasons_for_unknown(recording: Recording) -> list[str]:
     idle = [*_nothing_finished(recording), *_idle_faults(recording), *_unsteady(recording)]
     idle = idle or [*_never_succeeded(recording)]
     # A busy machine may be the cause of these. In an interrupted run, the interrupt is the cause of idleness.
-    busy = busy_machine(recording) if problems or (idle and recording.complete) else ""
+    # It causes timeouts, but no refusals. It can also shift the short faults of a pattern.
+    may_be_late = idle and (recording.declared.pattern or not recording.operations or _has_timeouts(recording))
+    busy = busy_machine(recording) if problems or (may_be_late and recording.complete) else ""
     return [
         *_own_bugs(recording),
         *_past_network(recording),
@@ -199,7 +201,13 @@ def _never_succeeded(recording: Recording) -> Iterator[str]:
             advice = _longer_timeout(recording)
         if len(tries) < MIN_TRIES and tries[0].error != "not-supported":
             advice = f'Set duration = "{ceil(recording.declared.load_end_ns / 1e9 * 2 * MIN_TRIES / len(tries))}s".'
-        yield f"No {f} succeeded, of {len(tries)} sent ({_failure(tries[0])}). {advice}"
+        astray = _answers_to_nothing(recording)
+        cause = f"{astray}." if astray else f" ({_failure(tries[0])}). {advice}"
+        yield f"No {f} succeeded, of {len(tries)} sent{cause}"
+
+
+def _has_timeouts(recording: Recording) -> bool:
+    return any(call.error in ("net-timeout", NOT_SENT) for call in calls_of(recording))
 
 
 def _failure(call: Call) -> str:
@@ -240,6 +248,8 @@ def _problems(recording: Recording) -> Iterator[str]:
     for problem, why in PROBLEMS.items():
         first = {event.node: event for event in reversed(runner_events(recording, problem))}
         for node, event in sorted(first.items()):
+            if problem == "no-init-ok" and event.fields.get("incarnation"):
+                continue  # A restart may take until `recovery_timeout`. The check `progress` judges it.
             detail = f" ({event.fields['why']})" if "why" in event.fields else ""
             yield f"{node}: {why}, first {at(event.time)}{detail}"
 

@@ -45,7 +45,7 @@ def test_a_conviction_outranks_what_makes_a_run_prove_nothing():
     recording = Story(TWO).fault(1000, 2000, touched=0).recording()
     found = judge(recording, Expect(verdict="fail", violates=[SAFE]), [SAFE, "one-effective-leader"], {})
     assert (found.verdict, found.exit_code) == ("fail", 0)
-    assert len(found.reasons) == 3  # no operation finished, the fault had no effect, not steady
+    assert len(found.reasons) == 2  # No operation was sent, and the fault had no effect.
 
 
 def test_a_pass_does_not_outrank_what_makes_a_run_prove_nothing():

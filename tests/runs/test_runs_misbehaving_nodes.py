@@ -118,7 +118,7 @@ def test_a_node_that_hangs_without_any_fault_is_named(run_nodes):
     assert run.outcomes("echo").count("ok") > 5  # n1 was served on.
     assert counted(run) == {}  # It said nothing wrong.
     assert run.verdict != "pass"
-    assert "progress: n2 did not serve echo, although chaosctl waited" in run.why
+    assert "n2 did not serve echo, although chaosctl waited" in run.finished.verdict.checks["progress"].why
 
 
 def test_verbose_shows_what_nodes_write_to_stderr_while_the_run_goes_on(program):
@@ -208,7 +208,7 @@ CRASH = '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "600ms"\nrestart_after 
     ("habit", "problems", "why"),
     [
         ("die-at-restart", {"died": 1}, "n2 could not start again"),
-        ("silent-at-restart", {"no-init-ok": 1}, "n2 did not serve echo"),
+        ("silent-at-restart", {"no-init-ok": 1}, "n2 could not start again"),
         pytest.param(
             "die-and-hang-at-restart",
             {"died": 1, "no-init-ok": 1},
@@ -221,8 +221,9 @@ def test_a_node_that_does_not_come_back_after_a_crash_fails(run_nodes, monkeypat
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", 3_000_000_000)  # As above.
     run = run_nodes(habit, "n2", duration="1800ms", more=CRASH)
     assert counted(run) == {"n2": problems}
-    assert run.verdict == "fail"
-    assert why in run.why
+    progress = run.finished.verdict.checks["progress"]
+    assert run.verdict == "fail" or (progress.is_suspected and run.events("machine_busy")), progress.why
+    assert why in progress.why
 
 
 def test_a_message_in_a_clients_name_is_remarked_and_nothing_more_for_it_may_be_passed_on(run_nodes):
