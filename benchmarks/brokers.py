@@ -15,9 +15,9 @@ from pathlib import Path
 
 from measuring import Row, conclude, interleave, options, ratios
 
+from chaosctl.backends.launch import is_serving, server
 from chaosctl.backends.redis import RedisStreams
 from chaosctl.node.pattern import BrokerSync
-from chaosctl.systems.beneath import is_serving, server
 from chaosctl.systems.system import System, load_system
 
 CHOICES: tuple[BrokerSync, ...] = ("default", "everysec", "always")

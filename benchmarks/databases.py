@@ -27,8 +27,8 @@ from random import Random
 from measuring import Row, conclude, median_row, options, ratios
 
 from chaosctl.backends.connection import dialect_of
-from chaosctl.systems.beneath import is_serving, server
-from chaosctl.systems.process_tree import signal_tree
+from chaosctl.backends.launch import is_serving, server
+from chaosctl.linux.process_tree import signal_tree
 from chaosctl.systems.system import load_system
 
 PATTERNS = ("two-phase-commit", "tcc", "saga", "message-transaction", "outbox")

@@ -16,10 +16,10 @@ import msgspec
 from measuring import Row, conclude, interleave, median_row, options, ratios
 
 from chaosctl.experiment.model import Constant, Network
+from chaosctl.linux.namespaces import enter
+from chaosctl.linux.packets import Packets
+from chaosctl.linux.ports import Place, Ports
 from chaosctl.systems.etcd import Etcd, EtcdOptions
-from chaosctl.systems.namespaces import enter
-from chaosctl.systems.packets import Packets
-from chaosctl.systems.ports import Place, Ports
 from chaosctl.systems.system import Node
 
 NODES = ["n1", "n2", "n3"]

@@ -17,7 +17,7 @@ from measuring import Row, conclude, options
 
 from chaosctl.catalogue import catalogue
 from chaosctl.experiment import library
-from chaosctl.systems.process_tree import descendants
+from chaosctl.linux.process_tree import descendants
 from chaosctl.systems.system import load_system
 
 LOAD_S = 5

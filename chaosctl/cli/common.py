@@ -18,9 +18,9 @@ from chaosctl.experiment.load import load_file
 from chaosctl.experiment.mistakes import nearest, path_text
 from chaosctl.experiment.model import Experiment, FaultTable
 from chaosctl.experiment.service import mechanism, needing_packets
+from chaosctl.linux.namespaces import why_not
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import Finished, Watcher, run_in_simulation, run_on_processes, run_slow_enough
-from chaosctl.systems.namespaces import why_not
 from chaosctl.systems.system import load_system
 
 if TYPE_CHECKING:

@@ -14,11 +14,11 @@ import msgspec
 
 from chaosctl.errors import BUG, REFUSED, RunBroke
 from chaosctl.history.records import Event
+from chaosctl.linux.power_cut import cut_power
 from chaosctl.node.host import ArmedPoint, Settings
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.journal import Journal
 from chaosctl.runtimes.runtime import Launch, Runtime
-from chaosctl.systems.power_cut import cut_power
 
 INIT_CLIENT = "c0"
 """Who asks for init; no workload client has this id."""

@@ -226,7 +226,7 @@ class Plan:
         """Return the argv of every node; None for a built-in pattern."""
         system = self.experiment.system
         if system.service is not None:
-            from chaosctl.systems.adapter import command  # noqa: PLC0415 - only services need it.
+            from chaosctl.adapter.adapter import command  # noqa: PLC0415 - only services need it.
 
             return command()
         return tuple(system.command) if system.command else None

@@ -18,6 +18,7 @@ import msgspec
 import trio
 
 from chaosctl import __version__
+from chaosctl.backends.launch import load_beneath
 from chaosctl.errors import BadInput, ExitCode, Missing, RunBroke, cannot_write, explained
 from chaosctl.experiment.service import mechanism
 from chaosctl.experiment.toml import dump
@@ -25,6 +26,8 @@ from chaosctl.history import folder
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.recording import Declared, Recording
 from chaosctl.history.records import Event
+from chaosctl.linux.power_cut import disks
+from chaosctl.linux.small_disk import enter_namespace
 from chaosctl.metrics import measure_all
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.messages import RUNNER
@@ -34,16 +37,13 @@ from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.servers import Servers
 from chaosctl.runtimes.delays import CROWD, MOST, choose_slowdown
 from chaosctl.runtimes.runtime import Launch
-from chaosctl.runtimes.small_disk import enter_namespace
-from chaosctl.systems.beneath import load_beneath
-from chaosctl.systems.power_cut import disks
 from chaosctl.verdict.decide import RunVerdict, judge
 from chaosctl.verdict.liveness import time_needed_s
 from chaosctl.verdict.machine import slowdown_needed
 
 if TYPE_CHECKING:
-    from chaosctl.systems.packets import Packets
-    from chaosctl.systems.streams import Streams
+    from chaosctl.linux.packets import Packets
+    from chaosctl.linux.tcp_proxy import Streams
 
 # Which code made a run: a digest of chaosctl's own source, by which replays and sweeps know that it has changed.
 
@@ -282,9 +282,9 @@ def _connected(plan: Plan, kept: KeptRun) -> Iterator["Streams | Packets | None"
     if service is None:
         yield None
         return
-    from chaosctl.systems.instructions import numbers_of, write_instructions  # noqa: PLC0415 - only services need these.
-    from chaosctl.systems.packets import Packets  # noqa: PLC0415
-    from chaosctl.systems.streams import Streams  # noqa: PLC0415
+    from chaosctl.adapter.instructions import numbers_of, write_instructions  # noqa: PLC0415 - only services need these.
+    from chaosctl.linux.packets import Packets  # noqa: PLC0415
+    from chaosctl.linux.tcp_proxy import Streams  # noqa: PLC0415
 
     numbers = numbers_of(service)
     if mechanism(plan.experiment) == "packets":

@@ -14,15 +14,15 @@ from typing import Any
 import msgspec
 import trio
 
+from chaosctl.backends.launch import copy_owned, is_serving, server
+from chaosctl.backends.redis_server import PROMISES
 from chaosctl.errors import RunBroke
+from chaosctl.linux import small_disk
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Backend, BrokerSync, server_of
 from chaosctl.runner.journal import Journal
-from chaosctl.runtimes import small_disk
 from chaosctl.runtimes.runtime import Launch, Runtime
-from chaosctl.systems.beneath import copy_owned, is_serving, server
-from chaosctl.systems.redis import PROMISES
 from chaosctl.systems.system import System
 
 READY_TIMEOUT_S = 20.0

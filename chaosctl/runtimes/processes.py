@@ -34,12 +34,12 @@ import msgspec
 import trio
 
 from chaosctl.errors import RunBroke
+from chaosctl.linux.process_tree import descendants, is_waiting, signal_tree
 from chaosctl.node.host import run_time_ns
 from chaosctl.node.messages import RUNNER
 from chaosctl.runtimes.delays import CROWD, Delays, waited_ns
 from chaosctl.runtimes.runtime import Launch, Timer, edges_of_log
 from chaosctl.runtimes.supervisor import Exited, Forget, Lines, Order, Report, Start, Started, Supervisor
-from chaosctl.systems.process_tree import descendants, is_waiting, signal_tree
 
 # The runner's ends of a node's pipes: one writer with a bounded queue, readers that take turns.
 #

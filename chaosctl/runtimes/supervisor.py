@@ -17,9 +17,9 @@ from types import TracebackType
 
 import msgspec
 
+from chaosctl.linux import small_disk
+from chaosctl.linux.power_cut import remove_disk
 from chaosctl.node.host import Settings
-from chaosctl.runtimes import small_disk
-from chaosctl.systems.power_cut import remove_disk
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[5:]; from chaosctl.runtimes._supervising import main; main()"
 """It imports what the runner would: `-m` would look in the user's folder first, where a `random.py` may lie."""

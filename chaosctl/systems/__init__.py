@@ -1,8 +1,4 @@
-"""Systems that listen at ports: how they start, how clients use them, and how their nodes are connected.
-
-The runner gives each node its ports and carries every connection between nodes (`streams`). Beside each node runs a
-small process (`adapter`): it starts the programs, and turns the operations of clients into requests.
-"""
+"""Servers under test, one file each: how it starts, when it is ready, and how clients use it."""
 
 SYSTEMS: dict[str, str] = {
     "etcd": "chaosctl.systems.etcd:Etcd",
@@ -17,8 +13,8 @@ SYSTEMS: dict[str, str] = {
 """Servers that chaosctl can test: name to description."""
 
 BENEATH: dict[str, str] = {
-    "postgres": "chaosctl.systems.postgres:PostgresServer",
+    "postgres": "chaosctl.backends.postgres_server:PostgresServer",
     "mariadb": "chaosctl.systems.mariadb:MariaDbServer",
-    "redis": "chaosctl.systems.redis:RedisServer",
+    "redis": "chaosctl.backends.redis_server:RedisServer",
 }
 """Servers that keep what a pattern writes: its `backend` or `broker` to description."""

@@ -6,7 +6,7 @@ P. Alvaro, K. Kingsbury, "Jepsen: MySQL 8.0.34" (2023): REPEATABLE READ loses up
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from chaosctl.systems.beneath import make_data, our_user, run_as
+from chaosctl.backends.launch import make_data, our_user, run_as
 from chaosctl.systems.sql import TABLES, SqlSystem
 from chaosctl.systems.system import Options, System, path_of
 

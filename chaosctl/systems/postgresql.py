@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
 
 import msgspec
 
+from chaosctl.backends.launch import make_data, make_folder, run_as
 from chaosctl.systems import postgresql_failover
-from chaosctl.systems.beneath import make_data, make_folder, run_as
 from chaosctl.systems.postgresql_failover import Member, State, state_of
 from chaosctl.systems.sql import TABLES, SqlSystem
 from chaosctl.systems.system import Options, path_of

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pymysql
 
-from chaosctl.systems.beneath import is_serving, our_user, server
+from chaosctl.backends.launch import is_serving, our_user, server
 
 ADDRESS = "@:lost-commit"
 UNKNOWN_XID = 1397

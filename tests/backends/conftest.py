@@ -8,10 +8,10 @@ import time
 
 import pytest
 
+from chaosctl.backends.launch import is_serving, load_beneath
+from chaosctl.backends.launch import server as described
+from chaosctl.linux.process_tree import signal_tree
 from chaosctl.systems import system
-from chaosctl.systems.beneath import is_serving, load_beneath
-from chaosctl.systems.beneath import server as described
-from chaosctl.systems.process_tree import signal_tree
 
 
 def until(is_so):

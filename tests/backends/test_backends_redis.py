@@ -9,9 +9,9 @@ from contextlib import contextmanager
 import pytest
 
 from chaosctl.backends.connection import Lost
+from chaosctl.backends.launch import is_serving
+from chaosctl.backends.launch import server as described
 from chaosctl.backends.redis import RedisStreams
-from chaosctl.systems.beneath import is_serving
-from chaosctl.systems.beneath import server as described
 from tests.backends.conftest import need, until
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]

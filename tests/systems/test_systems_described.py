@@ -15,7 +15,7 @@ from chaosctl.errors import BadInput, Missing
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load
 from chaosctl.experiment.service import mechanism
-from chaosctl.systems.namespaces import why_not
+from chaosctl.linux.namespaces import why_not
 from chaosctl.systems.system import load_system
 from tests.conftest import HANGS, Run
 from tests.runtimes.leftovers import MARK, left_after

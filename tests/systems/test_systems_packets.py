@@ -17,9 +17,9 @@ import pytest
 
 from chaosctl.cli.common import load_plan, run_one
 from chaosctl.experiment.model import Network
+from chaosctl.linux.namespaces import why_not
+from chaosctl.linux.packets import Packets
 from chaosctl.network.network import Effect
-from chaosctl.systems.namespaces import why_not
-from chaosctl.systems.packets import Packets
 from tests.conftest import HANGS
 from tests.runtimes.leftovers import MARK, left_after, marked
 
@@ -76,7 +76,7 @@ def interfaces_of(capture):
 
 ENTER = """
 import socket, sys
-from chaosctl.systems.namespaces import enter
+from chaosctl.linux.namespaces import enter
 enter(sys.argv[2:])
 """
 

@@ -2,7 +2,7 @@
 
 import subprocess
 
-from chaosctl.systems.process_tree import descendants, is_waiting, signal_tree
+from chaosctl.linux.process_tree import descendants, is_waiting, signal_tree
 
 BUSY = "for round in $(seq 300); do (/bin/true & /bin/true & wait) & /bin/true; wait; done"
 

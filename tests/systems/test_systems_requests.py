@@ -6,7 +6,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from chaosctl.node.messages import ErrorCode
-from chaosctl.systems.requests import Doubtful, Instruction, Instructions, Requests
+from chaosctl.systems.http import Doubtful, Instruction, Instructions, Requests
 from chaosctl.systems.system import Refused
 
 WRITE = {"type": "write", "key": 1, "value": 5}

@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from chaosctl.systems.described import Described, SystemInstructions
-from chaosctl.systems.requests import Doubtful
+from chaosctl.adapter.described import Described, SystemInstructions
+from chaosctl.systems.http import Doubtful
 from chaosctl.systems.system import Node, Refused
 
 DESCRIPTION = f"""

@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from chaosctl.experiment.model import Network as NetworkModel
+from chaosctl.linux.tcp_proxy import HOST, Streams
 from chaosctl.network.network import Effect, Network
-from chaosctl.systems.streams import HOST, Streams
 
 
 class Clock:

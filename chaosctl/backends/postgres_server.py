@@ -7,7 +7,7 @@ then refused.
 from pathlib import Path
 from typing import Any, ClassVar
 
-from chaosctl.systems.beneath import make_data, our_user, run_as
+from chaosctl.backends.launch import make_data, our_user, run_as
 from chaosctl.systems.system import System, path_of
 
 PORT = 5432

@@ -18,9 +18,9 @@ from typing import Protocol
 
 import trio
 
+from chaosctl.linux.ports import Place, Ports
+from chaosctl.linux.socket_owners import Owners
 from chaosctl.network.network import OPAQUE, RESET, Message, Network
-from chaosctl.systems.owners import Owners
-from chaosctl.systems.ports import Place, Ports
 
 HOST = "127.0.0.1"
 

@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 from chaosctl.errors import RunBroke
-from chaosctl.systems.namespaces import call
+from chaosctl.linux.namespaces import call
 
 SIZE = 512 * 1024 * 1024
 """Bytes at most; memory is taken for what is on it alone."""

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import msgspec
 
+from chaosctl.adapter.described import SystemInstructions
 from chaosctl.experiment.model import Request, Service
 from chaosctl.experiment.placeholders import PLACEHOLDER
-from chaosctl.systems.described import SystemInstructions
-from chaosctl.systems.packets import Packets
-from chaosctl.systems.requests import FILE, Instruction, Instructions
-from chaosctl.systems.streams import Streams
+from chaosctl.linux.packets import Packets
+from chaosctl.linux.tcp_proxy import Streams
+from chaosctl.systems.http import FILE, Instruction, Instructions
 from chaosctl.systems.system import Node, load_system
 
 MOST_RUNS = 10**9

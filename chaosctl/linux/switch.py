@@ -16,13 +16,13 @@ from socket import inet_aton
 import msgspec
 
 from chaosctl.experiment.model import Network as NetworkModel
+from chaosctl.linux import namespaces
+from chaosctl.linux.capture import Capture
+from chaosctl.linux.resets import begins, connection_of, is_reset, resets_for
 from chaosctl.network.network import OPAQUE, RESET, Effect, Message, Network
 from chaosctl.node.seeds import stream
-from chaosctl.systems import namespaces
-from chaosctl.systems.capture import Capture
-from chaosctl.systems.resets import begins, connection_of, is_reset, resets_for
 
-PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.systems.switch import main; main()"
+PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.linux.switch import main; main()"
 """It imports what the runner would: `-m` would look in the user's folder first."""
 
 HEADER = 10

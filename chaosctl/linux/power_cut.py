@@ -20,7 +20,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from chaosctl.errors import Missing
-from chaosctl.systems.namespaces import call
+from chaosctl.linux.namespaces import call
 from chaosctl.systems.system import path_of
 
 DISK = "disk"
@@ -32,7 +32,7 @@ SIZE = 4 << 30
 SHUTDOWN, WITHOUT_JOURNAL = 0x8004587D, 2
 """Linux: EXT4_IOC_SHUTDOWN, and that not even the journal is written."""
 
-PROGRAM = "import sys; sys.path[:] = sys.argv[3:]; from chaosctl.systems.forgetful_folder import main; main()"
+PROGRAM = "import sys; sys.path[:] = sys.argv[3:]; from chaosctl.linux.fuse_disk import main; main()"
 """It imports what the runner would: `-m` would look in the user's folder first."""
 
 POLL_S = 0.01

@@ -9,7 +9,7 @@ import struct
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
-from chaosctl.systems.process_tree import parent_of
+from chaosctl.linux.process_tree import parent_of
 
 Address = tuple[str, int]
 

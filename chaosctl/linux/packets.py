@@ -15,11 +15,11 @@ import trio
 
 from chaosctl.errors import RunBroke
 from chaosctl.experiment.model import Network as NetworkModel
+from chaosctl.linux.namespaces import address_of
+from chaosctl.linux.ports import Place
+from chaosctl.linux.switch import PROGRAM, Links, Setup
+from chaosctl.linux.tcp_proxy import Clock
 from chaosctl.network.network import OPAQUE, Effect, Network
-from chaosctl.systems.namespaces import address_of
-from chaosctl.systems.ports import Place
-from chaosctl.systems.streams import Clock
-from chaosctl.systems.switch import PROGRAM, Links, Setup
 
 ANSWER_S = 30.0
 """The process answers in less than a millisecond, unless the machine has stopped."""

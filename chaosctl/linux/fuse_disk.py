@@ -18,7 +18,7 @@ from typing import Any
 
 import mfusepy
 
-from chaosctl.systems.power_cut import SHUTDOWN
+from chaosctl.linux.power_cut import SHUTDOWN
 
 STATUS = ("st_gid", "st_mode", "st_nlink", "st_size", "st_uid")
 SPACE = ("f_bavail", "f_bfree", "f_blocks", "f_bsize", "f_favail", "f_ffree", "f_files", "f_flag", "f_frsize")

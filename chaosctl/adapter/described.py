@@ -14,7 +14,7 @@ import msgspec
 
 from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.node.messages import ErrorCode
-from chaosctl.systems.requests import Doubtful
+from chaosctl.systems.http import Doubtful
 from chaosctl.systems.system import LEADER_EVENTS, OWN_FILE, Node, Refused, load_system, path_of
 
 ENVELOPE = ("type", "msg_id")

@@ -20,17 +20,17 @@ from typing import Any, NoReturn
 
 import msgspec
 
+from chaosctl.adapter.described import Described, SystemInstructions
 from chaosctl.errors import REFUSED
+from chaosctl.linux.namespaces import enter
+from chaosctl.linux.power_cut import DISK, restore_power, sync_disk
+from chaosctl.linux.process_tree import descendants
 from chaosctl.node.host import VARIABLE, read_settings
 from chaosctl.node.messages import RUNNER, ErrorCode
-from chaosctl.systems.described import Described, SystemInstructions
-from chaosctl.systems.namespaces import enter
-from chaosctl.systems.power_cut import DISK, restore_power, sync_disk
-from chaosctl.systems.process_tree import descendants
-from chaosctl.systems.requests import ANSWERED, FILE, HARMLESS, Doubtful, Instructions, Requests
+from chaosctl.systems.http import ANSWERED, FILE, HARMLESS, Doubtful, Instructions, Requests
 from chaosctl.systems.system import Refused
 
-PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.systems.adapter import main; main()"
+PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.adapter.adapter import main; main()"
 """It imports what the runner would: `-m` would look in the node's data folder first."""
 
 SET_CHILD_SUBREAPER = 36
