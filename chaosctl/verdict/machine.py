@@ -58,7 +58,7 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
             return value * (share / (1 - share) + collisions)
         case "1/s" | "row s" | "operations" if late_ns:
             return None
-    return None if lag_ns or _disturbed(recording) else 0
+    return None if lag_ns or _measured(recording, "machine_busy", "delay_ns") else 0
 
 
 def is_disturbed(recording: Recording) -> bool:

@@ -37,8 +37,7 @@ def test_a_grace_period_that_is_too_short_convicts_nobody(simulate):
     text = LEADER_DIES_LATE.format(duration="2s", at="1800ms", pattern="raft-election", options="")
     assert simulate(text, seed=1).verdict == "pass"
     run = simulate(text, seed=1, overrides=['grace="0s"'])
-    assert run.verdict == "unknown"
-    assert 'Set grace = "1s".' in run.why
+    assert run.verdict == "pass", "the runner waits until the system serves again"
 
 
 def test_a_shorter_grace_period_still_shows_lost_data(simulate):

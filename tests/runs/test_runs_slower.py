@@ -85,8 +85,26 @@ def test_a_run_that_met_longer_delays_than_a_timeout_is_repeated_slower_unless_i
 ):
     monkeypatch.setattr(delays, "probe", lambda: delays.Stalls(0.0, 0.0))
     monkeypatch.setattr(Plan, "shortest_timeout", (1e-6, "timeout"))  # Any machine is too busy for this.
-    nothing_proven = ["expect.thresholds=[{metric = 'throughput', min = 1e6}]"]
+    nothing_proven = ["expect.thresholds=[{metric = 'elections', min = 1e6}]"]
     finished = common.run_one(plan_of(EXPERIMENT, overrides=nothing_proven), tmp_path, simulate=False)
     assert "repeating it 20 times slower" in capsys.readouterr().err
     assert finished.verdict.why.endswith("Stop other programs and repeat.")
     assert len(list(tmp_path.glob("*/2*/run.json"))) == 2
+
+
+@pytest.mark.parametrize(
+    ("has_suspected_check", "again", "kept"), [(True, "pass", 0), (True, "fail", 1), (False, "pass", 1)]
+)
+def test_a_slower_repetition_confirms_a_suspected_check_but_does_not_clear_it(
+    monkeypatch, tmp_path, has_suspected_check, again, kept
+):
+    first = SimpleNamespace(has_suspected_check=has_suspected_check)
+    runs = [
+        SimpleNamespace(exit_code=ExitCode.UNKNOWN, recording=None, verdict=first),
+        SimpleNamespace(verdict=SimpleNamespace(verdict=again)),
+    ]
+    waiting = iter(runs)
+    monkeypatch.setattr(delays, "probe", lambda: delays.Stalls(0.0, 0.0))
+    monkeypatch.setattr(running_plans, "slowdown_needed", lambda _: 5)
+    monkeypatch.setattr(running_plans, "run_on_processes", lambda *_: next(waiting))
+    assert running_plans.run_slow_enough(plan_of(EXPERIMENT), tmp_path) is runs[kept]

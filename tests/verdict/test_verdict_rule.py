@@ -11,6 +11,7 @@ from chaosctl.experiment.validation import durations
 from chaosctl.history.records import Event
 from chaosctl.runner.run import judge_in_simulation
 from chaosctl.search import baseline
+from chaosctl.search.explore import Exploration, Outcome, Patience
 from chaosctl.search.sweep import Search, Sweep
 from chaosctl.search.trial import Result, Trial, run_trial
 from chaosctl.verdict.decide import judge
@@ -48,7 +49,7 @@ def failures(verdict):
     return {name: check.why for name, check in verdict.checks.items() if check.valid == "fail"}
 
 
-@pytest.mark.parametrize("name", sample(BROKEN, "paxos/own-value", "saga/unlogged-begin", "orders/acknowledges-first"))
+@pytest.mark.parametrize("name", sample(BROKEN, "paxos/own-value", "two-phase-commit/presume-commit"))
 def test_a_violation_stays_a_failure_and_an_overdue_finding_at_least_suspected(name):
     """Other timeouts would give another history, so this judges the same one under other conditions."""
     plan, recording, verdict = simulated(text_of(name))
@@ -65,7 +66,7 @@ def test_a_violation_stays_a_failure_and_an_overdue_finding_at_least_suspected(n
             assert checks[check].valid == "fail" or (verdict.checks[check].overdue and checks[check].is_suspected)
 
 
-@pytest.mark.parametrize("name", sample(BROKEN, "saga/unlogged-begin"))
+@pytest.mark.parametrize("name", sample(BROKEN, "two-phase-commit/presume-commit"))
 def test_a_search_finds_the_bug_without_a_grace_period(name):
     text = 'grace = "0s"\n' + re.sub(r"(?m)^grace = .*", "", text_of(name))
     result = run_trial(Trial(text, plan_of(text).seed))
@@ -80,14 +81,14 @@ def test_a_correct_pattern_never_fails_for_lack_of_time_and_a_search_clears_it(p
     assert (result.violated, result.is_suspected) == ([], False), result.why
 
 
-@pytest.mark.parametrize("pattern", sample(SHIPPED_PATTERNS, "saga"))
+@pytest.mark.parametrize("pattern", sample(SHIPPED_PATTERNS, "raft-election"))
 def test_a_correct_pattern_never_fails_with_timeouts_shorter_than_a_round_trip(pattern):
     text = LATE_FAULT.format(pattern=pattern, kind="crash")
     options = plan_of(text).pattern.options
     usual = {name: getattr(options(), name) for name in durations(options)}
     fixed = [f"system.options.{name}={seconds * 1e3:g}ms" for name, seconds in usual.items() if seconds]
     slow = "network.latency={distribution='constant',mean='100ms'}"
-    assert not failures(simulated(text, slow, "grace=2s", *fixed)[2])
+    assert not failures(simulated(text, slow, "grace=2s", "recovery_timeout=1s", *fixed)[2])
 
 
 @pytest.mark.parametrize("pattern", sample(SHIPPED_PATTERNS, "raft-election"))
@@ -98,10 +99,14 @@ def test_a_correct_pattern_never_fails_when_the_machine_stops_a_node(pattern):
 
 
 @pytest.mark.parametrize("is_suspected", [False, True])
-def test_sweeps_and_baselines_tolerate_an_untested_seed_but_no_suspected_one(is_suspected):
+def test_searches_and_baselines_tolerate_an_untested_seed_but_no_suspected_one(is_suspected):
     passed = [Result(seed=seed, verdict="pass", as_expected=True, why="") for seed in range(40)]
     results = [*passed[:-1], Result(seed=39, verdict="unknown", as_expected=False, why="", is_suspected=is_suspected)]
     experiment = plan_of(LATE_FAULT.format(pattern="saga", kind="crash")).experiment
     assert Sweep(experiment, Search(), results).exit_code == (ExitCode.UNKNOWN if is_suspected else ExitCode.PASSED)
     changes = baseline.changes(baseline.summary("", passed), baseline.summary("", results), None)
     assert [change.is_worse for change in changes] == [is_suspected]
+    explored = Exploration(experiment, 0, "", Patience.of(experiment, None), Outcome("pass", ""))
+    for result in results:
+        explored.take((), Outcome(result.verdict, "", is_suspected=result.is_suspected))
+    assert explored.exit_code == (ExitCode.UNKNOWN if is_suspected else ExitCode.PASSED)
