@@ -12,7 +12,7 @@ from chaosctl.adapter.described import SystemInstructions
 from chaosctl.experiment.model import Request, Service
 from chaosctl.experiment.placeholders import PLACEHOLDER
 from chaosctl.linux.packets import Packets
-from chaosctl.linux.tcp_proxy import Streams
+from chaosctl.linux.tcp_proxy import TcpProxy
 from chaosctl.systems.http import FILE, Instruction, Instructions
 from chaosctl.systems.system import Node, load_system
 
@@ -28,7 +28,7 @@ def numbers_of(service: Service) -> list[int]:
     return sorted({int(port) for text in texts for _word, port in PLACEHOLDER.findall(text) if port})
 
 
-def write_instructions(service: Service, timeout: float, network: Streams | Packets, data: dict[str, Path]) -> None:
+def write_instructions(service: Service, timeout: float, network: TcpProxy | Packets, data: dict[str, Path]) -> None:
     """Write the instructions for each node; `data` are the nodes' folders, `timeout` is that of a client."""
     run = secrets.randbelow(MOST_RUNS) + 1
     for node, folder in data.items():
@@ -41,7 +41,7 @@ def write_instructions(service: Service, timeout: float, network: Streams | Pack
 
 
 def _of_service(
-    service: Service, timeout: float, network: Streams | Packets, data: dict[str, Path], node: str, run: int
+    service: Service, timeout: float, network: TcpProxy | Packets, data: dict[str, Path], node: str, run: int
 ) -> Instructions:
     fill = partial(PLACEHOLDER.sub, partial(_replaced, _words(service, network, data, node)))
     running = service.endpoints[list(data).index(node)] if service.endpoints else ""
@@ -61,7 +61,7 @@ def _of_service(
 
 
 def _of_system(
-    service: Service, timeout: float, network: Streams | Packets, data: dict[str, Path], node: str
+    service: Service, timeout: float, network: TcpProxy | Packets, data: dict[str, Path], node: str
 ) -> SystemInstructions:
     own = {port: place for (name, port), place in network.places.items() if name == node}
     addresses: dict[str, dict[int, str]] = {name: {} for name in data}
@@ -90,7 +90,7 @@ def _instruction(request: Request) -> Instruction:
 
 
 def _words(
-    service: Service, network: Streams | Packets, data: dict[str, Path], node: str
+    service: Service, network: TcpProxy | Packets, data: dict[str, Path], node: str
 ) -> dict[str, Callable[[int], str]]:
     """Return what each placeholder is for one node, by the number of the port."""
     places, nodes = network.places, list(data)

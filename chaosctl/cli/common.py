@@ -121,6 +121,8 @@ def _with_programs(experiment: Experiment, path: Path, *, simulate: bool) -> Exp
     if mechanism(experiment) == "packets" and (refused := why_not()):
         place = next(needing_packets(experiment), ("system", "service", "network"))
         raise BadInput(f"{path}: {path_text(place)}: needs a network for each node, but {refused}")
+    if system.service and system.service.kind and mechanism(experiment) == "streams" and (refused := why_not()):
+        typer.echo(f"Other users of this machine can connect to {system.subject} during the run: {refused}", err=True)
     faults = [_with_commands(fault, path, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
     return experiment.model_copy(update={"system": system, "faults": faults})
 

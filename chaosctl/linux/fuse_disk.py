@@ -24,7 +24,7 @@ STATUS = ("st_gid", "st_mode", "st_nlink", "st_size", "st_uid")
 SPACE = ("f_bavail", "f_bfree", "f_blocks", "f_bsize", "f_favail", "f_ffree", "f_files", "f_flag", "f_frsize")
 
 
-class ForgetfulFolder(mfusepy.Operations):  # type: ignore[misc]
+class FuseDisk(mfusepy.Operations):  # type: ignore[misc]
     """What the kernel asks. Paths begin with a slash; raises OSError as the calls of os do."""
 
     use_ns = True
@@ -170,7 +170,7 @@ def main() -> None:
     """Serve the folder."""
     disk, folder = sys.argv[1:3]
     threading.Thread(target=_unmount_at_end, args=(folder,), daemon=True).start()
-    mfusepy.FUSE(ForgetfulFolder(Path(disk)), folder, foreground=True, attr_timeout=0)
+    mfusepy.FUSE(FuseDisk(Path(disk)), folder, foreground=True, attr_timeout=0)
 
 
 if __name__ == "__main__":

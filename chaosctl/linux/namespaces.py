@@ -41,7 +41,7 @@ IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINKINFO, IFLA_NET_NS_FD, IFLA_GSO_MAX_SEGS = 1,
 ANY_DEVICE = bytes(16)
 """A header that leaves it to the attributes which device is meant (struct ifinfomsg)."""
 
-MOST_SEGMENTS = 65535
+MAX_SEGMENTS = 65535
 """Linux's own limit of segments that are one packet."""
 
 SETTINGS = {"ip_unprivileged_port_start": "0", "tcp_rto_max_ms": "1000"}
@@ -86,17 +86,13 @@ def make(addresses: Iterable[str]) -> list[End]:
     This process is in a network namespace of its own afterwards, and in a user namespace where it needs one. It must
     have one thread. Raises OSError where the machine does not permit it.
     """
-    try:
-        _leave_network()
-    except PermissionError:
-        _become_own_root()
-        _leave_network()
+    leave_network()
     ours = os.open("/proc/self/ns/net", os.O_RDONLY)
     made = []
     for number, address in enumerate(addresses):
         call("unshare", CLONE_NEWNET)
         theirs = os.open("/proc/self/ns/net", os.O_RDONLY)
-        _make_cable(DEVICE, f"node{number}", ours)
+        _create_veth_pair(DEVICE, f"node{number}", ours)
         _configure("lo", IFF_UP)
         _configure(DEVICE, IFF_UP | IFF_NOARP, address)
         control = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0)  # It stays in this namespace.
@@ -107,6 +103,15 @@ def make(addresses: Iterable[str]) -> list[End]:
         _configure(f"node{number}", IFF_UP | IFF_NOARP)
         made.append(End(theirs, _packet_socket(f"node{number}"), control))
     return made
+
+
+def leave_network() -> None:
+    """Move this process, which has one thread, to a new network that has only `lo`; raises OSError."""
+    try:
+        _unshare_network()
+    except PermissionError:
+        _become_own_root()
+        _unshare_network()
 
 
 def paths_of(namespace: int) -> list[str]:
@@ -149,7 +154,7 @@ def _explain(error: OSError) -> str:
     return f"this machine does not permit network namespaces ({error.strerror}).{advice}"
 
 
-def _leave_network() -> None:
+def _unshare_network() -> None:
     """Go to a new network namespace, and try whether we may do everything there."""
     call("unshare", CLONE_NEWNET)
     _configure("lo", IFF_UP)
@@ -164,7 +169,7 @@ def _become_own_root() -> None:
         Path("/proc/self", name).write_text(text)
 
 
-def _make_cable(name: str, peer: str, namespace: int) -> None:
+def _create_veth_pair(name: str, peer: str, namespace: int) -> None:
     """Make a device here, and its other end in another namespace."""
     kind, data, veth_peer = 1, 2, 1
     other_end = _attribute(IFLA_IFNAME, peer.encode() + b"\0") + _attribute(

@@ -24,7 +24,7 @@ from chaosctl.network.network import OPAQUE, Effect, Network
 ANSWER_S = 30.0
 """The process answers in less than a millisecond, unless the machine has stopped."""
 
-LONGEST_QUEUE_S = 0.5
+MAX_QUEUE_S = 0.5
 """What would wait longer for a narrow link is dropped, as by a router: so senders notice that they are too fast."""
 
 ENDED = "the process that carries packets between the nodes ended unexpectedly. See stderr for its error."
@@ -91,12 +91,12 @@ class Packets:
         nodes = self._setup.addresses
         links = frozenset((a, b) for a in nodes for b in nodes if a != b and effect.concerns(a, b, OPAQUE))
         if links:
-            there = replace(effect, concerns=Links(links), on_spent=None, change=None, longest_queue=LONGEST_QUEUE_S)
+            there = replace(effect, concerns=Links(links), on_spent=None, change=None, longest_queue=MAX_QUEUE_S)
             self._handles[effect] = self._ask(there)
         return bool(links)
 
     def remove_effect(self, effect: Effect) -> int:
-        """Take it off again, and return how many packets it has hurt."""
+        """Take it off again, and return how many packets it has affected."""
         return self._ask(self._handles.pop(effect)) if effect in self._handles else 0
 
     def cut_power(self, node: str) -> None:

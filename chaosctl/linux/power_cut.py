@@ -3,7 +3,7 @@
 Root mounts an ext4 file system in each node's data folder; it lies in a file beside it. A cut stops this file system at
 once, as tests of journals do (xfstests, `godown`): what only the page cache has never reaches the file. At its next
 start, the node mounts the file again, and Linux repairs it from its journal. Linux syncs by itself, too, mostly after 5
-to 30 s. Other users may mount no ext4, and get a `forgetful_folder`, which takes the same request.
+to 30 s. Other users may mount no ext4, and get a `fuse_disk`, which takes the same request.
 """
 
 import errno

@@ -9,6 +9,7 @@ import struct
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
+from chaosctl.linux.loopback import Loopback
 from chaosctl.linux.process_tree import parent_of
 
 Address = tuple[str, int]
@@ -22,8 +23,8 @@ HEADER, INODE = 16, 84
 class Owners:
     """Finds nodes by connections. `roots` returns the process that each node started with: node to process id."""
 
-    def __init__(self, roots: Callable[[], Mapping[str, int]]) -> None:
-        self._roots = roots
+    def __init__(self, roots: Callable[[], Mapping[str, int]], loopback: Loopback) -> None:
+        self._roots, self._loopback = roots, loopback
         self._last: list[int] = []
 
     def node_of(self, client: Address, server: Address) -> str | None:
@@ -31,9 +32,10 @@ class Owners:
 
         Raises LookupError where the client has closed it already: nobody can tell then. Blocks for milliseconds.
         """
-        node = self.node_with(_inode(client, server))
-        if node is None:
-            _inode(client, server)  # Raises where the client has closed it while we looked.
+        with self._loopback.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
+            node = self.node_with(_inode(kernel, client, server))
+            if node is None:
+                _inode(kernel, client, server)  # Raises where the client has closed it while we looked.
         return node
 
     def node_with(self, inode: int) -> str | None:
@@ -57,7 +59,7 @@ class Owners:
         return nodes.get(pid)
 
 
-def _inode(client: Address, server: Address) -> int:
+def _inode(kernel: socket.socket, client: Address, server: Address) -> int:
     """Return the inode of the client's socket, by Linux's sock_diag (7). It takes microseconds; /proc/net/tcp does not.
 
     A question for IPv4 also finds IPv6 sockets that are connected to an IPv4 address, as Java's are.
@@ -66,9 +68,8 @@ def _inode(client: Address, server: Address) -> int:
     connection = struct.pack("!HH", client[1], server[1]) + hosts + struct.pack("=III", 0, ANY, ANY)
     question = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, ANY) + connection
     header = struct.pack("=IHHII", HEADER + len(question), SOCK_DIAG_BY_FAMILY, 1, 1, 0)
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
-        kernel.send(header + question)
-        answer = kernel.recv(4096)
+    kernel.send(header + question)
+    answer = kernel.recv(4096)
     is_found = struct.unpack_from("=H", answer, 4)[0] == SOCK_DIAG_BY_FAMILY
     inode = int(struct.unpack_from("=I", answer, INODE)[0]) if is_found else 0
     if not inode:

@@ -31,7 +31,7 @@ HEADER = 10
 DEST = slice(40, 44)
 """Where a packet's destination is: after 10 bytes of virtio_net_hdr, 14 of Ethernet, and 16 of IPv4."""
 
-LONGEST = 1 << 17
+MAX_PACKET_BYTES = 1 << 17
 """Bytes: no packet is longer."""
 
 TURN = 64
@@ -118,7 +118,7 @@ class Switch:
             self._hand_over()
 
     def _obey(self) -> None:
-        """Put an effect on links, or take one off; answer with its number, or with how many packets it has hurt.
+        """Put an effect on links, or take one off; answer with its number, or with how many packets it has affected.
 
         A name is that of a node that has lost power.
         """
@@ -147,13 +147,13 @@ class Switch:
             effect.hurts_packets or effect.bandwidth for effect in self._effects.values()
         )
         for end in self._ends.values():
-            end.limit_packets(1 if is_limited else namespaces.MOST_SEGMENTS)
+            end.limit_packets(1 if is_limited else namespaces.MAX_SEGMENTS)
 
     def _take(self, source: str) -> None:
         end = self._ends[source].packets
         for _ in range(TURN):
             try:
-                packet = end.recv(LONGEST)
+                packet = end.recv(MAX_PACKET_BYTES)
             except BlockingIOError:
                 return
             dest = self._nodes.get(packet[DEST])
@@ -175,15 +175,15 @@ class Switch:
     def _route(self, message: Message, packet: bytes) -> None:
         """Ask the network when a packet arrives. Those of one link stay in order, unless a fault reorders them."""
         now_ns, link = time.monotonic_ns(), (message.process, message.dest)
-        fate = self._network.route(message, now_ns)
-        if fate.dropped:
-            self._drop(packet, fate.dropped)
-        if fate.dropped == RESET:
+        delivery = self._network.route(message, now_ns)
+        if delivery.dropped:
+            self._drop(packet, delivery.dropped)
+        if delivery.dropped == RESET:
             self._reset(message, packet)
-        overtakes = bool(fate.faults) and any(
-            one.reorder and one.occurrence in fate.faults for one in self._effects.values()
+        overtakes = bool(delivery.faults) and any(
+            one.reorder and one.occurrence in delivery.faults for one in self._effects.values()
         )
-        for due_ns in fate.deliver_at:
+        for due_ns in delivery.deliver_at:
             if not overtakes:
                 due_ns = self._last_ns[link] = max(due_ns, self._last_ns.get(link, 0))  # noqa: PLW2901
             if due_ns <= now_ns:

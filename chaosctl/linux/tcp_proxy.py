@@ -1,48 +1,62 @@
-"""The network between the nodes of a service: TCP connections that the runner carries, so that faults can affect them.
+"""A TCP proxy between the nodes of a service, so that faults can affect their connections (`network = "streams"`).
 
-Each port of a node has two addresses. The program listens at one. The other nodes know the other one, where the runner
-listens. The runner finds out which node connects, and passes the bytes on as `network/` decides for each piece.
+Each port of a node has two addresses. The program listens at one. The other nodes know the other one, where the proxy
+listens. It finds out which node connects, and forwards each direction in segments, when `network/` lets them arrive:
 
-A partition loses no bytes, as with real TCP: they are sent again until the partition has healed. The program that
-connects sees no difference between a node behind a partition and one that does not answer. Only a power cut of the
-sender loses them.
+    sender --> _Pipe.read --> segments in flight --> _Pipe.deliver --> receiver
+
+Data, half-closes and resets arrive in order, as over a direct connection. A partition loses no bytes: they are sent
+again until it has healed. Only a reset, or a power cut of the sender, loses them.
+
+Two things differ from a direct connection. `connect` always succeeds; where nobody listens, a reset follows. And Linux
+does not tell who owned a closed socket. So if a node connects, writes and closes at once, its bytes get the faults of
+every node that may have sent them.
 """
 
+import fcntl
+import math
 import re
 import socket
 import struct
+import termios
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
-from pathlib import Path
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from functools import partial
 from typing import Protocol
 
 import trio
 
+from chaosctl.linux.loopback import Loopback, private_loopback
 from chaosctl.linux.ports import Place, Ports
 from chaosctl.linux.socket_owners import Owners
 from chaosctl.network.network import OPAQUE, RESET, Message, Network
 
 HOST = "127.0.0.1"
-
-PIECE = 1 << 16
-"""Bytes that travel together."""
-
-WINDOW = 16
-"""Pieces of one direction that are on their way; then the sender waits, as for a full TCP window."""
-
-AGAIN_NS = 100_000_000
-"""What a partition has stopped is sent again after so long."""
-
 BACKLOG = 512
 
-WATCH_S = 0.3
-"""Seconds between two looks for connections that avoid us. A look takes milliseconds."""
+MAX_SEGMENT_BYTES = 1 << 16
 
-NO_FAREWELL = struct.pack("ii", 1, 0)
-"""Linger for 0 s: who closes such a socket resets the connection (socket(7))."""
+MAX_IN_FLIGHT_BYTES, SEGMENT_OVERHEAD_BYTES = 8 << 20, 200
+"""With so much in flight in one direction, the sender waits, as for a full TCP window."""
 
-CLOSE_WAIT = 8
-"""The state of a TCP connection whose other end has closed it (Linux: tcp_states.h)."""
+RETRANSMIT_NS = 100_000_000
+"""What a partition has stopped is sent again after so long."""
+
+TURN_NS = 50_000_000
+"""Connections use a limited bandwidth in turns of this length. A limit outlasts its fault by two turns at most."""
+
+MAX_FLUSH_S = 1.0
+"""So long a reset waits for the receiver to take the data before it."""
+
+MAX_GUESSES = 10
+"""So many connections of unknown senders may meet a fault of other links. A crash or a timeout leaves a few."""
+
+BYPASS_POLL_S = 0.3
+
+TCP_ESTABLISHED = 1
 
 
 class Clock(Protocol):
@@ -55,182 +69,287 @@ class Clock(Protocol):
         """Wait for a time."""
 
 
-@dataclass(frozen=True)
-class Door:
-    """One port of a node: where the program listens (`inside`), and the runner's socket for all others (`outside`)."""
+class TcpProxy:
+    """A context manager that holds the ports of all nodes, by node and by the number that the file gives them.
 
-    node: str
-    inside: int
-    outside: socket.socket
+    With `is_private`, nodes and proxy get a network that nobody else can reach, if the machine permits that.
+    """
 
-
-class Streams:
-    """The ports of all nodes, by node and by the number that the file gives them. Used as a context manager."""
-
-    def __init__(self, nodes: Sequence[str], numbers: Sequence[int]) -> None:
-        self._ports = Ports()
-        self._doors: list[Door] = []
+    def __init__(self, nodes: Sequence[str], numbers: Sequence[int], *, is_private: bool = False) -> None:
+        self._ports: list[ProxyPort] = []
         self.places: dict[tuple[str, int], Place] = {}
-        self.namespaces: dict[str, list[str]] = {node: [] for node in nodes}
-        for node in nodes:
-            for number in numbers:
-                outside = socket.create_server((HOST, 0), backlog=BACKLOG)
-                door = Door(node, self._ports.reserve(), outside)
-                self._doors.append(door)
-                self.places[node, number] = Place(f"{HOST}:{door.inside}", f"{HOST}:{outside.getsockname()[1]}")
+        with ExitStack() as resources:
+            self._loopback = resources.enter_context(private_loopback()) if is_private else Loopback()
+            self.namespaces = dict.fromkeys(nodes, self._loopback.namespaces)
+            free = Ports()
+            resources.callback(free.release)
+            for node in nodes:
+                for number in numbers:
+                    listener = resources.enter_context(self._loopback.new_socket())
+                    listener.bind((HOST, 0))
+                    listener.listen(BACKLOG)
+                    port = ProxyPort(node, free.reserve(), listener)
+                    self._ports.append(port)
+                    self.places[node, number] = Place(f"{HOST}:{port.upstream}", f"{HOST}:{listener.getsockname()[1]}")
+            self._resources = resources.pop_all()
 
-    def __enter__(self) -> "Streams":
+    def __enter__(self) -> "TcpProxy":
         return self
 
     def __exit__(self, *_error: object) -> None:
-        for door in self._doors:
-            door.outside.close()
-        self._ports.release()
+        self._resources.close()
 
     async def carry(
         self, network: Network, clock: Clock, roots: Callable[[], Mapping[str, int]], report: Callable[[str, str], None]
     ) -> None:
-        """Carry connections until cancelled. `roots` returns the process that each node started with.
+        """Forward connections until cancelled. `roots` returns the process that each node started with.
 
-        `report` takes a node, and how a program reached it in a way that no fault affects.
+        `report` takes a node, and why faults did not affect its connections as the experiment says.
         """
-        if not self._doors:
+        if not self._ports:
             return
-        owners = Owners(roots)
+        owners, links = Owners(roots, self._loopback), _Links(network, clock, report)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._watch, owners, report)
-            for door in self._doors:
-                listener = trio.SocketListener(trio.socket.from_stdlib_socket(door.outside))
-                nursery.start_soon(_accept, listener, _Carrier(network, clock, owners, door, report))
+            nursery.start_soon(self._watch_for_bypass, owners, report)
+            for port in self._ports:
+                listener = trio.SocketListener(trio.socket.from_stdlib_socket(port.listener))
+                nursery.start_soon(partial(trio.serve_listeners, partial(self._serve, port, owners, links), [listener]))
 
-    async def _watch(self, owners: Owners, report: Callable[[str, str], None]) -> None:
-        """Look for connections between two nodes that go to the address where the program itself listens."""
-        nodes = {f"{door.inside:04X}".encode(): door.node for door in self._doors}
+    async def _serve(self, port: "ProxyPort", owners: Owners, links: "_Links", stream: trio.SocketStream) -> None:
+        """Forward one connection until both sides have closed it, or it is reset."""
+        client = _Endpoint(stream, await self._nodes_behind(stream, port, owners, links))
+        try:
+            upstream = await trio.to_thread.run_sync(self._loopback.new_socket)
+        except OSError as error:
+            links.report(port.node, f"chaosctl could not forward a connection to {port.node}: {error.strerror}.")
+            return
+        with upstream:
+            server = _Endpoint(trio.SocketStream(trio.socket.from_stdlib_socket(upstream)), [port.node])
+            requests, responses = _Pipe(links, client, server), _Pipe(links, server, client)
+            try:
+                await requests.handshake()
+                await server.stream.socket.connect((HOST, port.upstream))
+                async with trio.open_nursery() as nursery:
+                    for pipe in (requests, responses):
+                        nursery.start_soon(pipe.read)
+                        nursery.start_soon(pipe.deliver)
+                    await requests.closed.wait()
+                    await responses.closed.wait()
+                    nursery.cancel_scope.cancel()
+            except* OSError:
+                client.reset()
+                server.reset()
+
+    async def _nodes_behind(
+        self, client: trio.SocketStream, port: "ProxyPort", owners: Owners, links: "_Links"
+    ) -> list[str]:
+        """Return the node that has connected, or all that may have."""
+        try:
+            ends = client.socket.getpeername(), client.socket.getsockname()
+            node = await trio.to_thread.run_sync(owners.node_of, *ends)
+        except (LookupError, OSError):  # It is closed or reset already.
+            return [other for other in self.namespaces if other != port.node] or [port.node]
+        if node is None:
+            advice = "Do not start the service through a daemon, such as Docker's."
+            links.report(port.node, f"A process outside `start` reached {port.node} past all faults. {advice}")
+        return [node or port.node]
+
+    async def _watch_for_bypass(self, owners: Owners, report: Callable[[str, str], None]) -> None:
+        """Report connections between two nodes that go to the address where the program itself listens."""
+        nodes = {f"{port.upstream:04X}".encode(): port.node for port in self._ports}
         row = re.compile(rb":(%b) 01 \S+ \S+ \S+ +\d+ +\d+ (\d+) " % b"|".join(nodes))
         while True:
-            await trio.sleep(WATCH_S)
-            for port, inode in await trio.to_thread.run_sync(_rows, row):
+            await trio.sleep(BYPASS_POLL_S)
+            for port, inode in row.findall(await trio.to_thread.run_sync(self._loopback.tcp_table)):
                 source = await trio.to_thread.run_sync(owners.node_with, int(inode))
                 if source not in (None, nodes[port]):
-                    why = "Let nodes tell others the address of {self}, not of {listen}."
-                    report(nodes[port], f"{source} reached {nodes[port]} past all faults. {why}")
-
-
-def _rows(row: re.Pattern[bytes]) -> list[tuple[bytes, bytes]]:
-    tables = [Path("/proc/net", name) for name in ("tcp", "tcp6")]
-    return [found for table in tables if table.exists() for found in row.findall(table.read_bytes())]
-
-
-async def _accept(listener: trio.SocketListener, carrier: "_Carrier") -> None:
-    await trio.serve_listeners(carrier.serve, [listener])
+                    advice = "Let nodes tell others the address of {self}, not of {listen}."
+                    report(nodes[port], f"{source} reached {nodes[port]} past all faults. {advice}")
 
 
 @dataclass(frozen=True)
-class _Carrier:
-    """Carries the connections to one door."""
+class ProxyPort:
+    """One port of a node: the program listens at `upstream`, and other nodes connect to `listener`."""
 
-    network: Network
-    clock: Clock
-    owners: Owners
-    door: Door
-    report: Callable[[str, str], None]
+    node: str
+    upstream: int
+    listener: socket.socket
 
-    async def serve(self, client: trio.SocketStream) -> None:
-        """Carry one connection to its end; whatever breaks on one side is closed on the other one."""
-        ends = client.socket.getpeername(), client.socket.getsockname()
-        async with client:
-            try:
-                source = await trio.to_thread.run_sync(self.owners.node_of, *ends)
-            except LookupError:
-                return  # It has hung up already. Let through without a name, its bytes could pass a partition.
-            if source is None:
-                why = "Do not start the service through a daemon, such as Docker's."
-                self.report(
-                    self.door.node, f"A process outside `start` reached {self.door.node} past all faults. {why}"
-                )
-            way = _Way(self.network, self.clock, source or self.door.node, self.door.node, [client])
-            try:
-                await way.arrive(await way.travel(0), 0)
-                if _has_hung_up(client):
-                    return  # Behind a partition it was never connected, so what it wrote was never sent.
-                async with await trio.open_tcp_stream(HOST, self.door.inside) as server, trio.open_nursery() as nursery:
-                    way.ends.append(server)
-                    nursery.start_soon(_pass_on, client, server, way)
-                    nursery.start_soon(_pass_on, server, client, way.back())
-            except* (OSError, trio.BrokenResourceError):
-                pass  # Nobody listens, or one side has gone: leaving this block closes the other one.
+
+class _Flag(Enum):
+    """A segment without data, by its name in TCP."""
+
+    SYN = auto()
+    FIN = auto()
+    RST = auto()
+
+
+_Segment = bytes | _Flag
 
 
 @dataclass
-class _Way:
-    """One direction of a connection. Its bytes arrive in order, whatever latency is drawn for each piece.
-
-    `ends` are the sockets of the connection.
-    """
+class _Links:
+    """What all connections share. `turns` is the queue of connections for each link whose bandwidth is limited."""
 
     network: Network
     clock: Clock
-    source: str
-    dest: str
-    ends: list[trio.SocketStream]
-    last_ns: int = 0
+    report: Callable[[str, str], None]
+    turns: defaultdict[tuple[str, str], trio.Lock] = field(default_factory=lambda: defaultdict(trio.Lock))
+    guesses: int = 0
 
-    def __post_init__(self) -> None:
-        self.power_cuts = self.network.power_cuts[self.source]
+    async def sleep(self, duration_ns: int) -> None:
+        await self.clock.sleep_until(self.clock.now_ns() + duration_ns)
 
-    def back(self) -> "_Way":
-        return _Way(self.network, self.clock, self.dest, self.source, self.ends)
+    def count_guess(self, node: str) -> None:
+        """Note a connection to a node that met a fault which may have been meant for another sender."""
+        self.guesses += 1
+        if self.guesses == MAX_GUESSES + 1:
+            why = (
+                "Nodes close connections before chaosctl can tell who opened them, so faults affected other links too."
+            )
+            self.report(node, f'{why} Write network = "packets" in [system.service].')
 
-    async def travel(self, size: int) -> int:
-        """Return when a piece arrives that is sent now; waits while a partition stops it.
 
-        Raises ConnectionResetError where a fault resets the connection, or has cut the sender's power.
+@dataclass
+class _Endpoint:
+    """The proxy's socket to one side of a connection. `nodes` has that side's node, or all that it may be."""
+
+    stream: trio.SocketStream
+    nodes: list[str]
+    gone: trio.Event = field(default_factory=trio.Event)
+    was_reset: bool = False
+
+    async def receive(self) -> bytes:
+        """Return the next data; nothing after a close or a reset."""
+        try:
+            return await self.stream.receive_some(MAX_SEGMENT_BYTES)
+        except trio.BrokenResourceError as error:
+            self._note(error)
+            return b""
+
+    async def send(self, segment: _Segment) -> None:
+        """Send data or a half-close. If this side has gone, what it wrote before can still be received."""
+        try:
+            await (self.stream.send_all(segment) if isinstance(segment, bytes) else self.stream.send_eof())
+        except trio.BrokenResourceError as error:
+            self._note(error)
+
+    async def flush(self) -> None:
+        """Wait until all that was sent is acknowledged. A reset discards the rest."""
+        with trio.move_on_after(MAX_FLUSH_S):
+            while not self.gone.is_set() and any(fcntl.ioctl(self.stream.socket, termios.TIOCOUTQ, bytes(4))):  # noqa: ASYNC110 - Linux has no event for it.
+                await trio.sleep(0.005)
+
+    def reset(self) -> None:
+        self.stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # See socket(7).
+        self.stream.socket.close()
+
+    def is_open(self) -> bool:
+        return self.stream.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == TCP_ESTABLISHED
+
+    def _note(self, error: trio.BrokenResourceError) -> None:
+        # Linux reports a reset once. If `send` gets that, `receive` sees what looks like an orderly close.
+        self.was_reset |= isinstance(error.__cause__, ConnectionResetError)
+        self.gone.set()
+
+
+class _Pipe:
+    """One direction of a connection. Its methods raise ConnectionResetError to reset the whole connection."""
+
+    def __init__(self, links: _Links, sender: _Endpoint, receiver: _Endpoint) -> None:
+        self._links, self._network, self._clock = links, links.network, links.clock
+        self._sender, self._receiver = sender, receiver
+        self._routes = [(source, dest) for source in sender.nodes for dest in receiver.nodes]
+        self._power_cuts = {node: links.network.power_cuts[node] for node in sender.nodes}
+        self._enqueue, self._in_flight = trio.open_memory_channel[tuple[_Segment, int]](math.inf)
+        self._in_flight_bytes = 0
+        self._full_window = trio.lowlevel.ParkingLot()
+        self._is_uncounted_guess = len(sender.nodes) > 1
+        self.closed = trio.Event()
+
+    async def handshake(self) -> None:
+        """Wait until the sender's wish to connect has arrived.
+
+        A sender that waits behind a partition and then gives up would never have been connected, so its data is
+        dropped. One that closes at once believes that its data is on the way, so that is delivered.
         """
-        message = Message(0, self.source, self.dest, OPAQUE, size)
-        while True:
-            fate = self.network.route(message, self.clock.now_ns())
-            # A machine that has lost power sends nothing again.
-            if fate.dropped == RESET or self.network.power_cuts[self.source] != self.power_cuts:
-                for end in self.ends:
-                    end.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, NO_FAREWELL)
-                raise ConnectionResetError
-            if fate.deliver_at:
-                break
-            await self.clock.sleep_until(self.clock.now_ns() + AGAIN_NS)
-        self.last_ns = max(self.last_ns, fate.deliver_at[0])
-        return self.last_ns
+        has_waited = False
+        if self._is_cut():
+            await self._links.sleep(RETRANSMIT_NS)
+            has_waited = self._sender.is_open()
+        await self._arrive(_Flag.SYN, await self._route(_Flag.SYN))
+        if has_waited and not self._sender.is_open():
+            raise ConnectionResetError
 
-    async def arrive(self, due_ns: int, size: int) -> None:
-        """Wait until a piece has arrived; one that meets a partition on its way is sent again."""
-        await self.clock.sleep_until(due_ns)
-        while self.network.is_cut(Message(0, self.source, self.dest, OPAQUE, size), self.clock.now_ns()) is not None:
-            await self.clock.sleep_until(self.clock.now_ns() + AGAIN_NS)
-            await self.clock.sleep_until(await self.travel(size))
-
-
-def _has_hung_up(client: trio.SocketStream) -> bool:
-    return client.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == CLOSE_WAIT
-
-
-async def _pass_on(reader: trio.SocketStream, writer: trio.SocketStream, way: _Way) -> None:
-    """Pass on what one side writes, until it ends. Raises BrokenResourceError where the other side has gone."""
-    send, receive = trio.open_memory_channel[tuple[int, bytes]](WINDOW)
-
-    async def read() -> None:
-        async with send:
-            data = b"?"
+    async def read(self) -> None:
+        """Put in flight what the sender does: its data, then its close, its reset, or both."""
+        while data := await self._sender.receive():
             while data:
-                try:
-                    data = await reader.receive_some(PIECE)
-                except trio.BrokenResourceError:
-                    data = b""  # Reset: the other side hears of it no sooner than of a regular end.
-                await send.send((await way.travel(len(data)), data))
+                size = await self._take_turn()
+                await self._transmit(data[:size])
+                data = data[size:]
+        if not self._sender.was_reset:
+            await self._transmit(_Flag.FIN)
+        await self._sender.gone.wait()  # A closed socket answers further data with a reset.
+        await self._transmit(_Flag.RST)
 
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(read)
-        async for due_ns, data in receive:
-            await way.arrive(due_ns, len(data))
-            if data:
-                await writer.send_all(data)
-            else:
-                await writer.send_eof()
+    async def deliver(self) -> None:
+        """Hand each segment to the receiver when it arrives, in order."""
+        async for segment, due_ns in self._in_flight:
+            await self._arrive(segment, due_ns)
+            if segment is _Flag.RST:
+                await self._receiver.flush()
+                raise ConnectionResetError
+            await self._receiver.send(segment)
+            if segment is _Flag.FIN:
+                self.closed.set()
+            self._in_flight_bytes -= _size(segment) + SEGMENT_OVERHEAD_BYTES
+            self._full_window.unpark()
+
+    async def _take_turn(self) -> int:
+        """Wait until the window and the link have room, and return how many bytes the next segment may have."""
+        while self._in_flight_bytes >= MAX_IN_FLIGHT_BYTES:
+            await self._full_window.park()
+        size = MAX_SEGMENT_BYTES
+        for route in self._routes:
+            if bandwidth := self._network.bandwidth(*route):
+                size = min(size, math.ceil(bandwidth * TURN_NS / 1e9))
+                async with self._links.turns[route]:
+                    while self._network.busy_until_ns(*route) > self._clock.now_ns() + TURN_NS:
+                        await self._links.sleep(TURN_NS // 4)
+        return size
+
+    async def _transmit(self, segment: _Segment) -> None:
+        self._in_flight_bytes += _size(segment) + SEGMENT_OVERHEAD_BYTES
+        self._enqueue.send_nowait((segment, await self._route(segment)))
+
+    async def _route(self, segment: _Segment) -> int:
+        """Return when a segment arrives that is sent now; waits while a partition stops it."""
+        messages = [Message(0, *route, OPAQUE, _size(segment)) for route in self._routes]
+        while True:
+            deliveries = [self._network.route(message, self._clock.now_ns()) for message in messages]
+            if self._is_uncounted_guess and len({delivery.faults for delivery in deliveries}) > 1:
+                self._is_uncounted_guess = False
+                self._links.count_guess(self._receiver.nodes[0])
+            has_lost_power = all(self._network.power_cuts[node] > cuts for node, cuts in self._power_cuts.items())
+            if has_lost_power or any(delivery.dropped == RESET for delivery in deliveries):
+                raise ConnectionResetError
+            if all(delivery.deliver_at for delivery in deliveries):
+                return max(delivery.deliver_at[0] for delivery in deliveries)
+            await self._links.sleep(RETRANSMIT_NS)
+
+    async def _arrive(self, segment: _Segment, due_ns: int) -> None:
+        """Wait until a segment has arrived; one that meets a partition on its way is sent again."""
+        if due_ns > self._clock.now_ns():
+            await self._clock.sleep_until(due_ns)
+        while self._is_cut():
+            await self._links.sleep(RETRANSMIT_NS)
+            await self._clock.sleep_until(await self._route(segment))
+
+    def _is_cut(self) -> bool:
+        now_ns = self._clock.now_ns()
+        return any(self._network.is_cut(Message(0, *route, OPAQUE, 0), now_ns) is not None for route in self._routes)
+
+
+def _size(segment: _Segment) -> int:
+    return len(segment) if isinstance(segment, bytes) else 0

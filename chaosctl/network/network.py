@@ -99,7 +99,7 @@ class Effect:
 
     def __post_init__(self) -> None:
         self._seen: dict[tuple[str, str] | None, int] = {}
-        self._busy_until: dict[tuple[str, str], int] = {}
+        self.busy_until_ns: dict[tuple[str, str], int] = {}
         self.waiting: list[tuple[Message, list[Effect]]] = []  # What it holds, with all effects that took it when sent.
 
     @property
@@ -139,15 +139,15 @@ class Effect:
     def _transmit(self, now_ns: int, message: Message, bandwidth: float) -> int | None:
         """Return how long it takes to put the last byte on the link, which one message at a time may use."""
         link = (message.process, message.dest)
-        begun_ns = max(now_ns, self._busy_until.get(link, 0))
+        begun_ns = max(now_ns, self.busy_until_ns.get(link, 0))
         if self.longest_queue is not None and begun_ns - now_ns > self.longest_queue * 1e9:
             return None
         ended_ns = begun_ns + round(message.size * 1e9 / bandwidth)
-        self._busy_until[link] = ended_ns
+        self.busy_until_ns[link] = ended_ns
         return ended_ns - now_ns
 
 
-class Fate(msgspec.Struct, gc=False):  # As Message.
+class Delivery(msgspec.Struct, gc=False):  # As Message.
     """What becomes of a message: delivered at these times, or dropped (and why), or held until a fault lets it go.
 
     `faults` are the occurrences that touched it. `changing` are effects that change what it says.
@@ -160,14 +160,14 @@ class Fate(msgspec.Struct, gc=False):  # As Message.
     changing: tuple[Effect, ...] = ()
 
 
-class Elsewhere(Protocol):
+class PacketNetwork(Protocol):
     """A process that carries messages of this network which the runner does not see, under the same effects."""
 
     def add_effect(self, effect: Effect) -> bool:
         """Put an effect on the links that it concerns there; returns whether it concerns any."""
 
     def remove_effect(self, effect: Effect) -> int:
-        """Take it off again, and return how many messages it has hurt there."""
+        """Take it off again, and return how many messages it has affected there."""
 
     def cut_power(self, node: str) -> None:
         """Lose what a node has not yet sent."""
@@ -190,26 +190,26 @@ class Network:
         self._ranks: dict[tuple[str, str], int] = {}
         self._effects: list[Effect] = []
         self._cuts: list[Effect] = []
-        self._elsewhere: Elsewhere | None = None
+        self._packets: PacketNetwork | None = None
         self.power_cuts: Counter[str] = Counter()
         """How often each node's machine has lost power."""
 
-    def share(self, elsewhere: Elsewhere) -> None:
+    def share(self, packets: PacketNetwork) -> None:
         """Leave what nodes send each other to another process. What remains here are requests of clients and answers.
 
         Single packets are lost there, and no requests here, unless a rule or a fault names the clients.
         """
-        self._elsewhere = elsewhere
+        self._packets = packets
         rules = [rule if rule.is_of_clients else rule.model_copy(update=LOSSLESS) for rule in self._model.links]
         self._model = self._model.model_copy(update=LOSSLESS | {"links": rules})
 
     def cut_power(self, node: str) -> None:
         """Lose what a node has not yet sent: a machine that has lost power sends nothing again."""
         self.power_cuts[node] += 1
-        if self._elsewhere:
-            self._elsewhere.cut_power(node)
+        if self._packets:
+            self._packets.cut_power(node)
 
-    def route(self, message: Message, now_ns: int) -> Fate:
+    def route(self, message: Message, now_ns: int) -> Delivery:
         """Return what becomes of a message that is sent now."""
         key = (message.process, message.dest, message.type)
         link = self._links.get(key)
@@ -220,9 +220,9 @@ class Network:
             if takers:
                 return self._pass(message, now_ns, takers)
         if link.sure_ns is not None:
-            return Fate((now_ns + link.sure_ns,))
+            return Delivery((now_ns + link.sure_ns,))
         times = deliveries(now_ns, link, self._random)
-        return Fate(tuple(times)) if times else Fate((), "loss")
+        return Delivery(tuple(times)) if times else Delivery((), "loss")
 
     def rank(self, message: Message, due_ns: int) -> int:
         """Return which of the arrivals of one instant this is, drawn by link and instant: the lowest comes first.
@@ -245,6 +245,15 @@ class Network:
             effect.touched += 1
         return cutting[0].occurrence if cutting else None
 
+    def bandwidth(self, source: str, dest: str) -> float | None:
+        """Return the bytes per second to which faults limit the connections over a link; None without a limit."""
+        limits = [one.bandwidth for one in self._effects if one.bandwidth and one.concerns(source, dest, OPAQUE)]
+        return min(limits, default=None)
+
+    def busy_until_ns(self, source: str, dest: str) -> int:
+        """Return when a link with a limited bandwidth has sent all that waits for it."""
+        return max((effect.busy_until_ns.get((source, dest), 0) for effect in self._effects), default=0)
+
     def cut_ways(self, processes: Sequence[str]) -> set[tuple[str, str]]:
         """Return the ways, (from, to), that a cut holds shut now."""
         return {
@@ -257,16 +266,16 @@ class Network:
 
     def add_effect(self, effect: Effect) -> None:
         """Put an effect on the links it concerns."""
-        if self._elsewhere is not None and self._elsewhere.add_effect(effect) and effect.hurts_packets:
+        if self._packets is not None and self._packets.add_effect(effect) and effect.hurts_packets:
             return
         self._effects.append(effect)
         if effect.cut:
             self._cuts.append(effect)
 
-    def remove_effect(self, effect: Effect, now_ns: int) -> list[tuple[Message, Fate]]:
+    def remove_effect(self, effect: Effect, now_ns: int) -> list[tuple[Message, Delivery]]:
         """Take an effect off; return what it held, sent anew in the old order past the effects still there."""
-        if self._elsewhere is not None:
-            effect.touched += self._elsewhere.remove_effect(effect)
+        if self._packets is not None:
+            effect.touched += self._packets.remove_effect(effect)
         if effect not in self._effects:
             return []
         self._effects.remove(effect)
@@ -274,26 +283,26 @@ class Network:
             self._cuts.remove(effect)
         return [(message, self._release(message, takers, effect, now_ns)) for message, takers in effect.waiting]
 
-    def _release(self, message: Message, takers: list[Effect], held_by: Effect, now_ns: int) -> Fate:
+    def _release(self, message: Message, takers: list[Effect], held_by: Effect, now_ns: int) -> Delivery:
         takers = [taker for taker in takers if taker in self._effects and not taker.cut]
-        fate = self._pass(message, now_ns, takers + self._cutting(message))
-        fate.faults = (held_by.occurrence, *fate.faults)
-        return fate
+        delivery = self._pass(message, now_ns, takers + self._cutting(message))
+        delivery.faults = (held_by.occurrence, *delivery.faults)
+        return delivery
 
-    def _pass(self, message: Message, now_ns: int, takers: list[Effect]) -> Fate:
+    def _pass(self, message: Message, now_ns: int, takers: list[Effect]) -> Delivery:
         """Return what becomes of a message that these effects take: lost in a cut, or held, or made worse by each."""
         cutting = [taker for taker in takers if taker.cut]
         if cutting:
-            return Fate((), "cut", tuple(self._touch(taker) for taker in cutting))
+            return Delivery((), "cut", tuple(self._touch(taker) for taker in cutting))
         if resetting := [taker for taker in takers if taker.reset]:
-            return Fate((), RESET, tuple(self._touch(taker) for taker in resetting))
+            return Delivery((), RESET, tuple(self._touch(taker) for taker in resetting))
         holding = next((taker for taker in takers if taker.held), None)
         if holding is not None:
             holding.waiting.append((message, takers))
-            return Fate((), faults=(self._touch(holding),), held=True)
+            return Delivery((), faults=(self._touch(holding),), held=True)
         return self._worsen(message, now_ns, takers)
 
-    def _worsen(self, message: Message, now_ns: int, takers: list[Effect]) -> Fate:
+    def _worsen(self, message: Message, now_ns: int, takers: list[Effect]) -> Delivery:
         link = self._links[message.process, message.dest, message.type]
         times = deliveries(now_ns, link, self._random)
         faults = []
@@ -307,7 +316,7 @@ class Network:
         for taker in takers:
             self._tell_if_spent(taker)
         changing = tuple(taker for taker in takers if taker.change is not None)
-        return Fate(tuple(times), "" if times else "loss", tuple(faults), changing=changing)
+        return Delivery(tuple(times), "" if times else "loss", tuple(faults), changing=changing)
 
     def _cutting(self, message: Message) -> list[Effect]:
         return [cut for cut in self._cuts if cut.concerns(message.process, message.dest, message.type)]

@@ -13,7 +13,7 @@ from typing import Any, Protocol
 import msgspec
 
 from chaosctl.history.records import MessageRow
-from chaosctl.network.network import Fate, Message, Network
+from chaosctl.network.network import Delivery, Message, Network
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.members import INIT_CLIENT, Members
@@ -129,10 +129,10 @@ class Router:
         header = Header(type=body["type"], msg_id=body.get("msg_id"))
         self._send(client, Envelope(client, dest, msgspec.Raw(raw)), header, line)
 
-    def release(self, released: list[tuple[Message, Fate]]) -> None:
+    def release(self, released: list[tuple[Message, Delivery]]) -> None:
         """Send what an effect had held on its way."""
-        for message, fate in released:
-            self._follow(message, fate, self._held.pop(message.id), self._runtime.now_ns())
+        for message, delivery in released:
+            self._follow(message, delivery, self._held.pop(message.id), self._runtime.now_ns())
 
     def home(self, name: str) -> str | None:
         """Return the node on whose side a node or client is."""
@@ -182,22 +182,22 @@ class Router:
         )
         self._journal.message(row)
 
-    def _follow(self, message: Message, fate: Fate, line: bytes, now_ns: int) -> None:
-        if fate.held:
+    def _follow(self, message: Message, delivery: Delivery, line: bytes, now_ns: int) -> None:
+        if delivery.held:
             self._held[message.id] = line
             return
-        if fate.dropped:
-            self._drop(message, fate.dropped, list(fate.faults))
+        if delivery.dropped:
+            self._drop(message, delivery.dropped, list(delivery.faults))
             return
-        line = _changed(line, fate) if fate.changing else line
-        for due_ns in fate.deliver_at:
+        line = _changed(line, delivery) if delivery.changing else line
+        for due_ns in delivery.deliver_at:
             if due_ns <= now_ns:
-                self._arrive(message, line, fate, now_ns)
+                self._arrive(message, line, delivery, now_ns)
             else:
-                arrive = partial(self._arrive, message, line, fate)
+                arrive = partial(self._arrive, message, line, delivery)
                 self._runtime.call_at(due_ns, arrive, self.network.rank(message, due_ns))
 
-    def _arrive(self, message: Message, line: bytes, fate: Fate, now_ns: int | None = None) -> None:
+    def _arrive(self, message: Message, line: bytes, delivery: Delivery, now_ns: int | None = None) -> None:
         now_ns = self._runtime.now_ns() if now_ns is None else now_ns
         occurrence = self.network.is_cut(message, now_ns)
         if occurrence is not None:
@@ -205,12 +205,19 @@ class Router:
             return
         why = self._hand_over(message, line)
         if why:
-            self._drop(message, why, list(fate.faults))
-            if why == "dest-dead" and self.clients and self.clients.of(message.process) and len(fate.deliver_at) == 1:
+            self._drop(message, why, list(delivery.faults))
+            if (
+                why == "dest-dead"
+                and self.clients
+                and self.clients.of(message.process)
+                and len(delivery.deliver_at) == 1
+            ):
                 self.clients.node_was_dead(message.process, _decode_header(_decode_envelope(line).body).msg_id)
         elif self._is_logged:
             time_ns = now_ns - (self._journal.zero_ns or 0)
-            self._journal.message(MessageRow(time=time_ns, id=message.id, fate="delivered", faults=list(fate.faults)))
+            self._journal.message(
+                MessageRow(time=time_ns, id=message.id, fate="delivered", faults=list(delivery.faults))
+            )
 
     def _hand_over(self, message: Message, line: bytes) -> str:
         """Hand a line to its receiver; return why this is not possible, or nothing."""
@@ -274,16 +281,16 @@ class Router:
         self._journal.problem(node, problem, line=shown, why=why)
 
 
-def _changed(line: bytes, fate: Fate) -> bytes:
+def _changed(line: bytes, delivery: Delivery) -> bytes:
     """Return a line with the body that faults make of it, and note those that really changed it."""
     envelope = _decode_body(line)
-    for effect in fate.changing:
+    for effect in delivery.changing:
         assert effect.change is not None, "the network chose those that change messages"
         body = effect.change(dict(envelope["body"]))
         if body != envelope["body"]:
             envelope["body"] = body
             effect.touched += 1
-            fate.faults = (*fate.faults, effect.occurrence)
+            delivery.faults = (*delivery.faults, effect.occurrence)
     return _encode(envelope)
 
 

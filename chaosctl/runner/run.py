@@ -43,7 +43,7 @@ from chaosctl.verdict.machine import slowdown_needed
 
 if TYPE_CHECKING:
     from chaosctl.linux.packets import Packets
-    from chaosctl.linux.tcp_proxy import Streams
+    from chaosctl.linux.tcp_proxy import TcpProxy
 
 # Which code made a run: a digest of chaosctl's own source, by which replays and sweeps know that it has changed.
 
@@ -276,7 +276,7 @@ def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, sl
 
 
 @contextmanager
-def _connected(plan: Plan, kept: KeptRun) -> Iterator["Streams | Packets | None"]:
+def _connected(plan: Plan, kept: KeptRun) -> Iterator["TcpProxy | Packets | None"]:
     """Connect the nodes of a service, and write how each is started; None for other systems."""
     service = plan.experiment.system.service
     if service is None:
@@ -284,14 +284,16 @@ def _connected(plan: Plan, kept: KeptRun) -> Iterator["Streams | Packets | None"
         return
     from chaosctl.adapter.instructions import numbers_of, write_instructions  # noqa: PLC0415 - only services need these.
     from chaosctl.linux.packets import Packets  # noqa: PLC0415
-    from chaosctl.linux.tcp_proxy import Streams  # noqa: PLC0415
+    from chaosctl.linux.tcp_proxy import TcpProxy  # noqa: PLC0415
 
     numbers = numbers_of(service)
     if mechanism(plan.experiment) == "packets":
         capture = str((kept.folder / "packets.pcapng").absolute()) if service.capture else ""
-        carrier: Streams | Packets = Packets(plan.nodes, numbers, plan.experiment.network, plan.seed, capture)
+        carrier: TcpProxy | Packets = Packets(plan.nodes, numbers, plan.experiment.network, plan.seed, capture)
     else:
-        carrier = Streams(plan.nodes, numbers)
+        carrier = TcpProxy(
+            plan.nodes, numbers, is_private=bool(service.kind and plan.described and plan.described.is_private)
+        )
     with carrier:
         data = {node: Path(kept.data_directory(node)) for node in plan.nodes}
         write_instructions(service, plan.experiment.workload.timeout, carrier, data)

@@ -94,6 +94,8 @@ class System:
     """Whether several nodes work together. If not, there can be only one."""
     patience: ClassVar[float] = FOREIGN_TIMEOUT
     """Seconds. The shortest time after which nodes treat one of them as dead. A busy machine can cause this."""
+    is_private: ClassVar[bool] = True
+    """Whether the nodes get a network of their own. Other users cannot reach it, and it reaches nothing else."""
     defaults: ClassVar[dict[str, str]] = {}
     """Keys of `[system.service]`, where a file does not give them: `start_timeout`, and the `network` that it needs."""
     Options: ClassVar[type[Options]] = Options

@@ -11,7 +11,7 @@ from chaosctl.experiment.model import Constant, FaultTable
 from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.faults.schedule import Schedule
 from chaosctl.history.records import Event, FaultRow
-from chaosctl.network.network import Effect, Fate, Message, Network
+from chaosctl.network.network import Delivery, Effect, Message, Network
 from chaosctl.node.host import ArmedPoint
 
 S = 1_000_000_000
@@ -29,7 +29,7 @@ class FakeControl:
         self.leading: list[str] = []
         self.dead: set[str] = set()
         self.calls: list[tuple[Any, ...]] = []
-        self.released: list[tuple[Message, Fate]] = []
+        self.released: list[tuple[Message, Delivery]] = []
         self.on_start: Callable[[str], None] = lambda _node: None
         self.network = Network(
             NetworkModel(latency=Constant.model_validate({"mean": "1ms"})), self.placement, Random(seed)
@@ -133,7 +133,7 @@ class FakeRun:
         self.control.advance_to(seconds)
         return self
 
-    def send(self, source: str, dest: str, message: str = "accept") -> Fate:
+    def send(self, source: str, dest: str, message: str = "accept") -> Delivery:
         """Send a message as the router does: the schedule sees it first."""
         self.schedule.saw_message(source, dest, message)
         sent = Message(next(self._numbers), source, dest, message, 100)

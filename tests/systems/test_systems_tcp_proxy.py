@@ -1,0 +1,182 @@
+"""The TCP proxy behaves as a direct connection does, and a fault does what it says for as long as it says."""
+
+import os
+import socket
+import struct
+from contextlib import asynccontextmanager, suppress
+from random import Random
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from chaosctl.experiment.model import Network as NetworkModel
+from chaosctl.linux.namespaces import why_not
+from chaosctl.linux.tcp_proxy import HOST, MAX_GUESSES, TcpProxy
+from chaosctl.network.network import Effect, Network
+
+pytestmark = pytest.mark.trio
+
+
+class Clock:
+    """Real time, which a test can move forward."""
+
+    skipped_s = 0
+
+    def now_ns(self) -> int:
+        return round((trio.current_time() + self.skipped_s) * 1e9)
+
+    async def sleep_until(self, time_ns: int) -> None:
+        await until(lambda: self.now_ns() >= time_ns)
+
+
+async def until(condition):
+    while not condition():  # noqa: ASYNC110 - the proxy has no events for tests.
+        await trio.sleep(0.001)
+
+
+@asynccontextmanager
+async def cluster():
+    """Yield three nodes. This process connects as n1, and listens as n2."""
+    network, clock, reports = Network(NetworkModel(), {}, Random(1)), Clock(), []
+    with TcpProxy(["n1", "n2", "n3"], [80]) as proxy, trio.fail_after(60):
+        place = proxy.places["n2", 80]
+        (listener,) = await trio.open_tcp_listeners(place.number, host=HOST)
+        async with listener, trio.open_nursery() as nursery:
+            nursery.start_soon(
+                proxy.carry, network, clock, lambda: {"n1": os.getpid()}, lambda _, why: reports.append(why)
+            )
+            yield SimpleNamespace(network=network, clock=clock, reports=reports, place=place, accept=listener.accept)
+            nursery.cancel_scope.cancel()
+
+
+def connect(address):
+    """Return a connection, before the proxy has had a turn to look at it."""
+    return socket.create_connection((HOST, int(address.split(":")[1])))
+
+
+def stream_of(raw):
+    return trio.SocketStream(trio.socket.from_stdlib_socket(raw))
+
+
+def end(raw, how):
+    if how == "half-close":
+        raw.shutdown(socket.SHUT_WR)
+        return
+    if how == "reset":
+        raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    raw.close()
+
+
+async def receive(stream, size=float("inf")):
+    """Return so many bytes, or all of them and how they ended."""
+    data = b""
+    try:
+        while len(data) < size:
+            if not (more := await stream.receive_some()):
+                return data, "closed"
+            data += more
+    except trio.BrokenResourceError:
+        return data, "reset"
+    return data, "open"
+
+
+async def conversation(nodes, address, random):
+    """Return what both sides see of random writes, half-closes, closes and resets."""
+    raw, endings = connect(address), ["half-close", "close", "reset"]
+    writer, reader, seen = stream_of(raw), None, []
+    for _ in range(random.choice([0, 0, 1, 2, 5])):
+        reader = reader or await nodes.accept()
+        data = random.randbytes(random.choice([1, 1000, 300_000]))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(writer.send_all, data)
+            seen.append(await receive(reader, len(data)))
+        writer, reader = reader, writer
+    for _ in range(2):
+        for _ in range(random.randrange(4)):
+            os.write(writer.socket.fileno(), random.randbytes(random.randint(1, 2000)))
+        end(writer.socket, how := random.choice(endings))
+        reader = reader or await nodes.accept()
+        seen.append(await receive(reader))
+        if how != "half-close":
+            break
+        writer, reader = reader, writer
+    await writer.aclose()
+    await reader.aclose()
+    return seen
+
+
+async def test_without_faults_both_sides_see_what_they_see_over_a_direct_connection():
+    async with cluster() as nodes:
+        for seed in range(60):
+            direct = await conversation(nodes, nodes.place.inside, Random(seed))
+            assert await conversation(nodes, nodes.place.outside, Random(seed)) == direct, seed
+
+
+async def test_who_writes_to_a_closed_connection_gets_an_error_and_still_reads_the_last_answer():
+    async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client:
+        nodes.network.add_effect(Effect(lambda source, *_: source == "n2", delay=lambda _: 0.05))
+        async with await nodes.accept() as server:
+            await server.send_all(b"too large")
+        with suppress(trio.BrokenResourceError):
+            while True:
+                await client.send_all(b"more")
+                await trio.sleep(0.001)
+        assert (await receive(client))[0] == b"too large"
+
+
+async def test_a_delay_does_not_grow_on_a_busy_connection():
+    async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client, await nodes.accept() as server:
+        nodes.network.add_effect(delay := Effect(lambda *_: True, delay=lambda _: 1000))
+        for count in range(1, 101):
+            await client.send_all(b".")
+            await until(lambda count=count: delay.touched == count)
+        assert not server.socket.is_readable()
+        nodes.clock.skipped_s = 1000
+        assert await receive(server, 100) == (b"." * 100, "open")
+
+
+async def test_a_bandwidth_limit_holds_until_its_fault_ends_and_no_longer():
+    async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client, await nodes.accept() as server:
+        began = trio.current_time()
+        nodes.network.add_effect(limit := Effect(lambda *_: True, bandwidth=100))
+        await client.send_all(bytes(30_000))  # Five minutes at this rate.
+        await client.send_eof()
+        early, _ = await receive(server, 20)
+        assert len(early) <= 100 * (trio.current_time() - began)
+        nodes.network.remove_effect(limit, nodes.clock.now_ns())
+        assert await receive(server) == (bytes(30_000 - len(early)), "closed")
+
+
+async def test_a_sender_that_closes_at_once_does_not_pass_a_partition_and_the_run_is_told():
+    async with cluster() as nodes:
+        nodes.network.add_effect(partition := Effect(lambda source, *_: source == "n1", cut=True))
+        for _ in range(MAX_GUESSES + 1):
+            with connect(nodes.place.outside) as client:
+                client.sendall(b"gossip")
+        await until(lambda: any('network = "packets"' in why for why in nodes.reports))
+        with pytest.raises(trio.TooSlowError), trio.fail_after(0.1):
+            await nodes.accept()
+        nodes.network.remove_effect(partition, nodes.clock.now_ns())
+        async with await nodes.accept() as server:
+            assert await receive(server) == (b"gossip", "closed")
+
+
+@pytest.mark.parametrize(("loses_power", "seen"), [(False, (b"written", "closed")), (True, (b"", "reset"))])
+async def test_what_waits_for_a_partition_to_heal_is_lost_if_its_sender_loses_power(loses_power, seen):
+    """A killed process is another matter: its operating system still sends what it has written."""
+    async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client, await nodes.accept() as server:
+        nodes.network.add_effect(partition := Effect(lambda *_: True, cut=True))
+        await client.send_all(b"written")
+        await client.aclose()
+        if loses_power:
+            nodes.network.cut_power("n1")
+        nodes.network.remove_effect(partition, nodes.clock.now_ns())
+        assert await receive(server) == seen
+
+
+async def test_nobody_on_the_machine_reaches_a_private_network():
+    if refused := why_not():
+        pytest.skip(refused)
+    with TcpProxy(["n1"], [80], is_private=True) as proxy, pytest.raises(ConnectionRefusedError):
+        connect(proxy.places["n1", 80].outside)
