@@ -268,7 +268,9 @@ class Members:
         if unread := self._runtime.inbox_left(name):
             self._journal.event(name, "unread", count=unread)
         was_starting = member.state == "starting"
-        cause = {} if expected else {"was_starting": was_starting, "error": self._error_of(name), **self._bug_of(name)}
+        cause: dict[str, Any] = (
+            {} if expected else {"was_starting": was_starting, "error": self._error_of(name), **self._bug_of(name)}
+        )
         refusal = "" if expected else self._last_line(name, REFUSED)
         self._journal.event(name, "exited", incarnation=incarnation, status=status, expected=expected, **cause)
         if refusal:

@@ -29,7 +29,7 @@ def program(tmp_path):
 
 @pytest.mark.parametrize(
     ("habit", "code", "headline"),
-    [("", 0, "PASS"), ("wrong", 1, "FAIL"), ("die", 4, "UNKNOWN")],
+    [("", 0, "PASS"), ("wrong", 1, "FAIL"), ("wrong-reply", 4, "UNKNOWN")],
 )
 def test_the_exit_code_is_the_verdict_and_the_verdict_comes_first(program, habit, code, headline):
     done = program.run("run", program.write(experiment(habit)))
@@ -76,7 +76,7 @@ def test_a_program_that_may_not_be_executed_is_a_mistake_of_the_file(program):
 
 @pytest.mark.thorough
 def test_of_several_runs_the_worst_counts_and_all_are_run(program):
-    files = [program.write(experiment(habit), f"{habit}.toml") for habit in ("die-at-init", "wrong", "die")]
+    files = [program.write(experiment(habit), f"{habit}.toml") for habit in ("die-at-init", "wrong", "wrong-reply")]
     done = program.run("run", "--quiet", *files)
     assert done.returncode == 3
     assert re.findall("FAIL|UNKNOWN", done.stdout) == ["FAIL", "UNKNOWN"]
