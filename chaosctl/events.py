@@ -30,3 +30,6 @@ def fields_of(event: Event) -> dict[str, Any]:
 
 LEADER_SILENT, LEADER_CONFIRMED = "leader_silent", "leader_confirmed"
 """A real server that led could not be asked whether it still does; and it has answered again that it does."""
+
+TERMINATED = "terminated"
+"""A service has ended after SIGTERM."""

@@ -2,6 +2,9 @@
 
 To the runner it is a node: it reads and writes Maelstrom's messages, one a line. It answers `init` when the service is
 ready, and ends when the service ends. A crash kills it together with the service. A pause does not stop it.
+
+A graceful stop has three steps, so that the adapter itself drops no request. The runner sends `terminate`, and goes on
+sending requests. The adapter reports when the service has ended. The runner then sends `exit` as its last line.
 """
 
 import ctypes
@@ -13,6 +16,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -20,15 +24,15 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from chaosctl.adapter.described import Described, SystemInstructions
+from chaosctl.adapter.driver import FILE, Instructions, SystemDriver
 from chaosctl.errors import REFUSED
+from chaosctl.events import TERMINATED
 from chaosctl.linux.namespaces import enter
 from chaosctl.linux.power_cut import DISK, restore_power, sync_disk
 from chaosctl.linux.process_tree import descendants
 from chaosctl.node.host import VARIABLE, read_settings
 from chaosctl.node.messages import RUNNER, ErrorCode
-from chaosctl.systems.http import ANSWERED, FILE, HARMLESS, Doubtful, Instructions, Requests
-from chaosctl.systems.system import Refused
+from chaosctl.systems.system import READ_ONLY, VALUE_FIELDS, Indeterminate, Refused, System
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.adapter.adapter import main; main()"
 """It imports what the runner would: `-m` would look in the node's data folder first."""
@@ -36,14 +40,7 @@ PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.adapter.adapter
 SET_CHILD_SUBREAPER = 36
 """What the service starts in the background stays below this process, where faults find it (Linux: prctl.h)."""
 
-MAX_HTTP_REQUESTS, MAX_SERVER_CONNECTIONS = 1024, 64
-"""Operations under way at once; more wait here. PostgreSQL accepts only 100 connections."""
-
 POLL_S = 0.05
-
-ANSWERS = {"audit": "balances", "acquire": "token", "txn": "txn"}
-"""The field of an answer that has the value, where that is not `value`."""
-
 
 Body = dict[str, Any]
 
@@ -58,17 +55,21 @@ def command() -> tuple[str, ...]:
 def main() -> None:
     """Serve the runner until it has gone, or the service has."""
     ctypes.CDLL(None).prctl(SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    instructions = msgspec.json.decode(Path("..", FILE).read_bytes(), type=Instructions | SystemInstructions)
+    instructions = msgspec.json.decode(Path("..", FILE).read_bytes(), type=Instructions)
     enter(instructions.namespaces)  # Before anything starts a thread.
     incarnation, has_disk = read_settings(os.environ).incarnation, Path("..", DISK).exists()
     if has_disk and incarnation:
         _restore_power(instructions.start_timeout)
-    service = Requests(instructions) if isinstance(instructions, Instructions) else Described(instructions, _abort)
-    if commands := service.commands():
-        _wait_for_ports(instructions.ports, instructions.start_timeout)
-        for command in commands:
-            threading.Thread(target=_watch, args=(_start(command, service.environment),), daemon=True).start()
-        _become_ready(service, instructions.start_timeout)
+    driver, stopping = SystemDriver(instructions, _abort), threading.Event()
+    programs: list[subprocess.Popen[bytes]] = []
+    if commands := driver.commands():
+        ports = [int(address.rpartition(":")[2]) for address in instructions.node.listening.values()]
+        _wait_for_ports(ports, instructions.start_timeout)
+        programs = [_start(command, driver.system) for command in commands]
+        for program in programs:
+            threading.Thread(target=_watch, args=(program, stopping), daemon=True).start()
+        steps = [driver.why_not_ready] if incarnation else [driver.try_setup, driver.why_not_ready]
+        _become_ready(steps, instructions.start_timeout)
         if has_disk and not incarnation:
             sync_disk(Path.cwd())  # A power cut takes no server that was installed long ago.
     init = msgspec.json.decode(sys.stdin.buffer.readline())
@@ -76,13 +77,20 @@ def main() -> None:
     send = partial(_send, threading.Lock(), node)
     answer = partial(_answer, send)
     answer(init, {"type": "init_ok"})
-    if isinstance(service, Described):
-        names = (f"{node}/{incarnation}/{number}" for number in count(1))
-        threading.Thread(target=service.watch_leader, args=(partial(_tell, send, names),), daemon=True).start()
-    with ThreadPoolExecutor(MAX_HTTP_REQUESTS if isinstance(service, Requests) else MAX_SERVER_CONNECTIONS) as threads:
-        for line in sys.stdin.buffer:
-            threads.submit(_do, service, msgspec.json.decode(line), answer, time.monotonic() + instructions.timeout)
-        _end("the runner has gone")
+    report = partial(_report, send, map(f"{node}/{incarnation}/{{}}".format, count(1)))
+    if instructions.has_leader:
+        threading.Thread(target=driver.watch_leader, args=(report,), daemon=True).start()
+    threads = ThreadPoolExecutor(driver.system.max_clients)
+    for message in map(msgspec.json.decode, sys.stdin.buffer):
+        if message["src"] != RUNNER:
+            threads.submit(_do, driver, message, answer, time.monotonic() + instructions.timeout)
+        elif message["body"]["type"] == "terminate":
+            stopping.set()
+            threading.Thread(target=_terminate, args=(programs, report), daemon=True).start()
+        elif message["body"]["type"] == "exit":
+            threads.shutdown()
+            _end("the service ended after SIGTERM", status=0)
+    _end("the runner has gone")
 
 
 def _restore_power(timeout: float) -> None:
@@ -92,10 +100,11 @@ def _restore_power(timeout: float) -> None:
         _abort(f"cannot mount the disk after the power cut: {error}")
 
 
-def _start(command: list[str], environment: dict[str, str]) -> subprocess.Popen[bytes]:
-    variables = {key: value for key, value in os.environ.items() if key != VARIABLE} | environment
+def _start(command: list[str], system: System) -> subprocess.Popen[bytes]:
+    variables = {key: value for key, value in os.environ.items() if key != VARIABLE} | dict(system.environment)
+    folder = variables["PWD"] = system.working_folder or str(Path.cwd())
     try:
-        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=variables)
+        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=variables, cwd=folder)
     except OSError as error:
         _end(f"cannot start {command[0]!r}: {error.strerror}")
 
@@ -120,37 +129,51 @@ def _has_listener(ports: list[int]) -> bool:
     return False
 
 
-def _watch(service: subprocess.Popen[bytes]) -> None:
+def _watch(service: subprocess.Popen[bytes], stopping: threading.Event) -> None:
     """End with the service: the runner notes that this node has exited."""
     status = service.wait()
+    if stopping.is_set():
+        return
     how = f"by signal {-status}" if status < 0 else f"with status {status}"
     _end(f"the service ended {how}" + ("; it must stay in the foreground" if status == 0 else ""), max(status, 1))
 
 
-def _become_ready(service: Requests | Described, timeout: float) -> None:
+def _terminate(programs: list[subprocess.Popen[bytes]], report: Callable[[str], None]) -> None:
+    """Stop the programs as a container is stopped: they get SIGTERM, and children that outlive them are killed."""
+    for program in programs:
+        program.terminate()
+    for program in programs:
+        program.wait()
+    _kill_descendants()
+    report(TERMINATED)
+
+
+def _become_ready(steps: list[Callable[[], str]], timeout: float) -> None:
+    """Repeat each step until it returns no complaint."""
     deadline = time.monotonic() + timeout
-    while why := service.is_ready():
-        if time.monotonic() > deadline:
-            _end(f"the service was not ready after {timeout:g} s: {why}")
-        time.sleep(POLL_S)
+    for step in steps:
+        while why := step():
+            if time.monotonic() > deadline:
+                _end(f"the service was not ready after {timeout:g} s: {why}")
+            time.sleep(POLL_S)
 
 
-def _do(service: Requests | Described, message: Body, answer: Callable[[Body, Body], None], deadline: float) -> None:
+def _do(driver: SystemDriver, message: Body, answer: Callable[[Body, Body], None], deadline: float) -> None:
     """Do one operation and answer it. An error says whether the operation may have happened."""
     operation = message["body"]
     name = operation["type"]
     try:
         if time.monotonic() > deadline:
             raise Refused("no connection was free within the timeout")
-        value = service.do(operation)
+        value = driver.do(operation)
     except Refused as refused:
         answer(message, {"type": "error", "code": int(refused.code), "text": str(refused)})
-    except Doubtful as doubt:
-        code = ErrorCode.TEMPORARILY_UNAVAILABLE if name in HARMLESS else ErrorCode.CRASH
+    except Indeterminate as doubt:
+        code = ErrorCode.TEMPORARILY_UNAVAILABLE if name in READ_ONLY else ErrorCode.CRASH
         answer(message, {"type": "error", "code": int(code), "text": str(doubt)})
     else:
         try:
-            answer(message, {"type": f"{name}_ok"} | ({ANSWERS.get(name, "value"): value} if name in ANSWERED else {}))
+            answer(message, {"type": f"{name}_ok"} | ({VALUE_FIELDS[name]: value} if name in VALUE_FIELDS else {}))
         except TypeError as error:
             _abort(f"{name} of the system description returned a value that is not JSON: {error}")
 
@@ -159,16 +182,31 @@ def _answer(send: Callable[[str, Body], None], message: Body, body: Body) -> Non
     send(message["src"], body | {"in_reply_to": message["body"]["msg_id"]})
 
 
-def _tell(send: Callable[[str, Body], None], names: Iterator[str], event: str, term: int) -> None:
+def _report(send: Callable[[str, Body], None], names: Iterator[str], event: str, term: int | None = None) -> None:
     """Report an event of this node, as the nodes of built-in patterns do."""
-    send(RUNNER, {"type": "event", "event": event, "role": "server", "id": next(names), "fields": {"term": term}})
+    fields = {} if term is None else {"term": term}
+    send(RUNNER, {"type": "event", "event": event, "role": "server", "id": next(names), "fields": fields})
 
 
 def _send(lock: threading.Lock, node: str, dest: str, body: Body) -> None:
-    line = msgspec.json.encode({"src": node, "dest": dest, "body": body}) + b"\n"
+    line = msgspec.json.encode({"src": node, "dest": dest, "body": body}, enc_hook=_plain) + b"\n"
     with lock:
         while line:
             line = line[os.write(1, line) :]
+
+
+def _plain(value: Any) -> Any:
+    """Return the built-in value for an instance of a subclass, such as the Int64 of MongoDB's driver."""
+    for kind in (int, float, str):
+        if isinstance(value, kind):
+            return kind(value)
+    raise TypeError(f"it has the type {type(value).__name__}")
+
+
+def _kill_descendants() -> None:
+    for pid in descendants(os.getpid()):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
 
 
 def _abort(why: str) -> NoReturn:
@@ -179,11 +217,7 @@ def _abort(why: str) -> NoReturn:
 def _end(why: str, status: int = 1, prefix: str = "chaosctl: ") -> NoReturn:
     """Say why, and end with everything that the service has started."""
     _ending.acquire()  # For good: another thread must not report the end of the service that this one kills.
-    for pid in descendants(os.getpid()):
-        try:
-            os.kill(pid, signal.SIGKILL)
-        except ProcessLookupError:
-            continue
+    _kill_descendants()
     sys.stderr.write(f"{prefix}{why}\n")  # After the kills, because the runner reads the last line.
     sys.stderr.flush()
     os._exit(status)

@@ -16,7 +16,7 @@ from chaosctl.errors import BadInput, Mistake
 from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.mistakes import nearest, path_text
-from chaosctl.experiment.model import Experiment, FaultTable
+from chaosctl.experiment.model import Experiment, FaultTable, Service
 from chaosctl.experiment.service import mechanism, needing_packets
 from chaosctl.linux.namespaces import why_not
 from chaosctl.runner.plan import Plan, make_plan
@@ -109,9 +109,8 @@ def _with_programs(experiment: Experiment, path: Path, *, simulate: bool) -> Exp
         raise BadInput(f"{path}: system.{key}: your own {what} cannot be simulated. Run without --simulate.")
     if system.command:
         system = system.model_copy(update={"command": _found_program(system.command, path, "system.command")})
-    if system.service and system.service.start:
-        start = _installed_program(system.service.start, path, "system.service.start")
-        system = system.model_copy(update={"service": system.service.model_copy(update={"start": start})})
+    if system.service:
+        system = system.model_copy(update={"service": _with_paths(system.service, path)})
     if system.service and system.service.kind:
         described = load_system(system.service.kind)
         if missing := described.missing():
@@ -125,6 +124,26 @@ def _with_programs(experiment: Experiment, path: Path, *, simulate: bool) -> Exp
         typer.echo(f"Other users of this machine can connect to {system.subject} during the run: {refused}", err=True)
     faults = [_with_commands(fault, path, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
     return experiment.model_copy(update={"system": system, "faults": faults})
+
+
+def _with_paths(service: Service, path: Path) -> Service:
+    """Return a service with absolute paths, so that its copy in the results runs too; raises BadInput."""
+    found: dict[str, object] = {}
+    if service.ca_file:
+        found["ca_file"] = ca_file = str((path.parent / service.ca_file).absolute())
+        if not os.path.isfile(ca_file):
+            raise BadInput(f"{path}: system.service.ca_file: no such file: {ca_file}.")
+    if service.start and service.folder == "{data}":
+        found["start"] = _installed_program(service.start, path, "system.service.start")
+    elif service.start:
+        folder = ((path.parent if path.is_file() else Path()) / (service.folder or "")).absolute()
+        if not os.path.isdir(folder):
+            raise BadInput(f"{path}: system.service.folder: no such folder: {folder}.")
+        located = _installed_program(_with_found_files(service.start, [folder]), path, "system.service.start")
+        # Only the program and its script are looked for. In `npm start`, a file called start means nothing.
+        count = 2 if any(Path(word).suffix in INTERPRETERS for word in located[1:2]) else 1
+        found |= {"start": [*located[:count], *service.start[count:]], "folder": str(folder)}
+    return service.model_copy(update=found)
 
 
 def _with_commands(fault: FaultTable, path: Path, key: str) -> FaultTable:
@@ -151,14 +170,14 @@ def _found_program(command: Sequence[str], path: Path, key: str) -> list[str]:
 def _why_it_cannot_start(command: Sequence[str], folder: Path) -> str:
     """Return what is wrong with a command that cannot start, and what to do; empty if it may start."""
     program = Path(command[0])
-    if program.is_file():
+    if os.path.isfile(program):
         with program.open("rb") as file:
             is_script = file.read(2) == b"#!"
         if program.suffix in INTERPRETERS and not is_script:
             return f"{program} cannot start by itself. Put {INTERPRETERS[program.suffix]} before it."
         if not os.access(program, os.X_OK):
             return f"{program} is not executable. Run `chmod +x` on it."
-    scripts = [word for word in command[1:2] if Path(word).suffix in INTERPRETERS and not Path(word).is_file()]
+    scripts = [word for word in command[1:2] if Path(word).suffix in INTERPRETERS and not os.path.isfile(word)]
     if scripts and program.name.startswith(INTERPRETERS[Path(scripts[0]).suffix]):
         near = nearest(scripts[0], [file.name for file in folder.glob(f"*{Path(scripts[0]).suffix}")])
         return f"no such file: {scripts[0]}.{f' Did you mean {near}?' if near else ''}"
@@ -174,7 +193,7 @@ def _with_found_files(command: Sequence[str], folders: Sequence[Path]) -> list[s
     found = list(command)
     for number, word in enumerate(command):
         if number > 0 or "/" in word:
-            files = [folder / word for folder in folders if (folder / word).is_file()]
+            files = [folder / word for folder in folders if os.path.isfile(folder / word)]
             found[number] = str(files[0].absolute()) if files else word
     return found
 

@@ -39,6 +39,8 @@ def check_faults(known: Known) -> None:
             known.mistakes.add((*path, "kind"), "needs your own nodes or service. Built-in patterns have other faults.")
         if getattr(fault, "disk", None) == POWER_CUT and known.experiment.system.command:
             known.mistakes.add((*path, "disk"), f'"{POWER_CUT}" needs a service or a pattern.')
+        if getattr(fault, "signal", None) == "TERM" and known.experiment.system.service is None:
+            known.mistakes.add((*path, "signal"), '"TERM" needs a service.')
         if fault.kind == "reset" and known.experiment.system.service is None:
             known.mistakes.add((*path, "kind"), "needs a service: these nodes have no connections. Use a loss.")
         _check_direction(known, fault, path)

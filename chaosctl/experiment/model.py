@@ -129,7 +129,8 @@ def _with_unit(value: Any) -> Any:
 class Request(Table):
     """How an operation becomes an HTTP request, such as `{ get = "/kv/{key}", missing = 404 }`.
 
-    Needs one of `get`, `put`, `post`, `delete` and `patch`. A path and a body may contain the operation's fields.
+    Needs one of `get`, `put`, `post`, `delete` and `patch`. Path, body and headers may contain the operation's fields,
+    and `{id}`, which is new for each operation. `{key|base64}` encodes a field.
     """
 
     get: str | None = None
@@ -144,10 +145,16 @@ class Request(Table):
     """Path of a PATCH request."""
     body: Any = None
     """Text, or a table that is sent as JSON. `"{value}"` alone is sent as JSON too."""
+    headers: dict[str, str] = {}
+    """More headers of this request."""
     answer: str = ""
-    """Where the value is in a JSON answer, such as `"node.value"`. Default: the whole answer."""
-    missing: int | None = Field(None, ge=200, le=599)
-    """Status that means that there is nothing, such as no such key."""
+    """Where the value is in a JSON answer, such as `"node.value"` or `"kvs.0.value|base64"`. Default: all of it."""
+    missing: int | str | None = None
+    """Status that means that there is nothing, such as no such key. `"absent"`: the body lacks the place `answer`."""
+    success: Any = None
+    """The body of a success, such as `true`, or values in it: `{ succeeded = true }`. Otherwise nothing was done."""
+    same: list[str] = []
+    """Places in the body that have the same value in a success, such as `["leader", "header.member_id"]`."""
     refused: list[int] = []
     """More statuses after which the service has certainly done nothing. A wrong entry makes a correct service fail."""
 
@@ -199,22 +206,26 @@ class Operations(Table):
 class Service(Table):
     """Your own HTTP service: how a node starts, and how clients use it.
 
-    In `start`, `ready`, `environment` and `headers`, chaosctl fills in these words. A program with several ports
+    In `start`, `ready`, `environment` and requests, chaosctl fills in these words. A program with several ports
     gives each one a number, such as `{listen:8080}` and `{listen:9090}`. The real ports are free ones.
 
     - `{listen:8080}`: address and port where this node listens.
     - `{port:8080}`: the port alone.
     - `{self:8080}`: address and port under which the other nodes reach this node.
     - `{peers:8080}`: the addresses of all other nodes, separated by commas.
+    - `{peer:8080}`: one other node. `"--join {peer:8080}"` in `start` becomes two arguments for each of them.
     - `{members:8080}`: the addresses of all nodes, in the same order everywhere.
     - `{data}`: a folder that survives crashes.
     - `{name}`, `{number}`: `n1` and `1`.
+    - `{{word}}`: the text `{word}`.
     """
 
     start: list[str] | None = Field(None, min_length=1)
     """Program and arguments, without a shell. The program must stay in the foreground."""
+    folder: str | None = None
+    """Where the program starts, such as `"../app"` or `"{data}"`. Default: the folder of the experiment file."""
     ready: str | None = None
-    """Address that answers 200 when the node can serve. Requests go to the same host and port."""
+    """Address that answers 2xx when the node can serve. Requests go to the same host and port."""
     endpoints: list[str] | None = Field(None, min_length=1)
     """In place of `start` and `ready`: the addresses of nodes that already run, such as `["http://10.0.0.1:8080"]`."""
     kind: str | None = None
@@ -228,7 +239,15 @@ class Service(Table):
     member: str = "{address}"
     """Form of each address in `{peers:8080}` and `{members:8080}`, such as `"{name}=http://{address}"`."""
     headers: dict[str, str] = {}
-    """Headers of every request."""
+    """Headers of every request. One with a field, such as `{value}`, is sent with the operations that have it."""
+    login: Request | None = None
+    """Sent to each node before its first operation, and after a status 401. Its `answer` becomes `{token}`."""
+    leader: Request | None = None
+    """A request that succeeds only at the leader, for `target = "leader"`. Its `answer` is the term, if any."""
+    ca_file: str | None = None
+    """For HTTPS: a PEM file with the certificates to trust. Default: those of this machine."""
+    tls_name: str | None = None
+    """For HTTPS: the name in the service's certificate, such as `"localhost"`. Default: the host of the address."""
     start_timeout: Duration = 30.0
     """Longest time from the start of the program until it is ready."""
     network: Literal["streams", "packets"] | None = None

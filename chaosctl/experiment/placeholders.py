@@ -1,12 +1,62 @@
-"""Words in braces that chaosctl replaces in `[system.service]`. This module is light: the adapter of a node uses it."""
+"""Placeholders in `[system.service]`: `{data}`, `{listen:8080}`, `{key}` or `{value|base64}`.
 
+`{{word}}` stands for the text `{word}`. Every adapter imports this module, so it imports little.
+"""
+
+import json
 import re
+from base64 import b64encode
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
 
-WITH_PORT = ("listen", "port", "self", "peers", "members")
+WITH_PORT = ("listen", "port", "self", "peer", "peers", "members")
 WITHOUT_PORT = ("data", "name", "number")
 
-PLACEHOLDER = re.compile(r"\{([a-z]+)(?::([0-9]+))?\}")
-"""`{listen:8080}` or `{data}`: replaced when a node starts."""
+BASE64 = "base64"
 
-FIELD = re.compile(r"\{(\w+)\}")
-"""`{key}`: a field of an operation, replaced in the path and the body of its request."""
+_PLACEHOLDER = re.compile(
+    r"\{(?P<escaped>\{[\w:|]+\})\}"
+    r"|(?<!\$)\{(?P<name>(?P<word>[A-Za-z_]\w*)(?::(?P<port>[0-9]+))?)(?:\|(?P<encoding>\w+))?\}"
+)
+
+
+def placeholders(template: Any) -> Iterator[re.Match[str]]:
+    """Yield the placeholders in a TOML value. Their groups are `word`, `port`, both as `name`, and `encoding`."""
+    if isinstance(template, str):
+        yield from (match for match in _PLACEHOLDER.finditer(template) if match["name"])
+    elif isinstance(template, dict | list):
+        for item in template.values() if isinstance(template, dict) else template:
+            yield from placeholders(item)
+
+
+def fill_text(template: str, values: Mapping[str, Any], escape: Callable[[str], str] = str) -> str:
+    """Return a text with the values in place of their placeholders."""
+
+    def replace(match: re.Match[str]) -> str:
+        if match["name"] not in values:
+            return match["escaped"] or match[0]
+        text = as_text(values[match["name"]])
+        return escape(b64encode(text.encode()).decode() if match["encoding"] else text)
+
+    return _PLACEHOLDER.sub(replace, template)
+
+
+def fill(template: Any, values: Mapping[str, Any]) -> Any:
+    """Return a TOML value with its placeholders filled in. One that stands alone keeps the type of its value."""
+    if isinstance(template, dict):
+        return {key: fill(item, values) for key, item in template.items()}
+    if isinstance(template, list):
+        return [fill(item, values) for item in template]
+    if not isinstance(template, str):
+        return template
+    return values[template[1:-1]] if stands_alone(template, values) else fill_text(template, values)
+
+
+def stands_alone(template: str, values: Mapping[str, Any]) -> bool:
+    """Return whether a text is one placeholder without an encoding, and nothing else."""
+    return template[:1] + template[-1:] == "{}" and template[1:-1] in values
+
+
+def as_text(value: Any) -> str:
+    """Return a text as it is, and any other value as JSON."""
+    return value if isinstance(value, str) else json.dumps(value)

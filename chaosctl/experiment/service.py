@@ -23,7 +23,7 @@ from chaosctl.experiment.model import (
     Service,
     means_clients,
 )
-from chaosctl.experiment.placeholders import FIELD, PLACEHOLDER, WITH_PORT, WITHOUT_PORT
+from chaosctl.experiment.placeholders import BASE64, WITH_PORT, WITHOUT_PORT, placeholders
 from chaosctl.experiment.validation import Known, check_options, described_system, is_own_file, refuse_dates
 from chaosctl.experiment.values import duration_text, parse_duration
 
@@ -31,7 +31,7 @@ STEADY, ISOLATED = 1.0, 2.5
 """Seconds that all nodes are connected before one is isolated, and seconds that it is isolated at least: a failover
 takes less in most systems, and a shorter partition would not show what the other nodes do without this one."""
 
-ENDPOINT = re.compile(r"http://[^/?#\s]+")
+ENDPOINT = re.compile(r"https?://[^/?#\s]+")
 
 LOSING = ("loss", "duplicate", "reorder")
 """Faults of single packets. Where chaosctl carries whole TCP connections, there are none."""
@@ -219,7 +219,8 @@ def _check_kind(known: Known, service: Service, path: KeyPath) -> None:
         missing = f"no such file: {service.kind}." if is_own_file(service.kind) else ""
         mistakes.add((*path, "kind"), missing or unknown("system", service.kind or "", known.catalogue.systems))
         return
-    for key in ("start", "ready", "endpoints", "environment", "headers", "operations"):
+    of_requests = ("headers", "operations", "login", "leader", "ca_file", "tls_name")
+    for key in ("start", "folder", "ready", "endpoints", "environment", *of_requests):
         if getattr(service, key) != Service.model_fields[key].get_default():
             mistakes.add((*path, key), "cannot stand beside `kind`, which already describes the system.", at_key=True)
     if service.network != (needed := system.defaults.get("network", service.network)):
@@ -239,16 +240,19 @@ def _check_kind(known: Known, service: Service, path: KeyPath) -> None:
 def _check_words(known: Known, service: Service, path: KeyPath) -> None:
     """Note misspelt placeholders, and addresses that are none."""
     mistakes = known.mistakes
-    for place, text in _texts(service):
-        for word, port in PLACEHOLDER.findall(text):
-            if word not in (*WITH_PORT, *WITHOUT_PORT):
-                near = nearest(word, (*WITH_PORT, *WITHOUT_PORT))
-                if port or near:  # Other words in braces are the program's own affair.
-                    mistakes.add((*path, *place), f"unknown placeholder {{{word}}}.{suggestion(word, WITH_PORT)}")
-            elif (word in WITH_PORT) != bool(port):
-                form = f"{{{word}:8080}}" if word in WITH_PORT else f"{{{word}}}"
-                mistakes.add((*path, *place), f"write {form}.")
-    if service.ready is not None and not re.match(r"http://\{(listen|self):[0-9]+\}(/|$)", service.ready):
+    for key in ("start", "folder", "ready", "environment"):
+        _check_placeholders(known, getattr(service, key), (), (*path, key))
+    if use := USES.get(known.experiment.workload.kind or ""):
+        fields = {field for name in service.operations.given() for field in use.fields.get(name, ())}
+        _check_placeholders(known, service.headers, (*sorted(fields), "id", *_login_fields(known)), (*path, "headers"))
+    if service.login and not mistakes.touches(*path, "login"):
+        _check_request(known, service.login, (), (*path, "login"))
+    if service.leader and not mistakes.touches(*path, "leader"):
+        _check_request(known, service.leader, _login_fields(known), (*path, "leader"))
+    for match in placeholders(service.member):
+        if match["name"] not in (words := ("address", "name", "number")):
+            mistakes.add((*path, "member"), f"unknown placeholder {match[0]}.{suggestion(match['word'], words)}")
+    if service.ready is not None and not re.match(r"https?://\{(listen|self):[0-9]+\}(/|$)", service.ready):
         mistakes.add((*path, "ready"), 'must be an address such as "http://{listen:8080}/health".')
     if "{address}" not in service.member:
         mistakes.add((*path, "member"), 'must contain {address}, such as "{name}=http://{address}".')
@@ -265,7 +269,7 @@ def _check_endpoints(known: Known, service: Service, path: KeyPath) -> None:
                     (*path, key), "is missing. Or name the `endpoints` of a running service.", at_key=True
                 )
         return
-    if given := [key for key in ("start", "ready", "environment", "network") if getattr(service, key)]:
+    if given := [key for key in ("start", "folder", "ready", "environment", "network") if getattr(service, key)]:
         what = "cannot stand beside `endpoints`: chaosctl does not start these nodes."
         known.mistakes.add((*path, given[0]), what, at_key=True)
     for number, endpoint in enumerate(service.endpoints):
@@ -276,14 +280,9 @@ def _check_endpoints(known: Known, service: Service, path: KeyPath) -> None:
         known.mistakes.add(("system", "nodes"), f"must be {len(service.endpoints)}, one for each endpoint.")
 
 
-def _texts(service: Service) -> Iterator[tuple[KeyPath, str]]:
-    """Yield each text in which placeholders are replaced, with its place."""
-    for number, word in enumerate(service.start or ()):
-        yield ("start", number), word
-    yield ("ready",), service.ready or ""
-    for table in ("environment", "headers"):
-        for key, text in getattr(service, table).items():
-            yield (table, key), text
+def _login_fields(known: Known) -> tuple[str, ...]:
+    service = known.experiment.system.service
+    return ("token",) if service and service.login else ()
 
 
 def _check_operations(known: Known, operations: Operations, path: KeyPath) -> None:
@@ -306,7 +305,7 @@ def _check_operations(known: Known, operations: Operations, path: KeyPath) -> No
         if name not in use.fields:
             known.mistakes.add((*path, name), f"{kind} has no such operation. Remove it.", at_key=True)
         else:
-            _check_request(known, request, use.fields[name], (*path, name))
+            _check_request(known, request, (*use.fields[name], "id", *_login_fields(known)), (*path, name))
     optional = {name for name in use.optional if not known.experiment.workload.options.get(name)}
     for name in use.fields:
         if name not in given and name not in optional:
@@ -319,22 +318,38 @@ def _check_request(known: Known, request: Request, fields: tuple[str, ...], path
     for method, target in request.methods().items():
         if not target.startswith("/"):
             known.mistakes.add((*path, method), 'must be a path, such as "/kv/{key}".')
-        _check_fields(known, target, fields, (*path, method))
-    _check_fields(known, request.body, fields, (*path, "body"))
-    refuse_dates(request.body, (*path, "body"), known.mistakes)
+        _check_placeholders(known, target, tuple(field for field in fields if field != "token"), (*path, method))
+    for key in ("body", "headers", "success"):
+        _check_placeholders(known, getattr(request, key), fields, (*path, key))
+        refuse_dates(getattr(request, key), (*path, key), known.mistakes)
+    if (encoding := request.answer.partition("|")[2]) not in ("", BASE64):
+        known.mistakes.add((*path, "answer"), unknown("encoding", encoding, (BASE64,)))
+    if request.missing not in (None, *range(200, 600)) and not (request.missing == "absent" and request.answer):
+        known.mistakes.add((*path, "missing"), 'must be a status such as 404, or "absent" together with `answer`.')
+    if len(request.same) == 1:
+        known.mistakes.add((*path, "same"), "needs at least two places to compare.")
 
 
-def _check_fields(known: Known, template: Any, fields: tuple[str, ...], path: KeyPath) -> None:
-    if isinstance(template, dict):
-        for key, value in template.items():
-            _check_fields(known, value, fields, (*path, key))
-    elif isinstance(template, list):
-        for number, value in enumerate(template):
-            _check_fields(known, value, fields, (*path, number))
-    elif isinstance(template, str):
-        for word in FIELD.findall(template):
-            if word not in fields:
-                known.mistakes.add(path, unknown("field", word, fields))
+def _check_placeholders(known: Known, template: Any, fields: tuple[str, ...], path: KeyPath) -> None:
+    """Note placeholders that are neither one of `fields` nor a node's, or have the wrong form."""
+    if isinstance(template, dict | list):
+        for key, value in template.items() if isinstance(template, dict) else enumerate(template):
+            _check_placeholders(known, value, fields, (*path, key))
+        return
+    valid = (*fields, *WITH_PORT, *WITHOUT_PORT)
+    for match in placeholders(template):
+        word = match["word"]
+        if word == "token" and word not in valid:
+            known.mistakes.add(path, "{token} needs `login`, and belongs in a header or body: paths end up in logs.")
+        elif word not in valid:
+            literal = "" if nearest(word, valid) else f" For the text itself, write {{{match[0]}}}."
+            known.mistakes.add(path, f"unknown placeholder {{{word}}}.{suggestion(word, valid)}{literal}")
+        elif (word in WITH_PORT) != bool(match["port"]):
+            known.mistakes.add(path, f"write {{{word}:8080}}." if word in WITH_PORT else f"write {{{word}}}.")
+        elif word == "peer" and path[-2] != "start":
+            known.mistakes.add(path, f"{match[0]} repeats an argument of `start`. Write {{peers:{match['port']}}}.")
+        elif match["encoding"] not in (None, BASE64):
+            known.mistakes.add(path, unknown("encoding", match["encoding"], (BASE64,)))
 
 
 def _check_fault(known: Known, fault: FaultTable, path: KeyPath) -> None:

@@ -96,7 +96,7 @@ class Known(msgspec.Struct, frozen=True):
             messages=_messages(pattern, system.service),
             workload=kind,
             operations=catalogue.workload_operations(kind) if kind else None,
-            has_leader=described is not None and described.has_leader(),
+            has_leader=described.has_leader() if described else bool(system.service and system.service.leader),
         )
 
     def servers(self) -> tuple[str, ...]:
@@ -201,7 +201,11 @@ class Known(msgspec.Struct, frozen=True):
         if self.has_leader:
             return
         if self.roles == ():
-            self.mistakes.add(path, f'chaosctl does not know the "{word}" of your own nodes. Name a node, or "random".')
+            service = self.experiment.system.service
+            advice = 'Name a node, or "random".'
+            if service is not None:
+                advice += " Or add `term_led`." if service.kind else " Or add a `leader` request to [system.service]."
+            self.mistakes.add(path, f'chaosctl does not know the "{word}" of your own nodes. {advice}')
         elif self.pattern is not None and self.pattern.leader_event is None:
             self.mistakes.add(path, f'{self.pattern.name} has no leader. Name a node, or "random".')
 

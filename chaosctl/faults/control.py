@@ -34,6 +34,9 @@ class Control(Protocol):
     def crash(self, node: str) -> None:
         """Kill a node now; what is in flight to it is dropped as it arrives."""
 
+    def terminate(self, node: str, grace_s: float) -> None:
+        """Send SIGTERM to a service, and kill it if it has not ended after `grace_s`."""
+
     def cut_power(self, node: str) -> None:
         """Lose what a killed node has written and not synced."""
 

@@ -54,6 +54,16 @@ class Crash(NodeFault):
     `lose-tail`: the last syncs are lost too. `wipe`: the disk is empty."""
     lost: int = Field(1, ge=1, le=UNDO_KEPT)
     """With `lose-tail`: how many syncs are lost."""
+    signal: Literal["KILL", "TERM"] = "KILL"
+    """`TERM` asks a service to stop, as a deployment does. It gets requests until it ends, and only then restarts."""
+    kill_after: Duration = Field(10.0, gt=0)
+    """With `TERM`: time after which a service that has not ended is killed."""
+
+    @model_validator(mode="after")
+    def _check_signal(self) -> Self:
+        if self.signal == "TERM" and self.disk == "lose-unsynced":
+            raise ValueError("a power cut sends no signal. Remove `signal` or `disk`.")
+        return self
 
     def may_affect(self) -> tuple[str, ...]:
         """Nodes. Databases and brokers always keep their disks."""
@@ -76,8 +86,9 @@ class Crash(NodeFault):
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         """Kill the targets."""
+        grace_s = self.kill_after if self.signal == "TERM" else 0.0
         for node in occurrence.targets:
-            nodes.crash(node, occurrence, self.disk, self.lost if self.disk == "lose-tail" else 0)
+            nodes.crash(node, occurrence, self.disk, self.lost if self.disk == "lose-tail" else 0, grace_s)
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         """Start them again."""
@@ -85,8 +96,9 @@ class Crash(NodeFault):
             nodes.restart(node, occurrence)
 
     def details(self) -> dict[str, Any]:
-        """Return what becomes of the disk."""
-        return {"disk": self.disk} | ({"lost": self.lost} if self.disk == "lose-tail" else {})
+        """Return what becomes of the disk, and the signal unless it is KILL."""
+        signal = {"signal": self.signal} if self.signal == "TERM" else {}
+        return {"disk": self.disk, **signal} | ({"lost": self.lost} if self.disk == "lose-tail" else {})
 
 
 # Pause: SIGSTOP and SIGCONT, or the like in simulation: a long garbage collection, a swapping host, a frozen VM.

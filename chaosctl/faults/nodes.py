@@ -31,11 +31,14 @@ class Nodes:
         self._disks: dict[str, tuple[str, int]] = {}
         self._full: dict[str, list[Occurrence]] = defaultdict(list)
 
-    def crash(self, node: str, occurrence: Occurrence, disk: str = "keep", lost: int = 0) -> None:
-        """Kill a node and keep it down; of several crashes the worst disk counts when it starts again."""
+    def crash(self, node: str, occurrence: Occurrence, disk: str = "keep", lost: int = 0, grace_s: float = 0.0) -> None:
+        """Kill a node, after `grace_s` to end by itself, and keep it down. Of several crashes the worst disk counts."""
         if node in self.control.live():
             occurrence.affected.add(node)
-            self.control.crash(node)
+            if grace_s:
+                self.control.terminate(node, grace_s)
+            else:
+                self.control.crash(node)
             self._paused.pop(node, None)
         if disk == "lose-unsynced":
             self.control.cut_power(node)

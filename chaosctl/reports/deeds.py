@@ -63,7 +63,8 @@ def deed(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> str:
         case "partition":
             told = f"A {cut(row, nodes, leader)}"
         case "crash":
-            told = f"{who} {were} killed{AFTER_CRASH.get(str(details.get('disk')), '')}"
+            how = "stopped with SIGTERM" if details.get("signal") == "TERM" else "killed"
+            told = f"{who} {were} {how}{AFTER_CRASH.get(str(details.get('disk')), '')}"
         case "pause":
             told = f"{who} {were} paused"
         case "stall":

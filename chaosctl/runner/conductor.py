@@ -33,11 +33,11 @@ from chaosctl.runner.handles import Handles
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.members import Blueprint, Members
 from chaosctl.runner.plan import Plan
+from chaosctl.runner.preflight import Preflight
 from chaosctl.runner.recovery import Health, Recovery
 from chaosctl.runner.router import Router
 from chaosctl.runner.servers import Servers
 from chaosctl.runner.services import services
-from chaosctl.runner.trial import Trial
 from chaosctl.runtimes.delays import LATE, slowdown_for
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
@@ -147,7 +147,7 @@ class Conductor:
             health, self.clients, plan.workload, random, self.journal.now_ns, self._finish_operations
         )
         service = experiment.system.service
-        self.trial = Trial(service, plan.workload, self.clients, self._finish_operations) if service else None
+        self.preflight = Preflight(service, plan.workload, self.clients, self._finish_operations) if service else None
         self.script = Script(experiment.workload.script, plan.workload, self.handles, self.clients)
         self.router.clients = self.clients
         self.router.services = services(LazyRandom(plan.seed, "services"))
@@ -235,15 +235,16 @@ class Conductor:
         is_service = self.plan.experiment.system.service is not None
         if not self.members.is_any_up() or (is_service and self.members.not_ready):
             raise RunBroke(self._why_not_ready())
-        if self.trial is not None:
-            await self.trial.run(stream(self.plan.seed, "trial"))
+        if self.preflight is not None:
+            await self.preflight.run(stream(self.plan.seed, "trial"))
         self.journal.begin()
         self.runtime.take_delay()  # Starting takes no time of the run.
 
     def _exited(self, name: str, incarnation: int, status: int) -> None:
         owner = self.servers if name in self.servers.names else self.members
         owner.exited(name, incarnation, status)
-        self.clients.node_died(name)
+        if status or not self.plan.experiment.system.service:  # An adapter that exits with 0 has answered everything.
+            self.clients.node_died(name)
 
     def _why_not_ready(self) -> str:
         nodes: dict[str, list[str]] = {}
@@ -448,8 +449,8 @@ class _Wire:
     def operation(self, row: Operation) -> None:
         """Record an operation; an answer that is none is a problem of the node that gave it."""
         self._conductor.journal.operation(row)
-        if self._conductor.trial is not None and row.type != "invoke":
-            self._conductor.trial.last = row
+        if self._conductor.preflight is not None and row.type != "invoke":
+            self._conductor.preflight.last = row
         if row.error and row.error[0] == "malformed":
             self._conductor.journal.problem(row.node, "malformed-answer", f=row.f, why=str(row.error[1]))
 

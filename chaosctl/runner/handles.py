@@ -31,7 +31,7 @@ class Handles:
         self.nodes, self.servers = members.names, servers.names
         self.placement, self.random = placement, random
         self.now_ns, self.leaders, self.home = journal.now_ns, members.leaders, router.home
-        self.arm = members.arm
+        self.arm, self.terminate = members.arm, members.terminate
         self.fill, self.free = servers.fill, servers.free
         self.begin_command, self.end_command = commands.begin, commands.end
         self.add_effect = router.network.add_effect

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from chaosctl.errors import BUG, REFUSED, RunBroke
+from chaosctl.events import TERMINATED
 from chaosctl.history.records import Event
 from chaosctl.linux.power_cut import cut_power
 from chaosctl.node.host import ArmedPoint, Settings
@@ -147,6 +148,7 @@ class Members:
     def is_any_starting(self) -> bool:
         """Return whether one of the user's own nodes, which may start slowly, can yet answer init in time."""
         starting = [member for member in self.members.values() if member.state == "starting"]
+        starting += [member for member in self.members.values() if member.is_dying and member.next_launch]
         return self.are_strangers and any(not member.is_paused and not member.is_overdue for member in starting)
 
     def is_listening(self, name: str) -> bool:
@@ -185,7 +187,7 @@ class Members:
         return [member.name for member in leading]
 
     def saw(self, event: Event) -> None:
-        """Follow who leads by the events that make and unmake a leader."""
+        """Follow who leads by the events that make and unmake a leader, and the end of a stopping service."""
         if event.event == self._blueprint.leader_event:
             member = self.members[event.node]
             if event.incarnation == member.incarnation:
@@ -193,17 +195,38 @@ class Members:
                 member.led_since_ns = event.time
         elif event.event == self._blueprint.stepped_down_event:
             self.members[event.node].led_term = None
+        elif event.event == TERMINATED and self._blueprint.leaves_group:
+            self.tell(event.node, {"type": "exit"})
+            self._went_down(self.members[event.node])
+
+    def terminate(self, name: str, grace_s: float) -> None:
+        """Have the adapter send SIGTERM to its service, which stays up until it ends or `grace_s` is over."""
+        member = self.members[name]
+        if member.state != "up":  # The adapter reads no line before its service is ready.
+            self.kill(name)
+            return
+        self.resume(name)
+        member.is_dying, member.next_launch = True, None
+        self.tell(name, {"type": "terminate"})
+        deadline_ns = self._runtime.now_ns() + round(grace_s * 1e9)
+        self._runtime.call_at(deadline_ns, partial(self._end_grace, member, member.incarnation))
+
+    def _end_grace(self, member: Member, incarnation: int) -> None:
+        if member.incarnation == incarnation and member.is_dying:
+            self._kill(member)
 
     def kill(self, name: str) -> None:
         """Kill a live node by a fault; it counts as down at once."""
         member = self.members[name]
-        if member.state == "down":
-            member.next_launch = None  # A crash while the restart waits: the last crash restarts it.
-            return
-        self._journal.event(name, "killed", incarnation=member.incarnation)
+        member.next_launch = None  # A crash while the restart waits: the last crash restarts it.
+        if member.state != "down":
+            self._kill(member)
+
+    def _kill(self, member: Member) -> None:
+        self._journal.event(member.name, "killed", incarnation=member.incarnation)
         self._went_down(member)
         member.is_dying = True
-        self._runtime.kill(name)
+        self._runtime.kill(member.name)
 
     def cut_power(self, name: str) -> None:
         """Lose what a service has written and not synced; nodes of patterns lose that whenever they are killed."""

@@ -16,7 +16,7 @@ from chaosctl.history.recording import Declared
 from chaosctl.node.host import Settings
 from chaosctl.node.pattern import Backend, BrokerSync, Options, Pattern, server_of
 from chaosctl.runner.members import Blueprint
-from chaosctl.systems.system import FOREIGN_TIMEOUT, LEADER_EVENTS, System, load_system
+from chaosctl.systems.system import DEFAULT_FAILURE_TIMEOUT_S, LEADER_EVENTS, System, load_system
 from chaosctl.verdict.machine import SCRIPT
 from chaosctl.workloads.workload import Workload
 
@@ -119,7 +119,9 @@ class Plan:
         """The events that make a leader and end its term; None where there is no leader, or chaosctl cannot know it."""
         if self.pattern is not None:
             return self.pattern.leader_event, self.pattern.stepped_down_event
-        return LEADER_EVENTS if self.described and self.described.has_leader() else (None, None)
+        service = self.experiment.system.service
+        has_leader = self.described.has_leader() if self.described else service and service.leader
+        return LEADER_EVENTS if has_leader else (None, None)
 
     @property
     def servers(self) -> dict[str, Backend]:
@@ -149,7 +151,9 @@ class Plan:
         """
         waits: list[tuple[float, str]] = [(self.experiment.workload.timeout, "workload.timeout")]
         if not self.can_run_slower:
-            return min([*waits, (self.described.patience if self.described else FOREIGN_TIMEOUT, "")])
+            return min(
+                [*waits, (self.described.failure_timeout_s if self.described else DEFAULT_FAILURE_TIMEOUT_S, "")]
+            )
         waits += [(length, f"system.options.{name}") for name, length in self.timeouts.lengths.items()]
         return min(wait for wait in waits if wait[0] > 0)
 

@@ -522,5 +522,5 @@ def _program(command: tuple[str, ...]) -> tuple[str, ...]:
     program = shutil.which(command[0])
     if program is None:
         raise RunBroke(f"system.command: no such program: {command[0]}. Install it, or correct the file.")
-    files = (str(Path(word).absolute()) if Path(word).is_file() else word for word in command[1:])
+    files = (str(Path(word).absolute()) if os.path.isfile(word) else word for word in command[1:])
     return (str(Path(program).absolute()), *files)

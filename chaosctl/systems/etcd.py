@@ -29,7 +29,7 @@ class Etcd(System):
     programs: ClassVar[dict[str, str]] = {"etcd": "etcd-server"}
     ports: ClassVar[tuple[int, ...]] = (CLIENTS, PEERS)
     workloads: ClassVar[tuple[str, ...]] = ("key-value", "lock")
-    patience: ClassVar[float] = 1.0  # etcd's default election timeout.
+    failure_timeout_s: ClassVar[float] = 1.0  # etcd's default election timeout.
     Options = EtcdOptions
     _led = False
     """Whether this member led at the last look."""

@@ -39,7 +39,7 @@ class Galera(MariaDb):
     programs: ClassVar[dict[str, str]] = MariaDb.programs | {"rsync": "rsync"}
     ports: ClassVar[tuple[int, ...]] = (PORT, GROUP, MISSED, COPIES)
     is_cluster: ClassVar[bool] = True
-    patience: ClassVar[float] = 5.0  # Galera's default `evs.suspect_timeout`.
+    failure_timeout_s: ClassVar[float] = 5.0  # Galera's default `evs.suspect_timeout`.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "3m"}  # Nodes know no ports of others.
     Options = GaleraOptions
 

@@ -77,7 +77,7 @@ class MariaDb(SqlSystem):
     drivers: ClassVar[dict[str, str]] = DRIVERS
     ports: ClassVar[tuple[int, ...]] = (PORT,)
     is_cluster: ClassVar[bool] = False
-    patience: ClassVar[float] = 1.0  # InnoDB's shortest timeout for locks.
+    failure_timeout_s: ClassVar[float] = 1.0  # InnoDB's shortest timeout for locks.
     upserts: ClassVar[dict[str, str]] = {
         "append": "INSERT INTO objects VALUES (%s, %s) "
         "ON DUPLICATE KEY UPDATE content = CONCAT(content, VALUES(content))",

@@ -35,7 +35,7 @@ class Nats(System):
     drivers: ClassVar[dict[str, str]] = {"nats": "'chaosctl[brokers]'"}
     ports: ClassVar[tuple[int, ...]] = (CLIENTS, PEERS)
     workloads: ClassVar[tuple[str, ...]] = ("g-set",)
-    patience: ClassVar[float] = 4.0  # The shortest election timeout of its Raft.
+    failure_timeout_s: ClassVar[float] = 4.0  # The shortest election timeout of its Raft.
     defaults: ClassVar[dict[str, str]] = {"start_timeout": "1m"}
     Options = NatsOptions
     since: ClassVar[dict[str, str]] = {"sync_interval": "2.10"}

@@ -64,7 +64,7 @@ class PostgreSql(SqlSystem):
     programs: ClassVar[dict[str, str]] = {"postgres": "postgresql", "initdb": "postgresql"}
     drivers: ClassVar[dict[str, str]] = {"psycopg": "'chaosctl[postgres]'"}
     ports: ClassVar[tuple[int, ...]] = (PORT,)
-    patience: ClassVar[float] = 1.0  # Half of `wal_receiver_timeout`: then a standby asks whether its primary is there.
+    failure_timeout_s: ClassVar[float] = 1.0  # Half of `wal_receiver_timeout`: then a standby pings its primary.
     upserts: ClassVar[dict[str, str]] = {
         "append": "INSERT INTO objects AS old VALUES (%s, %s) "
         "ON CONFLICT (name) DO UPDATE SET content = old.content || excluded.content",

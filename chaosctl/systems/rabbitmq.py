@@ -43,7 +43,7 @@ class RabbitMq(System):
     drivers: ClassVar[dict[str, str]] = {"amqp": "'chaosctl[brokers]'"}
     ports: ClassVar[tuple[int, ...]] = (CLIENTS, PEERS, PORT_MAPPER)
     workloads: ClassVar[tuple[str, ...]] = ("queue",)
-    patience: ClassVar[float] = TICK_S * 0.75
+    failure_timeout_s: ClassVar[float] = TICK_S * 0.75
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "5m"}  # Nodes know no ports of others.
     Options = RabbitMqOptions
 

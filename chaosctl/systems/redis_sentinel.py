@@ -35,7 +35,7 @@ class RedisSentinel(System):
     drivers: ClassVar[dict[str, str]] = {"redis": "'chaosctl[brokers]'"}
     ports: ClassVar[tuple[int, ...]] = (REDIS, SENTINEL)
     workloads: ClassVar[tuple[str, ...]] = ("g-set", "key-value")
-    patience: ClassVar[float] = DOWN_AFTER_MS / 1000
+    failure_timeout_s: ClassVar[float] = DOWN_AFTER_MS / 1000
     Options = RedisSentinelOptions
 
     def start(self) -> list[list[str]]:

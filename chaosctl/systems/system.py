@@ -5,6 +5,8 @@
         def connect(self): ...                # a client of this node
         def read(self, client, key): ...      # one method per operation of a workload
 
+A node's life: `start`, then `setup` (the first time only), then `is_ready` until it is, then operations and `term_led`.
+
 An operation that returns has succeeded. It raises Refused if it has certainly changed nothing, such as a `cas` that
 finds another value. After any other exception nobody knows, and the next operation gets a new client.
 """
@@ -14,7 +16,7 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
@@ -33,23 +35,35 @@ OWN_FILE = ".py"
 PLACES = ("usr/lib/postgresql/*/bin", "usr/share/zookeeper/bin", "usr/sbin", "usr/local/sbin")
 """Where servers are installed besides PATH."""
 
-FOREIGN_TIMEOUT = 0.05
+DEFAULT_FAILURE_TIMEOUT_S = 0.05
 """Seconds. chaosctl does not know the timeouts of a user's program; few are shorter."""
 
 LEADER_EVENTS = ("became_leader", "stepped_down")
 """What chaosctl records of a system that says who leads."""
 
+READ_ONLY = ("read", "audit")
+"""Operations that change nothing, so they are never indeterminate."""
+
+VALUE_FIELDS = {"read": "value", "dequeue": "value", "audit": "balances", "acquire": "token", "txn": "txn"}
+"""Operations that return a value, with its field in the answer to the client."""
+
 VERSION = re.compile(r"\d+\.[\w.+-]+")
 
 
 class Refused(Exception):
-    """The operation was certainly not done; `code` is Maelstrom's. A client that is broken is not used again."""
+    """The operation was certainly not done. A client that `is_broken` is not used again.
 
-    def __init__(
-        self, text: str, code: ErrorCode = ErrorCode.TEMPORARILY_UNAVAILABLE, *, is_broken: bool = False
-    ) -> None:
+    The default `code` counts as an outage. A healthy server that says no, as for a held lock, is PRECONDITION_FAILED.
+    """
+
+    def __init__(self, text: str, code: ErrorCode | None = None, *, is_broken: bool = False) -> None:
         super().__init__(text)
-        self.code, self.is_broken = code, is_broken
+        self.code = ErrorCode.TEMPORARILY_UNAVAILABLE if code is None else code
+        self.is_broken, self.is_ambiguous = is_broken, code is None
+
+
+class Indeterminate(Exception):
+    """The operation may have been done, or may still be done."""
 
 
 class Node(msgspec.Struct, frozen=True):
@@ -63,6 +77,11 @@ class Node(msgspec.Struct, frozen=True):
     folder: str
     listening: dict[int, str]
     addresses: dict[str, dict[int, str]]
+
+    @property
+    def peers(self) -> list[str]:
+        """The names of all other nodes."""
+        return [name for name in self.names if name != self.name]
 
     def listen(self, port: int) -> str:
         """Return address and port where this node listens, such as `127.0.0.1:14001`."""
@@ -92,7 +111,7 @@ class System:
     """What clients can do with it; the first is the default."""
     is_cluster: ClassVar[bool] = True
     """Whether several nodes work together. If not, there can be only one."""
-    patience: ClassVar[float] = FOREIGN_TIMEOUT
+    failure_timeout_s: ClassVar[float] = DEFAULT_FAILURE_TIMEOUT_S
     """Seconds. The shortest time after which nodes treat one of them as dead. A busy machine can cause this."""
     is_private: ClassVar[bool] = True
     """Whether the nodes get a network of their own. Other users cannot reach it, and it reaches nothing else."""
@@ -101,6 +120,12 @@ class System:
     Options: ClassVar[type[Options]] = Options
     since: ClassVar[dict[str, str]] = {}
     """Options that older servers lack, each with the first version that has it."""
+    max_clients: ClassVar[int] = 64
+    """Operations under way at one node; more wait. PostgreSQL accepts only 100 connections."""
+    environment: Mapping[str, str] = {}
+    """More environment variables of the programs."""
+    working_folder: str | None = None
+    """Where the programs start. Default: the node's data folder."""
 
     def __init__(self, node: Node, options: Any, timeout: float) -> None:
         self.node, self.options, self.timeout = node, options, timeout
@@ -110,8 +135,11 @@ class System:
         raise NotImplementedError
 
     def connect(self) -> Any:
-        """Return a client of this node, for one thread."""
+        """Return a client of this node, for one operation at a time. It must never repeat a request by itself."""
         raise NotImplementedError
+
+    def setup(self, client: Any) -> None:
+        """Form the cluster. Called on each node after its first start, and again as long as it raises an exception."""
 
     def is_ready(self, client: Any) -> bool:  # noqa: ARG002 - where a client can connect, most systems are ready.
         """Return whether the node can serve."""
@@ -120,6 +148,13 @@ class System:
     def term_led(self, client: Any) -> int | None:
         """Return the term in which this node leads; None if it does not. Later leaders have higher terms."""
         raise NotImplementedError
+
+    def method_for(self, operation: dict[str, Any]) -> tuple[Callable[..., Any], list[Any]]:
+        """Return the method that does a client's request, and its arguments after the client."""
+        method = getattr(self, operation["type"], None)
+        if method is None:
+            raise Refused(f"{type(self).__name__} has no method {operation['type']}", ErrorCode.NOT_SUPPORTED)
+        return method, [value for name, value in operation.items() if name not in ("type", "msg_id")]
 
     @classmethod
     def has_leader(cls) -> bool:

@@ -46,7 +46,7 @@ class ZooKeeper(System):
     asks_version: ClassVar[str] = "version"
     ports: ClassVar[tuple[int, ...]] = (CLIENTS, PEERS, ELECTION)
     workloads: ClassVar[tuple[str, ...]] = ("key-value",)
-    patience: ClassVar[float] = TICK_MS * SYNC_TICKS / 1000
+    failure_timeout_s: ClassVar[float] = TICK_MS * SYNC_TICKS / 1000
     # The leader tells the others all addresses as it knows them, so these must be the same everywhere.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "2m"}
     Options = ZooKeeperOptions

@@ -311,6 +311,8 @@ class Clients:
         client.msg_id += 1
         client.is_refused = False
         body = self._workload.request(client.invocation) | {"msg_id": client.msg_id}
+        if client.invocation.extra:
+            body |= client.invocation.extra
         self._wire.send(client.id, client.node, body)
 
     def _retry_elsewhere(self, client: Client, reply: dict[str, Any]) -> bool:

@@ -42,6 +42,8 @@ class Invocation(msgspec.Struct, frozen=True):
     value: Any = None
     node: str | None = None
     final: bool = False
+    extra: dict[str, Any] | None = None
+    """More fields of the request, which the history does not record."""
 
 
 class Outcome(msgspec.Struct, frozen=True):

@@ -5,9 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from chaosctl.adapter.described import Described, SystemInstructions
-from chaosctl.systems.http import Doubtful
-from chaosctl.systems.system import Node, Refused
+from chaosctl.adapter.driver import Instructions, SystemDriver
+from chaosctl.systems.system import Indeterminate, Node, Refused
 
 DESCRIPTION = f"""
 from chaosctl.systems.sql import SqlSystem
@@ -52,13 +51,13 @@ class Connection(sqlite3.Connection):
         ({"work"}, Refused),
         ({"commit"}, Refused),
         ({"work", "rollback"}, Refused),
-        ({"commit", "rollback"}, Doubtful),
+        ({"commit", "rollback"}, Indeterminate),
     ],
 )
 def test_only_a_connection_that_breaks_during_the_commit_leaves_doubt(tmp_path, fails, raised):
     (tmp_path / "fake.py").write_text(DESCRIPTION)
     node = Node("n1", ["n1"], str(tmp_path), {}, {})
-    fake = Described(SystemInstructions(str(tmp_path / "fake.py"), {}, node, [], [], 1, 1))
+    fake = SystemDriver(Instructions(str(tmp_path / "fake.py"), {}, node, [], 1, 1))
     assert fake.do({"type": "read", "msg_id": 1}) == []
     Connection.fails = frozenset(fails)
     with pytest.raises(raised):

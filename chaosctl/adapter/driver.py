@@ -1,0 +1,167 @@
+"""Calls the methods of a System for one node: it keeps the clients, and decides what each exception means."""
+
+import inspect
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, NoReturn
+
+import msgspec
+
+from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
+from chaosctl.node.messages import ErrorCode
+from chaosctl.registry import load
+from chaosctl.systems.system import LEADER_EVENTS, OWN_FILE, Indeterminate, Node, Refused, System, load_system, path_of
+
+FILE = "service.json"
+"""The instructions for a node's adapter, beside the node's data folder."""
+
+HTTP_SERVICE = "chaosctl.adapter.http_service:HttpService"
+"""The system without a `kind`. It is loaded by name, so that other systems need not import an HTTP library."""
+
+BUGS = (NameError, ImportError, NotImplementedError, SyntaxError)
+"""Exceptions that no fault causes."""
+
+BUGS_IN_OWN_CODE = (AttributeError, TypeError, LookupError, ArithmeticError)
+"""Drivers raise these on broken connections too, so they count only if the description's own code does."""
+
+LEADER_POLL_S = 0.1
+
+
+class Instructions(msgspec.Struct):
+    """How to start and use one node. Times are in seconds."""
+
+    kind: str | None
+    options: dict[str, Any]
+    node: Node
+    namespaces: list[str]
+    """Paths of the namespaces to enter, if the node has a network of its own."""
+    start_timeout: float
+    timeout: float
+    has_leader: bool = False
+
+
+class SystemDriver:
+    """Does operations by calling the description's methods. `abort` gets a programming error in the user's file."""
+
+    def __init__(self, instructions: Instructions, abort: Callable[[str], NoReturn] = sys.exit) -> None:
+        kind = instructions.kind
+        system: type[System] = load_system(kind) if kind else load(HTTP_SERVICE)
+        options = msgspec.convert(instructions.options, system.Options)
+        self._clients: list[Any] = []
+        self._probe_clients: list[Any] = []  # Apart, so that probes do not change what operations see.
+        self._lock, self._abort = threading.Lock(), abort
+        self._own_file = inspect.getfile(system) if kind and kind.endswith(OWN_FILE) else None
+        with self._calling(system.__init__, may_fail=False):
+            self.system = system(instructions.node, options, instructions.timeout)
+
+    def commands(self) -> list[list[str]]:
+        """Return the commands that start the node."""
+        with self._calling(self.system.start, may_fail=False):
+            return [[path_of(program) or program, *map(str, words)] for program, *words in self.system.start()]
+
+    def try_setup(self) -> str:
+        """Return why the node's part in forming the cluster failed; empty if it is done."""
+        try:
+            if type(self.system).setup is not System.setup:
+                self._call(self._probe_clients, self.system.setup)
+        except (Refused, Indeterminate) as error:
+            return f"setup failed: {error}"
+        return ""
+
+    def why_not_ready(self) -> str:
+        """Return why the node is not ready; empty if it is."""
+        try:
+            return "" if self._call(self._probe_clients, self.system.is_ready) else "is_ready did not return True"
+        except (Refused, Indeterminate) as error:
+            return str(error) or type(error).__name__
+
+    def do(self, operation: dict[str, Any]) -> Any:
+        """Return what the operation's method returns; raises Refused or Indeterminate."""
+        method, arguments = self.system.method_for(operation)
+        try:
+            return self._call(self._clients, method, *arguments)
+        except Refused as refused:
+            # Only the author knows whether this means "held" or "no leader". A guess could blame a correct lock.
+            if self._own_file and refused.is_ambiguous and operation["type"] in ("cas", "acquire", "transfer"):
+                raise Refused(f"{refused}; if this is no outage, add ErrorCode.PRECONDITION_FAILED") from refused
+            raise
+
+    def watch_leader(self, tell: Callable[[str, int], None]) -> NoReturn:
+        """Report when this node begins or ceases to lead, with the term."""
+        led, was_silent = None, False
+        while True:
+            try:
+                term, is_silent = self._term_led(), False
+            except (Refused, Indeterminate):
+                term, is_silent = led, True
+            if led is not None and term == led and is_silent != was_silent:
+                tell(LEADER_SILENT if is_silent else LEADER_CONFIRMED, led)
+            if led is not None and term != led:
+                tell(LEADER_EVENTS[1], led)
+            if term is not None and term != led:
+                tell(LEADER_EVENTS[0], term)
+            led, was_silent = term, is_silent
+            time.sleep(LEADER_POLL_S)
+
+    def _term_led(self) -> int | None:
+        term = self._call(self._probe_clients, self.system.term_led)
+        if isinstance(term, bool) or not isinstance(term, int | None):
+            self._abort(f"term_led of the system description must return an integer or None, not {term!r}")
+        return term
+
+    def _call(self, idle: list[Any], method: Callable[..., Any], *arguments: Any) -> Any:
+        """Call a method with the idle client that was used last, or a new one. A client that fails is dropped."""
+        with self._lock:
+            client = idle.pop() if idle else None
+        try:
+            with self._calling(self.system.connect):
+                client = self.system.connect() if client is None else client
+        except Indeterminate as error:
+            raise Refused(f"no connection: {error}", ErrorCode.TEMPORARILY_UNAVAILABLE) from error
+        try:
+            with self._calling(method):
+                answer = method(client, *arguments)
+        except Refused as refused:
+            if not refused.is_broken:
+                idle.append(client)
+            raise
+        idle.append(client)
+        return answer
+
+    @contextmanager
+    def _calling(self, method: Callable[..., Any], *, may_fail: bool = True) -> Iterator[None]:
+        """Abort on a programming error. Turn any other exception except Refused into Indeterminate."""
+        try:
+            yield
+        except (Refused, Indeterminate):
+            raise
+        except Exception as error:
+            said = self._located(error, method)
+            if not may_fail or self._is_bug(error, method):
+                self._abort(said)
+            raise Indeterminate(said) from error
+
+    def _is_bug(self, error: Exception, method: Callable[..., Any]) -> bool:
+        if self._own_file is None:
+            return False
+        if method in (self.system.setup, self.system.is_ready) and isinstance(error, LookupError):
+            return False  # A starting server may leave fields out.
+        # A method with the wrong parameters fails in this file.
+        is_own = traceback.extract_tb(error.__traceback__)[-1].filename in (self._own_file, __file__)
+        return isinstance(error, BUGS) or (is_own and isinstance(error, BUGS_IN_OWN_CODE))
+
+    def _located(self, error: Exception, method: Callable[..., Any]) -> str:
+        """Return an exception as one line, with its place in the user's file."""
+        said = " ".join(f"{type(error).__name__}: {error}".split())
+        if self._own_file is None:
+            return said
+        code = getattr(method, "__code__", None)
+        places = [(code, code.co_firstlineno)] if code else []
+        places += [(frame.f_code, line) for frame, line in traceback.walk_tb(error.__traceback__)]
+        lines = [f":{line}" for place, line in places if place.co_filename == self._own_file]
+        return f"{Path(self._own_file).name}{''.join(lines[-1:])}: {getattr(method, '__name__', 'it')} raised {said}"

@@ -1,0 +1,26 @@
+"""What the runner expects of an answer before the run. It travels with the request: only the adapter sees bodies."""
+
+from typing import Any, Literal
+
+import msgspec
+
+Shape = Literal["a number", "a list", "a table of numbers"]
+
+
+class Expectation(msgspec.Struct, frozen=True):
+    """A value of a certain shape. If `written` is not empty, it must be one of these."""
+
+    shape: Shape
+    written: list[Any] = []
+    may_be_missing: bool = True
+
+    def __str__(self) -> str:
+        return f"the written value {self.written[-1]}" if self.written else self.shape
+
+    def fits(self, value: Any) -> bool:
+        """Return whether a value is as expected."""
+        if self.written:
+            return not isinstance(value, bool) and value in self.written
+        if self.shape == "a table of numbers":
+            return isinstance(value, dict) and all(type(item) in (int, float) for item in value.values())
+        return isinstance(value, list) if self.shape == "a list" else type(value) in (int, float)

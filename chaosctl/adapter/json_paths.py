@@ -1,0 +1,59 @@
+"""Places in the body of an answer, such as `kvs.0.value|base64`: keys and list indexes, then an optional encoding."""
+
+import json
+import re
+from base64 import b64decode
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from difflib import SequenceMatcher
+from itertools import islice
+from typing import Any
+
+from chaosctl.experiment.placeholders import BASE64
+
+ABSENT: Any = object()
+"""What `find` returns for a place that the body does not have."""
+
+MAX_PLACES = 200
+"""So many places of a body are considered for a suggestion."""
+
+
+def parse(body: bytes) -> Any:
+    """Return a body as JSON, or else as text. An empty one is None."""
+    try:
+        return json.loads(body) if body else None
+    except (ValueError, RecursionError):
+        return body.decode(errors="replace").strip()
+
+
+def find(document: Any, path: str) -> Any:
+    """Return the value at a place, or ABSENT. The empty path is the whole document."""
+    steps, _, encoding = path.partition("|")
+    for step in steps.split(".") if steps else ():
+        try:
+            document = document[int(step) if isinstance(document, list) else step]
+        except (LookupError, TypeError, ValueError):
+            return ABSENT
+    if encoding and isinstance(document, str):
+        with suppress(ValueError):  # A damaged value is for the checks to see.
+            document = parse(b64decode(document, validate=True))
+    if isinstance(document, str) and re.fullmatch(r"0|-?[1-9][0-9]{0,17}", document):
+        return int(document)  # Many services store numbers as text.
+    return document
+
+
+def suggest(document: Any, written: str, fits: Callable[[Any], bool]) -> str:
+    """Return a sentence that names the place with a fitting value that is most like `written`; empty if none fits."""
+    places = list(islice(_places(document), MAX_PLACES))
+    fitting = [path for end in ("", f"|{BASE64}") for place in places if fits(find(document, path := place + end))]
+    if not fitting:
+        return ""
+    likely = max(fitting, key=lambda path: SequenceMatcher(None, written or "value", path).ratio())
+    return f" Did you mean answer = {json.dumps(likely)}?" if likely else " Remove `answer`."
+
+
+def _places(document: Any, path: str = "") -> Iterator[str]:
+    yield path
+    if isinstance(document, dict | list):
+        for step, item in document.items() if isinstance(document, dict) else enumerate(document):
+            yield from _places(item, f"{path}.{step}" if path else str(step))

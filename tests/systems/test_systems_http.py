@@ -1,0 +1,216 @@
+"""What a service's answer says of an operation: done, certainly not done, or nobody knows."""
+
+import gzip
+import shutil
+import ssl
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
+
+import pytest
+
+from chaosctl.adapter.driver import Instructions, SystemDriver
+from chaosctl.node.messages import ErrorCode
+from chaosctl.systems.system import Indeterminate, Node, Refused
+
+WRITE = {"type": "write", "key": 1, "value": 5}
+READ = {"type": "read", "key": 1}
+
+
+class Service(BaseHTTPRequestHandler):
+    """Answers as `server.answer` says, and remembers what it was asked. The status 0 hangs up."""
+
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def do_GET(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.server.asked.append((self.command, self.path, body))
+        self.server.seen.append((self.client_address, self.headers))
+        status, text = (200, b'{"jwt": "s3cret"}') if self.path == "/login" else self.server.answer
+        if not status:
+            self.close_connection = True
+            return
+        self.send_response(status)
+        if status in (302, 307):
+            self.send_header("Location", f"/moved{self.path}")
+        for name, value in ({"Content-Length": len(text)} | self.server.headers).items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(text)
+
+    do_DELETE = do_PUT = do_GET  # noqa: N815 - the name that http.server looks for.
+
+    def log_message(self, *_):
+        pass
+
+
+@contextmanager
+def serving(kind=ThreadingHTTPServer, tls=None):
+    with kind(("127.0.0.1", 0), Service) as server:
+        server.asked, server.seen, server.answer, server.headers = [], [], (200, b""), {}
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            yield server
+        finally:
+            while DRIVERS:
+                DRIVERS.pop().system.connect().close()
+            server.shutdown()
+
+
+@pytest.fixture
+def server():
+    with serving() as server:
+        yield server
+
+
+DRIVERS = []
+
+
+def requests_to(port, read=(), write=(), scheme="http", **options):
+    operations = {
+        "read": {"method": "GET", "path": "/kv/{key}", "answer": "node.value", "missing": 404} | dict(read),
+        "dequeue": {"method": "DELETE", "path": "/first", "answer": "message", "missing": 404},
+        "write": {"method": "PUT", "path": "/kv/{key}", "body": {"new": "{value}"}, "refused": [503]} | dict(write),
+    }
+    options |= {"ready": f"{scheme}://127.0.0.1:{port}/health", "operations": operations}
+    names = ["n1", "n2", "n3"]
+    node = Node("n1", names, "/data", {80: "here:1"}, {name: {80: f"{name}:80"} for name in names})
+    DRIVERS.append(SystemDriver(Instructions(None, options, node, [], 1, 20)))
+    return DRIVERS[-1]
+
+
+def outcome(requests, operation):
+    """Return "ok", "fail" or "info", as a client would count the operation."""
+    try:
+        requests.do(operation)
+    except Refused:
+        return "fail"
+    except Indeterminate:
+        return "info"
+    return "ok"
+
+
+@pytest.mark.parametrize(
+    ("status", "expected"),
+    [
+        *((200, "ok"), (204, "ok")),
+        *((307, "fail"), (400, "fail"), (409, "fail"), (429, "fail"), (503, "fail")),
+        *((302, "info"), (408, "info"), (500, "info"), (504, "info"), (0, "info")),
+    ],
+)
+def test_a_write_is_indeterminate_unless_the_answer_is_certain(server, status, expected):
+    server.answer = status, b""
+    assert outcome(requests_to(server.server_port), WRITE) == expected
+    assert len(server.asked) == (6 if status == 307 else 1)  # Nothing is sent twice to the same place.
+
+
+def test_a_request_has_the_operation_in_its_path_and_body_and_a_read_finds_its_value(server):
+    requests = requests_to(server.server_port)
+    requests.do(WRITE)
+    server.answer = 200, b'{"node": {"value": "5"}}'
+    assert requests.do(READ) == 5
+    assert server.asked == [("PUT", "/kv/1", b'{"new": 5}'), ("GET", "/kv/1", b"")]
+
+
+def test_nothing_there_is_an_answer_to_a_read(server):
+    server.answer = 404, b""
+    with pytest.raises(Refused) as refused:
+        requests_to(server.server_port).do(READ)
+    assert refused.value.code == ErrorCode.KEY_DOES_NOT_EXIST
+
+
+def test_an_empty_queue_is_no_failure_and_a_message_that_cannot_be_read_may_be_lost(server):
+    requests = requests_to(server.server_port)
+    server.answer = 404, b""
+    assert requests.do({"type": "dequeue"}) is None
+    server.answer = 200, b'{"other": 5}'
+    assert outcome(requests, {"type": "dequeue"}) == "info"
+
+
+def test_a_service_that_does_not_listen_has_done_nothing():
+    assert outcome(requests_to(1), WRITE) == "fail"
+
+
+@pytest.mark.parametrize(
+    ("headers", "body"),
+    [({"Content-Length": 3}, b""), ({"Content-Length": 3}, b"12"), ({"Transfer-Encoding": "chunked"}, b"2\r\n12\r\n")],
+)
+def test_an_incomplete_answer_is_no_value(server, headers, body):
+    server.answer, server.headers = (200, body), headers | {"Connection": "close"}
+    assert outcome(requests_to(server.server_port, read={"answer": ""}), READ) == "info"
+
+
+def test_a_value_is_found_behind_gzip_a_list_and_base64(server):
+    server.answer, server.headers = (200, gzip.compress(b'[{"Value": "NDI="}]')), {"Content-Encoding": "gzip"}
+    assert requests_to(server.server_port, {"answer": "0.Value|base64", "path": "/{key|base64}"}).do(READ) == 42
+    assert server.asked[0][1] == "/MQ%3D%3D"
+
+
+@pytest.mark.parametrize(
+    ("success", "body", "expected"),
+    [
+        *((True, b"true", "ok"), (True, b"false", "fail"), (True, b"", "info")),
+        *(({"a.b": 1}, b'{"a": {"b": 1}}', "ok"), ({"a": 1}, b"{}", "fail"), ({"a": 1}, b"<html>", "info")),
+    ],
+)
+def test_the_body_can_decide_about_success(server, success, body, expected):
+    server.answer = 200, body
+    assert outcome(requests_to(server.server_port, write={"success": success}), WRITE) == expected
+
+
+def test_a_header_goes_with_the_operations_that_have_its_field(server):
+    requests = requests_to(server.server_port, write={"headers": {"Own": "{name}"}}, headers={"Key": "{value}"})
+    outcome(requests, WRITE)
+    outcome(requests, READ)
+    assert [(headers["Key"], headers["Own"]) for _, headers in server.seen] == [("5", "n1"), (None, None)]
+
+
+def test_an_expired_login_is_renewed_without_repeating_a_request_or_showing_a_secret(server):
+    login = {"method": "PUT", "path": "/login", "answer": "jwt"}
+    requests = requests_to(server.server_port, login=login, headers={"Authorization": "Bearer {token}"})
+    server.answer, server.headers = (401, b"s3cret c00kie expired"), {"Set-Cookie": "session=c00kie; Path=/"}
+    with pytest.raises(Refused, match=r"'\*+ \*+ expired'"):
+        requests.do(WRITE)
+    server.answer = 200, b""
+    requests.do(WRITE)
+    requests.do(WRITE)
+    assert [path for _, path, _ in server.asked] == ["/login", "/kv/1", "/login", "/kv/1", "/kv/1"]
+    _, headers = server.seen[-1]
+    assert (headers["Authorization"], headers["Cookie"]) == ("Bearer s3cret", "session=c00kie")
+
+
+def test_threads_that_take_turns_share_one_connection(server):
+    requests = requests_to(server.server_port)
+    for _ in range(3):
+        with ThreadPoolExecutor() as thread:
+            thread.submit(requests.do, WRITE).result()
+    assert len({address for address, _ in server.seen}) == 1
+
+
+def test_a_single_threaded_server_that_keeps_connections_serves_concurrent_clients():
+    with serving(HTTPServer) as server, ThreadPoolExecutor(4) as threads:
+        requests = requests_to(server.server_port)
+        assert set(threads.map(outcome, [requests] * 40, [WRITE] * 40)) == {"ok"}
+
+
+@pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
+def test_https_needs_a_trusted_certificate_with_the_right_name(tmp_path):
+    pem, key = str(tmp_path / "cert.pem"), str(tmp_path / "key.pem")
+    words = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=mine -addext subjectAltName=DNS:mine"
+    subprocess.run([*words.split(), "-out", pem, "-keyout", key], check=True, capture_output=True)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(pem, key)
+    with serving(tls=tls) as server:
+        choices = [{"tls_name": "mine"}, {"ca_file": pem}, {"ca_file": pem, "tls_name": "mine"}]
+        outcomes = [outcome(requests_to(server.server_port, scheme="https", **keys), WRITE) for keys in choices]
+    assert outcomes == ["fail", "fail", "ok"]
+
+
+def test_an_argument_is_repeated_for_each_peer():
+    (command,) = requests_to(1, start=["./mine", "--join {peer:80}", "{{name}} {name}"]).commands()
+    assert command == ["./mine", "--join", "n2:80", "--join", "n3:80", "{name} n1"]
