@@ -32,7 +32,7 @@ from chaosctl.linux.process_tree import signal_tree
 from chaosctl.systems.system import load_system
 
 PATTERNS = ("two-phase-commit", "tcc", "saga", "message-transaction", "outbox")
-BACKENDS = ("embedded", "postgres", "mariadb")
+BACKENDS = ("embedded", "postgresql", "mariadb")
 CLIENTS, ROWS, LOAD_S = 8, 600, 2.0
 IN_DOUBT = 20
 

@@ -32,7 +32,7 @@ BELOW = {
     "checkers": {"verdict", "network", "history", "experiment", "node"},
     "metrics": {"network", "history", "experiment", "node"},
     "linux": {"systems", "network", "experiment", "node"},
-    "systems": {"backends", "linux", "experiment", "node"},
+    "systems": {"linux", "experiment", "node"},
     "backends": {"systems", "linux", "node"},
     "adapter": {"systems", "linux", "experiment", "node"},
     "runtimes": {"linux", "backends", "systems", "node"},

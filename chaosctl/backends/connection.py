@@ -17,7 +17,7 @@ from chaosctl.registry import load
 T = TypeVar("T")
 
 DIALECTS = {
-    "postgres": "chaosctl.backends.postgres:Postgres",
+    "postgresql": "chaosctl.backends.postgresql:PostgreSql",
     "mariadb": "chaosctl.backends.mariadb:MariaDb",
 }
 """The scheme of `settings.database` to what speaks it; loaded where it is needed, for each takes an extra."""

@@ -1,22 +1,12 @@
-"""Servers beneath patterns: each keeps what one node or all nodes write, alone, at a Unix socket that lets only us in.
+"""The servers that store the data of patterns. Each listens at a Unix socket, and lets in only our user."""
 
-Root runs them as users of their own, for PostgreSQL refuses to run as root.
-"""
-
-import getpass
-import os
-import pwd
-import shutil
-import subprocess
-from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+from chaosctl.backends import BACKEND_SERVERS
 from chaosctl.backends.connection import Lost
-from chaosctl.errors import RunBroke
 from chaosctl.registry import load
-from chaosctl.systems import BENEATH
 from chaosctl.systems.system import Node, System
 
 TIMEOUT_S = 5.0
@@ -24,15 +14,15 @@ TIMEOUT_S = 5.0
 
 def server(kind: str, folder: Path, address: str, **options: Any) -> System:
     """Return a server that keeps its data in this folder, and listens at this address alone."""
-    system = load_beneath(kind)
+    system = load_server(kind)
     listening = dict.fromkeys(system.ports, address)
     node = Node(kind, [kind], str(folder), listening, {kind: listening})
     return system(node, system.Options(**options), TIMEOUT_S)
 
 
-def load_beneath(kind: str) -> type[System]:
-    """Return the description of a server beneath patterns."""
-    return load(BENEATH[kind])  # type: ignore[no-any-return]
+def load_server(kind: str) -> type[System]:
+    """Return the description of a backend's server."""
+    return load(BACKEND_SERVERS[kind])  # type: ignore[no-any-return]
 
 
 def is_serving(one: System) -> bool:
@@ -42,59 +32,3 @@ def is_serving(one: System) -> bool:
             return one.is_ready(client)
     except Lost:
         return False
-
-
-def make_data(folder: Path, user: str, command: Sequence[str], statements: str = "") -> None:
-    """Run the command that makes a server's data in this folder, as this user. Raises RunBroke.
-
-    It reads the statements.
-    """
-    make_folder(folder, user)
-    made = subprocess.run(
-        [*run_as(user), *command], cwd="/", input=statements, capture_output=True, text=True, check=False
-    )
-    if made.returncode:
-        said = (made.stderr + made.stdout).strip()[-500:]
-        raise RunBroke(f"{Path(command[0]).name} could not create {folder}: {said}")
-
-
-def make_folder(folder: Path, user: str) -> None:
-    """Make a folder that belongs to the user as whom a server runs."""
-    folder.mkdir(parents=True, exist_ok=True)
-    folder.chmod(0o700)
-    if owner := _owner(user):
-        shutil.chown(folder, owner, owner)
-
-
-def run_as(user: str) -> list[str]:
-    """Return the words before a command that make root run it as a user; none where we are not root.
-
-    The user keeps the right to read through folders, for a run's folder may lie where only root may look.
-    """
-    owner = _owner(user)
-    capability = "+dac_read_search"
-    words = f"--reuid={owner} --regid={owner} --clear-groups --inh-caps={capability} --ambient-caps={capability}"
-    return ["setpriv", *words.split()] if owner else []
-
-
-def _owner(user: str) -> str:
-    """Return whom root runs a server as: its user where that exists, else nobody; empty where we are not root."""
-    if os.geteuid() != 0:
-        return ""
-    try:
-        return pwd.getpwnam(user).pw_name
-    except KeyError:
-        return "nobody"
-
-
-def our_user() -> str:
-    """Return the operating system's name for who runs this: the one whom a server lets in."""
-    return getpass.getuser()
-
-
-def copy_owned(template: Path, folder: Path) -> None:
-    """Copy a folder with its files' owners and modes: quicker than to make the data of another server."""
-    shutil.copytree(template, folder)
-    for path in (template, *template.rglob("*")) if os.geteuid() == 0 else ():
-        kept = path.stat()
-        os.chown(folder / path.relative_to(template), kept.st_uid, kept.st_gid)

@@ -1,4 +1,4 @@
-"""Redis beneath a pattern: a message broker, with the persistence that was chosen.
+"""The Redis server that is a pattern's message broker, with the persistence that was chosen.
 
 Redis manual, "Redis persistence": by default snapshots alone (RDB), the first after an hour or 60 s of load, so what
 was acknowledged is in memory. The append-only file is written before the answer, its fsync once a second or each time.

@@ -21,6 +21,7 @@ from pathlib import Path
 
 from chaosctl.errors import Missing
 from chaosctl.linux.namespaces import call
+from chaosctl.linux.shared_memory import remove_shared_memory
 from chaosctl.systems.system import path_of
 
 DISK = "disk"
@@ -61,6 +62,7 @@ def sync_disk(folder: Path) -> None:
 
 def cut_power(folder: Path) -> None:
     """Lose what the node, which was just killed, has not synced."""
+    remove_shared_memory(folder)  # The file that names it may be lost.
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         fcntl.ioctl(descriptor, SHUTDOWN, struct.pack("I", WITHOUT_JOURNAL))

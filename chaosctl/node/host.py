@@ -94,7 +94,7 @@ class Settings(msgspec.Struct, kw_only=True):
     which run time is 0, `slowdown` by how much it runs slower than that clock, `events` whether the runner wants
     them. `disk_sync` is what a sync takes more (s; in the simulation: what it takes), `lose_tail` how many of the last
     syncs the disk forgets before this incarnation reads it.
-    `database` is the server that holds the roles' databases, as kind and address ("postgres:@socket"); "": they are
+    `database` is the server that holds the roles' databases, as kind and address ("postgresql:@socket"); "": they are
     embedded over the store. `broker` is the folder of the message broker; "": there is none.
     """
 

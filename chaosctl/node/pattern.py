@@ -42,7 +42,7 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
         return 0.0
 
 
-Backend = Literal["embedded", "postgres", "mariadb"]
+Backend = Literal["embedded", "postgresql", "mariadb"]
 """Where a role's database is: embedded over the node's store, or on a server of its own, which the run starts."""
 
 
@@ -50,7 +50,7 @@ class DatabaseOptions(Options, frozen=True):
     """Options of patterns that store rows in a database."""
 
     backend: Backend | list[Backend] = "embedded"
-    """Where the rows are: "embedded", or a real "postgres" or "mariadb" server per node. Nodes take the entries of a
+    """Where the rows are: "embedded", or a real "postgresql" or "mariadb" server per node. Nodes take the entries of a
     list in turn.
     """
 

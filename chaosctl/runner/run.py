@@ -18,7 +18,7 @@ import msgspec
 import trio
 
 from chaosctl import __version__
-from chaosctl.backends.launch import load_beneath
+from chaosctl.backends.launch import load_server
 from chaosctl.errors import BadInput, ExitCode, Missing, RunBroke, cannot_write, explained
 from chaosctl.experiment.service import mechanism
 from chaosctl.experiment.toml import dump
@@ -236,7 +236,7 @@ def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, sl
     for variable in NO_LONGER_READ & os.environ.keys() if plan.servers else ():
         raise BadInput(f"{variable} is no longer supported: chaosctl starts database servers of its own. Unset it.")
     for kind in plan.server_kinds:
-        if missing := load_beneath(kind).missing():
+        if missing := load_server(kind).missing():
             raise Missing(f"{plan.experiment.name}: unknown, not run: {kind} is not installed. Run: {missing}")
     needs_mounts = plan.small_disks or (plan.loses_power and os.geteuid() == 0)
     if needs_mounts and (refused := enter_namespace()):

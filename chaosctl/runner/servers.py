@@ -14,10 +14,11 @@ from typing import Any
 import msgspec
 import trio
 
-from chaosctl.backends.launch import copy_owned, is_serving, server
+from chaosctl.backends.launch import is_serving, server
 from chaosctl.backends.redis_server import PROMISES
 from chaosctl.errors import RunBroke
 from chaosctl.linux import small_disk
+from chaosctl.linux.users import copy_owned
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Backend, BrokerSync, server_of

@@ -19,6 +19,7 @@ import msgspec
 
 from chaosctl.linux import small_disk
 from chaosctl.linux.power_cut import remove_disk
+from chaosctl.linux.shared_memory import remove_shared_memory
 from chaosctl.node.host import Settings
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[5:]; from chaosctl.runtimes._supervising import main; main()"
@@ -72,6 +73,7 @@ def remove_data(run: Path, nodes: Collection[str]) -> None:
     either may be killed.
     """
     for folder in (*run.glob("servers/*/data"), *(run / "nodes" / node / "data" for node in nodes)):
+        remove_shared_memory(folder)
         if folder.is_mount():
             with suppress(PermissionError):  # The disks of other users end with the process that serves them.
                 small_disk.remove(folder)

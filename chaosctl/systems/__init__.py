@@ -11,10 +11,3 @@ SYSTEMS: dict[str, str] = {
     "zookeeper": "chaosctl.systems.zookeeper:ZooKeeper",
 }
 """Servers that chaosctl can test: name to description."""
-
-BENEATH: dict[str, str] = {
-    "postgres": "chaosctl.backends.postgres_server:PostgresServer",
-    "mariadb": "chaosctl.systems.mariadb:MariaDbServer",
-    "redis": "chaosctl.backends.redis_server:RedisServer",
-}
-"""Servers that keep what a pattern writes: its `backend` or `broker` to description."""

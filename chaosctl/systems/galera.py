@@ -8,8 +8,8 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from chaosctl.backends.launch import make_folder
 from chaosctl.errors import RunBroke
+from chaosctl.linux.users import make_folder
 from chaosctl.systems.mariadb import PORT, MariaDb, MariaDbOptions
 
 if TYPE_CHECKING:

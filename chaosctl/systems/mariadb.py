@@ -1,4 +1,4 @@
-"""MariaDB beneath a pattern, or tested alone: a small data folder, with real fsync.
+"""MariaDB: a single server with a small data folder and real fsync.
 
 P. Alvaro, K. Kingsbury, "Jepsen: MySQL 8.0.34" (2023): REPEATABLE READ loses updates, and reads are not repeatable.
 """
@@ -6,9 +6,9 @@ P. Alvaro, K. Kingsbury, "Jepsen: MySQL 8.0.34" (2023): REPEATABLE READ loses up
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from chaosctl.backends.launch import make_data, our_user, run_as
+from chaosctl.linux.users import make_data, run_as
 from chaosctl.systems.sql import TABLES, SqlSystem
-from chaosctl.systems.system import Options, System, path_of
+from chaosctl.systems.system import Options, path_of
 
 if TYPE_CHECKING:
     from pymysql import Connection
@@ -24,28 +24,6 @@ SETTINGS = (
 
 PROGRAMS = {"mariadbd": "mariadb-server", "mariadb-install-db": "mariadb-server"}
 DRIVERS = {"pymysql": "'chaosctl[mariadb]'"}
-
-
-class MariaDbServer(System):
-    """Keeps the rows of a node."""
-
-    programs: ClassVar[dict[str, str]] = PROGRAMS
-    drivers: ClassVar[dict[str, str]] = DRIVERS
-    ports: ClassVar[tuple[int, ...]] = (PORT,)
-
-    def start(self) -> list[list[str]]:
-        """Make a data folder where there is none; nothing in it need survive before it has served."""
-        folder = Path(self.node.folder)
-        if not (folder / "mysql").exists():
-            _install(folder, "--auth-root-authentication-method=socket", f"--auth-root-socket-user={our_user()}")
-        words = ["--skip-networking", f"--socket={self.node.listen(PORT)}", *SETTINGS]
-        return [[*run_as("mysql"), path_of("mariadbd"), *_places(folder), *words]]
-
-    def connect(self) -> Any:
-        """Return a connection."""
-        from chaosctl.backends.mariadb import MariaDb  # noqa: PLC0415 - the driver is an extra.
-
-        return MariaDb(self.node.listen(PORT), "chaosctl runner").connect()
 
 
 USER = "chaosctl"
@@ -95,8 +73,8 @@ class MariaDb(SqlSystem):
         """Return the command that starts the server, whose data is made first where there is none."""
         folder = Path(self.node.folder, "mariadb")
         if not folder.exists():
-            _install(folder)
-            alone = [path_of("mariadbd"), *_places(folder), "--bootstrap", "--innodb-log-file-size=4M"]
+            install_db(folder)
+            alone = [path_of("mariadbd"), *folder_options(folder), "--bootstrap", "--innodb-log-file-size=4M"]
             make_data(folder, "mysql", alone, "".join(f"{statement};\n" for statement in SET_UP))
         host, _, port = self.node.listen(PORT).partition(":")
         words = [
@@ -109,7 +87,7 @@ class MariaDb(SqlSystem):
         ]
         if self.options.innodb_snapshot_isolation:  # Older versions do not know it.
             words.append("--innodb-snapshot-isolation=ON")
-        return [[*run_as("mysql"), path_of("mariadbd"), *_places(folder), *words, *SETTINGS]]
+        return [[*run_as("mysql"), path_of("mariadbd"), *folder_options(folder), *words, *SETTINGS]]
 
     def connect(self) -> "Connection[Any]":
         """Return a connection."""
@@ -128,12 +106,12 @@ class MariaDb(SqlSystem):
         )
 
 
-def _places(folder: Path) -> list[str]:
+def folder_options(folder: Path) -> list[str]:
     """Return where a server keeps its data. In /tmp, it would delete the temporary tables of another one."""
     return ["--no-defaults", f"--datadir={folder}", f"--tmpdir={folder}"]
 
 
-def _install(folder: Path, *words: str) -> None:
+def install_db(folder: Path, *words: str) -> None:
     """Make the data of a server; nothing in it need survive before it has served."""
     usual = "--skip-test-db --skip-name-resolve --innodb-log-file-size=4M --innodb-flush-log-at-trx-commit=0"
-    make_data(folder, "mysql", [path_of("mariadb-install-db"), *_places(folder), *words, *usual.split()])
+    make_data(folder, "mysql", [path_of("mariadb-install-db"), *folder_options(folder), *words, *usual.split()])

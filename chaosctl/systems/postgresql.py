@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
 
 import msgspec
 
-from chaosctl.backends.launch import make_data, make_folder, run_as
+from chaosctl.linux.users import make_data, make_folder, run_as
 from chaosctl.systems import postgresql_failover
 from chaosctl.systems.postgresql_failover import Member, State, state_of
 from chaosctl.systems.sql import TABLES, SqlSystem
@@ -33,12 +33,19 @@ SET_UP = (
 )
 WHO_MAY = f"host postgres,replication {USER} all trust\n"
 
+COMMON_SETTINGS = {
+    "shared_buffers": "16MB",
+    "recovery_init_sync_method": "syncfs",
+    # With these, the first process makes all shared memory, and Linux records that. See linux/shared_memory.py.
+    "dynamic_shared_memory_type": "sysv",
+    "min_dynamic_shared_memory": "8MB",
+}
+"""Settings of every PostgreSQL server that chaosctl starts."""
+
 SETTINGS = {
     "unix_socket_directories": "",
-    "shared_buffers": "16MB",
     "max_connections": "300",
     "deadlock_timeout": "100ms",
-    "recovery_init_sync_method": "syncfs",
     "wal_keep_size": "1GB",
     "wal_receiver_timeout": "2s",
     "wal_retrieve_retry_interval": "200ms",
@@ -62,7 +69,7 @@ class PostgreSql(SqlSystem):
     """A single server, or a primary with standbys and a failover. Clients use transactions, or a set."""
 
     programs: ClassVar[dict[str, str]] = {"postgres": "postgresql", "initdb": "postgresql"}
-    drivers: ClassVar[dict[str, str]] = {"psycopg": "'chaosctl[postgres]'"}
+    drivers: ClassVar[dict[str, str]] = {"psycopg": "'chaosctl[postgresql]'"}
     ports: ClassVar[tuple[int, ...]] = (PORT,)
     failure_timeout_s: ClassVar[float] = 1.0  # Half of `wal_receiver_timeout`: then a standby pings its primary.
     upserts: ClassVar[dict[str, str]] = {
@@ -85,8 +92,7 @@ class PostgreSql(SqlSystem):
         data = home / "data"
         make_folder(home, "postgres")
         if self.node.name == self.node.names[0] and not data.exists():
-            words = "--auth=peer --username=postgres --no-locale --encoding=UTF8 --wal-segsize=1 --no-sync"
-            make_data(home, "postgres", [path_of("initdb"), *words.split(), "-D", str(data)])
+            initdb(data)
             alone = [path_of("postgres"), "--single", "-D", str(data), "postgres"]
             make_data(home, "postgres", alone, "\n".join(SET_UP))
             (data / "pg_hba.conf").write_text(WHO_MAY)
@@ -98,8 +104,7 @@ class PostgreSql(SqlSystem):
             "synchronous_standby_names": ",".join(self.node.names[:2]) if len(self.node.names) > 1 else "",
             "synchronous_commit": self.options.synchronous_commit,
         }
-        server = [path_of("postgres"), "-D", str(data)]
-        server += [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
+        server = server_command(data, settings)
         if len(self.node.names) > 1:
             servers = {name: _server(self._address(name)) for name in self.node.names}
             programs = str(Path(path_of("initdb")).resolve().parent)
@@ -144,6 +149,18 @@ class PostgreSql(SqlSystem):
 
     def _state(self) -> State:
         return state_of(_server(self.node.listen(PORT)))
+
+
+def initdb(data: Path) -> None:
+    """Make the data of a server. WAL segments of 1 MB keep it small."""
+    words = "--auth=peer --username=postgres --no-locale --encoding=UTF8 --wal-segsize=1 --no-sync"
+    make_data(data, "postgres", [path_of("initdb"), *words.split(), "-D", str(data)])
+
+
+def server_command(data: Path, settings: dict[str, str]) -> list[str]:
+    """Return the command that starts a server with these settings."""
+    words = [word for name, value in (COMMON_SETTINGS | settings).items() for word in ("-c", f"{name}={value}")]
+    return [path_of("postgres"), "-D", str(data), *words]
 
 
 def _server(*addresses: str) -> str:

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pymysql
 
-from chaosctl.backends.launch import is_serving, our_user, server
+from chaosctl.backends.launch import is_serving, server
+from chaosctl.linux.users import our_user
 
 ADDRESS = "@:lost-commit"
 UNKNOWN_XID = 1397

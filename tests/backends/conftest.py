@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from chaosctl.backends.launch import is_serving, load_beneath
+from chaosctl.backends.launch import is_serving, load_server
 from chaosctl.backends.launch import server as described
 from chaosctl.linux.process_tree import signal_tree
 from chaosctl.systems import system
@@ -26,7 +26,7 @@ def until(is_so):
 def need(*kinds):
     """Skip the test where a server or its driver is missing, with the word what to install; in CI that is a failure."""
     for kind in kinds:
-        if missing := load_beneath(kind).missing():
+        if missing := load_server(kind).missing():
             if os.environ.get("CHAOSCTL_SERVERS") == "required":
                 pytest.fail(f"{missing} (or: make servers)")
             pytest.skip(missing)
@@ -39,7 +39,7 @@ def nothing_installed(monkeypatch, tmp_path):
     monkeypatch.setattr(system, "PLACES", ())
 
 
-@pytest.fixture(scope="session", params=["postgres", "mariadb"])
+@pytest.fixture(scope="session", params=["postgresql", "mariadb"])
 def server(request, tmp_path_factory):
     """Return a running server as `settings.database` has it."""
     kind = request.param

@@ -13,7 +13,7 @@ from tests.backends.conftest import need, until
 from tests.conftest import EXPERIMENTS
 
 SHIPPED = (
-    "postgres-deadlock",
+    "postgresql-deadlock",
     "mixed-server-crash",
 )
 """Of those made for servers CI runs these; `make conformance` all."""
@@ -26,16 +26,16 @@ pytestmark = [pytest.mark.processes, pytest.mark.thorough]
     [f"two-phase-commit/{name}" for name in SHIPPED],
 )
 def test_two_phase_commit_on_real_databases_ends_as_on_the_embedded_one(name, on_processes):
-    need("postgres", "mariadb")
+    need("postgresql", "mariadb")
     run = on_processes(name)
     assert run.as_expected, run.why
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param("postgres-fifty-one", marks=pytest.mark.conformance), "postgres-disconnect"]
+    "name", [pytest.param("postgresql-fifty-one", marks=pytest.mark.conformance), "postgresql-disconnect"]
 )
 def test_what_a_participants_database_refuses_or_is_gone_for_comes_to_nothing_by_participant_error(name, on_processes):
-    need("postgres")
+    need("postgresql")
     run = on_processes(f"two-phase-commit/{name}")
     assert run.as_expected, run.why
     rows = [row for row in run.finished.metrics["abort-rate"]["values"] if row["phase"] == "all" and row.get("extra")]
@@ -47,28 +47,28 @@ def test_what_a_participants_database_refuses_or_is_gone_for_comes_to_nothing_by
 @pytest.mark.usefixtures("nothing_installed")
 def test_a_server_that_is_not_installed_makes_the_verdict_unknown_with_the_word_what_to_install(on_processes):
     with pytest.raises(
-        Missing, match=r"unknown, not run: postgres is not installed\. Run: apt-get install postgresql"
+        Missing, match=r"unknown, not run: postgresql is not installed\. Run: apt-get install postgresql"
     ) as missing:
-        on_processes("two-phase-commit/postgres-manager-crash")
+        on_processes("two-phase-commit/postgresql-manager-crash")
     assert missing.value.exit_code == 4
 
 
 def test_a_server_that_the_environment_names_is_refused_with_what_happens_instead(on_processes, monkeypatch):
     monkeypatch.setenv("CHAOSCTL_POSTGRES_DSN", "postgresql://localhost")
     with pytest.raises(BadInput, match="CHAOSCTL_POSTGRES_DSN is no longer supported: chaosctl starts"):
-        on_processes("two-phase-commit/postgres-manager-crash")
+        on_processes("two-phase-commit/postgresql-manager-crash")
 
 
 def test_a_full_disk_where_nobody_may_mount_a_small_one_is_refused_by_name_and_unknown(on_processes, monkeypatch):
-    need("postgres")
+    need("postgresql")
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     with pytest.raises(Missing, match="unknown, not run: only root on Linux can fill a server's disk"):
-        on_processes("two-phase-commit/postgres-disk-full")
+        on_processes("two-phase-commit/postgresql-disk-full")
 
 
 def test_no_server_outlives_a_chaosctl_that_is_killed(tmp_path):
-    need("postgres")
-    experiment = EXPERIMENTS["two-phase-commit/postgres-manager-crash"]
+    need("postgresql")
+    experiment = EXPERIMENTS["two-phase-commit/postgresql-manager-crash"]
     words = [sys.executable, "-m", "chaosctl", "run", str(experiment), "--results", str(tmp_path)]
     run = subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     until(lambda: len(serving(tmp_path)) == 2 and list(tmp_path.glob("*/*/nodes/*/data/*")))

@@ -26,17 +26,17 @@ FULL = 'kind = "disk"\nmode = "full"\ntarget = "n2-db"'
     "fault", [CRASH.format("n2-db"), CUT.format("n3-db"), FULL, 'kind = "pause"\ntarget = ["n2", "n2-db"]']
 )
 def test_a_server_may_be_killed_paused_and_cut_off_and_its_disk_filled(fault):
-    assert plan_of(TEXT.format(backend="postgres", fault=fault)).experiment.faults
+    assert plan_of(TEXT.format(backend="postgresql", fault=fault)).experiment.faults
 
 
 @pytest.mark.parametrize(
     ("backend", "fault", "why"),
     [
-        ("postgres", 'kind = "clock"\ntarget = "n2-db"\ndrift = 0.1', "Only the faults crash, pause, disconnect"),
-        ("postgres", FULL.replace("full", "fsync-error"), "Only the faults crash, pause, disconnect and disk"),
-        ("postgres", CRASH.format("n1-db"), 'unknown target "n1-db"'),
+        ("postgresql", 'kind = "clock"\ntarget = "n2-db"\ndrift = 0.1', "Only the faults crash, pause, disconnect"),
+        ("postgresql", FULL.replace("full", "fsync-error"), "Only the faults crash, pause, disconnect and disk"),
+        ("postgresql", CRASH.format("n1-db"), 'unknown target "n1-db"'),
         ("embedded", CRASH.format("n2-db"), 'unknown target "n2-db"'),
-        ("postgres", CUT.format("n2"), 'unknown database server "n2"'),
+        ("postgresql", CUT.format("n2"), 'unknown database server "n2"'),
         ("embedded", CUT.format("n2-db"), '"n2-db" is not a database server'),
     ],
 )

@@ -47,10 +47,10 @@ def test_an_audit_finds_all_of_what_was_committed_before_it_and_nothing_else(eve
 def test_a_server_may_show_a_commit_before_its_node_has_heard_of_it():
     early = {"a0": 95, "a2": 105}
     assert verdict_on(MOVES, early, 50, 60) == FAIL
-    assert verdict_on(MOVES, early, 50, 60, backend="postgres") == PASS
-    assert verdict_on(MOVES, {"a0": 95, "a2": 100}, 50, 60, backend="postgres") == FAIL
+    assert verdict_on(MOVES, early, 50, 60, backend="postgresql") == PASS
+    assert verdict_on(MOVES, {"a0": 95, "a2": 100}, 50, 60, backend="postgresql") == FAIL
     late = MOVES.replace("@100", "@10010")  # After the end of the grace period, where final audits are taken.
-    assert verdict_on(late, early, 10_005, 10_020, backend="postgres") == PASS
+    assert verdict_on(late, early, 10_005, 10_020, backend="postgresql") == PASS
 
 
 def test_a_server_may_have_committed_what_its_node_never_told():

@@ -29,7 +29,7 @@ ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 PAGES = sorted(DOCS.glob("*.md"))
 SHOWN = [ROOT / "README.md", *PAGES]
-NEEDS_SERVERS = ("message-transaction/redis-", "postgres")
+NEEDS_SERVERS = ("message-transaction/redis-", "postgresql")
 OUTPUTS = [each for page in SHOWN for each in write_tables.shown(page)]
 STALE = "python docs/write_tables.py brings the page up to date"
 

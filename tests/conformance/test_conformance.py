@@ -8,8 +8,8 @@ import os
 
 import pytest
 
+from chaosctl.backends import BACKEND_SERVERS
 from chaosctl.experiment import library
-from chaosctl.systems import BENEATH
 from tests.backends.conftest import need
 from tests.conftest import EXPERIMENTS, text_of
 
@@ -55,6 +55,6 @@ def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
 def test_an_experiment_ends_as_it_expects_on_processes(name, on_processes):
     if "processes" not in runtimes_of(name):
         pytest.skip("its file says that it runs in simulation alone")
-    need(*(kind for kind in BENEATH if f'"{kind}"' in text_of(name)))
+    need(*(kind for kind in BACKEND_SERVERS if f'"{kind}"' in text_of(name)))
     run = on_processes(name)
     assert run.as_expected, run.why

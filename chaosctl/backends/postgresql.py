@@ -43,7 +43,7 @@ def _translated(call: Callable[P, T]) -> Callable[P, T]:
     return translated
 
 
-class Postgres:
+class PostgreSql:
     """Speaks to one server; `address` is the name of its Unix socket."""
 
     prepared_stays: ClassVar[bool] = False
