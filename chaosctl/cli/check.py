@@ -95,7 +95,9 @@ def check(
 
 def _is_history(path: Path) -> bool:
     """Return whether a name means a file with a history, which may be missing, and not a run."""
-    return path.is_file() or (not path.exists() and path.suffix in (".edn", ".json", ".jsonl", ".log", ".gz"))
+    return (path.is_file() and path.name != "latest") or (
+        not path.exists() and path.suffix in (".edn", ".json", ".jsonl", ".log", ".gz")
+    )
 
 
 def _unreadable(name: str, error: BadInput, *, as_json: bool) -> list[Mistake]:
@@ -121,20 +123,19 @@ def judge_again(folder: Path) -> "StoredRun":
     import msgspec  # noqa: PLC0415
     from msgspec.structs import replace  # noqa: PLC0415
 
-    from chaosctl.catalogue import catalogue, load_pattern, load_workload  # noqa: PLC0415
-    from chaosctl.experiment.load import load_file  # noqa: PLC0415
+    from chaosctl.catalogue import load_pattern  # noqa: PLC0415
     from chaosctl.history.findings import Measured  # noqa: PLC0415
-    from chaosctl.history.folder import EXPERIMENT, read_run  # noqa: PLC0415
+    from chaosctl.history.folder import read_run  # noqa: PLC0415
     from chaosctl.metrics import measure_all  # noqa: PLC0415
-    from chaosctl.runner.plan import make_plan  # noqa: PLC0415
+    from chaosctl.runner.plan import check_names  # noqa: PLC0415
+    from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415
     from chaosctl.verdict.decide import judge  # noqa: PLC0415
 
     run = read_run(folder)
-    experiment = load_file(folder / EXPERIMENT, catalogue())
+    experiment = recorded_experiment(run)
     pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
-    plan = make_plan(experiment, int(run.about.get("seed", 0)), pattern, load_workload)
     metrics = measure_all(run.recording)
-    verdict = judge(run.recording, experiment.expect, plan.check_names, metrics)
+    verdict = judge(run.recording, experiment.expect, check_names(experiment, pattern), metrics)
     return replace(run, verdict=verdict, metrics=msgspec.convert(metrics, dict[str, Measured]))
 
 

@@ -140,10 +140,10 @@ def _sweep(
     document = as_document(done, kept)
     _print(document, sweep_text.render, as_json=as_json)
     if as_html:
-        from chaosctl.history.folder import safe_name  # noqa: PLC0415
+        from chaosctl.history.folder import below, safe_name  # noqa: PLC0415
         from chaosctl.reports.html.searches import sweep_page, write_run_page  # noqa: PLC0415
 
-        folder = results / safe_name(experiment.name) / "sweep"
+        folder = below(results, safe_name(experiment.name), "sweep")
         if not kept and (worst := keep_worst(done, results)):
             kept = {"worst run": worst}
         runs = {name: write_run_page(run, folder) for name, run in kept.items()}
@@ -431,10 +431,10 @@ def explore(
         width = max(60, shutil.get_terminal_size().columns)
         typer.echo(explore_text.render(document, symbols_for(sys.stdout.encoding or "ascii"), width) + "\n")
     if as_html:
-        from chaosctl.history.folder import safe_name  # noqa: PLC0415
+        from chaosctl.history.folder import below, safe_name  # noqa: PLC0415
         from chaosctl.reports.html.searches import explore_page  # noqa: PLC0415
 
-        write_page(results / safe_name(plan.experiment.name) / "explore" / "explore.html", explore_page(document))
+        write_page(below(results, safe_name(plan.experiment.name), "explore") / "explore.html", explore_page(document))
     raise typer.Exit(done.exit_code)
 
 
@@ -485,9 +485,11 @@ def _find(name: str, results: Path) -> "tuple[Experiment, int]":
     from chaosctl.experiment.load import load_file  # noqa: PLC0415
     from chaosctl.history.folder import (  # noqa: PLC0415
         EXPERIMENT,
+        RUN,
         find_runs,
         read_run,
     )
+    from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415
 
     try:
         path = find(name)
@@ -501,5 +503,12 @@ def _find(name: str, results: Path) -> "tuple[Experiment, int]":
             folder = find_runs([name], results)[0]
         except BadInput as no_run:
             raise BadInput([*no_experiment.mistakes, *no_run.mistakes]) from None
-        return load_file(folder / EXPERIMENT, catalogue()), int(read_run(folder).about["seed"])
+        run = read_run(folder)
+        experiment = recorded_experiment(run)
+        if experiment.system.is_yours:
+            advice = f"If you trust them, name the file: chaosctl shrink {folder / EXPERIMENT}"
+            raise BadInput(f"{folder}: shrinking starts the programs that this run names. {advice}") from None
+        return experiment, int(run.about["seed"])
+    if path.name == EXPERIMENT and path.with_name(RUN).is_file():
+        return experiment, int(read_run(path.parent).about["seed"])
     return experiment, experiment.seed or 0

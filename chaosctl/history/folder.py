@@ -1,9 +1,13 @@
-"""Where a run's files lie: results/<experiment>/<UTC time>-<seed>/, and `latest` beside it."""
+"""Creates, finds and reads the folders of runs: results/<experiment>/<UTC time>-<seed>/, and `latest` beside it.
+
+Results may come from somebody else. So the only link that is followed in them is `latest`, to a folder beside it.
+"""
 
 import difflib
 import json
 import os
 import re
+import stat
 from collections.abc import Sequence
 from itertools import count
 from pathlib import Path
@@ -39,7 +43,7 @@ def create(results: Path, experiment: str, seed: int, started: str) -> Path:
     `started` is the UTC time as text ("2026-07-01T12:00:00Z"). Runs that start in the same second with the same seed
     get folders of their own: a number follows.
     """
-    parent = results / safe_name(experiment)
+    parent = below(results, safe_name(experiment))
     stem = f"{safe_name(started.replace(':', ''))}-{seed}"
     try:
         parent.mkdir(parents=True, exist_ok=True)
@@ -47,6 +51,23 @@ def create(results: Path, experiment: str, seed: int, started: str) -> Path:
     except OSError as error:
         raise cannot_write(parent, error) from error
     _point_latest_at(folder)
+    return folder
+
+
+def below(folder: Path, *names: str) -> Path:
+    """Return a path inside results, which need not exist; raises BadInput where it may lead somewhere else."""
+    for name in names:
+        if name == ".." or "/" in name or "\0" in name:
+            raise BadInput(f"{folder}: invalid run file: {name!r} names something outside this folder.")
+        folder /= name
+        try:
+            mode = folder.lstat().st_mode
+        except OSError:
+            continue  # The caller reports this when it uses the path.
+        if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode)):
+            raise BadInput(
+                f"{folder}: is a link or a special file, which chaosctl does not open in results. Remove it."
+            )
     return folder
 
 
@@ -68,7 +89,9 @@ def write_text(path: Path, text: str) -> None:
 def _write(path: Path, data: bytes) -> None:
     half = path.with_name(f".{path.name}.half")
     try:
-        half.write_bytes(data)
+        half.unlink(missing_ok=True)
+        with half.open("xb") as file:  # Neither this nor `replace` follows a link.
+            file.write(data)
         half.replace(path)
     except OSError as error:
         raise cannot_write(path, error) from error
@@ -99,6 +122,7 @@ def _point_latest_at(folder: Path) -> None:
     """Replace `latest` in one step, so that nobody ever finds none; a text file with the name where links fail."""
     latest, new = folder.parent / LATEST, folder.parent / f".{LATEST}-{folder.name}"
     try:
+        new.unlink(missing_ok=True)
         try:
             new.symlink_to(folder.name, target_is_directory=True)
         except (OSError, NotImplementedError):
@@ -178,6 +202,8 @@ def read_run(folder: Path) -> StoredRun:
 
     A run that died is read as far as it came: `recording.complete` is false and its notes say what is missing.
     """
+    for name in (EXPERIMENT, RUN, VERDICT, METRICS, BASELINE, HISTORY, EVENTS, MESSAGES, FAULTS):
+        below(folder, name)
     about = _about(folder)
     recording = read_recording(folder, _convert(folder / RUN, about.get("declared"), Declared))
     torn = [name for name in (HISTORY, EVENTS, FAULTS, MESSAGES) if is_torn(folder / name)]
@@ -245,7 +271,7 @@ class CommandRuns(msgspec.Struct):
 
     def folders(self, results: Path) -> list[Path]:
         """Return the folders of the runs."""
-        return [results / experiment / run for experiment, run in self.runs]
+        return [below(results, experiment, run) for experiment, run in self.runs]
 
 
 def save_command(results: Path, command: CommandRuns) -> None:
@@ -260,7 +286,7 @@ def save_command(results: Path, command: CommandRuns) -> None:
 
 def last_command(results: Path) -> CommandRuns:
     """Return what the last command did; raises BadInput where there is nothing, or it can't be read."""
-    file = results / LAST_COMMAND
+    file = below(results, LAST_COMMAND)
     if file.is_file():
         command = _convert(file, _json(file), CommandRuns)
         if any(name == ".." or "/" in name for names in command.runs for name in names):
@@ -284,8 +310,7 @@ def _find_run(name: str, results: Path) -> Path:
         return _newest_of_all(results)
     for candidate in (Path(name), results / name, results / name.replace("/", "-")):
         try:
-            if candidate.is_file() and candidate.name == LATEST:  # Where symlinks fail, it is a file with the name.
-                candidate = candidate.parent / candidate.read_text(encoding="utf-8").strip()  # noqa: PLW2901
+            candidate = _checked(candidate, results)  # noqa: PLW2901
             if (candidate / RUN).is_file():
                 return candidate
             if runs := _runs_in(candidate):
@@ -300,9 +325,21 @@ def _find_run(name: str, results: Path) -> Path:
     raise BadInput(f"{name}: no such run in {results}{hint}")
 
 
+def _checked(path: Path, results: Path) -> Path:
+    """Return the folder that a path means; raises BadInput where a link in results leads elsewhere."""
+    folder = path.parent if path.name == LATEST else path
+    if (inside := Path(os.path.relpath(folder, results))).parts[:1] != ("..",):
+        below(results, *inside.parts)
+    if path.name == LATEST and path.is_symlink():
+        below(folder, str(path.readlink()))
+    elif path.name == LATEST and path.is_file():  # Where symlinks fail, it is a file with the name.
+        return below(folder, path.read_text(encoding="utf-8").strip())
+    return path
+
+
 def _newest_of_all(results: Path) -> Path:
     try:
-        runs = [run for experiment in results.glob("*") for run in _runs_in(experiment)]
+        runs = [run for experiment in results.glob("*") if not experiment.is_symlink() for run in _runs_in(experiment)]
     except OSError as error:
         raise cannot_read(results, error) from error
     if not runs:
@@ -317,7 +354,7 @@ def _runs_in(experiment: Path) -> list[Path]:
 
 def _age(run: Path) -> tuple[str, int]:
     """Order runs by the time in their names; those of one second by when they ended."""
-    return run.name.partition("Z-")[0], (run / RUN).stat().st_mtime_ns
+    return run.name.partition("Z-")[0], (run / RUN).lstat().st_mtime_ns
 
 
 def _about(folder: Path) -> dict[str, Any]:

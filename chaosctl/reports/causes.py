@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.folder import StoredRun, last_lines
+from chaosctl.history.folder import StoredRun, below, last_lines
 from chaosctl.reports.happened import value_of
 from chaosctl.reports.words import brief
 
@@ -56,6 +56,6 @@ def _outdated(run: StoredRun, calls: list[Call]) -> Iterator[str]:
 
 def _last_error(run: StoredRun, node: str) -> str:
     """Return the last line that names an error, or else the last line; empty if there is none."""
-    lines = [line for line in last_lines(run.folder / "nodes" / node / "stderr.log") if line.strip()]
+    lines = [line for line in last_lines(below(run.folder, "nodes", node, "stderr.log")) if line.strip()]
     named = [line for line in lines if ERROR.search(line)]
     return (named or lines or [""])[-1].strip()[:LONGEST_LINE]

@@ -98,15 +98,8 @@ class Plan:
 
     @property
     def check_names(self) -> tuple[str, ...]:
-        """What is judged: what the pattern always carries, what the file adds, and that your own nodes answer."""
-        expect = self.experiment.expect
-        if self.pattern is None:
-            is_judged = expect.checks or expect.violates or expect.thresholds
-            return tuple(
-                dict.fromkeys([*expect.checks, *expect.violates, *(["answers", "progress"] if is_judged else [])])
-            )
-        always = (*self.pattern.checks, "durable-answers", "progress")
-        return tuple(dict.fromkeys([*always, *expect.checks, *expect.violates]))
+        """The checks of this run."""
+        return check_names(self.experiment, self.pattern)
 
     @property
     def described(self) -> type[System] | None:
@@ -289,6 +282,16 @@ class Plan:
     def _options(self) -> Options | None:
         """The pattern's options, defaults included; None for a user's command."""
         return self.pattern.options(**self.timeouts.options) if self.pattern else None
+
+
+def check_names(experiment: Experiment, pattern: Pattern | None) -> tuple[str, ...]:
+    """Return what is checked: what the pattern always carries, what the file adds, and that your own nodes answer."""
+    expect = experiment.expect
+    if pattern is None:
+        is_judged = expect.checks or expect.violates or expect.thresholds
+        return tuple(dict.fromkeys([*expect.checks, *expect.violates, *(["answers", "progress"] if is_judged else [])]))
+    always = (*pattern.checks, "durable-answers", "progress")
+    return tuple(dict.fromkeys([*always, *expect.checks, *expect.violates]))
 
 
 def make_plan(

@@ -26,7 +26,7 @@ from chaosctl.experiment.toml import dump
 from chaosctl.experiment.values import Range, duration_text
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss
 from chaosctl.faults.node_faults import Crash, Operator, Stall
-from chaosctl.history.folder import safe_name
+from chaosctl.history.folder import below, safe_name, write_text
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, MessageRow
 from chaosctl.node.messages import RUNNER
@@ -390,7 +390,7 @@ class Exploration:
 
 def write_files(done: Exploration, results: Path) -> dict[Harms, Path]:
     """Write the shortest convictions as experiments below `results`, in place of an earlier exploration's."""
-    folder = results / safe_name(done.experiment.name) / "explore"
+    folder = below(results, safe_name(done.experiment.name), "explore")
     folder.mkdir(parents=True, exist_ok=True)
     for old in folder.glob("[0-9][0-9][0-9]-*.toml"):
         old.unlink()
@@ -401,7 +401,7 @@ def write_files(done: Exploration, results: Path) -> dict[Harms, Path]:
         description = f"Found by explore: {words_of(harms, done.patience)}. {conviction.why}"
         experiment = conviction.extended or scheduled(done.experiment, harms, done.patience)
         found = experiment.model_copy(update={"description": description})
-        path.write_text(dump(found), encoding="utf-8")
+        write_text(path, dump(found))
         written[harms] = path
     return written
 

@@ -16,16 +16,16 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.catalogue import catalogue, load_pattern, load_workload
+from chaosctl.catalogue import load_pattern, load_workload
 from chaosctl.errors import BadInput, RunBroke, cannot_read
-from chaosctl.experiment.load import load_file
-from chaosctl.history.folder import EVENTS, EXPERIMENT, FAULTS, HISTORY, MESSAGES, METRICS, RUN, VERDICT, read_run
+from chaosctl.history.folder import EVENTS, FAULTS, HISTORY, MESSAGES, METRICS, RUN, VERDICT, read_run
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.node import seeds
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.pool import Died, Pool
+from chaosctl.search.recorded import recorded_experiment
 from chaosctl.search.trial import Trial, plan_of
 
 COMPARED = (FAULTS, EVENTS, MESSAGES, HISTORY, METRICS)
@@ -59,10 +59,11 @@ def replay(folder: Path) -> Replay:
     """Run a recorded simulation again and compare; raises BadInput where the folder holds no run of the simulation."""
     run = read_run(folder)
     about = run.about
-    if about.get("runtime") != "simulation" or run.experiment.system.service:  # A folder's own `mine.py` must not run.
+    if about.get("runtime") != "simulation":
         raise BadInput(f"{folder}: ran on {about.get('runtime')}. Only simulations can be repeated.")
-    experiment = load_file(folder / EXPERIMENT, catalogue())
-    assert experiment.system.pattern is not None, "only patterns run in simulation"
+    experiment = recorded_experiment(run)
+    if experiment.system.pattern is None:
+        raise BadInput(f"{folder}: tested a program. Only simulations can be repeated.")
     plan = make_plan(experiment, int(about["seed"]), load_pattern(experiment.system.pattern), load_workload)
     with TemporaryDirectory(prefix="chaosctl-replay-") as results:
         again = run_in_simulation(plan, Path(results)).folder

@@ -19,7 +19,7 @@ from chaosctl.experiment.model import Experiment, Step, Table
 from chaosctl.experiment.toml import as_written, dump
 from chaosctl.experiment.values import Range, duration_text, toml_value
 from chaosctl.faults.schedule import fault_names
-from chaosctl.history.folder import safe_name
+from chaosctl.history.folder import below, safe_name, write_text
 from chaosctl.history.records import Operation
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import judge_in_simulation, run_slow_enough, simulate_to_verdict
@@ -291,13 +291,13 @@ def shrink(
 def write_file(shrunk: Shrunk, results: Path) -> Path:
     """Write what is left as an experiment below `results`; its path tells experiment and seed."""
     experiment = shrunk.experiment
-    folder = results / safe_name(experiment.name) / "shrink"
+    folder = below(results, safe_name(experiment.name), "shrink")
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / f"seed-{experiment.seed}.toml"
     description = (
         f"Found by shrink: the smallest experiment that still fails {', '.join(sorted(shrunk.violated))}. {shrunk.why}."
     )
-    path.write_text(dump(experiment.model_copy(update={"description": description})), encoding="utf-8")
+    write_text(path, dump(experiment.model_copy(update={"description": description})))
     return path
 
 

@@ -16,7 +16,7 @@ import msgspec
 from chaosctl.errors import ExitCode, RunBroke, cannot_write
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml import dump
-from chaosctl.history.folder import safe_name
+from chaosctl.history.folder import below, safe_name
 from chaosctl.metrics import METRICS, load
 from chaosctl.runner.run import source_digest
 from chaosctl.search.pool import Died
@@ -35,8 +35,8 @@ class SeedsLog:
     """The results of one sweep below `results`, read at first and then added to; raises RunBroke where it can't be."""
 
     def __init__(self, results: Path, experiment: str, text: str, *, swarm: bool) -> None:
-        self.folder = results / safe_name(experiment) / "sweep"
-        self._path = self.folder / SEEDS
+        self.folder = below(results, safe_name(experiment), "sweep")
+        self._path = below(self.folder, SEEDS)
         self._head = {"format": 1, "source": source_digest(), "swarm": swarm, "experiment": text}
 
     def read(self) -> list[Result]:
