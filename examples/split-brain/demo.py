@@ -33,7 +33,7 @@ def main() -> int:
         return tell_surprise(both)
     tell_sides(both)
     overdrawn = f" The account was overdrawn by {money}." if (money := metric(both, "overdrawn")) else ""
-    print(f"  ✗ {metric(both, 'lost-writes')} acknowledged entries were lost after the partition.{overdrawn}")
+    print(f"  ✗ {metric(both, 'lost-writes')} acknowledged writes were lost after the partition.{overdrawn}")
 
     print('\nRun 2: only a majority may work (rule = "majority")', flush=True)
     majority = run("smaller-side-refuses.toml")
