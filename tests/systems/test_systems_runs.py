@@ -1,6 +1,7 @@
 """Services on real processes: the bug of the example is found, mistakes are errors, and no process is left."""
 
 import json
+import shutil
 import socket
 import subprocess
 import sys
@@ -140,3 +141,91 @@ write = {{ put = "/kv/{{key}}", body = "{{value}}" }}
 def test_a_wrong_path_or_program_ends_the_run_before_it_can_blame_the_service(run_example, override, told):
     with pytest.raises(RunBroke, match=told):
         run_example("kvd/majority.toml", override)
+
+
+WRAPPING_STORE = """
+import http.server, json, sys
+values = {}
+class Store(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        key, *change = self.path.split("/")[1:]
+        if done := len(change) == 1 or change[:1] == [values.get(key)]:
+            values[key] = change[-1]
+        self.send_response(200)
+        self.end_headers()
+        items = [{"version": 1, "data": values[key]}] if key in values else []
+        self.wfile.write(json.dumps({"done": done, "items": items}).encode())
+http.server.HTTPServer(("", int(sys.argv[1])), Store).serve_forever()
+"""
+
+WRAPPING_FILE = """
+name = "wrapping"
+duration = "300ms"
+faults = []
+workload = { rate = 50, timeout = "10s", options.cas = 0.2 }
+system.nodes = 1
+[system.service]
+start = ["python3", "-m", "store", "{port:80}", "LONG"]
+ready = "http://{listen:80}/"
+operations.read = { get = "/{key}", answer = "items.0.data", missing = "absent" }
+operations.write = { get = "/{key}/{value}" }
+operations.cas = { get = "/{key}/{from}/{to}", success.done = true }
+""".replace("LONG", "x" * 300)
+
+
+@pytest.mark.parametrize(
+    ("right", "wrong", "told"),
+    [
+        ("0.data", "0.version", 'Did you mean answer = "items.0.data"'),
+        ("0.data", "0.date", '"version": 1.*Did you mean answer = "items.0.data"'),
+        (', missing = "absent"', "", 'set missing = "absent"'),
+        (", success.done = true", "", "Say which body means success"),
+        ("success.done", "success.dome", "Correct `success`"),
+    ],
+)
+def test_a_misread_answer_is_an_error_in_the_file(run_example, tmp_path, monkeypatch, right, wrong, told):
+    monkeypatch.setattr("chaosctl.runner.preflight.READ_RETRY_S", 0)
+    (tmp_path / "store.py").write_text(WRAPPING_STORE)
+    (tmp_path / "store.toml").write_text(WRAPPING_FILE.replace(right, wrong))
+    with pytest.raises(RunBroke, match=told):
+        run_example(tmp_path / "store.toml")
+
+
+@pytest.mark.thorough
+@pytest.mark.skipif(not shutil.which("etcd"), reason="needs etcd")
+def test_etcd_and_its_leader_are_tested_from_toml_alone(run_example):
+    finished = run_example("etcd/gateway.toml")
+    assert finished.verdict.checks["linearizable"].valid == "pass"
+    assert {row.f for row in finished.recording.operations if row.type == "ok"} == {"read", "write", "cas"}
+    assert any(row.phase == "applied" for row in finished.recording.faults)
+
+
+@pytest.mark.conformance
+@pytest.mark.skipif(not shutil.which("redis-server"), reason="needs Redis")
+def test_setup_forms_a_cluster_whose_replicas_go_stale(run_example):
+    finished = run_example("redis/replicated.toml", "system.service.options.read_replicas=true")
+    assert finished.verdict.checks["linearizable"].valid == "fail"
+    assert {event.node for event in finished.recording.events if event.event == "became_leader"} == {"n1"}
+
+
+def test_the_documented_description_is_the_example():
+    page = (EXAMPLES.parent / "docs/system-descriptions.md").read_text()
+    assert (EXAMPLES / "redis/replicated.py").read_text() in page
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("name", ["drops", "drains"])
+def test_a_rolling_restart_drops_requests_unless_the_service_finishes_them(run_example, name):
+    operations = run_example(f"rolling-restart/{name}.toml").recording.operations
+    assert any(row.type == "info" for row in operations) == (name == "drops")
+
+
+def test_a_service_that_ignores_sigterm_serves_until_it_is_killed(run_example, tmp_path):
+    (tmp_path / "store.py").write_text(f"import signal; signal.signal(15, signal.SIG_IGN){WRAPPING_STORE}")
+    (tmp_path / "store.toml").write_text(WRAPPING_FILE)
+    crash = 'kind = "crash", target = "n1", at = "10ms", restart_after = "10ms", signal = "TERM", kill_after = "1s"'
+    recording = run_example(tmp_path / "store.toml", f"faults=[{{ {crash} }}]").recording
+    killed, restarted = [event for event in recording.events if event.event in ("killed", "started")][1:]
+    assert (killed.event, restarted.event) == ("killed", "started")
+    assert killed.time >= 1e9
+    assert any(row.type == "ok" and 1e8 < row.time < killed.time for row in recording.operations)
