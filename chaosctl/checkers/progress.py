@@ -95,6 +95,8 @@ def _judge_outage(recording: Recording, event: Event) -> CheckResult:
     first, since_ns, timeout_ns = unserved[0], event.fields["since_ns"], event.fields["timeout_ns"]
     nodes = ", ".join(one.node for one in unserved if (one.kind, one.is_required) == (first.kind, first.is_required))
     what = f"{nodes} did not serve {'the final ' * first.is_final}{first.kind}"
+    if recording.declared.is_stepwise and recording.faults:
+        what += f" after {recording.faults[-1].name}"
     why = f"{what}, although chaosctl waited {(event.time - since_ns) / 1e9:.1f} s with no fault active."
     shown = [Evidence(f"{one.kind} through {one.node}: {one.error[:MAX_ERROR_CHARS]}") for one in unserved[:MAX_SHOWN]]
     if advice := _short_timeout(recording):

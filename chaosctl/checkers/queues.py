@@ -127,6 +127,24 @@ class FifoQueue(TotalQueue):
     is_strict: ClassVar[bool] = True
 
 
+class SingleDelivery:
+    """No message leaves the queue twice."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:enqueue", "ok:dequeue")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        """Return the verdict on all messages that clients received."""
+        calls = calls_of(recording)
+        keyed = has_keys(calls, Queue())
+        queues = [_messages_of(of, keyed=keyed) for of in objects_of(calls, Queue()).values()]
+        if twice := [each for messages in queues for each in _repeated(messages)]:
+            return _came_twice(twice[0])
+        if received := sum(len(messages.received) for messages in queues):
+            return passed("No message came out of the queue twice.", received=received)
+        return too_few(recording, "No client received a message.")
+
+
 def _messages_of(calls: list[Call], *, keyed: bool) -> Messages:
     """Return the messages of one queue; `keyed`: values name the queue, too."""
     messages = Messages()

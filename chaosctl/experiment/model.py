@@ -540,6 +540,8 @@ class Expect(Table):
     """With `verdict = "fail"`: checks that must fail."""
     checks: list[str] = []
     """Checks besides those of the pattern. For your own service or program, the default depends on the workload."""
+    promise: str | list[str] = []
+    """If your service promises less: `eventual`, `cache`, `at-least-once`, `no-fsync`, `no-durability`, or a list."""
     thresholds: list[Threshold] = []
     """Bounds for metrics."""
     runtimes: list[Literal["processes", "simulation"]] = ["processes", "simulation"]
@@ -553,6 +555,11 @@ class Expect(Table):
     tolerance: float | None = Field(None, ge=0, le=10)
     """How much worse than its baseline a metric may be, as a share. Default: 0.05."""
 
+    @property
+    def promises(self) -> tuple[str, ...]:
+        """The names in `promise`."""
+        return (self.promise,) if isinstance(self.promise, str) else tuple(self.promise)
+
 
 class Experiment(Table):
     """The whole file."""
@@ -562,7 +569,10 @@ class Experiment(Table):
     description: str = ""
     """What happens, and what to look at."""
     duration: Duration
-    """How long faults and workload run. Then all faults end."""
+    """How long faults and workload run. Then all faults end. Default for a service: about 30 s."""
+    stepwise: bool = False
+    """A service must recover from each fault before the next one starts. The wait does not count for `at` and
+    `duration`. Default for a service without `faults`: true."""
     grace: Duration | None = None
     """How long the workload continues after that. Default: long enough to recover with the system's timeouts."""
     recovery_timeout: Duration | None = Field(None, gt=0)

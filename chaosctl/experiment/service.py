@@ -1,6 +1,6 @@
 """What `[system.service]` means together with the rest of its file, and what the file need not say.
 
-The operations decide the workload, and the workload the checks. Without `[[faults]]`, each node is isolated in turn.
+The operations decide the workload, and the workload the checks. Without `[[faults]]`, the default plan runs.
 """
 
 import re
@@ -11,8 +11,10 @@ from typing import Any
 
 import msgspec
 
+from chaosctl.experiment.default_plan import DEFAULT_RATE, default_plan
 from chaosctl.experiment.mistakes import KeyPath, Mistakes, listing, nearest, suggestion, unknown
 from chaosctl.experiment.model import (
+    CLIENT_TIMEOUT_S,
     METHODS,
     Catalogue,
     Experiment,
@@ -24,12 +26,12 @@ from chaosctl.experiment.model import (
     means_clients,
 )
 from chaosctl.experiment.placeholders import BASE64, WITH_PORT, WITHOUT_PORT, placeholders
-from chaosctl.experiment.validation import Known, check_options, described_system, is_own_file, refuse_dates
+from chaosctl.experiment.promises import PROMISES, promised_checks, promises_for
+from chaosctl.experiment.validation import MOST_NODES, Known, check_options, described_system, is_own_file, refuse_dates
 from chaosctl.experiment.values import duration_text, parse_duration
 
-STEADY, ISOLATED = 1.0, 2.5
-"""Seconds that all nodes are connected before one is isolated, and seconds that it is isolated at least: a failover
-takes less in most systems, and a shorter partition would not show what the other nodes do without this one."""
+CAS_SHARE, DEQUEUE_SHARE = 0.2, 0.3
+"""Shares of the load of an HTTP service. With fewer dequeues than enqueues, a fault meets a backlog."""
 
 ENDPOINT = re.compile(r"https?://[^/?#\s]+")
 
@@ -129,11 +131,21 @@ def add_defaults(data: dict[str, Any], catalogue: Catalogue, mistakes: Mistakes)
             system.setdefault("nodes", 1)
     usual = system_class.workloads[0] if system_class else _use_of(operations if isinstance(operations, dict) else {})
     kind = workload.get("kind") or usual
+    promise = expect.get("promise", [])
+    promises = [str(name) for name in (promise if isinstance(promise, list) else [promise])]
+    has_plan = "faults" not in data and "script" not in workload and not {"command", "pattern"} & set(system)
     if kind in USES:
         workload["kind"] = kind
-        expect.setdefault("checks", [*CHECKS.get(kind, ()), *_isolation_level(kind, service, system_class)])
-    if "faults" not in data:
-        _isolate_in_turn(data, mistakes)
+        promised = promised_checks(kind, promises) if promises or (has_plan and not system_class) else ()
+        checks = promised or CHECKS.get(kind, ())
+        expect.setdefault("checks", [*checks, *_isolation_level(kind, service, system_class)])
+        if isinstance(operations, dict):
+            _add_shares(workload, operations, is_stepwise=bool(data.get("stepwise", has_plan)))
+    if "eventual" in promises:
+        data.setdefault("settle", "10s")
+    if has_plan:
+        _add_default_plan(data, promises, mistakes)
+    data.setdefault("duration", "30s")
 
 
 def _isolation_level(workload: str, service: Mapping[str, Any], system: Any) -> Iterator[str]:
@@ -146,6 +158,7 @@ def _isolation_level(workload: str, service: Mapping[str, Any], system: Any) -> 
 
 def check_service(known: Known) -> None:
     """Note what is wrong in `[system.service]`, and what else in the file cannot work with a service."""
+    _check_plan(known)
     service = known.experiment.system.service
     if service is None:
         return
@@ -183,33 +196,56 @@ def _use_of(operations: Mapping[str, Any]) -> str | None:
     return None
 
 
-def _isolate_in_turn(data: dict[str, Any], mistakes: Mistakes) -> None:
-    """Add a partition for each node, one after another, over the whole duration."""
-    nodes = data["system"].get("nodes", 3)
-    names = [f"n{number + 1}" for number in range(nodes)] if isinstance(nodes, int) else nodes
-    try:
-        duration = parse_duration(data.get("duration"))
-    except ValueError:
-        return  # Said elsewhere.
-    if not isinstance(names, list) or not 1 < len(names) <= 100:
+def _add_shares(workload: dict[str, Any], operations: Mapping[str, Any], *, is_stepwise: bool) -> None:
+    """Make clients send every operation of the file, and keep a backlog in a queue. Stepwise runs build their own."""
+    options = workload.setdefault("options", {})
+    if isinstance(options, dict) and workload["kind"] == "key-value" and "cas" in operations:
+        options.setdefault("cas", CAS_SHARE)
+    if isinstance(options, dict) and workload["kind"] == "queue" and not is_stepwise:
+        options.setdefault("dequeues", DEQUEUE_SHARE)
+
+
+def _add_default_plan(data: dict[str, Any], promises: list[str], mistakes: Mistakes) -> None:
+    """Add the default faults with their times and their rate. Wrong values in the file are reported later."""
+    workload, nodes = data["workload"], data["system"].get("nodes", 3)
+    names = [f"n{number + 1}" for number in range(min(nodes, MOST_NODES))] if isinstance(nodes, int) else nodes
+    are_valid = isinstance(names, list) and names and all(isinstance(name, str) for name in names)
+    timeout_s = _seconds(workload.get("timeout")) or CLIENT_TIMEOUT_S
+    plan = default_plan(names if are_valid else ["n1"], timeout_s, promises, _seconds(data.get("duration")))
+    if not plan.faults:
+        mistakes.add(("duration",), "is too short for any default fault. Remove it, or write faults = [].")
+    data["faults"] = plan.faults if are_valid else []
+    data.setdefault("duration", duration_text(plan.duration_s))
+    workload.setdefault("rate", DEFAULT_RATE)
+    if data.setdefault("stepwise", True):
+        data.setdefault("grace", "0s")  # The last step has waited for the recovery.
+    if workload.get("kind") == "g-counter" and "counter-current" in str(data["expect"].get("checks")):
+        data.setdefault("settle", "0s")
+
+
+def _seconds(value: Any) -> float | None:
+    with suppress(ValueError):
+        return parse_duration(value)
+    return None
+
+
+def _check_plan(known: Known) -> None:
+    """Note promises that do not fit the workload, and faults that cannot run one at a time."""
+    experiment, mistakes = known.experiment, known.mistakes
+    if experiment.system.service is None:
+        for path, value in ((("stepwise",), experiment.stepwise), (("expect", "promise"), experiment.expect.promise)):
+            if value:
+                mistakes.add(path, "needs [system.service].", at_key=True)
         return
-    share = duration / len(names)
-    if share < STEADY + ISOLATED:
-        least = duration_text((STEADY + ISOLATED) * len(names))
-        what = f"must be at least {least}, to isolate each of the {len(names)} nodes in turn. Or choose [[faults]]."
-        mistakes.add(("duration",), what)
-        return
-    data["faults"] = [
-        {
-            "name": f"{name}-alone",
-            "kind": "partition",
-            "shape": "isolate",
-            "target": name,
-            "at": duration_text(round(number * share + STEADY, 3)),
-            "duration": duration_text(round(share - STEADY, 3)),
-        }
-        for number, name in enumerate(names)
-    ]
+    valid = promises_for(experiment.workload.kind or "")
+    for name in experiment.expect.promises:
+        if name not in valid:
+            unfit = f'"{name}" does not fit these operations. Valid: {listing(valid)}.'
+            mistakes.add(("expect", "promise"), unfit if name in PROMISES else unknown("promise", name, valid))
+    for number, fault in enumerate(experiment.faults if experiment.stepwise else ()):
+        if fault.when or fault.every or fault.after or not (fault.at and fault.duration):
+            what = "with `stepwise`, a fault needs `at` and `duration`, and cannot have `when`, `every` or `after`."
+            mistakes.add(("faults", number), what, at_key=True)
 
 
 def _check_kind(known: Known, service: Service, path: KeyPath) -> None:

@@ -164,8 +164,8 @@ _DISPATCHED = ("kind", "distribution")
 
 def dump(experiment: Experiment) -> str:
     """Return the experiment as TOML that loads as an equal one (options: as far as `load` has seen them)."""
-    isolates_in_turn = experiment.system.service is not None and not experiment.faults  # Without this line.
-    lines = ["faults = []"] if isolates_in_turn else []
+    gets_default_plan = experiment.system.service is not None and not experiment.faults  # Without this line.
+    lines = ["faults = []"] if gets_default_plan else []
     _write(as_written(experiment), (), lines)
     return "\n".join(lines).lstrip("\n") + "\n"
 

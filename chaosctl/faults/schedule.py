@@ -94,6 +94,15 @@ class Schedule:
             if planned.fault.after is None:
                 self._begin(planned, 0)
 
+    def add(self, fault: FaultTable) -> None:
+        """Begin with one more fault. Its times count from now."""
+        self._planned += plan([cast("Fault", fault)], self._control.random, self._load_ns)
+        self._begin(self._planned[-1], self._control.now_ns())
+
+    def is_busy(self) -> bool:
+        """Return whether a fault is active or waits for its target."""
+        return bool(self._active or self._without_target)
+
     def saw_message(self, process: str, dest: str, message_type: str) -> None:
         """See a message at its send, before it is routed."""
         if message_type in self.wanted_types:

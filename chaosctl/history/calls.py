@@ -79,11 +79,13 @@ def answered(recording: Recording, f: str, *, final: bool = False) -> list[Call]
 def load_of(recording: Recording) -> list[Call]:
     """Return the calls that say how well clients were served.
 
-    This leaves out the preflight of a service, the final reads, and operations that were still within their timeout
-    when an incomplete recording ended.
+    This leaves out the preflight, probes, the final reads, and operations that were still
+    within their timeout when an incomplete recording ended.
     """
     last_ns = recording.operations[-1].time if recording.operations else 0
-    calls = [call for call in _all_calls(recording) if not call.invoked.final and call.due_ns >= 0]
+    calls = [
+        call for call in _all_calls(recording) if not (call.invoked.final or call.invoked.probe) and call.due_ns >= 0
+    ]
     return [call for call in calls if call.completed or call.deadline_ns <= last_ns]
 
 

@@ -64,6 +64,9 @@ class Declared(msgspec.Struct, frozen=True):
     """Which timeouts of the file are too short for its network, with values that work; empty if none is."""
     is_service: bool = False
     """Whether the nodes are servers, whose messages to each other are not in the log."""
+    is_stepwise: bool = False
+    promises: tuple[str, ...] = ()
+    """The weaker promises of `expect.promise`."""
 
     def held_at_first(self, key: Any) -> Any:
         """Return what an object holds before the first operation; None where nothing is known of it."""

@@ -28,6 +28,7 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True):
     `value` is the argument at invoke and the result at ok. `final` marks the final reads and audits.
     `waited` (ns, at invoke) is how long the operation had been due when it was sent.
     `refused` marks a failure by the system's rules, such as a lack of funds.
+    `probe` marks an operation that chaosctl sent beside the load. It does not count for availability or latency.
     """
 
     index: int
@@ -42,6 +43,7 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True):
     final: bool = False
     waited: int = 0
     refused: bool = False
+    probe: bool = False
 
     @property
     def is_answer(self) -> bool:
@@ -117,6 +119,11 @@ class FaultRow(msgspec.Struct, kw_only=True, omit_defaults=True):
     touched: int = 0
     why: str = ""
     details: dict[str, Any] = {}
+
+    @property
+    def met_no_traffic(self) -> bool:
+        """Whether this is the end of a fault of connections that no node used."""
+        return self.phase == "healed" and not self.touched and self.kind in ("partition", "delay", "reset")
 
 
 # Reads the rows of one JSONL file in order, one at a time: a message log may be larger than memory.

@@ -1,8 +1,10 @@
 """Likely causes of a verdict: what a program does not support, says on stderr, or sends without end."""
 
+import json
 import re
 from collections.abc import Iterator
 
+from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.folder import StoredRun, below, last_lines
 from chaosctl.reports.happened import value_of
@@ -16,7 +18,7 @@ LONGEST_LINE = 200
 STORM = 10
 """So many times more messages per operation than there are links: no program needs them."""
 
-FINAL = ("set-full", "counter-sums")
+FINAL = ("set-full", "counter-sums", "eventual-reads")
 """Checks of what nodes show in the end: they may have needed more time. (Kafka's clients poll until all has come.)"""
 
 
@@ -30,6 +32,8 @@ def causes(run: StoredRun) -> Iterator[str]:
         yield f"Not tested, because the program does not support it: {', '.join(refused)}."
     if run.verdict.verdict == "pass":
         return
+    if run.recording.declared.is_service and not run.verdict.as_expected:
+        yield from _weaker_promises(run, {name for name, check in run.verdict.checks.items() if check.valid == "fail"})
     links = len(run.recording.declared.nodes) ** 2
     sent = value_of(run, "messages-per-operation")
     if sent is not None and (sent.value or 0) > STORM * links:
@@ -41,6 +45,26 @@ def causes(run: StoredRun) -> Iterator[str]:
     for node in run.recording.declared.nodes:
         if re.search(rf"\b{re.escape(node)} (exited|never answered)", said) and (line := _last_error(run, node)):
             yield f"{node} wrote to stderr: {line}"
+
+
+def _weaker_promises(run: StoredRun, failed: set[str]) -> Iterator[str]:
+    """Yield the lines with which a service can say that it does not promise what these checks require."""
+    declared = run.recording.declared
+    disks = {row.details.get("disk") for row in run.recording.faults if row.kind == "crash" and declared.is_stepwise}
+    may_be_loss = bool(disks and failed - {"progress", "answers"})
+    may_help = {
+        "eventual": bool(failed & {"linearizable", "cache-reads", "counter-current"}),
+        "cache": bool(failed & {"linearizable", "eventual-reads"}),
+        "at-least-once": "single-delivery" in failed,
+        "no-fsync": may_be_loss and "lose-unsynced" in disks,
+        "no-durability": may_be_loss,
+    }
+    for name in promises_for(declared.workload):
+        if may_help[name] and name not in declared.promises:
+            value = json.dumps([*declared.promises, name] if declared.promises else name)
+            yield f"If {PROMISES[name].allows}, write promise = {value} in [expect]."
+    if "mutual-exclusion" in failed and not declared.workload_options.get("lease"):
+        yield 'If the lock expires, write its time in [workload.options], such as lease = "2s".'
 
 
 def _outdated(run: StoredRun, calls: list[Call]) -> Iterator[str]:

@@ -80,10 +80,11 @@ class _Screen:
             )
         tally = conductor.clients.tally
         total = (conductor.load_ns / 1e9) + conductor.plan.grace
+        recoveries = " plus recoveries" if conductor.plan.experiment.stepwise else ""
         counts = "  ".join(f"{kind} {count}" for kind, count in tally.outcomes.items())
         return Text.from_markup(
             f"[bold]{escape(conductor.plan.experiment.name)}[/]  {conductor.journal.now_ns() / 1e9:5.1f} of "
-            f"{total:.1f} s   {counts}"
+            f"{total:.1f} s{recoveries}   {counts}"
         )
 
     def _nodes(self) -> Text:

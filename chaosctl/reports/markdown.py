@@ -46,6 +46,9 @@ def _report(run: StoredRun) -> str:
     blocks = [f"## {UNICODE.verdicts.get(story.word, '!')} {story.label}: {escape(story.name)} ({story.expectation})"]
     blocks.append("  \n".join(map(escape, [*story.reasons, f"Tested: {story.tested}"])))
     blocks += [escape(text) for text in (story.description, story.happened) if text]
+    steps = [f"| {' | '.join(map(escape, row))} |" for row in story.steps]
+    blocks += ["\n".join([steps[0], "|---|---:|---|---|", *steps[1:]])] if steps else []
+    blocks += map(escape, story.not_tried)
     rows = [f"| {escape(one.name)} | {escape(one.value)} | {escape(one.note)} |" for one in story.metrics]
     blocks += ["\n".join(["| Metric | Value | |", "|---|---:|---|", *rows])] if rows else []
     blocks += [*_evidence(run), _timeline(run), *_metrics(run)]

@@ -19,6 +19,7 @@ from chaosctl.metrics import METRICS, depends_on_time
 from chaosctl.metrics.demand import demand_of
 from chaosctl.reports.causes import causes
 from chaosctl.reports.happened import happened, value_of
+from chaosctl.reports.steps import HEADINGS, StepRow, not_tried, step_rows
 from chaosctl.reports.words import as_expected, bounds, brief, plain, time_text
 from chaosctl.verdict.machine import slowdown_advised
 from chaosctl.verdict.result import in_report_order
@@ -49,6 +50,9 @@ class Story(msgspec.Struct, frozen=True):
     tested: str
     description: str
     happened: str
+    steps: tuple[StepRow, ...]
+    """The faults of a stepwise run below a row of headings; empty for other runs."""
+    not_tried: tuple[str, ...]
     metrics: tuple[Highlight, ...]
     next: str
 
@@ -67,7 +71,7 @@ class Story(msgspec.Struct, frozen=True):
 
 def story_of(run: StoredRun, view: str = "--html") -> Story:
     """Return the opening of a run's report; `view` is the option of `chaosctl report` that shows more of it."""
-    found = run.verdict
+    found, steps = run.verdict, tuple(step_rows(run.recording))
     return Story(
         word=found.verdict if found is not None else "broken",
         name=plain(run.recording.declared.experiment),
@@ -76,7 +80,9 @@ def story_of(run: StoredRun, view: str = "--html") -> Story:
         reasons=tuple(_reasons(run)),
         tested=_tested(run),
         description=_description(run.experiment.description),
-        happened=happened(run),
+        happened="" if steps else happened(run),
+        steps=(HEADINGS, *steps) if steps else (),
+        not_tried=tuple(not_tried(run.recording)),
         metrics=tuple(_highlights(run)),
         next=_next(run, view),
     )

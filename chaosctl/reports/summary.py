@@ -112,7 +112,7 @@ def problems(run: StoredRun) -> list[str]:
     for fault in run.recording.faults:
         if fault.phase == "never":
             found.append(plain(f'Fault "{fault.name}" did not start: {fault.why}.'))
-        elif fault.phase == "healed" and not fault.touched:
+        elif fault.phase == "healed" and not fault.touched and not run.recording.declared.is_stepwise:
             found.append(plain(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
     counted = run.about.get("problems") or {}
     if isinstance(counted, dict):

@@ -13,7 +13,7 @@ from textwrap import wrap
 import msgspec
 from rich.console import Console, Group, RenderableType
 from rich.padding import Padding
-from rich.table import Table
+from rich.table import Column, Table
 from rich.text import Text
 
 from chaosctl.history.folder import StoredRun
@@ -22,6 +22,7 @@ from chaosctl.history.phases import Occurrence, Phases
 from chaosctl.metrics.demand import availability_windows
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import Explanation, evidence
+from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import Story, run_argument, story_of
 from chaosctl.reports.words import Symbols, number, plain, symbols_for
 
@@ -228,6 +229,11 @@ def _opening(run: StoredRun, symbols: Symbols, width: int, *, is_column: bool = 
     parts: list[RenderableType] = [_headline(story, symbols)]
     parts += [_indented(line, width) for line in (*story.reasons, f"Tested: {story.tested}")]
     parts += [Group("", _indented(text, width)) for text in (story.description, story.happened) if text]
+    steps = Table.grid(*(Column(overflow="fold") for _ in StepRow._fields), padding=(0, 2, 0, 0))
+    for row in story.steps:
+        steps.add_row(*map(Text, row), style="" if steps.row_count else "bold")
+    parts += ["", Padding(steps, (0, 0, 0, 2), expand=False)] if story.steps else []
+    parts += [_indented(line, width) for line in story.not_tried]
     table = Table.grid(padding=(0, 2, 0, 0))
     table.add_column(overflow="fold", no_wrap=width > NARROWEST_TABLE)
     table.add_column(overflow="fold", no_wrap=width > NARROWEST_TABLE)

@@ -2,6 +2,7 @@
 
 1. Nodes start and answer init. This is time 0. If some do not start, the run goes on without them.
 2. Clients and faults are active for `duration`. Then all faults end, and clients continue for `grace`.
+   In a stepwise run, the system must recover after each fault (steps.py).
 3. The conductor waits until reads work again, lets the system settle, and sends the final reads.
 4. It waits until all other operations work again. That comes last, because a write can hide lost data.
 
@@ -38,6 +39,7 @@ from chaosctl.runner.recovery import Health, Recovery
 from chaosctl.runner.router import Router
 from chaosctl.runner.servers import Servers
 from chaosctl.runner.services import services
+from chaosctl.runner.steps import Steps
 from chaosctl.runtimes.delays import LATE, slowdown_for
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
@@ -53,6 +55,8 @@ MAX_LAGGED_SHARE = 0.02
 """If chaosctl sends more of the operations late, it has not kept the rate."""
 
 NOWHERE = Path()
+
+NEVER_NS = 2**62
 
 POLL_NS = 10_000_000
 
@@ -139,7 +143,9 @@ class Conductor:
             random=stream(plan.seed, "faults"),
         )
         self.load_ns = round(experiment.duration * 1e9)
-        self.schedule = Schedule(experiment.faults, self.handles, self._record_fault, self.load_ns)
+        timed, self._load_limit_ns = ([], NEVER_NS) if experiment.stepwise else (experiment.faults, self.load_ns)
+        self.schedule = Schedule(timed, self.handles, self._record_fault, self._load_limit_ns)
+        self.why_no_power_cut = ""
         self.clients = Clients(experiment.workload, plan.workload, plan.served, _Wire(self), plan.seed)
         health, random = Health(plan.workload, all_serve=plan.pattern is not None), stream(plan.seed, "recovery")
         self.clients.on_outcome = health.saw_outcome
@@ -173,7 +179,7 @@ class Conductor:
             self.script.begin()
             self.wanted_types = self.schedule.wanted_types | self.script.wanted_types
             self.clients.begin()
-            await self._sleep_until(self.load_ns)
+            await self._run_faults()
             self._heal()
             while self.commands.are_ending():
                 await self._sleep_until(self.journal.now_ns() + POLL_NS)
@@ -240,6 +246,13 @@ class Conductor:
         self.journal.begin()
         self.runtime.take_delay()  # Starting takes no time of the run.
 
+    async def _run_faults(self) -> None:
+        if not self.plan.experiment.stepwise:
+            await self._sleep_until(self.load_ns)
+            return
+        parts = self.plan, self.schedule, self.recovery, self.members, self.journal
+        await Steps(*parts, self.directory, self._sleep_until, self._wait_for).run(self.why_no_power_cut)
+
     def _exited(self, name: str, incarnation: int, status: int) -> None:
         owner = self.servers if name in self.servers.names else self.members
         owner.exited(name, incarnation, status)
@@ -263,7 +276,7 @@ class Conductor:
 
     def _heal(self) -> None:
         self.members.disarm()  # First: a node that starts again now must not crash at an armed point.
-        self.load_end_ns = min(self.journal.now_ns(), self.load_ns)
+        self.load_end_ns = min(self.journal.now_ns(), self._load_limit_ns)
         self.schedule.end_load()
 
     async def _sleep_until(self, run_ns: int) -> None:
@@ -293,22 +306,25 @@ class Conductor:
         if service and service.endpoints and self.clients.tally.invoked > sent:
             await self.recovery.read_finally(0)  # The service outlives the run: leave no lock and no message in it.
 
-    async def _wait_for(self, wait: Callable[[int], Awaitable[list[Unserved]]]) -> None:
-        """Wait, and record a long or vain wait. After a vain one, or with a node gone, there is no more waiting."""
+    async def _wait_for(self, wait: Callable[[int], Awaitable[list[Unserved]]]) -> bool:
+        """Wait, and return whether the system recovered. Once it has not, or a node is gone, all waiting ends."""
         since_ns, timeout_ns = self.journal.now_ns(), round(self.plan.recovery_timeout * 1e9)
         self._has_given_up |= self.members.is_any_gone()
         unserved = await wait(0 if self._has_given_up else timeout_ns)
         if self._has_given_up:
-            return
+            return False
         if unserved:
             self._has_given_up = True
             rows = msgspec.to_builtins(unserved)
             self.journal.event(RUNNER, "not_recovered", since_ns=since_ns, timeout_ns=timeout_ns, unserved=rows)
         elif (waited_ns := self.journal.now_ns() - since_ns) >= MIN_REPORTED_WAIT_NS:
             self.journal.event(RUNNER, "recovered_late", waited_ns=waited_ns)
+        return not unserved and not self.members.is_any_gone()
 
     def _record_fault(self, row: FaultRow) -> None:
         self.journal.fault(row)
+        if (row.kind, row.phase) == ("crash", "applied") and self.plan.experiment.system.service:
+            self.plan.workload.preserve()
         if row.phase in ("applied", "healed"):
             self.recovery.health.saw_fault(row.time)
 

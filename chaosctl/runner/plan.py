@@ -253,6 +253,8 @@ class Plan:
             end_ns=end_ns,
             tolerates_exits=system.on_exit == "restart",
             is_service=self.experiment.system.service is not None,
+            is_stepwise=self.experiment.stepwise,
+            promises=self.experiment.expect.promises,
             election_messages=pattern.election_messages if pattern else (),
             election_quorum=elect,
             members=self._members(),

@@ -118,6 +118,15 @@ class Health:
             and self.must_serve(route)
         ]
 
+    def is_failing(self, invocation: Invocation, node: str) -> bool:
+        """Return whether this node failed the last operation of this kind, and has yet to recover."""
+        route = Route(invocation.node or node, self._workload.kind_of(invocation))
+        return route in self.unproven() and self.routes[route].failure is not None
+
+    def serving(self) -> list[str]:
+        """Return the nodes that have answered since the last fault."""
+        return sorted({route.node for route, state in self.routes.items() if state.answers})
+
     def successors(self, routes: list[Route]) -> list[Route]:
         """Return the routes that may have taken over from these, through a new leader."""
         kinds = dict.fromkeys(
@@ -170,7 +179,7 @@ class Health:
 
 
 class Recovery(msgspec.Struct, frozen=True):
-    """The ways to wait. Each needs the load to be stopped, and returns what was not served within `timeout_ns`."""
+    """The ways to wait. Each returns what was not served within `timeout_ns`."""
 
     health: Health
     clients: Clients
@@ -178,11 +187,20 @@ class Recovery(msgspec.Struct, frozen=True):
     random: Random
     now_ns: Callable[[], int]
     pause: Callable[[int], Awaitable[None]]
-    """Sleeps for so many ns, and then until all operations have ended."""
+    """Sleeps for so many ns, and then until all probes have ended."""
 
     async def wait(self, timeout_ns: int) -> list[Unserved]:
         """Wait until the system serves everything again. The probes change its data."""
         return await self._probe(self.health.unproven, timeout_ns, may_write=True)
+
+    async def wait_for_answers(self, timeout_ns: int) -> list[Unserved]:
+        """Wait until the operations that are not held back get answers, even if these are refusals."""
+
+        def silent() -> list[Route]:
+            routes = (route for route in self.health.unproven() if route.kind not in self.workload.held_back)
+            return [route for route in routes if self.health.routes[route].answers < MIN_ANSWERS]
+
+        return await self._probe(silent, timeout_ns, may_write=True)
 
     async def wait_for_reads(self, timeout_ns: int) -> list[Unserved]:
         """Wait until the reads that fail are served again. No probe can overwrite or repair lost data."""

@@ -6,7 +6,7 @@ import platform
 import signal
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from datetime import UTC, datetime
 from functools import cache
 from glob import glob
@@ -238,8 +238,7 @@ def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, sl
     for kind in plan.server_kinds:
         if missing := load_server(kind).missing():
             raise Missing(f"{plan.experiment.name}: unknown, not run: {kind} is not installed. Run: {missing}")
-    needs_mounts = plan.small_disks or (plan.loses_power and os.geteuid() == 0)
-    if needs_mounts and (refused := enter_namespace()):
+    if plan.small_disks and (refused := enter_namespace()):
         raise Missing(f"{plan.experiment.name}: unknown, not run: {refused}")
     kept = KeptRun(plan, results, "processes", slowdown)
     recorder = Recorder.to_folder(kept.folder)
@@ -259,6 +258,7 @@ def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, sl
                     broker=servers.broker_address(),
                 )
                 conductor = Conductor(plan, blueprint, runtime, recorder, servers)
+                conductor.why_no_power_cut = why_no_power_cut
                 async with trio.open_nursery() as nursery:
                     if carrier is not None:
                         network, report = conductor.router.network, conductor.journal.reached_past_network
@@ -268,7 +268,12 @@ def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, sl
 
     try:
         with _saved(kept, recorder, ending):
-            with interrupts, _connected(plan, kept) as carrier, Supervisor(kept.folder, temporary) as supervisor:
+            with (
+                interrupts,
+                _disks(plan, kept) as why_no_power_cut,
+                _connected(plan, kept) as carrier,
+                Supervisor(kept.folder, temporary) as supervisor,
+            ):
                 trio.run(main, strict_exception_groups=True)
             return _finish(plan, kept, recorder, ending)
     finally:
@@ -297,8 +302,22 @@ def _connected(plan: Plan, kept: KeptRun) -> Iterator["TcpProxy | Packets | None
     with carrier:
         data = {node: Path(kept.data_directory(node)) for node in plan.nodes}
         write_instructions(service, plan.experiment.workload.timeout, carrier, data)
-        with disks(data.values() if plan.loses_power else ()):
-            yield carrier
+        yield carrier
+
+
+@contextmanager
+def _disks(plan: Plan, kept: KeptRun) -> Iterator[str]:
+    """Give the nodes disks that can lose power, if needed. A stepwise run does without them, and gets the reason."""
+    with ExitStack() as stack:
+        why_not = enter_namespace() if plan.loses_power and os.geteuid() == 0 else ""
+        try:
+            if plan.loses_power and not why_not:
+                stack.enter_context(disks(Path(kept.data_directory(node)) for node in plan.nodes))
+        except Missing as missing:
+            why_not = str(missing)
+        if why_not and not plan.experiment.stepwise:
+            raise Missing(why_not)
+        yield why_not
 
 
 @contextmanager

@@ -87,7 +87,7 @@ def swarmed(experiment: Experiment, seed: int) -> Experiment:
                 changes |= {"at": times.draw(), "when": When(point=EVERY_POINT, nth=random.randint(1, WITHIN))}
         drawn.append(fault.model_copy(update=changes))
     expect = experiment.expect.model_copy(update={"thresholds": []})
-    return experiment.model_copy(update={"faults": drawn, "expect": expect})
+    return experiment.model_copy(update={"faults": drawn, "expect": expect, "stepwise": False})
 
 
 def _chosen(experiment: Experiment, seed: int) -> Experiment:

@@ -135,6 +135,8 @@ def _may_be_idle(recording: Recording, rows: list[FaultRow]) -> bool:
     """
     if recording.declared.pattern:
         return False
+    if recording.declared.is_stepwise and rows[-1].met_no_traffic:
+        return True  # The report lists it as not tried.
     applied = [row for row in rows if row.phase == "applied"]
     if rows[0].kind == "crash":
         return any(down_at(recording, row.time) for row in applied)
@@ -163,6 +165,8 @@ def _unsteady(recording: Recording) -> Iterator[str]:
         return
     before = f"in the 500 ms before the first fault {at(first.time)}"
     later = f'Start the faults later, such as at = "{ceil(max(2 * first.time, served) / 1e9) + 1}s".'
+    if recording.declared.is_stepwise:  # The file may have no faults to move.
+        later = "Reduce workload.rate, or let `ready` answer only when the node can serve."
     oks = len(ended) - len(failed)
     if not ended:  # At a low rate, nothing may have been due.
         if any(

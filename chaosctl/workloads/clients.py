@@ -112,9 +112,13 @@ class Clients:
 
     def __init__(self, table: WorkloadTable, workload: Workload, nodes: tuple[str, ...], wire: Wire, seed: int) -> None:
         self.tally = Tally()
+        self.probes = 0
+        """Probes beside the load that have not ended."""
         self.unanswered_finals: list[Invocation] = []
         self.on_outcome: Callable[[Invocation, str, int, Operation], None] = lambda *_: None
         """Called with each operation that was sent, the node that was asked first, when, and how it ended."""
+        self.is_shed: Callable[[Invocation, str], bool] | None = None
+        """Says which operations of the load a node is known to fail. They count as failed without being sent."""
         self._table, self._workload, self._nodes, self._wire = table, workload, nodes, wire
         self._seed, self._random = seed, stream(seed, "workload")
         self._timeout_ns = round(table.timeout * 1e9)
@@ -155,7 +159,9 @@ class Clients:
         self._is_loading = False
 
     def probe(self, invocation: Invocation, node: str) -> None:
-        """Send one operation now, from a client of this node."""
+        """Send one operation now, from a client of this node. Beside the load, metrics do not count it."""
+        invocation = msgspec.structs.replace(invocation, probe=self._is_loading)
+        self.probes += invocation.probe
         self._submit(Due(invocation, self._wire.now_ns()), node if node in self._pools else self._nodes[0])
 
     def send_finals(self, reads: list[Invocation]) -> None:
@@ -174,6 +180,10 @@ class Clients:
     def is_quiet(self) -> bool:
         """Whether no operation is under way and none is left to send."""
         return not self._finals and all(client.invocation is None for client in self._clients)
+
+    def waits_since(self, time_ns: int) -> bool:
+        """Return whether an operation that was sent by then is still under way."""
+        return any(client.invocation and client.deadline_ns - self._timeout_ns <= time_ns for client in self._clients)
 
     # What the router reports and asks.
 
@@ -240,7 +250,7 @@ class Clients:
         self.tally.max_lag_ns = max(self.tally.max_lag_ns, lag_ns)
         if lag_ns > self._timeout_ns:
             self._skip(due, turn.home, BEHIND)
-        elif self._is_held_back(invocation.f, turn.home):
+        elif self._is_held_back(invocation.f, turn.home) or (self.is_shed and self.is_shed(invocation, turn.home)):
             self._skip(due, turn.home, SILENT_NODE)
         else:
             self._submit(due, turn.home)
@@ -283,7 +293,7 @@ class Clients:
         pool, now_ns = self._pools[client.home], self._wire.now_ns()
         while pool.backlog and now_ns - pool.backlog[0].time_ns > MAX_WAIT_SHARE * self._timeout_ns:
             self._skip(pool.backlog.popleft(), client.home, NO_CLIENT)
-        is_closed_loop = self._is_loading and self._table.rate is None
+        is_closed_loop = self._is_loading and self._table.rate is None and client.number < self._regular
         if pool.backlog:
             self._invoke(client, pool.backlog.popleft())
         elif self._finals:
@@ -373,6 +383,7 @@ class Clients:
         """Record how an operation ended, and queue the final reads that follow from it."""
         invocation = client.invocation
         assert invocation is not None, "only an operation under way can end"
+        self.probes -= invocation.probe
         following = self._workload.ended(invocation, outcome)
         value = outcome.value if outcome.type == "ok" else invocation.value
         row = self._row(client, outcome.type, value, outcome.error)
@@ -408,4 +419,5 @@ class Clients:
             node=client.node,
             client=client.id,
             final=client.invocation.final,
+            probe=client.invocation.probe,
         )

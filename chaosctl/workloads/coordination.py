@@ -1,16 +1,22 @@
 """The workload `lock`: clients acquire a lock and release it."""
 
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
 from itertools import chain, count
 from random import Random
 from typing import Any, ClassVar
 
+from chaosctl.history.records import NOT_SENT
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.node.pattern import Duration
 from chaosctl.workloads import workload
 from chaosctl.workloads.workload import Invocation, Outcome, whole
 
 NOT_ITS_OWNER = {error_name(code) for code in (ErrorCode.PRECONDITION_FAILED, ErrorCode.KEY_DOES_NOT_EXIST)}
+
+MAX_UNANSWERED_OWNERS = 300
+
+MAX_DELIVERIES = 20
+"""Clients stop emptying a queue that returns one message this often."""
 
 
 class LockOptions(workload.Options, frozen=True):
@@ -30,19 +36,34 @@ class Lock(workload.Workload):
     operations: ClassVar[tuple[str, ...]] = ("acquire", "release")
     refusals: ClassVar[dict[str, tuple[str, ...]]] = dict.fromkeys(operations, workload.CONDITION_FAILED)
     exclusive: ClassVar[frozenset[str]] = frozenset(operations)
+    held_back: ClassVar[frozenset[str]] = frozenset({"release"})
 
     def __init__(self, options: LockOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
         super().__init__(options, nodes, placement)
         self._acquired: Counter[int] = Counter()
         self._owners: defaultdict[str, list[str]] = defaultdict(list)  # By client: who may hold the lock.
+        self._unanswered: deque[str] = deque(maxlen=MAX_UNANSWERED_OWNERS)
 
     def next(self, client: int, random: Random) -> Invocation | None:  # noqa: ARG002 - nothing is left to chance.
         """Return a release of what the client holds or may hold, or else an acquire."""
         name = f"c{client + 1}"
-        if self._owners[name]:
+        if self._owners[name] and not self.is_holding:
             return self.scripted("release", self._owners[name].pop(0))
         self._acquired[client] += 1
         return self.scripted("acquire", f"{name}-{self._acquired[client]}")
+
+    def race(self, count: int, random: Random) -> list[Invocation]:
+        """Return acquires if the lock is free. Otherwise free it for the next race."""
+        return ([] if self.is_holding else self._release_all()) or super().race(count, random)
+
+    def read_back(self) -> list[Invocation]:
+        """Return releases. If no owner is known, an acquire without an answer may have arrived after its release."""
+        return self._release_all() or [self.scripted("release", owner) for owner in reversed(self._unanswered)]
+
+    def _release_all(self) -> list[Invocation]:
+        owners = list(chain.from_iterable(self._owners.values()))
+        self._owners.clear()  # No second release may overtake this one. `ended` puts back what is still held.
+        return [self.scripted("release", owner) for owner in owners]
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return an operation of the owner that the step names."""
@@ -66,6 +87,8 @@ class Lock(workload.Workload):
         is_released = outcome.type == "ok" or (outcome.error or [""])[0] in NOT_ITS_OWNER
         may_hold = outcome.type != "fail" if invocation.f == "acquire" else not is_released
         self._owners[client] = [other for other in self._owners[client] if other != owner]
+        if (invocation.f, outcome.type) == ("acquire", "info"):
+            self._unanswered.append(owner)
         if may_hold:
             self._owners[client].append(owner)
 
@@ -98,15 +121,17 @@ class Queue(workload.Workload):
     Options = QueueOptions
     operations: ClassVar[tuple[str, ...]] = ("enqueue", "dequeue")
     ambiguous: ClassVar[frozenset[str]] = frozenset({"dequeue"})
+    held_back = ambiguous
 
     def __init__(self, options: QueueOptions, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
         super().__init__(options, nodes, placement)
         self._next_message = count(1)
-        self._left = 0  # Messages that may be in the queue at most.
+        self._left = 0  # Messages that may be in the queue at most, without copies.
+        self._deliveries: Counter[str] = Counter()
 
     def next(self, client: int, random: Random) -> Invocation | None:  # noqa: ARG002 - all clients do the same.
         """Return a dequeue, or an enqueue of a new message."""
-        if random.random() < self.options.dequeues:
+        if random.random() < self.options.dequeues and not self.is_holding:
             return Invocation("dequeue")
         self._left += 1
         return Invocation("enqueue", next(self._next_message))
@@ -128,8 +153,17 @@ class Queue(workload.Workload):
         """Return the message that went in or came out; null where the queue was empty."""
         if invocation.f == "enqueue":
             return Outcome("ok", invocation.value)
-        self._left -= reply["value"] is not None
         return Outcome("ok", reply["value"])
+
+    def ended(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
+        """Count a message that came out. Repeat a final dequeue that got only a copy."""
+        self._left -= invocation.f == "enqueue" and (outcome.error or [""])[0] == NOT_SENT
+        if invocation.f != "dequeue" or outcome.value is None:
+            return None
+        self._deliveries[str(outcome.value)] += 1
+        deliveries = self._deliveries[str(outcome.value)]
+        self._left -= deliveries == 1
+        return invocation if invocation.final and 1 < deliveries < MAX_DELIVERIES else None
 
     def final(self) -> list[Invocation]:
         """Return as many dequeues as messages may be left, and one more through every node, to find the queue empty."""

@@ -133,6 +133,10 @@ class Growing(workload.Workload):
             return Invocation("read")
         return Invocation(self.operations[1], self.update(random))
 
+    def race(self, count: int, random: Random) -> list[Invocation]:
+        """Return only updates."""
+        return [Invocation(self.operations[1], self.update(random)) for _ in range(count)]
+
     def update(self, random: Random) -> Any:  # noqa: ARG002 - elements are counted, not drawn.
         """Return what is added: an element that never was there."""
         return next(self._next_element)

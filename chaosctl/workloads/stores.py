@@ -1,7 +1,7 @@
 """The workload `key-value`: reads, writes and compare-and-sets of a few keys, with Maelstrom's lin-kv messages."""
 
 from collections import defaultdict
-from itertools import count
+from itertools import count, cycle, islice
 from random import Random
 from typing import Any, ClassVar, Literal
 
@@ -45,6 +45,9 @@ class KeyValue(workload.Workload):
         self._next_value = count(1)
         self._last_seen: dict[int, int | None] = dict.fromkeys(range(options.keys))
         self._key, self._left = -1, 0
+        self._keys = list(range(options.keys))  # Those in use.
+        self._preserved: list[int] = []
+        self._read_back = 0  # So many of the preserved keys were read back.
 
     def next(self, client: int, random: Random) -> Invocation | None:  # noqa: ARG002 - all clients do the same.
         """Return a read, a write of a new value, or a cas from the value that was last seen."""
@@ -59,8 +62,33 @@ class KeyValue(workload.Workload):
             return Invocation("cas", [key, [self._last_seen[key], value]])
         return Invocation("write", [key, value])
 
+    def race(self, count: int, random: Random) -> list[Invocation]:
+        """Return operations on one key: reads and writes, or several cas of which only one may succeed."""
+        key = random.choice(self._keys)
+        if self.options.cas and self._last_seen[key] is not None and random.random() < 1 / 2:
+            return [Invocation("cas", [key, [self._last_seen[key], next(self._next_value)]]) for _ in range(count)]
+        self._key, self._left = key, count
+        return super().race(count, random)
+
+    def last_writes(self, count: int, random: Random) -> list[Invocation]:  # noqa: ARG002 - nothing is random.
+        """Return writes, first of the keys that `preserve` will replace."""
+        return [Invocation("write", [key, next(self._next_value)]) for key in islice(cycle(self._keys[::-1]), count)]
+
+    def preserve(self) -> None:
+        """Replace half of the keys with new ones. The others show what becomes of writes on top of recovered data."""
+        for place in range(len(self._keys) // 2, len(self._keys)):
+            self._preserved.append(self._keys[place])
+            self._keys[place] = len(self._keys) + len(self._preserved) - 1
+            self._last_seen[self._keys[place]] = None
+        self._left = 0
+
+    def read_back(self) -> list[Invocation]:
+        """Return a read of each newly preserved key through every node."""
+        keys, self._read_back = self._preserved[self._read_back :], len(self._preserved)
+        return [Invocation("read", [key, None], node=node) for key in keys for node in self.nodes]
+
     def _next_key(self, random: Random) -> int:
-        others = [key for key in range(self.options.keys) if key != self._key or self.options.in_a_row == 1]
+        others = [key for key in self._keys if key != self._key or self.options.in_a_row == 1]
         return random.choice(others or [self._key])
 
     def scripted(self, f: str, value: Any) -> Invocation:
@@ -104,7 +132,7 @@ class KeyValue(workload.Workload):
 
     def final(self) -> list[Invocation]:
         """Return a read of every key through every node."""
-        keys = range(self.options.keys)
+        keys = sorted([*self._keys, *self._preserved])
         return [Invocation("read", [key, None], node=node, final=True) for node in self.nodes for key in keys]
 
 

@@ -44,6 +44,7 @@ class Invocation(msgspec.Struct, frozen=True):
     final: bool = False
     extra: dict[str, Any] | None = None
     """More fields of the request, which the history does not record."""
+    probe: bool = False
 
 
 class Outcome(msgspec.Struct, frozen=True):
@@ -107,6 +108,27 @@ class Workload:
     def final(self) -> list[Invocation]:
         """Return the final reads, after the grace period, when all faults and the load have ended."""
         return []
+
+    # Around the faults of a stepwise run (runner/steps.py).
+
+    held_back: ClassVar[frozenset[str]] = frozenset()
+    """Operations that `next` replaces with others while `is_holding`."""
+    is_holding = False
+
+    def race(self, count: int, random: Random) -> list[Invocation]:
+        """Return about `count` operations that conflict if they are sent at the same moment."""
+        return [operation for client in range(count) if (operation := self.next(client, random))]
+
+    def last_writes(self, count: int, random: Random) -> list[Invocation]:
+        """Return about `count` operations to send just before a crash."""
+        return self.race(count, random)
+
+    def preserve(self) -> None:
+        """Keep later operations from overwriting all that a fault may have damaged."""
+
+    def read_back(self) -> list[Invocation]:
+        """Return the operations that show what the last fault left."""
+        return [msgspec.structs.replace(read, final=False) for read in self.final() if read.f in self.idempotent]
 
     # What few workloads need.
 

@@ -49,7 +49,15 @@ const operations = {
 function store(next) {
   state = next;
   fs.writeFileSync(`${file}.new`, JSON.stringify(state));
+  sync(`${file}.new`);
   fs.renameSync(`${file}.new`, file);
+  sync(options.data);
+}
+
+function sync(name) {
+  const descriptor = fs.openSync(name, "r");
+  fs.fsyncSync(descriptor);
+  fs.closeSync(descriptor);
 }
 
 // Ask another node. Returns a status and an answer, or null if there was none in time.

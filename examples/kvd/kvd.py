@@ -9,6 +9,7 @@ robustly in message-passing systems" (Attiya, Bar-Noy, Dolev 1995).
 
 import argparse
 import json
+import os
 import threading
 import time
 import uuid
@@ -39,6 +40,7 @@ class Copy:
         with self.lock:
             if version > self.get(key)[0]:
                 self.log.write(json.dumps([key, version, value]) + "\n")
+                os.fsync(self.log.fileno())
                 self.keys[key] = [version, value]
         return "stored"
 

@@ -68,11 +68,15 @@ def test_transactions_of_a_database_must_keep_the_isolation_level_that_it_promis
     ("operations", "workload", "checks"),
     [
         (f"{READ}\n{WRITE}", "key-value", ["linearizable"]),
-        ('read = { get = "/total" }\nadd = { post = "/total", body = "{delta}" }', "g-counter", ["counter-sums"]),
+        (
+            'read = { get = "/total" }\nadd = { post = "/total", body = "{delta}" }',
+            "g-counter",
+            ["counter-sums", "counter-current"],
+        ),
         (
             'enqueue = { post = "/queue", body = "{value}" }\ndequeue = { delete = "/queue/first" }',
             "queue",
-            ["total-queue"],
+            ["total-queue", "single-delivery"],
         ),
         (
             'acquire = { post = "/lock", body = "{owner}" }\nrelease = { delete = "/lock/{owner}" }',
@@ -101,13 +105,26 @@ def test_the_workload_of_a_program_decides_its_checks_unless_the_file_does(expec
     assert load(text, catalogue()).expect.checks == checks
 
 
-def test_without_faults_each_node_is_isolated_in_turn():
-    faults = load(service(), catalogue()).faults
-    assert [(fault.target, fault.at.low, fault.duration.low) for fault in faults] == [
-        ("n1", 1, 3),
-        ("n2", 5, 3),
-        ("n3", 9, 3),
-    ]
+@pytest.mark.parametrize(
+    ("top", "kinds"),
+    [
+        ("", "reset delay partition pause keep lose-unsynced"),
+        ("system.nodes = 2", "reset delay partition pause keep lose-unsynced"),
+        ("system.nodes = 25", "reset delay partition pause keep lose-unsynced"),
+        ("system.nodes = 1", "pause keep lose-unsynced"),
+        ('expect.promise = "no-fsync"', "reset delay partition pause keep"),
+        ('expect.promise = ["eventual", "no-durability"]', "reset delay partition pause"),
+        ('duration = "3s"', "keep lose-unsynced"),
+    ],
+)
+def test_a_file_without_faults_gets_those_that_apply(top, kinds):
+    experiment = load(service(top=top).replace('duration = "12s"', ""), catalogue())
+    assert {getattr(fault, "disk", fault.kind) for fault in experiment.faults} == set(kinds.split())
+    assert experiment.duration < 30
+    assert load(dump(experiment), catalogue()) == experiment
+
+
+def test_an_empty_list_of_faults_stays_empty():
     without = load(service(top="faults = []"), catalogue())
     assert without.faults == []
     assert load(dump(without), catalogue()) == without
@@ -152,7 +169,10 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
             "needs a service or a pattern",
         ),
         (SINGLE.replace("[system.service]", "[system]\nnodes = 3\n[system.service]"), "must be 1"),
-        (service().replace("12s", "5s"), "must be at least 10.5s, to isolate each of the 3 nodes in turn"),
+        (service().replace("12s", "1s"), "is too short for any default fault"),
+        (service(top='expect.promise = "eventaul"'), 'Did you mean "eventual"?'),
+        (service(top='expect.promise = "at-least-once"'), "does not fit these operations"),
+        (service(top='stepwise = true\nfaults = [{ kind = "reset" }]'), "needs `at` and `duration`"),
     ],
 )
 def test_a_mistake_is_told_with_what_to_do(text, told):

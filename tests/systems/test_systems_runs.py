@@ -32,9 +32,10 @@ os.execvp("python3", ["python3", program, *options])
 
 IN_CI = (
     "duration=4s",
+    "workload.rate=50",
     'faults=[{ kind = "partition", shape = "isolate", target = "n1", at = "500ms", duration = "2s" }]',
 )
-"""One isolation in place of one of each node, which `make conformance` waits for."""
+"""One isolation in place of the default plan, which `make conformance` waits for."""
 
 LOCK_CHECKS = {"mutual-exclusion", "fencing-tokens", "free-lock-granted"}
 

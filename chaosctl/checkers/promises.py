@@ -1,0 +1,112 @@
+"""Checks of what a service promises about its reads (`expect.promise`): current, cached or eventually consistent."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any, ClassVar
+
+from chaosctl.checkers.check import missing_from_read, operation_evidence, value_text
+from chaosctl.checkers.linearizable import Linearizable
+from chaosctl.history.calls import Call, answered, calls_of
+from chaosctl.history.events import key_of
+from chaosctl.history.recording import Recording
+from chaosctl.verdict.advice import no_answer, not_applicable, too_few
+from chaosctl.verdict.result import CheckResult, Rank, most_severe, passed, violated
+
+
+class CounterCurrent:
+    """A read of a growing counter includes every add that was acknowledged or read before."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:add", "ok:read")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        """Compare each read with the lowest value that the counter can have had when the read began."""
+        adds, reads = answered(recording, "add"), answered(recording, "read")
+        if any(call.invoked.value < 0 for call in calls_of(recording, "add")):
+            return not_applicable(recording, "This counter can also shrink.")
+        rows = [(row, call) for call in (*adds, *reads) for row in (call.invoked, call.last)]
+        sent = acknowledged = highest = 0
+        surplus = 0  # What reads have shown of indeterminate adds. It cannot make up for a later loss.
+        for row, call in sorted(rows, key=lambda pair: pair[0].index):
+            if (row.f, row.type) == ("add", "invoke"):
+                sent += call.invoked.value
+            elif row.f == "add":
+                acknowledged += call.invoked.value
+            elif row.type == "ok":
+                highest, surplus = max(highest, call.result), max(surplus, call.result - sent)
+            elif call.result < (lowest := max(highest, acknowledged + surplus)):
+                said = f"{call.last.node} returned {call.result}"
+                why = f"{said}, but earlier reads and acknowledged adds make at least {lowest}."
+                return violated(why, operation_evidence(call.last, said))
+        return passed("Every read included all earlier adds.", reads=len(reads))
+
+
+class CacheReads:
+    """A read may find nothing at any time. All other answers are linearizable."""
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:write", "ok:read", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        """Judge the history without its misses. A refused cas may be a miss too."""
+        misses = [call for call in answered(recording, "read") if call.result[1] is None]
+        misses += [call for call in calls_of(recording, "cas") if call.outcome == "fail"]
+        ignored = {row.index for call in misses for row in (call.invoked, call.last)}
+        rows = [row for row in recording.operations if row.index not in ignored]
+        return Linearizable().judge(replace(recording, operations=rows))
+
+
+class EventualReads:
+    """Reads return only written values. At the end all nodes agree, and no key is lost or has gone back.
+
+    Of writes through different nodes, any may win. For a cache, only the first sentence applies.
+    """
+
+    rank: ClassVar[Rank] = Rank.DATA
+    needs: ClassVar[tuple[str, ...]] = ("ok:write", "ok:read", "complete")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        """Return the verdict on all reads, and on the final reads of each key."""
+        writes: defaultdict[Any, dict[bytes, Call]] = defaultdict(dict)
+        for call in calls_of(recording):
+            if call.invoked.f != "read" and call.outcome != "fail":
+                key, value = call.invoked.value
+                writes[key][key_of(value[1] if call.invoked.f == "cas" else value)] = call
+        hits = [read for read in answered(recording, "read") if read.result[1] is not None]
+        for read in hits:
+            write = writes[read.result[0]].get(key_of(read.result[1]))
+            if write is None or write.invoked.index > read.last.index:
+                return _finding(read, "no client had written that")
+        if "cache" not in recording.declared.promises:
+            finals = answered(recording, "read", final=True)
+            if not finals:
+                return no_answer(recording, "No final read was answered.")
+            if finding := most_severe(_unsettled(finals, writes)):
+                return missing_from_read(recording, finals[0], recording.declared.end_ns, finding)
+        if not hits:
+            return too_few(recording, "No read found a value.")
+        return passed("Every read returned a value that the promise allows.", reads=len(hits))
+
+
+def _unsettled(finals: list[Call], writes: dict[Any, dict[bytes, Call]]) -> Iterator[CheckResult]:
+    first_reads: dict[Any, Call] = {}
+    for read in finals:
+        key, value = read.result
+        other, winner = first_reads.setdefault(key, read), writes[key].get(key_of(value))
+        if other.result != read.result:
+            yield _finding(read, f"{other.last.node} returned {value_text(other.result[1])} at the end")
+        for written, write in writes[key].items():
+            is_newer = not winner or (winner.outcome == "ok" and _follows_on_one_node(write, winner))
+            if write.outcome == "ok" and is_newer:
+                yield _finding(read, f"{write.last.node} had acknowledged the newer value {written.decode()}")
+                break
+
+
+def _follows_on_one_node(later: Call, earlier: Call) -> bool:
+    return later.last.node == earlier.last.node and later.invoked.index > earlier.last.index
+
+
+def _finding(read: Call, but: str) -> CheckResult:
+    said = f"{read.last.node} returned {value_text(read.result[1])} for key {value_text(read.result[0])}"
+    return violated(f"{said}, but {but}.", operation_evidence(read.last, said))

@@ -1,0 +1,101 @@
+"""The faults that a service gets if its file names none. They are ordinary faults, run `stepwise` (runner/steps.py).
+
+The order matters. Lost and late answers come first: a request that a node repeats shows only while few operations are
+indeterminate. Crashes come last, and all nodes restart twice, because a wrong recovery often damages the log for the
+next one. The first node gets the most faults, because small services usually make it the primary.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, NamedTuple
+
+from chaosctl.experiment.fault_validation import POWER_CUT
+from chaosctl.experiment.values import duration_text
+
+DEFAULT_RATE = 30
+
+START_S, CALM_S = 1.5, 0.4
+"""Time without a fault before the first one, and after the recovery from each."""
+
+FAILOVER_S = 2.5
+"""Most systems replace a silent node within this time. A shorter fault would not show what they do without it."""
+
+RESET_S, RESTART_S, MAX_DELAY_S = 0.5, 0.2, 5.0
+MAX_PARTITIONS = 3
+
+
+class DefaultPlan(NamedTuple):
+    """Fault tables as a file would have them, the time that they need, and the reason for each one that is left out."""
+
+    faults: list[dict[str, Any]]
+    duration_s: float
+    left_out: dict[str, str]
+
+
+class _Step(NamedTuple):
+    name: str
+    priority: int
+    """If not all faults fit into `duration`, low numbers stay."""
+    length_s: float
+    keys: dict[str, Any]
+
+
+def default_plan(
+    nodes: Sequence[str], timeout_s: float, promises: Collection[str], duration_s: float | None = None
+) -> DefaultPlan:
+    """Return the plan for these nodes. A long `duration_s` stretches it, and a short one leaves faults out."""
+    late_s = min(timeout_s + 0.5, MAX_DELAY_S)
+    pause = _Step(f"pause-{nodes[0]}", 4, max(FAILOVER_S, late_s), {"kind": "pause", "target": nodes[0]})
+    steps = [*(_network_faults(list(nodes), late_s) if nodes[1:] else ()), pause, *_crashes(nodes, promises)]
+    left_out = {} if nodes[1:] else dict.fromkeys(("reset", "delay", "partition"), "there is only one node")
+    if "no-durability" in promises:
+        left_out |= dict.fromkeys(("crash", "power-cut"), 'the file says promise = "no-durability"')
+    elif "no-fsync" in promises:
+        left_out["power-cut"] = 'the file says promise = "no-fsync"'
+
+    needed_s = START_S
+    for step in sorted(steps, key=lambda step: step.priority):
+        if duration_s is None or round(needed_s + step.length_s + CALM_S, 3) <= duration_s:
+            needed_s += step.length_s + CALM_S
+        else:
+            steps.remove(step)
+            left_out[step.name] = "`duration` is too short. Remove it to run the whole plan"
+
+    faults, at_s, stretch = [], START_S, (duration_s or needed_s) / needed_s
+    for step in steps:
+        times = {"at": _text(stretch * at_s), "duration": _text(stretch * step.length_s)}
+        faults.append({"name": step.name, **step.keys, **times})
+        at_s += step.length_s + CALM_S
+    return DefaultPlan(faults, duration_s or round(needed_s, 3), left_out)
+
+
+def _network_faults(nodes: list[str], late_s: float) -> Iterator[_Step]:
+    # One direction at a time: a request arrives and takes effect, but its answer is lost or late.
+    first, *others = nodes
+    for name, priority, senders, receivers in ((first, 2, [first], others), ("others", 6, others, nodes)):
+        ends = {"from": senders, "to": receivers}
+        yield _Step(f"reset-from-{name}", priority, RESET_S, {"kind": "reset", **ends})
+        yield _Step(f"delay-from-{name}", priority, late_s, {"kind": "delay", "amount": _text(late_s), **ends})
+    # Every node is on the smaller side once, and so the leader is too.
+    for number in range(MAX_PARTITIONS if others[1:] else 1):
+        group = nodes[number::MAX_PARTITIONS]
+        keys = {"kind": "partition", "groups": [group, ["rest"]]}
+        priority, length_s = (5, FAILOVER_S) if number else (1, FAILOVER_S + 1)
+        yield _Step(f"isolate-{'-'.join(group[:3])}", priority, length_s, keys)
+
+
+def _crashes(nodes: Sequence[str], promises: Collection[str]) -> Iterator[_Step]:
+    if "no-durability" in promises:
+        return
+    yield _Step(f"crash-{nodes[0]}", 3, FAILOVER_S / 2, {"kind": "crash", "target": nodes[0]})
+    if nodes[1:]:
+        yield _Step(f"crash-{nodes[-1]}", 6, RESTART_S, {"kind": "crash", "target": nodes[-1]})
+    everything = {"kind": "crash", "target": "all"}
+    yield _Step("crash-all", 0, RESTART_S, everything)
+    if "no-fsync" in promises:
+        yield _Step("crash-all-again", 0, RESTART_S, everything)
+    else:
+        yield _Step("power-cut", 0, RESTART_S, everything | {"disk": POWER_CUT})
+
+
+def _text(seconds: float) -> str:
+    return duration_text(round(seconds, 3))

@@ -1,0 +1,40 @@
+"""`expect.promise`: the line with which a service promises less than current, durable data and single delivery."""
+
+from collections.abc import Collection
+from typing import NamedTuple
+
+
+class Promise(NamedTuple):
+    """What a weaker promise allows, and the workloads that can have it. Without any, all can."""
+
+    allows: str
+    workloads: tuple[str, ...] = ()
+
+
+PROMISES = {
+    "eventual": Promise("reads may be stale for a while", ("key-value", "g-counter", "g-set")),
+    "cache": Promise("keys may vanish at any time", ("key-value",)),
+    "at-least-once": Promise("messages may come twice", ("queue",)),
+    "no-fsync": Promise("a power cut may lose data"),
+    "no-durability": Promise("a crash may lose data"),
+}
+
+
+def promises_for(workload: str) -> list[str]:
+    """Return the names of the promises that fit a workload."""
+    return [name for name, promise in PROMISES.items() if workload in (promise.workloads or (workload,))]
+
+
+def promised_checks(workload: str, promises: Collection[str]) -> tuple[str, ...]:
+    """Return the checks of a service with these promises; none where the workload's usual ones apply."""
+    match workload:
+        case "key-value" if "eventual" in promises:
+            return ("eventual-reads",)
+        case "key-value" if "cache" in promises:
+            return ("cache-reads",)
+        case "g-counter" if "eventual" not in promises:
+            return ("counter-sums", "counter-current")
+        case "queue" if "at-least-once" not in promises:
+            return ("total-queue", "single-delivery")
+        case _:
+            return ()

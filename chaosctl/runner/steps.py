@@ -1,0 +1,161 @@
+"""Runs faults one at a time (`stepwise`). The system must recover from each, or a later restart could hide an outage.
+
+    race, calm, hold | fault | nodes answer, read back, end of hold, everything works | race, calm, hold | fault ...
+
+In a race, clients send conflicting operations at the same moment. During the hold they keep back the operations in
+`Workload.held_back`, so a queue has a backlog and a lock has an owner when the fault comes.
+
+The load keeps its rate throughout, so a slow recovery counts against availability. All other operations are
+probes: checks see them, and metrics do not.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from itertools import cycle
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from chaosctl.experiment.default_plan import default_plan
+from chaosctl.experiment.fault_validation import POWER_CUT
+from chaosctl.experiment.model import FaultTable
+from chaosctl.faults.schedule import Schedule, fault_names
+from chaosctl.history.records import Unserved
+from chaosctl.node.messages import RUNNER
+from chaosctl.runner.journal import Journal
+from chaosctl.runner.members import Members
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.recovery import Recovery
+from chaosctl.workloads.workload import Invocation
+
+RACERS = 4
+"""Operations at the same moment. More would overflow the listen queue of small servers: Python's holds 5."""
+
+RACE_SHARE = 0.5
+"""Races take this share of the time between two faults."""
+
+HOLD_NS, POLL_NS, READ_BACK_INTERVAL_NS = 200_000_000, 2_000_000, 1_000_000_000
+
+SHED_AFTER_NS = 3_000_000_000
+"""A node that still fails after this time gets only probes. Otherwise an overloaded one would look broken for good."""
+
+MAX_OVERTIME_NS = 20_000_000_000
+"""When recoveries have taken this long, the default plan skips to its last faults, so that it ends within a minute."""
+
+
+class Steps(msgspec.Struct):
+    """The faults of a stepwise run."""
+
+    plan: Plan
+    schedule: Schedule
+    recovery: Recovery
+    members: Members
+    journal: Journal
+    directory: Callable[[str], str]
+    sleep_until: Callable[[int], Awaitable[None]]
+    wait_for: Callable[[Callable[[int], Awaitable[list[Unserved]]]], Awaitable[bool]]
+    """Calls a wait with `recovery_timeout`, records its result, and returns whether the system recovered."""
+
+    async def run(self, why_no_power_cut: str) -> None:
+        """Run all faults while the load goes on. Record those that were not tried."""
+        experiment, random = self.plan.experiment, self.recovery.random
+        names = fault_names(experiment.faults)
+        usual = default_plan(
+            self.plan.nodes, experiment.workload.timeout, experiment.expect.promises, experiment.duration
+        )
+        is_default = names == [fault["name"] for fault in usual.faults]
+        for name, why in usual.left_out.items() if is_default else ():
+            self._skip(name, why)
+        planned_ns = 0  # The time of the file, which stands still during a recovery.
+        for number, (name, fault) in enumerate(zip(names, experiment.faults, strict=True)):
+            length = fault.length()
+            assert length is not None, "the loader requires an end of each stepwise fault"
+            calm_ns = max(0, round(fault.at.draw(random) * 1e9) - planned_ns) if fault.at else 0
+            is_late = self.journal.now_ns() - planned_ns > MAX_OVERTIME_NS
+            planned_ns += calm_ns + round(length.high * 1e9)
+            if is_default and is_late and fault.target != "all":
+                self._skip(name, "earlier recoveries took too long")
+                continue
+            changes = {"name": name, "at": None}
+            if getattr(fault, "disk", None) == POWER_CUT and (why := why_no_power_cut or self._why_no_data()):
+                self._skip(name, why)
+                changes |= {"name": "crash-again", "disk": "keep"}
+            if not await self._step(fault.model_copy(update=changes), calm_ns):
+                for later in names[number + 1 :]:
+                    self._skip(later, f"the system did not recover from {changes['name']}")
+                return
+        await self._calm(round(experiment.duration * 1e9) - planned_ns)
+
+    async def _step(self, fault: FaultTable, calm_ns: int) -> bool:
+        """Run one fault, and return whether the system recovered."""
+        workload, clients = self.plan.workload, self.recovery.clients
+        await self._calm(calm_ns)
+        if workload.held_back:
+            workload.is_holding = True
+            await self._finish_earlier_operations()
+            await self._finish_probes(HOLD_NS)
+        if fault.kind == "crash":  # It comes just after some writes were acknowledged, and in the middle of others.
+            self._send(workload.last_writes(RACERS, self.recovery.random), workload.nodes)
+            await self._wait_while(lambda: clients.probes > RACERS // 2)
+        self.schedule.add(fault)
+        await self._wait_while(self.schedule.is_busy)
+        workload.preserve()
+        shed_ns, health = self.journal.now_ns() + SHED_AFTER_NS, self.recovery.health
+        clients.is_shed = lambda operation, node: self.journal.now_ns() > shed_ns and health.is_failing(operation, node)
+        has_recovered = await self.wait_for(self._recover)
+        workload.is_holding, clients.is_shed = False, None
+        held_back = sorted(workload.held_back)
+        self.journal.event(RUNNER, "step_ended", fault=fault.name, has_recovered=has_recovered, held_back=held_back)
+        return has_recovered
+
+    async def _recover(self, timeout_ns: int) -> list[Unserved]:
+        workload, now_ns = self.plan.workload, self.journal.now_ns
+        recovery = replace(self.recovery, pause=self._finish_probes)
+        await self._finish_earlier_operations()
+        await self._wait_while(self.members.is_any_starting)
+        if self.members.is_any_gone():
+            return []
+        deadline_ns = now_ns() + timeout_ns
+        if unserved := await recovery.wait_for_answers(timeout_ns):
+            return unserved
+        while True:  # More than once, because a request that was still on its way may have taken a lock again.
+            for operation, node in zip(workload.read_back(), cycle(recovery.health.serving() or workload.nodes)):
+                self._send([operation], [node])
+                await self._wait_while(lambda: recovery.clients.probes >= RACERS and now_ns() < deadline_ns)
+            await self._finish_probes()
+            workload.is_holding = False
+            unserved = await recovery.wait(READ_BACK_INTERVAL_NS)
+            if not unserved or now_ns() >= deadline_ns:
+                return unserved
+
+    async def _calm(self, length_ns: int) -> None:
+        """Spend the time between faults. Races go to one node or to several: a mutex prevents only the first kind."""
+        workload, random, start_ns = self.plan.workload, self.recovery.random, self.journal.now_ns()
+        while self.journal.now_ns() < start_ns + RACE_SHARE * length_ns:
+            nodes = random.sample(workload.nodes, random.choice((1, len(workload.nodes))))
+            self._send(workload.race(RACERS, random), nodes)
+            await self._finish_probes(POLL_NS)
+        await self.sleep_until(start_ns + length_ns)
+
+    def _send(self, operations: Sequence[Invocation], nodes: Sequence[str]) -> None:
+        for operation, node in zip(operations, cycle(nodes)):
+            self.recovery.clients.probe(operation, node)
+
+    async def _finish_probes(self, pause_ns: int = 0) -> None:
+        await self.sleep_until(self.journal.now_ns() + pause_ns)
+        await self._wait_while(lambda: self.recovery.clients.probes > 0)
+
+    async def _finish_earlier_operations(self) -> None:
+        now_ns = self.journal.now_ns()
+        await self._wait_while(lambda: self.recovery.clients.waits_since(now_ns))
+
+    async def _wait_while(self, condition: Callable[[], bool]) -> None:
+        while condition():
+            await self.sleep_until(self.journal.now_ns() + POLL_NS)
+
+    def _why_no_data(self) -> str:
+        has_data = any(any(Path(self.directory(node)).iterdir()) for node in self.plan.nodes)
+        return "" if has_data else "no node has stored anything in {data}"
+
+    def _skip(self, name: str, why: str) -> None:
+        self.journal.event(RUNNER, "not_tried", fault=name, why=why)

@@ -1,0 +1,98 @@
+"""A store, counter, queue and lock whose first node does all the work. Arguments: LISTEN NUMBER MEMBERS DATA BUG."""
+
+import json
+import os
+import sys
+import threading
+import time
+from contextlib import closing, nullcontext
+from http.client import HTTPConnection, HTTPException
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+LISTEN, NUMBER, MEMBERS, DATA, BUG = sys.argv[1:]
+LOG = Path(DATA, "log")
+mutex, breaker = threading.Lock(), threading.Event()
+state = {"total": 0, "queue": [], "owner": None, "token": 0}
+for line in LOG.read_text().split("\n")[:-1] if LOG.exists() else ():
+    state.update(json.loads(line))
+if BUG == "forgets-owner":
+    state["owner"] = None
+
+
+def log(changes):
+    with LOG.open("a") as file:
+        print(json.dumps(changes), file=file, flush=True)
+        os.fsync(file)
+
+
+def decide(words):
+    """Return the status, the answer and the changes."""
+    match words:
+        case ["read", key] if key in state:
+            result = 200, state[key], {}
+        case ["write", key, value]:
+            result = 200, None, {key: int(value)}
+        case ["cas", key, old, new] if state.get(key) == int(old):
+            result = 200, None, {key: int(new)}
+        case ["add", delta]:
+            result = 200, None, {"total": state["total"] + int(delta)}
+        case ["enqueue", value]:
+            result = 200, None, {"queue": [*state["queue"], int(value)]}
+        case ["dequeue"] if state["queue"]:
+            result = 200, state["queue"][0], {"queue": state["queue"][1:]}
+        case ["acquire", owner] if not state["owner"]:
+            result = 200, state["token"] + 1, {"owner": owner, "token": state["token"] + 1}
+        case ["release", owner] if state["owner"] == owner:
+            result = 200, None, {"owner": None}
+        case _:
+            result = 404 if words[0] in ("read", "dequeue") else 409, None, {}
+    return result
+
+
+def work(path):
+    with nullcontext() if BUG == "no-mutex" else mutex:
+        status, answer, changes = decide(path.split("/")[1:])
+        if changes and BUG == "early-answer":
+            threading.Timer(0.05, log, [changes]).start()
+        elif changes:
+            log(changes)
+            time.sleep(0.001)
+        state.update(changes)
+    return status, answer
+
+
+def forward(path):
+    for _ in range(0 if breaker.is_set() else 2 if BUG == "retries" else 1):
+        try:
+            with closing(HTTPConnection(MEMBERS.split(",")[0], timeout=5)) as connection:
+                connection.request("POST", path)
+                response = connection.getresponse()
+                return response.status, json.load(response)
+        except (OSError, HTTPException):
+            if BUG == "breaker":
+                breaker.set()
+    return 504, None
+
+
+class Handler(BaseHTTPRequestHandler):
+    wbufsize = -1
+
+    def do_GET(self):
+        self.answer(200, None)
+
+    def do_POST(self):
+        self.answer(*(work if NUMBER == "1" else forward)(self.path))
+
+    def answer(self, status, value):
+        body = json.dumps(value).encode()
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_): ...
+
+
+host, port = LISTEN.split(":")
+ThreadingHTTPServer((host, int(port)), Handler).serve_forever()

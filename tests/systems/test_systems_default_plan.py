@@ -1,0 +1,67 @@
+"""A file without faults finds planted bugs, and passes the same service without them."""
+
+from pathlib import Path
+
+import pytest
+
+from chaosctl.cli.common import load_plan, run_one
+from chaosctl.history.calls import load_of
+from chaosctl.reports.steps import not_tried, step_rows
+
+pytestmark = pytest.mark.processes
+
+PROGRAM = Path(__file__).with_name("planted_service.py")
+OPERATIONS = {
+    "store": """read = { post = "/read/{key}", missing = 404 }
+write = { post = "/write/{key}/{value}" }
+cas = { post = "/cas/{key}/{from}/{to}" }""",
+    "counter": 'read = { post = "/read/total" }\nadd = { post = "/add/{delta}" }',
+    "queue": 'enqueue = { post = "/enqueue/{value}" }\ndequeue = { post = "/dequeue", missing = 404 }',
+    "lock": 'acquire = { post = "/acquire/{owner}" }\nrelease = { post = "/release/{owner}" }',
+}
+
+
+def run(folder, kind, bug, *overrides):
+    file = folder / "planted.toml"
+    file.write_text(f"""name = "planted"
+[system.service]
+start = ["python3", "{PROGRAM}", "{{listen:80}}", "{{number}}", "{{members:80}}", "{{data}}", "{bug}"]
+ready = "http://{{listen:80}}/"
+[system.service.operations]
+{OPERATIONS[kind]}
+""")
+    return run_one(load_plan(file, seed=1, overrides=overrides, simulate=False), folder, simulate=False)
+
+
+def test_a_lock_has_an_owner_at_the_crash_and_the_report_says_what_was_tried(tmp_path):
+    finished = run(tmp_path, "lock", "forgets-owner", "system.nodes=1", "duration=2.1s", "workload.timeout=10s")
+    recording = finished.recording
+    assert finished.verdict.checks["mutual-exclusion"].valid == "fail"
+    assert [row.fault for row in step_rows(recording)] == ["crash-all"]
+    assert "Not tried: reset, delay, partition (there is only one node)." in not_tried(recording)
+    # Neither races nor the hold change the number of operations that availability counts: 30 per second.
+    first_two_seconds = [call for call in load_of(recording) if call.due_ns < 2e9]
+    assert len(first_two_seconds) == pytest.approx(60, abs=4)
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("kind", "bug", "nodes", "check"),
+    [
+        ("store", "no-mutex", 1, "linearizable"),
+        ("store", "early-answer", 1, "linearizable"),
+        ("counter", "early-answer", 1, "counter-current"),
+        ("counter", "retries", 2, "counter-sums"),
+        ("queue", "retries", 2, "single-delivery"),
+        ("store", "breaker", 2, "progress"),
+    ],
+)
+def test_an_ordinary_bug_is_found(tmp_path, kind, bug, nodes, check):
+    assert run(tmp_path, kind, bug, f"system.nodes={nodes}").verdict.checks[check].valid == "fail"
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("kind", OPERATIONS)
+def test_a_correct_service_passes(tmp_path, kind):
+    verdict = run(tmp_path, kind, "none").verdict
+    assert verdict.verdict == "pass", verdict.why
