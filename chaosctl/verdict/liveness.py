@@ -15,7 +15,7 @@ from chaosctl.history.events import runner_events
 from chaosctl.history.findings import Overdue
 from chaosctl.history.phases import occurrences
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.machine import busy_machine, lost_ns
+from chaosctl.verdict.machine import busy_machine, lost_ns, rate_not_kept
 from chaosctl.verdict.result import CheckResult, Evidence, Verdict
 
 MIN_TIME_SHARE = 0.75
@@ -50,7 +50,8 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
             more_time = _more_time(recording, until_ns, needs_ns - had_ns)
             had = f"The system may need {needs_ns / 1e9:.3g} s, but it had only {max(0, had_ns) / 1e9:.3g} s."
             return _ended_early(result, had, more_time)
-        min_delay_ns = 0 if declared.pattern else MIN_DELAY_SHARE * needs_ns
+        # If chaosctl itself falls behind, short delays add up: it carries each request several times.
+        min_delay_ns = 0 if declared.pattern or rate_not_kept(recording) else MIN_DELAY_SHARE * needs_ns
         if had_ns - lost_ns(recording, start_ns, until_ns, min_delay_ns) < MIN_TIME_SHARE * needs_ns:
             return suspected(result, busy_machine(recording))
     return result
