@@ -34,7 +34,7 @@ RACERS = 4
 RACE_SHARE = 0.5
 """Races take this share of the time between two faults."""
 
-HOLD_NS, POLL_NS, READ_BACK_INTERVAL_NS = 200_000_000, 2_000_000, 1_000_000_000
+HOLD_NS, POLL_NS, READ_BACK_INTERVAL_NS = 200_000_000, 10_000_000, 1_000_000_000
 
 SHED_AFTER_NS = 3_000_000_000
 """A node that still fails after this time gets only probes. Otherwise an overloaded one would look broken for good."""
@@ -96,7 +96,7 @@ class Steps(msgspec.Struct):
             await self._finish_probes(HOLD_NS)
         if fault.kind == "crash":  # It comes just after some writes were acknowledged, and in the middle of others.
             self._send(workload.last_writes(RACERS, self.recovery.random), workload.nodes)
-            await self._wait_while(lambda: clients.probes > RACERS // 2)
+            await self._wait_while(lambda: clients.probes > RACERS // 2, POLL_NS // 10)
         self.schedule.add(fault)
         await self._wait_while(self.schedule.is_busy)
         workload.preserve()
@@ -149,9 +149,9 @@ class Steps(msgspec.Struct):
         now_ns = self.journal.now_ns()
         await self._wait_while(lambda: self.recovery.clients.waits_since(now_ns))
 
-    async def _wait_while(self, condition: Callable[[], bool]) -> None:
+    async def _wait_while(self, condition: Callable[[], bool], poll_ns: int = POLL_NS) -> None:
         while condition():
-            await self.sleep_until(self.journal.now_ns() + POLL_NS)
+            await self.sleep_until(self.journal.now_ns() + poll_ns)
 
     def _why_no_data(self) -> str:
         has_data = any(any(Path(self.directory(node)).iterdir()) for node in self.plan.nodes)
