@@ -93,7 +93,7 @@ class Nats(System):
 
 
 class _Client:
-    """A connection for one thread, with an event loop of its own."""
+    """A connection with an event loop of its own."""
 
     def __init__(self, address: str, timeout: float) -> None:
         import nats  # noqa: PLC0415 - its package is an extra.

@@ -6,9 +6,9 @@ K. Kingsbury, "Jepsen: PostgreSQL 12.3" (2020): REPEATABLE READ is snapshot isol
 import json
 import random
 import sys
-import threading
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
+from weakref import WeakKeyDictionary
 
 import msgspec
 
@@ -78,8 +78,8 @@ class PostgreSql(SqlSystem):
         "w": "INSERT INTO objects VALUES (%s, %s) ON CONFLICT (name) DO UPDATE SET content = excluded.content",
     }
     Options = PostgreSqlOptions
-    _readers = threading.local()
-    """A connection per thread, for transactions that only read."""
+    _readers: ClassVar["WeakKeyDictionary[Connection, Connection]"] = WeakKeyDictionary()
+    """For each client, its connection to this node for transactions that only read."""
 
     @classmethod
     def isolation_level(cls, options: PostgreSqlOptions) -> str:
@@ -129,14 +129,14 @@ class PostgreSql(SqlSystem):
         if random.random() < self.options.local_commits:
             client.execute("SET synchronous_commit = local")
             client.commit()
-        is_own = self.options.reads == "every-node"
-        self._readers.client = psycopg.connect(_server(self.node.listen(PORT))) if is_own else client
+        if self.options.reads == "every-node":
+            self._readers[client] = psycopg.connect(_server(self.node.listen(PORT)))
         return client
 
     def txn(self, client: "Connection", parts: list[list[Any]]) -> list[list[Any]]:
         """Do a transaction, and return it with what it read."""
         only_reads = all(f == "r" for f, _key, _value in parts)
-        return super().txn(self._readers.client if only_reads else client, parts)
+        return super().txn(self._readers.get(client, client) if only_reads else client, parts)
 
     def is_ready(self, client: "Connection") -> bool:  # noqa: ARG002 - it may be to another node.
         """Return whether this node is the primary or follows it."""
