@@ -21,6 +21,7 @@ BELOW = {
     "errors": set(),
     "registry": set(),
     "events": set(),
+    "masking": set(),
     "node": set(),
     "experiment": {"node"},
     "network": {"experiment", "node"},
@@ -87,7 +88,7 @@ def test_a_module_imports_downwards_only() -> None:
     wrong = {}
     for path, tree in trees().items():
         package = path.relative_to(SOURCE).parts[0].removesuffix(".py")
-        allowed = BELOW.get(package, set()) | {package, "errors", "registry", "events"}
+        allowed = BELOW.get(package, set()) | {package, "errors", "registry", "events", "masking"}
         if str(path.relative_to(ROOT)) in RUNS_PATTERNS:
             allowed |= {"patterns", "runtimes"}
         if package in BELOW and not imports_of(tree) <= allowed:

@@ -30,6 +30,7 @@ from chaosctl.events import TERMINATED
 from chaosctl.linux.namespaces import enter
 from chaosctl.linux.power_cut import DISK, restore_power, sync_disk
 from chaosctl.linux.process_tree import descendants
+from chaosctl.masking import mask
 from chaosctl.node.host import VARIABLE, read_settings
 from chaosctl.node.messages import RUNNER, ErrorCode
 from chaosctl.systems.system import READ_ONLY, VALUE_FIELDS, Indeterminate, Refused, System
@@ -165,12 +166,12 @@ def _do(driver: SystemDriver, message: Body, answer: Callable[[Body, Body], None
     try:
         if time.monotonic() > deadline:
             raise Refused("no connection was free within the timeout")
-        value = driver.do(operation)
+        value = mask(driver.do(operation))
     except Refused as refused:
-        answer(message, {"type": "error", "code": int(refused.code), "text": str(refused)})
+        answer(message, {"type": "error", "code": int(refused.code), "text": mask(str(refused))})
     except Indeterminate as doubt:
         code = ErrorCode.TEMPORARILY_UNAVAILABLE if name in READ_ONLY else ErrorCode.CRASH
-        answer(message, {"type": "error", "code": int(code), "text": str(doubt)})
+        answer(message, {"type": "error", "code": int(code), "text": mask(str(doubt))})
     else:
         try:
             answer(message, {"type": f"{name}_ok"} | ({VALUE_FIELDS[name]: value} if name in VALUE_FIELDS else {}))
@@ -218,6 +219,6 @@ def _end(why: str, status: int = 1, prefix: str = "chaosctl: ") -> NoReturn:
     """Say why, and end with everything that the service has started."""
     _ending.acquire()  # For good: another thread must not report the end of the service that this one kills.
     _kill_descendants()
-    sys.stderr.write(f"{prefix}{why}\n")  # After the kills, because the runner reads the last line.
+    sys.stderr.write(f"{prefix}{mask(why)}\n")  # After the kills, because the runner reads the last line.
     sys.stderr.flush()
     os._exit(status)

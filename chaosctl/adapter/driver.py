@@ -13,6 +13,8 @@ from typing import Any, NoReturn
 import msgspec
 
 from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
+from chaosctl.experiment.placeholders import as_literal
+from chaosctl.masking import expand
 from chaosctl.node.messages import ErrorCode
 from chaosctl.registry import load
 from chaosctl.systems.system import LEADER_EVENTS, OWN_FILE, Indeterminate, Node, Refused, System, load_system, path_of
@@ -51,13 +53,14 @@ class SystemDriver:
     def __init__(self, instructions: Instructions, abort: Callable[[str], NoReturn] = sys.exit) -> None:
         kind = instructions.kind
         system: type[System] = load_system(kind) if kind else load(HTTP_SERVICE)
-        options = msgspec.convert(instructions.options, system.Options)
+        options = msgspec.convert(expand(instructions.options, str if kind else as_literal), system.Options)
+        node = msgspec.structs.replace(instructions.node, password=expand(instructions.node.password))
         self._clients: list[Any] = []
         self._probe_clients: list[Any] = []  # Apart, so that probes do not change what operations see.
         self._lock, self._abort = threading.Lock(), abort
         self._own_file = inspect.getfile(system) if kind and kind.endswith(OWN_FILE) else None
         with self._calling(system.__init__, may_fail=False):
-            self.system = system(instructions.node, options, instructions.timeout)
+            self.system = system(node, options, instructions.timeout)
 
     def commands(self) -> list[list[str]]:
         """Return the commands that start the node."""

@@ -24,6 +24,7 @@ from chaosctl.adapter.expectation import Expectation
 from chaosctl.adapter.http_client import HttpClient, Response
 from chaosctl.adapter.json_paths import ABSENT, find, parse, suggest
 from chaosctl.experiment.placeholders import as_text, fill, fill_text, placeholders, stands_alone
+from chaosctl.masking import mask_bytes
 from chaosctl.node.messages import ErrorCode
 from chaosctl.systems.system import READ_ONLY, VALUE_FIELDS, Indeterminate, Node, Options, Refused, System
 
@@ -224,7 +225,7 @@ class HttpService(System):
 
     def _describe(self, response: Response) -> str:
         """Return the status and the start of the body. It goes into the results, so tokens and cookies are masked."""
-        text = response.body.decode(errors="replace")
+        text = mask_bytes(response.body).decode(errors="replace")
         for secret in (*self._all_tokens, *self._client.cookie_values):
             if len(secret) >= MIN_SECRET_CHARACTERS:
                 text = text.replace(secret, "***")

@@ -11,10 +11,13 @@ from chaosctl.experiment.model import Request, Service
 from chaosctl.experiment.placeholders import placeholders
 from chaosctl.linux.packets import Packets
 from chaosctl.linux.tcp_proxy import TcpProxy
+from chaosctl.masking import store
 from chaosctl.systems.system import Node, load_system
 
 MAX_KEY_PREFIX = 10**9
 """Keys with such a prefix still fit into the 53 bits of a JavaScript number."""
+
+SERVER_PASSWORD = secrets.token_hex(16)
 
 
 def numbers_of(service: Service) -> list[int]:
@@ -27,12 +30,13 @@ def numbers_of(service: Service) -> list[int]:
 def write_instructions(service: Service, timeout: float, network: TcpProxy | Packets, data: dict[str, Path]) -> None:
     """Write the instructions for each node; `data` are the nodes' folders, `timeout` is that of a client."""
     key_prefix = secrets.randbelow(MAX_KEY_PREFIX) + 1 if service.endpoints else 0
+    password = store("server", SERVER_PASSWORD) if service.kind else ""
     addresses: dict[str, dict[int, str]] = {name: {} for name in data}
     for (name, port), place in network.places.items():
         addresses[name][port] = place.outside
     for name, folder in data.items():
         listening = {port: network.places[name, port].inside for port in addresses[name]}
-        node = Node(name, list(data), str(folder.absolute()), listening, addresses)
+        node = Node(name, list(data), str(folder.absolute()), listening, addresses, password)
         instructions = Instructions(
             kind=service.kind,
             options=service.options if service.kind else _http_options(service, node, network, key_prefix),

@@ -13,12 +13,15 @@ import typer
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.errors import BadInput, Mistake
+from chaosctl.experiment.credentials import tables_with_secrets
 from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.mistakes import nearest, path_text
 from chaosctl.experiment.model import Experiment, FaultTable, Service
 from chaosctl.experiment.service import mechanism, needing_packets
+from chaosctl.experiment.toml import as_written
 from chaosctl.linux.namespaces import why_not
+from chaosctl.masking import references
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import Finished, Watcher, run_in_simulation, run_on_processes, run_slow_enough
 from chaosctl.systems.system import load_system
@@ -107,6 +110,7 @@ def _with_programs(experiment: Experiment, path: Path, *, simulate: bool) -> Exp
     key, what = ("service", "service") if system.service else ("command", "node")
     if simulate:
         raise BadInput(f"{path}: system.{key}: your own {what} cannot be simulated. Run without --simulate.")
+    _require_variables(experiment, path)
     if system.command:
         system = system.model_copy(update={"command": _found_program(system.command, path, "system.command")})
     if system.service:
@@ -124,6 +128,17 @@ def _with_programs(experiment: Experiment, path: Path, *, simulate: bool) -> Exp
         typer.echo(f"Other users of this machine can connect to {system.subject} during the run: {refused}", err=True)
     faults = [_with_commands(fault, path, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
     return experiment.model_copy(update={"system": system, "faults": faults})
+
+
+def _require_variables(experiment: Experiment, path: Path) -> None:
+    """Raise BadInput for a `${NAME}` that the environment lacks."""
+    for name in references(tables_with_secrets(as_written(experiment))):
+        if name not in os.environ:
+            lines = path.read_text(encoding="utf-8", errors="replace").splitlines() if path.is_file() else []
+            line = next((f":{number}" for number, text in enumerate(lines, 1) if name in references(text)), "")
+            near = nearest(name, list(os.environ))
+            advice = f"Did you mean {near}?" if near else f"Set it, or write $${{{name}}} to pass the text on."
+            raise BadInput(f"{path}{line}: the environment variable {name} is not set. {advice}")
 
 
 def _with_paths(service: Service, path: Path) -> Service:

@@ -13,6 +13,7 @@ from pydantic import ConfigDict, TypeAdapter, ValidationError
 from pydantic.fields import FieldInfo
 
 from chaosctl.errors import BadInput
+from chaosctl.experiment.credentials import hide_secrets
 from chaosctl.experiment.fault_validation import check_faults, check_when
 from chaosctl.experiment.latency import timeout_factor
 from chaosctl.experiment.mistakes import (
@@ -308,6 +309,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = "<text>", overr
         raise BadInput(wrong)
     mistakes.positions = locate(text)
     _check_choices(data, mistakes)
+    hide_secrets(data)
     add_defaults(data, catalogue, mistakes)
     convert_thresholds(data, catalogue, mistakes)
     named = Named.of(data, catalogue)

@@ -52,6 +52,11 @@ def fill(template: Any, values: Mapping[str, Any]) -> Any:
     return values[template[1:-1]] if stands_alone(template, values) else fill_text(template, values)
 
 
+def as_literal(text: str) -> str:
+    """Return the template that stands for exactly this text."""
+    return re.sub(r"\{[\w:|]+\}", r"{\g<0>}", text)
+
+
 def stands_alone(template: str, values: Mapping[str, Any]) -> bool:
     """Return whether a text is one placeholder without an encoding, and nothing else."""
     return template[:1] + template[-1:] == "{}" and template[1:-1] in values

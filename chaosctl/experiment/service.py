@@ -29,6 +29,7 @@ from chaosctl.experiment.placeholders import BASE64, WITH_PORT, WITHOUT_PORT, pl
 from chaosctl.experiment.promises import PROMISES, promised_checks, promises_for
 from chaosctl.experiment.validation import MOST_NODES, Known, check_options, described_system, is_own_file, refuse_dates
 from chaosctl.experiment.values import duration_text, parse_duration
+from chaosctl.masking import expand, references
 
 CAS_SHARE, DEQUEUE_SHARE = 0.2, 0.3
 """Shares of the load of an HTTP service. With fewer dequeues than enqueues, a fault meets a backlog."""
@@ -309,7 +310,7 @@ def _check_endpoints(known: Known, service: Service, path: KeyPath) -> None:
         what = "cannot stand beside `endpoints`: chaosctl does not start these nodes."
         known.mistakes.add((*path, given[0]), what, at_key=True)
     for number, endpoint in enumerate(service.endpoints):
-        if not ENDPOINT.fullmatch(endpoint):
+        if not (references(expand(endpoint)) or ENDPOINT.fullmatch(expand(endpoint))):  # `run` reports unset ones.
             what = 'must be an address without a path, such as "http://10.0.0.1:8080".'
             known.mistakes.add((*path, "endpoints", number), what)
     if known.nodes is not None and len(known.nodes) != len(service.endpoints):

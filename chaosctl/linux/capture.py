@@ -7,13 +7,15 @@ import struct
 import time
 from pathlib import Path
 
+from chaosctl.masking import mask_bytes
+
 INTERFACES = ("delivered", "dropped")
 
 ETHERNET, NANOSECONDS = 1, 9
 IF_NAME, IF_TSRESOL, COMMENT = 2, 9, 1
 SECTION, INTERFACE, PACKET = 0x0A0D0D0A, 1, 6
 
-MOST_BYTES = 1 << 30
+MAX_BYTES = 1 << 30
 """The file ends here."""
 
 
@@ -30,11 +32,11 @@ class Capture:
 
     def add(self, packet: bytes, dropped: str = "") -> None:
         """Add a packet; `dropped` says why it was."""
-        if self._size < MOST_BYTES:
+        if self._size < MAX_BYTES:
             now = divmod(time.time_ns(), 1 << 32)
             head = struct.pack("=IIIII", bool(dropped), *now, len(packet), len(packet))
             options = _option(COMMENT, dropped.encode()) + _option(0, b"") if dropped else b""
-            self._write(PACKET, head + _padded(packet) + options)
+            self._write(PACKET, head + _padded(mask_bytes(packet, keep_length=True)) + options)
 
     def close(self) -> None:
         """Write what is left."""

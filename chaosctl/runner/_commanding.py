@@ -11,6 +11,8 @@ import sys
 import tempfile
 from contextlib import suppress
 
+from chaosctl.masking import expand, mask_bytes
+
 LONGEST_WORDS = 200
 """Of what a failed command has said, so many characters are reported."""
 
@@ -31,7 +33,7 @@ def _run(command: list[str], timeout: float) -> None:
     with tempfile.TemporaryFile() as output:
         try:
             process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
+                expand(command), stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
             )
         except OSError as error:
             _say(command, f"cannot start: {error.strerror}")
@@ -46,7 +48,7 @@ def _run(command: list[str], timeout: float) -> None:
         process.wait()
         if problem:
             output.seek(0)
-            said = " ".join(output.read().decode(errors="replace").split())
+            said = " ".join(mask_bytes(output.read()).decode(errors="replace").split())
             _say(command, f"{problem}: {said[-LONGEST_WORDS:]}" if said else problem)
 
 
@@ -57,7 +59,3 @@ def _say(command: list[str], problem: str) -> None:
 
 def _go_on(_number: int, _frame: object) -> None:
     """Ignore a signal; unlike SIG_IGN, this is not inherited by the commands."""
-
-
-if __name__ == "__main__":
-    main()

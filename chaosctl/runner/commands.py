@@ -5,8 +5,10 @@ import subprocess
 import sys
 
 from chaosctl.node.messages import RUNNER
-from chaosctl.runner import _commanding
 from chaosctl.runner.journal import Journal
+
+PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.runner._commanding import main; main()"
+"""It imports what the runner would: `-m` would look in the user's folder first."""
 
 SPARE_S = 5.0
 """Such a process needs so much time at most beyond that of its two commands."""
@@ -21,7 +23,7 @@ class Commands:
 
     def begin(self, occurrence: int, start: list[str], end: list[str], timeout: float) -> None:
         """Run the command that starts a fault."""
-        words = [sys.executable, "-P", _commanding.__file__, json.dumps([start, end, timeout])]
+        words = [sys.executable, "-P", "-c", PROGRAM, json.dumps([start, end, timeout]), *sys.path]
         process = subprocess.Popen(
             words,
             stdin=subprocess.PIPE,

@@ -35,6 +35,7 @@ import trio
 
 from chaosctl.errors import RunBroke
 from chaosctl.linux.process_tree import descendants, is_waiting, signal_tree
+from chaosctl.masking import LogMask
 from chaosctl.node.host import run_time_ns
 from chaosctl.node.messages import RUNNER
 from chaosctl.runtimes.delays import CROWD, Delays, waited_ns
@@ -146,7 +147,9 @@ async def copy_to_log(descriptor: int, path: Path) -> None:
     """
     with path.open("ab", buffering=0) as log:
         room = STDERR_LIMIT - log.tell()
-        async for data in bites(descriptor):
+
+        def write(data: bytes) -> None:
+            nonlocal room
             if room > 0:
                 room -= len(data)
                 last = (
@@ -156,6 +159,13 @@ async def copy_to_log(descriptor: int, path: Path) -> None:
                     log.write(data[: len(data) + min(0, room)] + last)
                 except OSError:
                     room = 0
+
+        masked = LogMask()
+        try:
+            async for data in bites(descriptor):
+                write(masked.feed(data))
+        finally:
+            write(masked.flush())
 
 
 # Experiment time on a real clock: one heap of what is due, and one task that wakes for the first of it.

@@ -41,6 +41,7 @@ class RedisSentinel(System):
     def start(self) -> list[list[str]]:
         """Return the commands of a server and its sentinel. Both rewrite their files, which so survive a crash."""
         folder = Path(self.node.folder)
+        folder.chmod(0o700)  # The files have the password.
         self._is_new = not (folder / "redis.conf").exists()
         for name, lines in (("redis.conf", self._server()), ("sentinel.conf", self._sentinel())):
             if not (folder / name).exists():
@@ -55,6 +56,7 @@ class RedisSentinel(System):
         lines = [
             *_listening(node, REDIS),
             f"dir {node.folder}",
+            f"masterauth {node.password}",
             "appendonly yes",
             f"appendfsync {self.options.appendfsync}",
             f"replica-announce-ip {_host(node.address(REDIS))}",
@@ -78,6 +80,7 @@ class RedisSentinel(System):
             f"sentinel announce-ip {_host(node.address(SENTINEL))}",
             f"sentinel announce-port {_port(node.address(SENTINEL))}",
             f"sentinel monitor primary {_host(primary)} {_port(primary)} {majority}",
+            f"sentinel auth-pass primary {node.password}",
             f"sentinel down-after-milliseconds primary {DOWN_AFTER_MS}",
             f"sentinel failover-timeout primary {FAILOVER_MS}",
             # Without these lines, a sentinel may take 10 s to find the replicas.
@@ -94,6 +97,7 @@ class RedisSentinel(System):
         return Redis(
             host=_host(address),
             port=_port(address),
+            password=self.node.password,
             socket_timeout=self.timeout,
             socket_connect_timeout=self.timeout,
             single_connection_client=True,
@@ -155,8 +159,8 @@ class _Client:
 
 
 def _listening(node: Node, port: int) -> list[str]:
-    """Return lines for a server that others may use from their own addresses without a password."""
-    return [f"bind {_host(node.listen(port))}", f"port {_port(node.listen(port))}", "protected-mode no"]
+    """Return where a server listens, and its password: a client of Redis can write files as its user."""
+    return [f"bind {_host(node.listen(port))}", f"port {_port(node.listen(port))}", f"requirepass {node.password}"]
 
 
 def _host(address: str) -> str:

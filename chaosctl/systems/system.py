@@ -69,7 +69,8 @@ class Indeterminate(Exception):
 class Node(msgspec.Struct, frozen=True):
     """One node of a system. A description numbers its ports as the server does by default; the real ones are free ones.
 
-    `folder` survives crashes. `names` are all nodes, in the same order everywhere.
+    `folder` survives crashes. `names` are all nodes, in the same order everywhere. `password` is random, the same on
+    all nodes, and masked in results.
     """
 
     name: str
@@ -77,6 +78,7 @@ class Node(msgspec.Struct, frozen=True):
     folder: str
     listening: dict[int, str]
     addresses: dict[str, dict[int, str]]
+    password: str = ""
 
     @property
     def peers(self) -> list[str]:

@@ -1,0 +1,141 @@
+"""Keeps secrets out of results.
+
+A secret lives in an environment variable, which all processes of a run inherit. Experiments and the files made from
+them hold only the reference `${NAME}`. The process that needs the value calls `expand`. What comes back from a user's
+programs passes `mask`, which puts the reference in place of the value.
+"""
+
+import json
+import os
+import re
+from base64 import b64encode
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from html import escape
+from itertools import count
+from typing import Any
+from urllib.parse import quote, quote_plus
+
+from chaosctl.errors import REFUSED
+
+REFERENCE = re.compile(r"(?P<escaped>\$)?\$\{(?P<name>[A-Za-z_]\w*)\}")
+"""`${NAME}`. `$${NAME}` stands for that text itself."""
+
+NAMES = "CHAOSCTL_SECRETS"
+"""The variable that lists the variables with secrets."""
+
+MIN_SECRET_BYTES = 4
+"""A shorter value, such as `1`, occurs in every log by chance."""
+
+MIN_PREFIX_BYTES = 12
+"""Long texts are cut, so the start of a secret is masked too, from this length on."""
+
+OWN_WORDS = f"{REFUSED} append".encode()
+"""chaosctl looks for these in logs and in transactions, so a password such as "chaosctl" must not hide them."""
+
+MAX_LINE_BYTES = 1 << 20
+
+
+def register(name: str) -> None:
+    """Mask the value of a variable from now on, in this process and in those that it starts."""
+    os.environ[NAMES] = " ".join(dict.fromkeys([*os.environ.get(NAMES, "").split(), name]))
+
+
+def store(label: str, value: str) -> str:
+    """Put a secret into a variable of its own, and return the reference."""
+    stem = "CHAOSCTL_SECRET_" + re.sub(r"[^A-Z0-9]+", "_", label.upper()).strip("_")
+    names = (f"{stem}_{number}" if number > 1 else stem for number in count(1))
+    name = next(name for name in names if os.environ.setdefault(name, value) == value)
+    register(name)
+    return f"${{{name}}}"
+
+
+def references(value: Any) -> list[str]:
+    """Return the variables that the texts in a JSON value refer to."""
+    return [match["name"] for match in REFERENCE.finditer(json.dumps(value, default=str)) if not match["escaped"]]
+
+
+def expand(value: Any, quoted: Callable[[str], str] = str) -> Any:
+    """Return a JSON value with the secrets in place of their references."""
+
+    def replace(match: re.Match[str]) -> str:
+        return match[0][1:] if match["escaped"] else quoted(os.environ.get(match["name"], match[0]))
+
+    return _map_texts(value, lambda text: REFERENCE.sub(replace, text))
+
+
+def mask(value: Any) -> Any:
+    """Return a JSON value with references in place of the secrets in its texts."""
+    if NAMES not in os.environ:
+        return value
+    return _map_texts(value, lambda text: mask_bytes(text.encode(errors="replace")).decode(errors="replace"))
+
+
+def mask_bytes(data: bytes, *, keep_length: bool = False) -> bytes:
+    """Return data with references in place of secrets, or with asterisks if it must keep its length."""
+    secrets = tuple((name, os.environ.get(name, "")) for name in os.environ.get(NAMES, "").split())
+    forms = _forms(secrets)
+    spans = []
+    for form, name in forms.items():
+        start = -1
+        while (start := data.find(form[:MIN_PREFIX_BYTES], start + 1)) >= 0:
+            found = os.path.commonprefix([form, data[start : start + len(form)]])  # noqa: RUF071 - no paths.
+            spans.append((start, start + len(found), name))
+    masked, done = bytearray(), 0
+    for start, end, name in sorted(spans, key=lambda span: (span[0], -span[1])):
+        if end > done:  # Secrets can overlap.
+            masked += data[done:start]
+            masked += b"*" * (end - len(masked)) if keep_length else f"${{{name}}}".encode()
+            done = end
+    return bytes(masked) + data[done:]
+
+
+class LogMask:
+    """Masks a stream line by line, because a secret may arrive in two reads."""
+
+    def __init__(self) -> None:
+        self._unfinished = b""
+
+    def feed(self, data: bytes) -> bytes:
+        """Return what can be written now."""
+        if NAMES not in os.environ:
+            return data
+        lines, newline, self._unfinished = (self._unfinished + data).rpartition(b"\n")
+        return mask_bytes(lines + newline) + (self.flush() if len(self._unfinished) > MAX_LINE_BYTES else b"")
+
+    def flush(self) -> bytes:
+        """Return the unfinished line."""
+        rest, self._unfinished = self._unfinished, b""
+        return mask_bytes(rest)
+
+
+@lru_cache(maxsize=1)
+def _forms(secrets: tuple[tuple[str, str], ...]) -> dict[bytes, str]:
+    """Return each way in which a secret may be written, with its variable."""
+    forms = {form: name for name, value in secrets for line in value.splitlines() for form in _encodings(line.strip())}
+    return {form: name for form, name in forms.items() if len(form) >= MIN_SECRET_BYTES and form not in OWN_WORDS}
+
+
+def _encodings(text: str) -> Iterator[bytes]:
+    raw = os.fsencode(text)
+    in_json = json.dumps(text)[1:-1]
+    escaped = (
+        in_json,
+        in_json.replace("/", "\\/"),
+        repr(in_json)[1:-1],
+        repr(text)[1:-1],
+        repr(raw)[2:-1],
+        escape(text),
+    )
+    if len(raw) >= MIN_SECRET_BYTES:
+        yield from map(os.fsencode, (text, *escaped, quote(raw), quote(raw, safe=""), quote_plus(raw)))
+        for shift in range(3):  # Inside a longer text, as in Basic authentication, base64 depends on the position.
+            yield b64encode(bytes(shift) + raw)[(shift * 4 + 2) // 3 : (shift + len(raw)) * 4 // 3]
+
+
+def _map_texts(value: Any, change: Callable[[str], str]) -> Any:
+    if isinstance(value, dict):
+        return {_map_texts(key, change): _map_texts(item, change) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [_map_texts(item, change) for item in value]
+    return change(value) if isinstance(value, str) else value

@@ -1,0 +1,161 @@
+"""Results hold no secret, and opening them runs no code and follows no link."""
+
+import json
+import os
+import shutil
+import sys
+from base64 import b64encode
+from urllib.parse import quote_plus
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl import masking
+from chaosctl.cli.app import app
+from chaosctl.errors import BadInput
+from chaosctl.experiment.credentials import hide_secrets
+
+VALUE = 'made-up/4711 "{key}" and more'
+
+TALKATIVE = """
+import json, os, sys
+from http.server import BaseHTTPRequestHandler, HTTPServer
+values, answers = {}, []
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        status, text = 200, values.get(self.path, b"null")
+        print(self.headers, sys.argv, os.environ["DB_PASSWORD"], file=sys.stderr)
+        answers.append(self.path)
+        if (self.headers["X-Mine"], self.headers["Authorization"]) != (os.environ["MINE"], "Bearer made-up-1"):
+            status = 401
+        elif len(answers) > 10 and len(answers) % 3 == 0:
+            status, text = 500, json.dumps([self.headers["X-Mine"], self.headers["Authorization"]]).encode()
+        elif body:
+            values[self.path] = body
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(text)
+    do_PUT = do_GET
+HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+
+EXPERIMENT = """
+name = "secrets"
+duration = "1s"
+workload = { rate = 100, timeout = "10s" }
+faults = [{ kind = "command", start = ["ls", "${MINE}"], at = "100ms", duration = "100ms" }]
+[system]
+nodes = 1
+[system.service]
+start = ["PYTHON", "service.py", "{port:80}", "--token", "made-up-2"]
+ready = "http://{listen:80}/"
+environment = { DB_PASSWORD = "made-up-3" }
+headers = { X-Mine = "${MINE}", Authorization = "Bearer made-up-1" }
+operations = { read = { get = "/{key}" }, write = { put = "/{key}", body = "{value}" } }
+""".replace("PYTHON", sys.executable)
+
+
+@pytest.fixture(autouse=True)
+def _own_folder_and_environment(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    before = set(os.environ)
+    yield
+    for name in set(os.environ) - before:
+        del os.environ[name]
+
+
+def chaosctl(*words):
+    """Return what a command prints, or its complaint."""
+    result = CliRunner().invoke(app, list(words))
+    assert isinstance(result.exception, BadInput | SystemExit | None), result.exception
+    return f"{result.output}{result.exception}"
+
+
+@pytest.mark.processes
+def test_a_service_gets_its_secrets_and_no_result_has_them_though_it_repeats_them(tmp_path):
+    (tmp_path / "service.py").write_text(TALKATIVE)
+    (tmp_path / "secrets.toml").write_text(EXPERIMENT)
+    assert "secrets.toml:5: the environment variable MINE is not set" in chaosctl("run", "secrets.toml")
+    os.environ["MINE"] = VALUE
+    assert "made-up" not in chaosctl("run", "secrets.toml") + chaosctl("report", "--html", "--junit")
+    files = {path.name: path.read_text() for path in (tmp_path / "results").rglob("*") if path.is_file()}
+    assert [name for name, text in files.items() if "made-up" in text] == []
+    assert '"type":"ok"' in files["history.jsonl"]
+    assert all("${MINE}" in files[name] for name in ("stderr.log", "events.jsonl", "experiment.toml", "report.html"))
+
+
+@pytest.mark.parametrize(
+    "service",
+    [
+        {"headers": {"X-Api-Key": "made-up", "Cookie": "id=made-up", "Authorization": "Bearer {token}"}},
+        {"start": ["db", "--password=a made-up", "--requirepass", "made-up", "Authorization: Basic made-up"]},
+        {"environment": {"URL": "postgresql://me:made-up@{self:1}/db", "DSN": "user=me password=made-up"}},
+        {"login": {"post": "/in?access_token=made-up&key={key}", "body": '{"password": "made-up"}'}},
+    ],
+)
+def test_a_password_that_is_written_out_leaves_the_experiment_and_comes_back_unchanged(service):
+    hidden = dict(service)
+    hide_secrets({"system": {"service": hidden}})
+    assert "made-up" not in str(hidden)
+    assert masking.expand(hidden) == service
+
+
+def test_a_log_is_masked_however_the_secret_is_encoded_and_split():
+    reference = masking.store("token", VALUE)
+    in_base64 = [b64encode(f"{user}:{VALUE}".encode()).decode() for user in ("a", "ab", "abc")]
+    for form in (VALUE, VALUE[:15], json.dumps(VALUE), quote_plus(VALUE), *in_base64):
+        log = masking.LogMask()
+        written = (b"".join(log.feed(bytes([byte])) for byte in form.encode()) + log.flush()).decode()
+        assert len(written.replace(reference, "")) <= 9, written
+
+
+@pytest.fixture(scope="module")
+def simulated(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("simulated")
+    (folder / "a.toml").write_text('name = "a"\nduration = "100ms"\nsystem = { pattern = "single", nodes = 1 }')
+    chaosctl("run", "--simulate", "-q", str(folder / "a.toml"), "--results", str(folder / "results"))
+    return folder
+
+
+@pytest.fixture
+def run(simulated, tmp_path):
+    """The folder of a short simulation."""
+    shutil.copytree(simulated, tmp_path, symlinks=True, dirs_exist_ok=True)
+    return (tmp_path / "results/a/latest").resolve(strict=True)
+
+
+@pytest.mark.parametrize(
+    "system",
+    [
+        'system.service.kind = "mine.py"',
+        'system.pattern = "single"\nswarm = { "system.service.kind" = ["mine.py"] }',
+        'system.command = ["touch", "MARK"]\nworkload.kind = "echo"',
+    ],
+)
+def test_no_command_runs_code_that_a_run_folder_names(run, tmp_path, system):
+    mark = tmp_path / "ran"
+    (run / "mine.py").write_text(f"open({str(mark)!r}, 'w')")
+    (run / "experiment.toml").write_text(
+        f'name = "a"\nduration = "1s"\nfaults = []\n{system.replace("MARK", str(mark))}'
+    )
+    for command in ("check", "report", "replay", "shrink"):
+        chaosctl(command, str(run))
+        assert not mark.exists(), command
+
+
+@pytest.mark.parametrize("name", ["history.jsonl", "run.json", "experiment.toml", ".", ".."])
+def test_no_command_reads_through_a_link(run, tmp_path, name):
+    moved = (run / name).resolve()
+    moved.symlink_to(moved.rename(tmp_path / "outside"))
+    for command in ("check", "report", "replay", "shrink"):
+        assert "is a link" in chaosctl(command, "results/a/latest"), command
+
+
+def test_no_command_writes_through_a_link(run, tmp_path):
+    for name in ("report.html", ".report.html.half", "junit.xml", ".verdict.json.half", "../sweep"):
+        (run / name).symlink_to(tmp_path / "outside")
+    assert "report.html" in chaosctl("report", "--html", "--junit")
+    chaosctl("check", "--write")
+    assert "is a link" in chaosctl("sweep", "a.toml")
+    assert not (tmp_path / "outside").exists()
