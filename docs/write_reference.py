@@ -72,7 +72,7 @@ def reference() -> str:
     for name, distribution in model.DISTRIBUTIONS.items():
         keys = ", ".join(f"`{key}`" for key in distribution.model_fields if key != "distribution")
         lines.append(f"- `{name}` ({keys}): {_prose(distribution)[0]}")
-    lines += ["", "## Faults", "", *_prose(LinkFault), "", *_own_keys(LinkFault, model.FaultTable), ""]
+    lines += ["", _services(), "## Faults", "", *_prose(LinkFault), "", *_own_keys(LinkFault, model.FaultTable), ""]
     for name in catalogue().faults:
         kind = load_fault(name)
         parent = LinkFault if issubclass(kind, LinkFault) else model.FaultTable
@@ -116,6 +116,13 @@ def _cell(value: Any) -> str:
     if isinstance(value, list):
         return ", ".join(value)
     return value if isinstance(value, str) else f"`{toml_text(value)}`"
+
+
+def _services() -> str:
+    """Return the hand-written sections on HTTP APIs and system descriptions, with the example as it is now."""
+    docs = Path(__file__).parent
+    example = (docs.parent / "examples/redis/replicated.py").read_text("utf-8")
+    return (docs / "reference-services.md.in").read_text("utf-8").replace("EXAMPLE\n", example)
 
 
 def _prose(thing: Any) -> list[str]:

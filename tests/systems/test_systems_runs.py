@@ -209,11 +209,6 @@ def test_setup_forms_a_cluster_whose_replicas_go_stale(run_example):
     assert {event.node for event in finished.recording.events if event.event == "became_leader"} == {"n1"}
 
 
-def test_the_documented_description_is_the_example():
-    page = (EXAMPLES.parent / "docs/system-descriptions.md").read_text()
-    assert (EXAMPLES / "redis/replicated.py").read_text() in page
-
-
 @pytest.mark.conformance
 @pytest.mark.parametrize("name", ["drops", "drains"])
 def test_a_rolling_restart_drops_requests_unless_the_service_finishes_them(run_example, name):
