@@ -19,6 +19,7 @@ from chaosctl.history.records import Event, Unserved
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 
 MAX_SHOWN = 6
+MAX_TIMEOUT_SHARE = 0.1
 MAX_ERROR_CHARS = 200
 
 
@@ -99,13 +100,24 @@ def _judge_outage(recording: Recording, event: Event) -> CheckResult:
         what += f" after {recording.faults[-1].name}"
     why = f"{what}, although chaosctl waited {(event.time - since_ns) / 1e9:.1f} s with no fault active."
     shown = [Evidence(f"{one.kind} through {one.node}: {one.error[:MAX_ERROR_CHARS]}") for one in unserved[:MAX_SHOWN]]
-    if advice := _short_timeout(recording):
+    if advice := _short_timeout(recording) or _overload(recording):
         return untested(f"{why} {advice}", *shown)
     why += f' If it needs longer, set recovery_timeout = "{max(1, round(4 * timeout_ns / 1e9))}s".'
     if not first.is_required:
         return untested(why, *shown)
     # The timeout is generous, so a busy machine may take half of it. A node that is still down is itself the finding.
     return overdue(why, *shown, since_ns=since_ns, waits_for=(), needs_ns=timeout_ns // 2, until_ns=event.time)
+
+
+def _overload(recording: Recording) -> str:
+    """Return advice if a service could not keep up with its clients even before the first fault."""
+    if not (recording.declared.is_service and recording.faults):
+        return ""
+    calls = [call for call in calls_of(recording) if 0 < call.ended_ns < recording.faults[0].time]
+    timeouts = sum(call.error == "net-timeout" for call in calls)
+    if timeouts <= MAX_TIMEOUT_SHARE * len(calls):
+        return ""
+    return f"Before any fault, {timeouts} of {len(calls)} operations timed out. Reduce workload.rate."
 
 
 def _short_timeout(recording: Recording) -> str:

@@ -112,7 +112,8 @@ def _insert(folder: Path) -> None:
 
 
 def _mount(folder: Path) -> None:
-    _run("mount", "-t", "ext4", "-o", "loop,noinit_itable", str(folder.with_name(DISK)), str(folder))
+    # Without barriers a sync does not wait for the real disk. It need not: that one keeps its power.
+    _run("mount", "-t", "ext4", "-o", "loop,noinit_itable,barrier=0", str(folder.with_name(DISK)), str(folder))
 
 
 def _run(*command: str) -> None:

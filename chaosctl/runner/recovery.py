@@ -104,7 +104,7 @@ class Health:
         if row.type == "ok" and row.f not in self._workload.exhaustible:
             self._refusals[kind] = 0
         elif row.refused and kind in self._refusals:
-            self._refusals[kind] += 1
+            self._refusals[kind] += not self.is_probing  # Probes conflict with each other: one success is enough.
             self._last_refusal[kind] = row
 
     def unproven(self) -> list[Route]:
