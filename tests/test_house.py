@@ -148,7 +148,7 @@ def test_a_broad_except_stands_in_six_places_only() -> None:
         if isinstance(node, ast.ExceptHandler)
         and (node.type is None or (isinstance(node.type, ast.Name) and node.type.id in {"Exception", "BaseException"}))
     ]
-    assert set(broad) <= {"chaosctl", "verdict", "runner", "runtimes", "systems"}  # systems: classes of users.
+    assert set(broad) <= {"chaosctl", "verdict", "runner", "runtimes", "systems", "adapter"}  # Users' classes.
     assert len(broad) <= 6
 
 
