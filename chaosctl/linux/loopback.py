@@ -11,15 +11,17 @@ import socket
 import struct
 import subprocess
 import sys
-import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 from chaosctl.linux.namespaces import leave_network
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.linux.loopback import main; main()"
 """It imports what the runner would: `-m` would look in the user's folder first."""
+
+BATCH = 32
+"""Sockets come so many at once, because the runner waits for them."""
 
 REQUEST = struct.Struct("iii")
 """Family, type and protocol of a socket."""
@@ -33,7 +35,7 @@ class Loopback:
 
     def __init__(self, pid: int | None = None, channel: socket.socket | None = None) -> None:
         self._process, self._channel = Path("/proc", str(pid or "self")), channel
-        self._lock = threading.Lock()
+        self._spare: dict[bytes, list[int]] = {}
         self.namespaces = [f"/proc/{pid}/ns/user", f"/proc/{pid}/ns/net"] if pid else []
 
     def new_socket(
@@ -42,12 +44,20 @@ class Loopback:
         """Return a socket in this network. Blocks briefly; raises OSError."""
         if self._channel is None:
             return socket.socket(family, kind, protocol)
-        with self._lock:
-            self._channel.send(REQUEST.pack(family, kind, protocol))
-            descriptors = socket.recv_fds(self._channel, 1, 1)[1]
-        if not descriptors:
+        request = REQUEST.pack(family, kind, protocol)
+        spare = self._spare.setdefault(request, [])
+        if not spare:
+            self._channel.send(request)
+            spare += socket.recv_fds(self._channel, 1, BATCH)[1]
+        if not spare:
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
-        return socket.socket(family, kind, protocol, descriptors[0])
+        return socket.socket(family, kind, protocol, spare.pop())
+
+    def close(self) -> None:
+        """Close the sockets that were never used."""
+        for spare in self._spare.values():
+            while spare:
+                os.close(spare.pop())
 
     def tcp_table(self) -> bytes:
         """Return all TCP sockets in this network, in the format of /proc/net/tcp."""
@@ -61,10 +71,10 @@ def private_loopback() -> Iterator[Loopback]:
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with theirs:  # In a session of its own, because a terminal's Ctrl-C is for the runner.
         process = subprocess.Popen(
-            [sys.executable, "-P", "-c", PROGRAM, *sys.path], stdin=theirs, start_new_session=True
+            [sys.executable, "-P", "-c", PROGRAM, *sys.path], stdin=theirs.fileno(), start_new_session=True
         )
-    with process, ours:
-        yield Loopback(process.pid, ours) if ours.recv(1) else Loopback()
+    with process, ours, closing(Loopback(process.pid, ours) if ours.recv(1) else Loopback()) as loopback:
+        yield loopback
 
 
 def main() -> None:
@@ -73,5 +83,6 @@ def main() -> None:
         leave_network()
         runner.send(b".")
         while request := runner.recv(REQUEST.size):
-            with socket.socket(*REQUEST.unpack(request)) as made:
-                socket.send_fds(runner, [b"."], [made.fileno()])
+            with ExitStack() as sent:
+                made = [sent.enter_context(socket.socket(*REQUEST.unpack(request))) for _ in range(BATCH)]
+                socket.send_fds(runner, [b"."], [one.fileno() for one in made])

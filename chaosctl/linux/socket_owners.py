@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
 from chaosctl.linux.loopback import Loopback
-from chaosctl.linux.process_tree import parent_of
+from chaosctl.linux.process_tree import descendants, parent_of
 
 Address = tuple[str, int]
 
@@ -24,18 +24,24 @@ class Owners:
     """Finds nodes by connections. `roots` returns the process that each node started with: node to process id."""
 
     def __init__(self, roots: Callable[[], Mapping[str, int]], loopback: Loopback) -> None:
-        self._roots, self._loopback = roots, loopback
+        self._roots = roots
+        self._kernel = loopback.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)
         self._last: list[int] = []
+
+    def close(self) -> None:
+        """Release the socket to the kernel."""
+        self._kernel.close()
 
     def node_of(self, client: Address, server: Address) -> str | None:
         """Return the node whose process has the client's end of a connection; None for a program that is no node.
 
         Raises LookupError where the client has closed it already: nobody can tell then. Blocks for milliseconds.
         """
-        with self._loopback.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
-            node = self.node_with(_inode(kernel, client, server))
-            if node is None:
-                _inode(kernel, client, server)  # Raises where the client has closed it while we looked.
+        node = self.node_with(_inode(self._kernel, client, server))
+        # Again, because the client may have closed it, or passed it to a new process, while we looked.
+        node = node or self.node_with(_inode(self._kernel, client, server))
+        if node is None:
+            _inode(self._kernel, client, server)
         return node
 
     def node_with(self, inode: int) -> str | None:
@@ -48,9 +54,10 @@ class Owners:
         return None
 
     def _candidates(self) -> Iterator[int]:
-        """Yield processes, those first that connected lately."""
+        """Yield the processes of nodes, those first that connected lately."""
         yield from tuple(self._last)
-        yield from (int(entry) for entry in os.listdir("/proc") if entry.isdigit())
+        for root in tuple(self._roots().values()):
+            yield from (root, *descendants(root))
 
     def _node_above(self, pid: int) -> str | None:
         nodes = {root: node for node, root in self._roots().items()}

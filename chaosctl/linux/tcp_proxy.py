@@ -109,6 +109,7 @@ class TcpProxy:
         if not self._ports:
             return
         owners, links = Owners(roots, self._loopback), _Links(network, clock, report)
+        self._resources.callback(owners.close)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._watch_for_bypass, owners, report)
             for port in self._ports:
@@ -117,9 +118,9 @@ class TcpProxy:
 
     async def _serve(self, port: "ProxyPort", owners: Owners, links: "_Links", stream: trio.SocketStream) -> None:
         """Forward one connection until both sides have closed it, or it is reset."""
-        client = _Endpoint(stream, await self._nodes_behind(stream, port, owners, links))
+        client = _Endpoint(stream, self._nodes_behind(stream, port, owners, links))
         try:
-            upstream = await trio.to_thread.run_sync(self._loopback.new_socket)
+            upstream = self._loopback.new_socket()
         except OSError as error:
             links.report(port.node, f"chaosctl could not forward a connection to {port.node}: {error.strerror}.")
             return
@@ -140,13 +141,11 @@ class TcpProxy:
                 client.reset()
                 server.reset()
 
-    async def _nodes_behind(
-        self, client: trio.SocketStream, port: "ProxyPort", owners: Owners, links: "_Links"
-    ) -> list[str]:
+    def _nodes_behind(self, client: trio.SocketStream, port: "ProxyPort", owners: Owners, links: "_Links") -> list[str]:
         """Return the node that has connected, or all that may have."""
         try:
             ends = client.socket.getpeername(), client.socket.getsockname()
-            node = await trio.to_thread.run_sync(owners.node_of, *ends)
+            node = owners.node_of(*ends)  # Not in a thread: on a busy machine, clients would time out meanwhile.
         except (LookupError, OSError):  # It is closed or reset already.
             return [other for other in self.namespaces if other != port.node] or [port.node]
         if node is None:
@@ -158,9 +157,11 @@ class TcpProxy:
         """Report connections between two nodes that go to the address where the program itself listens."""
         nodes = {f"{port.upstream:04X}".encode(): port.node for port in self._ports}
         row = re.compile(rb":(%b) 01 \S+ \S+ \S+ +\d+ +\d+ (\d+) " % b"|".join(nodes))
+        seen: set[tuple[bytes, bytes]] = set()
         while True:
             await trio.sleep(BYPASS_POLL_S)
-            for port, inode in row.findall(await trio.to_thread.run_sync(self._loopback.tcp_table)):
+            before, seen = seen, set(row.findall(await trio.to_thread.run_sync(self._loopback.tcp_table)))
+            for port, inode in seen - before:
                 source = await trio.to_thread.run_sync(owners.node_with, int(inode))
                 if source not in (None, nodes[port]):
                     advice = "Let nodes tell others the address of {self}, not of {listen}."
