@@ -177,6 +177,9 @@ def try_node(
         str | None,
         _option("SECONDS", "Pause before final reads. Default: broadcast/g-set/counters 10, kafka/bank 1, others 0"),
     ] = None,
+    recovery_timeout: Annotated[
+        str | None, _option("SECONDS", "Longest wait for nodes to serve again. Default: 30 or more")
+    ] = None,
     seed: Annotated[int | None, _option("NUMBER", "Seed of all random choices. Default: random", min=0)] = None,
     test_count: Annotated[
         int, _option("NUMBER", "Repeat the test this many times. Stop at the first failure.", min=1)
@@ -218,6 +221,7 @@ def try_node(
             clients=_clients(concurrency, len(names)),
             availability=availability,
             settle=seconds("--settle", settle, "s") if settle else None,
+            recovery_timeout=seconds("--recovery-timeout", recovery_timeout, "s") if recovery_timeout else None,
             models=[word.strip() for word in consistency_models.split(",")],
             workload_options={key: value for key, value in of_workload.items() if value is not None},
             without=_words(without),

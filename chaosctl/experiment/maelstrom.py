@@ -86,6 +86,7 @@ class Options:
     clients: int
     availability: str | None
     settle: float | None
+    recovery_timeout: float | None
     models: list[str]
     workload_options: Tables
     without: list[str]
@@ -101,6 +102,8 @@ def experiment_text(options: Options) -> str:
     run["grace"] = duration_text(0 if options.workload in FINALLY_READ else _timeout(options) + 1)
     if options.settle is not None:
         run["settle"] = duration_text(options.settle)
+    if options.recovery_timeout is not None:
+        run["recovery_timeout"] = duration_text(options.recovery_timeout)
     parts: list[tuple[str, Tables]] = [
         ("", run),
         ("[system]", {"command": options.command, "nodes": options.nodes}),
