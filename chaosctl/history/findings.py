@@ -137,6 +137,7 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     min: float | None = None
     max: float | None = None
     value: float | None = None
+    is_lower_bound: bool = False
     samples: int = 0
     why: str = ""
     is_suspected: bool = False

@@ -195,7 +195,7 @@ def _highlight(run: StoredRun, name: str, limit: ThresholdResult | None) -> High
         value = value_of(run, name)
         number, is_open = (None, False) if value is None else (value.value, bool(value.extra.get("at_least")))
     else:
-        number, is_open = limit.value, False
+        number, is_open = limit.value, limit.is_lower_bound
     if number is None:
         return None
     notes = [f"threshold{_slice(limit)}: {bounds(limit.min, limit.max, unit)}"] if limit else []
@@ -204,7 +204,7 @@ def _highlight(run: StoredRun, name: str, limit: ThresholdResult | None) -> High
         notes.append("of 1 operation" if is_one else _by_phase(run) or _start(run))
     if run.verdict is not None and run.verdict.disturbance and depends_on_time(name):
         notes = [f"disturbed{',' if any(notes) else ''}", *notes]
-    return Highlight(plain(name), ("more than " if is_open else "") + brief(number, unit), plain(" ".join(notes)))
+    return Highlight(plain(name), (">= " if is_open else "") + brief(number, unit), plain(" ".join(notes)))
 
 
 def _not_sent(run: StoredRun) -> Highlight | None:

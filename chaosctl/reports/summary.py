@@ -169,7 +169,7 @@ def _threshold_text(run: StoredRun, one: ThresholdResult) -> str:
     if one.value is None:
         return plain(f"not measured, {asked}" + (f": {one.why}" if one.why else ""))
     samples = "1 sample" if one.samples == 1 else f"{one.samples} samples"
-    return f"{amount(one.value, unit)}, {asked} ({samples})"
+    return f"{'>= ' * one.is_lower_bound}{amount(one.value, unit)}, {asked} ({samples})"
 
 
 def _unit(run: StoredRun, one: ThresholdResult) -> str:

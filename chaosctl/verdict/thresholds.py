@@ -71,9 +71,10 @@ def _judge(threshold: Threshold, metrics: Mapping[str, Any]) -> ThresholdResult:
         result.why = _nothing_of(threshold)
     else:
         unit = metrics[threshold.metric].get("unit", "")
-        result.valid, result.why = _within(threshold, result.value, unit)
-        is_bound = found[0].get("extra", {}).get("at_least", False)
-        if is_bound and not _proves_something(threshold, result.value):
+        result.is_lower_bound = bool(found[0].get("extra", {}).get("at_least"))
+        result.valid, why = _within(threshold, result.value, unit)
+        result.why = f">= {why}" if result.is_lower_bound else why
+        if result.is_lower_bound and not _proves_something(threshold, result.value):
             result.valid = Verdict.UNKNOWN.value
             result.why = f"At least {result.value:g} {unit}: the run shows only a lower bound."
     return result
