@@ -62,6 +62,8 @@ class Declared(msgspec.Struct, frozen=True):
     short_timeouts: tuple[str, ...] = ()
     timeout_advice: str = ""
     """Which timeouts of the file are too short for its network, with values that work; empty if none is."""
+    is_lossy: bool = False
+    """Whether the network loses messages even when no fault is active."""
     is_service: bool = False
     """Whether the nodes are servers, whose messages to each other are not in the log."""
     is_stepwise: bool = False

@@ -252,6 +252,7 @@ class Plan:
             load_end_ns=load_end_ns,
             end_ns=end_ns,
             tolerates_exits=system.on_exit == "restart",
+            is_lossy=bool(self.experiment.network.loss) or any(link.loss for link in self.experiment.network.links),
             is_service=self.experiment.system.service is not None,
             is_stepwise=self.experiment.stepwise,
             promises=self.experiment.expect.promises,

@@ -148,7 +148,8 @@ def _unsteady(recording: Recording) -> Iterator[str]:
 
     Until the first operation succeeds the system is starting: that time does not count. A fault that is there from the
     start leaves no time before it, nor may one that is aimed at an early point. Where the system had not begun to serve
-    by then, it must have done so at some time of the run.
+    by then, it must have done so at some time of the run. On a lossy network, operations fail at any time: there it is
+    enough that the system had begun to serve.
     """
     first = min((row for row in recording.faults if row.phase == "applied"), key=lambda row: row.time, default=None)
     if first is None:
@@ -160,7 +161,8 @@ def _unsteady(recording: Recording) -> Iterator[str]:
     ended = [call for call in finished if call.ended_ns >= window[0] and call.error not in OWN_RULES]
     failed = [call for call in ended if call.outcome != "ok"]
     is_aimed = any(row.phase == "armed" and row.occurrence == first.occurrence for row in recording.faults)
-    if (first.time <= FROM_THE_START_NS or is_aimed) and len(failed) == len(ended):
+    is_early = (first.time <= FROM_THE_START_NS or is_aimed) and len(failed) == len(ended)
+    if is_early or (recording.declared.is_lossy and served < first.time):
         yield from _never_worked(recording)
         return
     before = f"in the 500 ms before the first fault {at(first.time)}"
