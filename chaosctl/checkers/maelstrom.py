@@ -1,16 +1,15 @@
-"""Echo: what comes back is what was sent."""
+"""Checks for Maelstrom's simple workloads: echo, unique IDs, grow-only sets (also broadcast) and counters."""
 
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any, ClassVar
 
-from chaosctl.checkers.check import at, count_text, operation_evidence, value_text
+from chaosctl.checkers.check import at, count_text, missing_from_read, operation_evidence, value_text
 from chaosctl.checkers.objects import who
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.downtimes import down_at
 from chaosctl.history.events import key_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.advice import no_answer, too_few
+from chaosctl.verdict.advice import no_answer, too_few, unsettled
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 
 MOST_SHOWN = 5
@@ -134,11 +133,11 @@ class SetFull:
         counts = {"elements": len(known), "lost": acknowledged} | _staleness(known, reads)
         if acknowledged < len(lost):
             counts["unacknowledged"] = len(lost) - acknowledged
-        if unread and (not lost or unread & down_at(recording, recording.declared.end_ns)):
-            return untested(_why_unread(unread), **counts)
+        if unread and not lost:
+            return no_answer(recording, _why_unread(unread), **counts)
         if not lost:
             everywhere = passed(f"Every final read has all elements: {len(known)} compared with each.", **counts)
-            return _perhaps_late(late, counts) if late else everywhere
+            return _perhaps_late(recording, late, counts) if late else everywhere
         element = min(lost, key=lambda each: (by_element[each].outcome != "ok", known[each]))
         lacking = [read for read in finals if element not in _elements(read.result)]
         why, evidence = _told_lost(recording, by_element[element], reads, lacking)
@@ -147,14 +146,15 @@ class SetFull:
         if acknowledged < len(lost):
             some = count_text(acknowledged, f"acknowledged {noun}") if acknowledged else f"No acknowledged {noun}"
             missing = f"{some} {'are' if acknowledged > 1 else 'is'} missing"
-        return violated(f"{missing} from final reads. {why}", *evidence, **counts)
+        finding = violated(f"{missing} from final reads. {why}", *evidence, **counts)
+        return missing_from_read(recording, lacking[-1], known[element], finding)
 
 
-def _perhaps_late(late: dict[Any, Call], counts: dict[str, int]) -> CheckResult:
+def _perhaps_late(recording: Recording, late: dict[Any, Call], counts: dict[str, int]) -> CheckResult:
     """Return that an add without an answer may have come after a final read that lacks its element."""
     element, read = next(iter(late.items()))
     why = f"The final read of {_reader(read)} lacks {_text(element)}, whose add was not acknowledged."
-    return untested(f"{why} It may have been added after this read. Try a longer `settle`.", **counts)
+    return unsettled(recording, f"{why} It may have been added after this read.", **counts)
 
 
 def _told_lost(recording: Recording, add: Call, reads: list[Call], lacking: list[Call]) -> tuple[str, list[Evidence]]:
@@ -219,8 +219,6 @@ class CounterSums:
         unread = _unread(recording, finals)
         if not finals and not unread:
             return untested(NO_FINAL_READ)
-        if unread & down_at(recording, recording.declared.end_ns):
-            return untested(_why_unread(unread))
         sure = [call.invoked.value for call in adds if call.outcome == "ok" and call.last.node not in unread]
         unsure = [call.invoked.value for call in adds if call.outcome != "ok" or call.last.node in unread]
         made = first + sum(sure)
@@ -234,9 +232,11 @@ class CounterSums:
             if read.result not in reachable:
                 more = f", or {len(reachable) - 1} other sums with indeterminate adds" if len(reachable) > 1 else ""
                 why = f"{_reader(read)} returned {read.result}, but the acknowledged adds sum up to {made}{more}."
-                return violated(why, operation_evidence(read.last, f"{_reader(read)} answered {read.result}"), **counts)
+                shown = operation_evidence(read.last, f"{_reader(read)} answered {read.result}")
+                added_ns = max(call.last.time for call in adds if call.outcome == "ok")
+                return missing_from_read(recording, read, added_ns, violated(why, shown, **counts))
         return (
-            untested(_why_unread(unread))
+            no_answer(recording, _why_unread(unread))
             if unread
             else passed(f"Every read is a sum of adds: {len(reads)} compared.", **counts)
         )
@@ -267,7 +267,7 @@ def _first_wrong_read(adds: list[Call], reads: list[Call], first: list[Any]) -> 
     return None
 
 
-NO_FINAL_READ = "Nothing was compared: no read began after the last add."
+NO_FINAL_READ = "Nothing was compared: no read began after the last add. End the history with a read."
 
 
 def _final_reads(recording: Recording, adds: list[Call], reads: list[Call]) -> list[Call]:
