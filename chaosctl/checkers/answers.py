@@ -16,7 +16,8 @@ from chaosctl.history.events import events_of, runner_events
 from chaosctl.history.phases import occurrences
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
-from chaosctl.verdict.result import CheckResult, Evidence, overdue, passed, untested, violated
+from chaosctl.verdict.advice import too_few
+from chaosctl.verdict.result import CheckResult, Evidence, overdue, passed, violated
 
 MIN_IGNORED = 3
 """Fewer requests without an answer are taken for bad luck."""
@@ -67,7 +68,7 @@ class Answers:
         if ignored := _ignored(recording, requests, end_ns):
             return _judge_ignored(recording, ignored)
         if not requests:
-            return untested("Nothing was compared: no node read a request.")
+            return too_few(recording, "Nothing was compared: no node read a request.")
         return passed("Every node answered.", requests=len(requests))
 
 

@@ -123,7 +123,7 @@ class AckTruth:
             if moved is not None:
                 done[moved].append(transaction)
             elif transaction.all("committed"):
-                return untested(f"{transaction.gid} was committed, but no node reported its effects.")
+                return not_applicable(recording, f"{transaction.gid} was committed, but no node reported its effects.")
         moves = (*calls, *(other for other in done if other not in calls))
         if finding := most_severe(_compare(recording, moved, calls[moved], done[moved]) for moved in moves):
             return finding
@@ -428,7 +428,7 @@ class LocalConservation:
                 if not cut.is_explained():
                     return cut.judgement()
         if not judged:
-            return untested("No audit could be compared: the commits before it are not fully known.")
+            return too_few(recording, "No audit could be compared: the commits before it are not fully known.")
         return passed("Every audit fits the transactions that its node had committed.", audits=judged)
 
 

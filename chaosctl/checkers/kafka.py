@@ -13,7 +13,8 @@ from chaosctl.checkers.check import operation_evidence, value_text
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.events import key_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.result import CheckResult, passed, untested, violated
+from chaosctl.verdict.advice import unsettled
+from chaosctl.verdict.result import CheckResult, passed, violated
 
 MOST_SHOWN = 10
 """Of the offsets that a poll returned, so many are named."""
@@ -45,7 +46,7 @@ class Kafka:
             for why, calls in search():
                 return violated(why, *(operation_evidence(call.last, _text(call)) for call in calls), **counts)
         if why := logs.unread(recording):
-            return untested(why, **counts)
+            return unsettled(recording, why, **counts)
         return passed("Every message kept its offset, and every node returned it.", **counts)
 
 

@@ -325,7 +325,8 @@ def judge_objects(
     if undecided:
         left = ", ".join(value_text(key) for key in list(undecided)[:MOST_NAMED])
         return untested(
-            f"The search for a valid order was too large ({budgets[-1]} configurations or out of memory): {left}."
+            f"The search for a valid order was too large ({budgets[-1]} configurations or out of memory): {left}. "
+            "Use fewer clients or more keys."
         )
     if not compared:
         return untested(why_nothing_compared(model), operations=count)

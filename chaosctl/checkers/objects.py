@@ -356,9 +356,9 @@ def count_compared(
 def why_nothing_compared(model: Model) -> str:
     """Return why answers prove nothing where none of them could have been wrong."""
     if isinstance(model, Mutex):
-        return "Nothing was compared: no client requested the lock while another one held it."
+        return "Nothing was compared: no client requested the lock while another one held it. Use more clients."
     asked = " or ".join(sorted(model.answers | ({"cas"} & model.operations)))
-    return f"Nothing was compared: no {asked} succeeded after an acknowledged or refused update."
+    return f"Nothing was compared: no {asked} succeeded after an acknowledged or refused update. Send more operations."
 
 
 def who(call: Call) -> str:

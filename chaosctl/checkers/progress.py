@@ -16,6 +16,7 @@ from chaosctl.history.calls import calls_of
 from chaosctl.history.events import runner_events
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, Unserved
+from chaosctl.verdict.advice import advice_on_failures
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 
 MAX_SHOWN = 6
@@ -46,7 +47,7 @@ class Progress:
         if any(call.error == "net-timeout" for call in calls) and (ignored := ignored_requests(recording)):
             return silence(recording, ignored, f"{count_text(len(ignored), 'request')}, although it was running")
         if not any(call.is_answered for call in calls):
-            return untested("No node served any operation.")
+            return untested(f"No node served any operation. {advice_on_failures(recording)}".strip())
         waited_ns = sum(event.fields["waited_ns"] for event in runner_events(recording, "recovered_late"))
         waited = f" chaosctl waited {waited_ns / 1e9:.1f} s for that." if waited_ns else ""
         return passed(f"The system served at the end.{waited}")

@@ -112,7 +112,8 @@ class TotalQueue:
             )
         elif missing:
             found = untested(
-                f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty."
+                f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty. "
+                "Dequeue until it is empty."
             )
         else:
             more = f" {len(twice)} came more than once, {len(late)} out of order." if twice or late else ""

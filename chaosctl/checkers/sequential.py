@@ -151,7 +151,8 @@ def _judge(objects: Objects, models: dict[Any, Model], compared: int) -> CheckRe
     count = sum(map(len, search.lanes))
     if is_sequential is None:
         return untested(
-            f"The search for a valid order was too large (more than {BUDGET} configurations).", operations=count
+            f"The search for a valid order was too large (more than {BUDGET} configurations). Use fewer clients.",
+            operations=count,
         )
     if is_sequential:
         why = f"One order that keeps the order of each process explains {count_text(compared, 'answer')}."

@@ -23,7 +23,7 @@ from chaosctl.history.transactions import option
 from chaosctl.verdict.advice import no_answer, not_applicable, too_few
 from chaosctl.verdict.liveness import suspected
 from chaosctl.verdict.machine import busy_machine, lost_ns
-from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, violated
 
 SLACK = 1.1
 """Soft state may be told for so many times its `expiry`: clocks may drift by a tenth (the pattern's model)."""
@@ -190,10 +190,10 @@ class NeverOversold:
     def judge(self, recording: Recording) -> CheckResult:
         """Return the verdict on the recording."""
         units, audit = option(recording, "units"), Audit(recording)
-        if units is None or not audit.sold:
-            return untested(
-                "No item was sold." if units is not None else "The number of units in stock is not declared."
-            )
+        if units is None:
+            return not_applicable(audit.recording, "The number of units in stock is not declared.")
+        if not audit.sold:
+            return too_few(audit.recording, "No item was sold.")
         for item, count in Counter(item for _number, item, _call in audit.sold).items():
             if count > units:
                 sellers = Counter(call.last.node for _number, sold, call in audit.sold if sold == item)

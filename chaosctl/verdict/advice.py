@@ -2,6 +2,7 @@
 
 import math
 
+from chaosctl.history.calls import calls_of
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.result import CheckResult, untested
 
@@ -29,6 +30,16 @@ def unsettled(recording: Recording, why: str, **counts: int) -> CheckResult:
 def not_applicable(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that the check does not fit this system or workload."""
     return _advised(recording, why, "Remove this check from expect.checks.", counts)
+
+
+def advice_on_failures(recording: Recording) -> str:
+    """Return what to change if no operation succeeded: the timeout, or the cause of the first error."""
+    failed = next((call for call in calls_of(recording) if call.error), None)
+    if failed is None:
+        return ""
+    if failed.error == "net-timeout":
+        return _longer("workload.timeout", recording.declared.timeout)
+    return f"Remove the cause of the error {failed.error}."
 
 
 def _longer(key: str, seconds: float) -> str:

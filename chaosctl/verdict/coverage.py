@@ -14,7 +14,9 @@ from chaosctl.history.events import events_of, runner_events
 from chaosctl.history.leadership import leading_between
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import NOT_SENT, OWN_RULES, Event, FaultRow
+from chaosctl.verdict.advice import advice_on_failures, not_applicable, too_few
 from chaosctl.verdict.machine import busy_machine
+from chaosctl.verdict.result import CheckResult
 
 STEADY_NS = 500_000_000
 """So long before the first fault the system must have been steady."""
@@ -30,12 +32,14 @@ MIN_TRIES = 10
 
 MAX_ERROR_CHARS = 200
 
+REPLY_TO_REQUEST = "Set in_reply_to to the msg_id of the request."
+
 PROBLEMS = {
-    "inbox-full": "its inbox overflowed, and messages were dropped that no fault had dropped",
-    "no-init-ok": "it did not answer init",
-    "limit-reached": "the simulation reached its maximum number of steps",
+    "inbox-full": ("its inbox overflowed, and messages were dropped that no fault had dropped", "Halve workload.rate."),
+    "no-init-ok": ("it did not answer init", "Answer with init_ok, and flush stdout."),
+    "limit-reached": ("the simulation reached its maximum number of steps", "Halve duration."),
 }
-"""What the runner saw, and why nothing is proven where it did."""
+"""What the runner saw, why nothing is proven then, and what to change."""
 
 
 def reasons_for_unknown(recording: Recording) -> list[str]:
@@ -61,17 +65,16 @@ def reasons_for_unknown(recording: Recording) -> list[str]:
     ]
 
 
-def missing_need(recording: Recording, needs: tuple[str, ...]) -> str:
-    """Return what a check needs and the recording has not, in words; empty where all is there."""
+def missing_need(recording: Recording, needs: tuple[str, ...]) -> CheckResult | None:
+    """Return an untested result if the recording lacks something that a check needs."""
     for need in needs:
-        if missing := _missing(recording, need):
-            return missing
-    return ""
-
-
-def _missing(recording: Recording, need: str) -> str:
-    kind, _, name = need.partition(":")
-    return str(_LACKS[kind](recording, name) or "")
+        kind, _, name = need.partition(":")
+        if not (why := str(_LACKS[kind](recording, name) or "")):
+            continue
+        if kind in ("messages", "quorum") or (kind == "events" and not recording.declared.pattern):
+            return not_applicable(recording, why)
+        return too_few(recording, why)
+    return None
 
 
 def _incomplete(recording: Recording) -> Iterator[str]:
@@ -95,7 +98,7 @@ def _nothing_finished(recording: Recording) -> Iterator[str]:
         yield f"Clients sent no operation.{hint}"
     elif not any(row.type in ("ok", "fail") for row in load):
         astray = _answers_to_nothing(recording)
-        yield f"No operation finished{astray}." + ("" if astray else f" {_longer_timeout(recording)}")
+        yield f"No operation finished{astray}. {REPLY_TO_REQUEST if astray else _longer_timeout(recording)}"
 
 
 def _answers_to_nothing(recording: Recording) -> str:
@@ -122,7 +125,7 @@ def _idle_faults(recording: Recording) -> Iterator[str]:
     for name, of in rows.items():
         if not any(row.phase == "applied" for row in of):
             why = next((row.why for row in of if row.phase == "never" and row.why), "its time did not come")
-            yield f'Fault "{name}" did not start: {why}.'
+            yield f'Fault "{name}" did not start: {why}. Change its time or target.'
         elif not any(row.touched for row in of if row.phase == "healed") and not _may_be_idle(recording, of):
             yield f'Fault "{name}" had no effect: it affected no node and no message. Check its target and time.'
 
@@ -208,7 +211,7 @@ def _never_succeeded(recording: Recording) -> Iterator[str]:
         if len(tries) < MIN_TRIES and tries[0].error != "not-supported":
             advice = f'Set duration = "{ceil(recording.declared.load_end_ns / 1e9 * 2 * MIN_TRIES / len(tries))}s".'
         astray = _answers_to_nothing(recording)
-        cause = f"{astray}." if astray else f" ({_failure(tries[0])}). {advice}"
+        cause = f"{astray}. {REPLY_TO_REQUEST}" if astray else f" ({_failure(tries[0])}). {advice}"
         yield f"No {f} succeeded, of {len(tries)} sent{cause}"
 
 
@@ -227,10 +230,10 @@ def _longer_timeout(recording: Recording) -> str:
 
 def _never_worked(recording: Recording) -> Iterator[str]:
     if not any(row.type == "ok" for row in recording.operations):
-        yield "No operation succeeded in the whole run."
+        yield f"No operation succeeded in the whole run. {advice_on_failures(recording)}".strip()
     leader_event = recording.declared.leader_event
     if leader_event is not None and not events_of(recording, leader_event):
-        yield "No node became leader in the whole run."
+        yield "No node became leader in the whole run. Start the faults later."
 
 
 def _own_bugs(recording: Recording) -> Iterator[str]:
@@ -251,13 +254,13 @@ def _past_network(recording: Recording) -> Iterator[str]:
 
 
 def _problems(recording: Recording) -> Iterator[str]:
-    for problem, why in PROBLEMS.items():
+    for problem, (why, advice) in PROBLEMS.items():
         first = {event.node: event for event in reversed(runner_events(recording, problem))}
         for node, event in sorted(first.items()):
             if problem == "no-init-ok" and event.fields.get("incarnation"):
                 continue  # A restart may take until `recovery_timeout`. The check `progress` judges it.
             detail = f" ({event.fields['why']})" if "why" in event.fields else ""
-            yield f"{node}: {why}, first {at(event.time)}{detail}"
+            yield f"{node}: {why}, first {at(event.time)}{detail}. {advice}"
 
 
 def _quoted(names: str) -> str:

@@ -17,6 +17,7 @@ from chaosctl.errors import ExitCode
 from chaosctl.experiment.model import Expect
 from chaosctl.history.findings import Findings, ThresholdResult
 from chaosctl.history.recording import Recording
+from chaosctl.verdict.advice import not_applicable
 from chaosctl.verdict.coverage import missing_need, reasons_for_unknown
 from chaosctl.verdict.liveness import decide_overdue, time_advice, time_needed_s
 from chaosctl.verdict.machine import busy_machine, disturbance, is_disturbed, rate_not_kept
@@ -82,11 +83,13 @@ def judge_check(name: str, recording: Recording, model: Model | None = None) -> 
 def _run_check(name: str, recording: Recording, model: Model | None = None, *, must_fail: bool = False) -> CheckResult:
     check = load(name, model)
     if missing := missing_need(recording, check.needs):
-        return untested(missing)
+        return missing
     try:
         result = check.judge(recording)
     except Exception as error:  # What nodes wrote may be anything; a check that it breaks has proven nothing.
-        return untested(f"This check does not fit what was recorded ({type(error).__name__}: {error}).")
+        return not_applicable(
+            recording, f"This check does not fit what was recorded ({type(error).__name__}: {error})."
+        )
     result = replace(decide_overdue(result, recording), rank=getattr(check, "rank", Rank.PROTOCOL))
     if must_fail and result.valid is Verdict.PASS and (busy := busy_machine(recording)):
         # A broken variant may need an exact order of events to show its bug.

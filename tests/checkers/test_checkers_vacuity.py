@@ -172,7 +172,9 @@ def test_followers_may_refuse_what_the_leader_serves():
     ],
 )
 def test_what_a_check_needs_is_named_where_it_is_missing(need, missing):
-    assert missing_need(Story(quorum=None).recording(), (need,)) == missing
+    result = missing_need(Story(quorum=None).recording(), (need,))
+    assert result is not None
+    assert result.why.startswith(missing)
 
 
 def test_what_a_check_needs_is_found_where_it_is_there():
@@ -180,8 +182,8 @@ def test_what_a_check_needs_is_found_where_it_is_there():
     recording = story.recording()
     recording.messages = lambda: iter([MessageRow(time=0, id=0, fate="sent")])
     needs = ("operations", "f:propose", "ok:propose", "events:learned", "messages", "quorum", "complete")
-    assert missing_need(recording, needs) == ""
+    assert missing_need(recording, needs) is None
 
 
 def test_the_runners_own_events_are_not_the_nodes():
-    assert missing_need(Story("!n1 learned value=1").recording(), ("events:learned",)) != ""
+    assert missing_need(Story("!n1 learned value=1").recording(), ("events:learned",)) is not None
