@@ -135,7 +135,9 @@ def test_a_fault_from_the_start_asks_that_the_system_worked_at_some_time():
     assert reasons_for_unknown(_served().fault(0, 2000).recording()) == []
     assert reasons_for_unknown(_served().fault(0.4, 2000).recording()) == []  # in real time it takes a moment
     never = Story().call("propose", 600, 610, "fail:net-timeout").fault(0, 2000)
-    assert reasons_for_unknown(never.recording()) == ["No operation succeeded in the whole run."]
+    assert reasons_for_unknown(never.recording()) == [
+        'No operation succeeded in the whole run. Set workload.timeout = "4s".'
+    ]
     leaderless = _served(**LEADS).fault(0, 2000)
     assert reasons_for_unknown(leaderless.recording()) == ["No node became leader in the whole run."]
 

@@ -251,7 +251,7 @@ LEADER_WORKERS = (
         "leader-workers",
         "in-step-unsynced",
         (Edit("Supervisor.on_beat", 'await self.store.sync("in-step")', "pass"),),
-        "one-effect-a-task",
+        "recovery-point",
         "leader-workers/half-in-step",
     ),
 )

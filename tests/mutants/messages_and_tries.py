@@ -5,8 +5,8 @@ from tests.mutants.mutant import Edit, Mutant
 RM, TM = "ResourceManager", "TransactionManager"
 
 
-def _tcc(name: str, step: str, line: str, becomes: str, check: str, schedule: str) -> Mutant:
-    return Mutant("tcc", name, (Edit(step, line, becomes),), check, f"tcc/{schedule}")
+def _tcc(name: str, step: str, line: str, becomes: str, check: str, schedule: str, *overrides: str) -> Mutant:
+    return Mutant("tcc", name, (Edit(step, line, becomes),), check, f"tcc/{schedule}", overrides)
 
 
 def _outbox(name: str, step: str, line: str, becomes: str, check: str, schedule: str) -> Mutant:
@@ -71,7 +71,7 @@ TCC = (
         "Reservations.try_",
         "taken = reserved - min(change, 0)",
         "taken = reserved",
-        "nothing-in-doubt",
+        "nothing-reserved",
         "short-of-money",
     ),
     _tcc(
@@ -97,6 +97,7 @@ TCC = (
         "pass",
         "nothing-in-doubt",
         "manager-crash",
+        "faults[0].when.point='n1/transaction-manager.decision:pre'",  # A logged decision would hide the bug.
     ),
     _tcc(
         "decision-unsynced",

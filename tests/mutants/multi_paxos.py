@@ -183,6 +183,7 @@ MULTI_PAXOS = (
         ),
         "linearizable",
         "multi-paxos/leased",
+        ("workload.rate=200", "workload.options.keys=1", "duration='5s'", "seed=1"),  # The leases overlap briefly.
     ),
     Mutant(
         "multi-paxos",

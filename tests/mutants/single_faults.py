@@ -85,6 +85,7 @@ def installed(subject: Subject) -> Iterator[None]:
 def text_for(experiment: str, subject: Subject) -> str:
     """Return an experiment's text for a subject: a variant is named in it, a mutant is installed."""
     overrides = [] if subject.mutant else [f'system.broken="{subject.name}"']
+    overrides.append('grace="2s"')  # Enough for every check: a search does not extend a run that has already failed.
     return dump(load_file(EXPERIMENTS[experiment], catalogue(), overrides))
 
 

@@ -312,5 +312,6 @@ TWO_PHASE_COMMIT = (
         ),
         "local-conservation",
         "two-phase-commit/no-fault",
+        ("workload.rate=300", "duration='1s'"),  # A commit must fall between the two halves.
     ),
 )

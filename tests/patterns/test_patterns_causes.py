@@ -50,7 +50,8 @@ def test_what_comes_to_nothing_is_counted_under_its_cause_and_no_other(experimen
 def test_the_causes_add_up_to_the_abort_rate(experiment, simulate):
     run = simulate(experiment)
     for phase in ("all", "before", "faults", "after"):
-        assert sum(rates(run, phase).values()) == pytest.approx(run.figure("abort-rate", phase=phase))
+        total = run.figure("abort-rate", phase=phase) or 0  # No transaction may end while a node is down.
+        assert sum(rates(run, phase).values()) == pytest.approx(total)
         assert "untold" not in rates(run, phase)
 
 

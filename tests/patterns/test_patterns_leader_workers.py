@@ -80,7 +80,7 @@ def test_only_a_cold_standby_takes_time_to_start_and_to_load_its_tasks(standby, 
     assert run.figure("takeover-time") == pytest.approx(0.25 + later, abs=0.05)
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_the_leaders_own_speed_ends_the_growth_until_it_assigns_several_tasks_at_once():
     eighteen, cheap = "system.nodes=18", 'system.options.work="80ms"'  # 16 workers: 200 tasks a second at most.
     slow = 'system.options.assign_cost="10ms"'  # 100 assignments a second.

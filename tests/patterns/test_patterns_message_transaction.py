@@ -41,7 +41,11 @@ def test_a_consumer_that_had_a_message_before_the_disk_forgot_its_commit_is_beli
     forgets = (
         '{ kind = "crash", target = "n1", when = { message = "consumed" }, disk = "lose-tail", restart_after = "50ms" }'
     )
-    run = simulate("message-transaction/explore", overrides=['disk.sync="30ms"', f"faults=[{late}, {forgets}]"])
+    # The delay aims at these timeouts. Their defaults would grow with the slow disk.
+    timeouts = ['system.options.check_after="150ms"', 'system.options.retry="100ms"']
+    run = simulate(
+        "message-transaction/explore", overrides=['disk.sync="30ms"', *timeouts, f"faults=[{late}, {forgets}]"]
+    )
     assert run.verdict == "pass", run.why
     assert len(sent(run, "end")) == 3  # The first was asked for once more.
     assert len(sent(run, "deliver_parcel")) == len(run.events("message_done")) == 2

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.conftest import every_third, text_of
+from tests.conftest import every_third
 from tests.mutants.mutant import convictions
 
 pytestmark = pytest.mark.thorough
@@ -40,29 +40,29 @@ def test_what_is_sold_is_gone_from_stock_and_paid_by_somebody_and_the_hot_item_i
 @pytest.mark.parametrize("pattern", PATTERNS)
 @pytest.mark.parametrize("seed", every_third(range(1, 4)))
 def test_doubled_and_lost_messages_and_two_crashes_leave_no_order_half_done(pattern, seed, simulate):
-    # The loss is a fault: it aborts so many orders that the shop is not steady before the crashes.
-    lossy = text_of(f"{pattern}/order-crash") + '[[faults]]\nkind = "loss"\nprobability = 0.03\n'
-    run = simulate(lossy, seed=seed, overrides=["network.duplicate=0.3"])
+    run = simulate(f"{pattern}/order-crash", seed=seed, overrides=["network.duplicate=0.3", "network.loss=0.03"])
     assert run.verdict == "pass", run.why
 
 
 @pytest.mark.parametrize(
     ("pattern", "broken", "check"),
-    [
-        ("two-phase-commit", "heur-commit", "atomic-commit"),
-        ("two-phase-commit", "presume-commit", "conservation"),
-        ("two-phase-commit", "no-retry", "nothing-in-doubt"),
-        ("tcc", "no-idempotence", "single-effect"),
-        ("tcc", "unlogged-decision", "ack-truth"),
-        ("saga", "no-idempotence", "single-effect"),
-        ("saga", "unlogged-begin", "eventual-atomicity"),
-        ("outbox", "no-dedup", "single-effect"),
-        ("outbox", "mark-first", "eventual-atomicity"),
-        ("outbox", "no-compensation", "eventual-atomicity"),
-        ("outbox", "send-before-commit", "eventual-atomicity"),
-        ("message-transaction", "no-dedup", "single-effect"),
-        ("message-transaction", "no-check", "nothing-left"),
-    ],
+    every_third(
+        [
+            ("two-phase-commit", "heur-commit", "atomic-commit"),
+            ("two-phase-commit", "presume-commit", "conservation"),
+            ("two-phase-commit", "no-retry", "nothing-in-doubt"),
+            ("tcc", "no-idempotence", "single-effect"),
+            ("tcc", "unlogged-decision", "ack-truth"),
+            ("saga", "no-idempotence", "single-effect"),
+            ("saga", "unlogged-begin", "eventual-atomicity"),
+            ("outbox", "no-dedup", "single-effect"),
+            ("outbox", "mark-first", "eventual-atomicity"),
+            ("outbox", "no-compensation", "eventual-atomicity"),
+            ("outbox", "send-before-commit", "eventual-atomicity"),
+            ("message-transaction", "no-dedup", "single-effect"),
+            ("message-transaction", "no-check", "nothing-left"),
+        ]
+    ),
 )
 def test_a_broken_variant_is_convicted_by_orders_too(pattern, broken, check, simulate):
     variant = [f'system.broken="{broken}"']
@@ -71,7 +71,7 @@ def test_a_broken_variant_is_convicted_by_orders_too(pattern, broken, check, sim
     assert any(check in convictions(run.finished.verdict) for run in runs)
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", every_third([1, 2, 3]))
 def test_any_service_of_an_outbox_may_refuse_and_all_before_it_is_undone(seed, simulate):
     run = simulate("outbox/order-undone", seed=seed, overrides=DOUBLED_AND_LOST)
     assert run.verdict == "pass", run.why

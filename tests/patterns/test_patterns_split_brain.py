@@ -16,7 +16,7 @@ from chaosctl.patterns.split_brain import (
     Have,
     SplitBrainOptions,
 )
-from tests.conftest import text_of
+from tests.conftest import every_third, text_of
 from tests.patterns.fake_calls import FakeCalls
 
 CASES = ("two-three", "two-two", "two-two-one", "five-ways")
@@ -24,7 +24,7 @@ FIVE = ["n1", "n2", "n3", "n4", "n5"]
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("case", CASES)
+@pytest.mark.parametrize("case", every_third(CASES))
 def test_without_a_rule_the_sides_take_the_money_twice_and_with_it_nothing_is_lost(case, simulate):
     both = simulate(f"split-brain/{case}-both-serve", seed=2)
     assert both.violated >= {"acknowledged-kept", "never-overdrawn"}
