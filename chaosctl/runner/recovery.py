@@ -141,7 +141,7 @@ class Health:
 
     def must_serve(self, route: Route) -> bool:
         """Return whether to wait for a route: some node has served its kind, and no leader serves it instead."""
-        if self._all_serve:
+        if self._all_serve and self.routes[route].error != "not-supported":
             return True
         return any(peer.has_served for peer in self._of_kind(route.kind).values()) and not self._other_leader(route)
 

@@ -110,3 +110,10 @@ def test_searches_and_baselines_tolerate_an_untested_seed_but_no_suspected_one(i
     for result in results:
         explored.take((), Outcome(result.verdict, "", is_suspected=result.is_suspected))
     assert explored.exit_code == (ExitCode.UNKNOWN if is_suspected else ExitCode.PASSED)
+
+
+def test_an_operation_that_a_pattern_lacks_is_no_outage():
+    text = 'name = "cas"\nduration = "1s"\nsystem = { pattern = "primary-backup", nodes = 3 }'
+    _, _, verdict = simulated(text, "workload.rate=30", "workload.options.cas=0.4", "workload.options.keys=1")
+    assert verdict.verdict == "unknown"
+    assert "No cas succeeded" in verdict.why
