@@ -120,3 +120,12 @@ def test_a_counter_with_more_sums_than_can_be_tried_is_unknown():
     judgement = judge_check("counter-sums", told.recording())
     assert judgement.valid == "unknown"
     assert "too many to compare" in judgement.why
+
+
+@pytest.mark.parametrize(
+    ("check", "reads"), [("set-full", "final n1 [1]; final n2 []"), ("counter-sums", "final n1 1; final n2 0")]
+)
+def test_an_add_that_is_missing_at_the_end_is_overdue(check, reads):
+    result = judge_check(check, story(f"add 1; {reads}").recording())
+    assert result.valid == "fail"
+    assert result.overdue is not None

@@ -139,7 +139,9 @@ def test_a_fault_from_the_start_asks_that_the_system_worked_at_some_time():
         'No operation succeeded in the whole run. Set workload.timeout = "4s".'
     ]
     leaderless = _served(**LEADS).fault(0, 2000)
-    assert reasons_for_unknown(leaderless.recording()) == ["No node became leader in the whole run."]
+    assert reasons_for_unknown(leaderless.recording()) == [
+        "No node became leader in the whole run. Start the faults later."
+    ]
 
 
 def test_a_fault_aimed_at_an_early_point_asks_that_the_system_worked_at_some_time():

@@ -188,3 +188,8 @@ def test_a_test_is_repeated_until_it_fails(tmp_path):
     done = CliRunner().invoke(app, [*words, "--test-count", "3", "--results", str(tmp_path), "--seed", "5"])
     assert done.exit_code != 0
     assert [folder.name.rpartition("-")[2] for folder in tmp_path.glob("test-echo/2*")] == ["5"]
+
+
+def test_the_recovery_timeout_is_an_option():
+    experiment, _ = printed("-w", "echo", "--recovery-timeout", "90")
+    assert experiment.recovery_timeout == 90

@@ -15,7 +15,7 @@ SPLIT_BRAIN = (
         ),
         "acknowledged-kept",
         "split-brain/bridge-refuses",
-        ("seed=6",),
+        ("system.options.gather='100ms'", "workload.rate=120"),  # Two takeovers must overlap.
     ),
     Mutant(
         "split-brain",

@@ -1,7 +1,11 @@
 """Every mutant is convicted by its check under its aimed schedule; tests/controls has the correct pattern under it."""
 
+from dataclasses import replace
+from unittest.mock import Mock
+
 import pytest
 
+from chaosctl.search.trial import run_trial
 from tests.conftest import every_third
 from tests.mutants.hunt import Bound, Hunt, hunt, subjects
 from tests.mutants.mutant import convictions, installed, schedule_text, sources
@@ -21,10 +25,13 @@ def test_every_line_that_a_mutant_changes_is_there():
         assert sources(mutant)
 
 
-def test_a_hunt_begins_with_the_seed_that_the_aimed_schedule_names():
-    (subject,) = (each for each in subjects() if each.name == "takes-over-twice")  # Seeds 1 to 3 show nothing.
-    aimed = hunt(Hunt(subject, Bound(seeds=0, seconds=0.0))).aimed
-    assert (aimed.seeds, set(subject.checks) <= set(aimed.violated)) == (1, True)
+def test_a_hunt_begins_with_the_seed_that_the_aimed_schedule_names(monkeypatch):
+    (subject,) = (each for each in subjects() if str(each.mutant) == "two-phase-commit.audits-by-halves")
+    subject = replace(subject, mutant=replace(subject.mutant, overrides=("seed=6", "duration='100ms'")))
+    trials = Mock(wraps=run_trial)
+    monkeypatch.setattr("tests.mutants.hunt.run_trial", trials)
+    hunt(Hunt(subject, Bound(seeds=0, seconds=0.0)))
+    assert trials.call_args_list[0].args[0].seed == 6
 
 
 @pytest.mark.conformance

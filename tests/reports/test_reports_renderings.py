@@ -287,3 +287,10 @@ def test_a_time_that_the_sentence_tells_is_not_told_twice(store):
     written, verdict = failing()
     verdict["checks"]["election-safety"]["evidence"] = [{"text": "n1 led at 4.500 s", "time_ns": 4_500_000_000}]
     assert shown(store(written, verdict)).count("4.500 s") == 1
+
+
+def test_a_threshold_line_marks_a_lower_bound(store):
+    written, verdict = failing()
+    bound = {"metric": "recovery-time", "max": 1, "value": 2, "is_lower_bound": True, "samples": 1, "valid": "fail"}
+    verdict["thresholds"].append(bound)
+    assert "recovery-time >= 2" in words(shown(store(written, verdict)))
