@@ -24,6 +24,10 @@ SAMPLE = [
 """On processes CI runs these: a crash, a partition and a conviction of each kind."""
 
 
+HEAVY = {"leader-workers/bottleneck", "eventual/counter-partition"}
+"""These take many seconds each, and lighter experiments cover their patterns in CI."""
+
+
 def runtimes_of(name: str) -> list[str]:
     """Return where an experiment runs by its own word."""
     lines = [line for line in text_of(name).splitlines() if line.startswith("runtimes")]
@@ -33,7 +37,7 @@ def runtimes_of(name: str) -> list[str]:
 def _marks(number: int, name: str) -> list[pytest.MarkDecorator]:
     if name in BUILT_IN and library.is_start(name):
         return []
-    return [pytest.mark.thorough if name in BUILT_IN and number % 3 == 0 else pytest.mark.conformance]
+    return [pytest.mark.thorough if name in BUILT_IN - HEAVY and number % 3 == 0 else pytest.mark.conformance]
 
 
 @pytest.mark.parametrize(

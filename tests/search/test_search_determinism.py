@@ -65,6 +65,7 @@ def test_a_shipped_experiment_is_a_function_of_its_seed():
     assert not found
 
 
+@pytest.mark.thorough
 def test_every_seed_of_a_swarm_is_a_function_of_it():
-    trials = [Trial(text_of("raft-election/leader-crash"), seed, swarm=True) for seed in range(4)]
-    assert [difference for _, difference in check_determinism(trials, 2)] == [None] * 4
+    trials = [Trial(text_of("raft-election/leader-crash"), seed, swarm=True) for seed in range(2)]
+    assert [difference for _, difference in check_determinism(trials, 2)] == [None] * 2

@@ -13,7 +13,7 @@ from chaosctl.experiment.toml import dump
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.swarm import swarmed
 from chaosctl.search.trial import Trial, plan_of, run_trial
-from tests.conftest import EXPERIMENTS
+from tests.conftest import EXPERIMENTS, IS_FULL
 
 SOAK = Path(__file__).parent.parent / "soak"
 
@@ -24,7 +24,7 @@ def soak(pattern):
 
 
 def test_what_a_seed_draws_can_be_written_down_and_read_again():
-    for seed, path in enumerate([*EXPERIMENTS.values(), *SOAK.glob("*.toml")]):
+    for seed, path in enumerate([*list(EXPERIMENTS.values())[:: 1 if IS_FULL else 10], *SOAK.glob("*.toml")]):
         drawn = swarmed(load_file(path, catalogue()), seed)
         assert load(dump(drawn), catalogue()) == drawn, (path, seed)
 
