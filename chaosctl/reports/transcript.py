@@ -13,6 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from heapq import merge
 from itertools import groupby
+from textwrap import wrap
 from typing import Any
 
 import msgspec
@@ -28,6 +29,8 @@ Row = Operation | Event | MessageRow | FaultRow
 
 LONGEST = 72
 """Signs that are shown of a body, of an event's fields, of an operation's value."""
+
+MAX_VERDICT_COLUMNS = 120
 
 _HEADER = ("type", "msg_id", "in_reply_to")
 _FAULT, _END = "a fault", "an end"
@@ -48,7 +51,9 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
         if start_ns is None or time_ns >= start_ns:
             yield from told
     if run.verdict is not None:
-        yield f"# {run.verdict.verdict}: {plain(run.verdict.why)}"
+        yield from wrap(
+            f"# {run.verdict.verdict}: {plain(run.verdict.why)}", MAX_VERDICT_COLUMNS, subsequent_indent="# "
+        )
 
 
 def _in_order(instant: Iterator[Row]) -> Iterator[Row]:

@@ -54,7 +54,7 @@ def test_a_run_brings_its_verdict_and_metrics_where_they_were_written(run):
     values = [{"value": None, "samples": 0}, {"value": 1, "samples": 2, "phase": "faults"}]
     folder.write_json(run / "metrics.json", {"availability": {"unit": "share", "better": "higher", "values": values}})
     stored = read_run(run)
-    assert stored.verdict.checks["agreement"].evidence[0].operations == [1]
+    assert stored.verdict.checks["agreement"].evidence[0].operations == (1,)
     assert [value.value for value in stored.metrics["availability"].values] == [None, 1]
 
 
