@@ -51,7 +51,7 @@ def test_a_conviction_outranks_what_makes_a_run_prove_nothing():
 def test_a_pass_does_not_outrank_what_makes_a_run_prove_nothing():
     found = judge(_story(GOOD).fault_row("never", why="no node was leader").recording(), Expect(), [SAFE], {})
     assert (found.verdict, found.exit_code) == ("unknown", 4)
-    assert found.why == 'Fault "split" did not start: no node was leader.'
+    assert found.why == 'Fault "split" did not start: no node was leader. Change its time or target.'
 
 
 def test_a_demonstration_says_why_the_named_check_failed_and_which_others_did_as_well():
