@@ -5,7 +5,6 @@ from itertools import chain, count
 from random import Random
 from typing import Any, ClassVar
 
-from chaosctl.history.records import NOT_SENT
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.node.pattern import Duration
 from chaosctl.workloads import workload
@@ -14,6 +13,9 @@ from chaosctl.workloads.workload import Invocation, Outcome, whole
 NOT_ITS_OWNER = {error_name(code) for code in (ErrorCode.PRECONDITION_FAILED, ErrorCode.KEY_DOES_NOT_EXIST)}
 
 MAX_UNANSWERED_OWNERS = 300
+
+MAX_DRAINS = 30
+"""So many final dequeues must find nothing while messages may be left. One could be too early."""
 
 MAX_DELIVERIES = 20
 """Clients stop emptying a queue that returns one message this often."""
@@ -156,18 +158,17 @@ class Queue(workload.Workload):
         return Outcome("ok", reply["value"])
 
     def ended(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
-        """Count a message that came out. Repeat a final dequeue that got only a copy."""
-        self._left -= invocation.f == "enqueue" and (outcome.error or [""])[0] == NOT_SENT
+        """Count a message that came out. A final dequeue is repeated until it finds the queue empty."""
         if invocation.f != "dequeue" or outcome.value is None:
             return None
         self._deliveries[str(outcome.value)] += 1
         deliveries = self._deliveries[str(outcome.value)]
         self._left -= deliveries == 1
-        return invocation if invocation.final and 1 < deliveries < MAX_DELIVERIES else None
+        return invocation if invocation.final and self._left >= 0 and deliveries < MAX_DELIVERIES else None
 
     def final(self) -> list[Invocation]:
-        """Return as many dequeues as messages may be left, and one more through every node, to find the queue empty."""
-        others = [self.nodes[number % len(self.nodes)] for number in range(max(0, self._left))]
+        """Return the dequeues that empty the queue, at least one through every node."""
+        others = [self.nodes[number % len(self.nodes)] for number in range(min(self._left, MAX_DRAINS))]
         return [Invocation("dequeue", node=node, final=True) for node in (*others, *self.nodes)]
 
 
