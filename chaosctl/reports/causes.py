@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.history.calls import Call, calls_of
+from chaosctl.history.findings import Findings
 from chaosctl.history.folder import StoredRun, below, last_lines
 from chaosctl.reports.happened import value_of
 from chaosctl.reports.words import brief
@@ -33,13 +34,14 @@ def causes(run: StoredRun) -> Iterator[str]:
     if run.verdict.verdict == "pass":
         return
     if run.recording.declared.is_service and not run.verdict.as_expected:
-        yield from _weaker_promises(run, {name for name, check in run.verdict.checks.items() if check.valid == "fail"})
+        yield from _weaker_promises(run, run.verdict)
     links = len(run.recording.declared.nodes) ** 2
     sent = value_of(run, "messages-per-operation")
     if sent is not None and (sent.value or 0) > STORM * links:
         often = f"Nodes sent {brief(sent.value or 0, '')} messages per operation"
         yield f"{often}. They may pass on the same messages without end (a broadcast storm)."
-    if any(run.verdict.checks[name].valid == "fail" for name in FINAL if name in run.verdict.checks):
+    may_lag = "counter-current" not in run.verdict.checks
+    if may_lag and any(run.verdict.checks[name].valid == "fail" for name in FINAL if name in run.verdict.checks):
         yield from _outdated(run, calls)
     said = " ".join([run.verdict.why, *run.verdict.reasons])
     for node in run.recording.declared.nodes:
@@ -47,10 +49,13 @@ def causes(run: StoredRun) -> Iterator[str]:
             yield f"{node} wrote to stderr: {line}"
 
 
-def _weaker_promises(run: StoredRun, failed: set[str]) -> Iterator[str]:
-    """Yield the lines with which a service can say that it does not promise what these checks require."""
+def _weaker_promises(run: StoredRun, verdict: Findings) -> Iterator[str]:
+    """Yield the lines with which a service can say that it does not promise what the failed checks require."""
     declared = run.recording.declared
-    disks = {row.details.get("disk") for row in run.recording.faults if row.kind == "crash" and declared.is_stepwise}
+    failed = {name for name, check in verdict.checks.items() if check.valid == "fail"}
+    times = [one.time_ns for name in failed for one in verdict.checks[name].evidence if one.time_ns]
+    earlier = [row for row in run.recording.faults if not times or row.time <= max(times)]
+    disks = {row.details.get("disk") for row in earlier if row.kind == "crash" and declared.is_stepwise}
     may_be_loss = bool(disks and failed - {"progress", "answers"})
     may_help = {
         "eventual": bool(failed & {"linearizable", "cache-reads", "counter-current"}),
