@@ -66,7 +66,7 @@ def test_new_prints_the_schema():
 
 def test_a_report_is_as_its_schema_says_and_the_documented_one_is_current(store):
     written = json.loads((DOCS / "report.schema.json").read_text(encoding="utf-8"))
-    assert written == document.schema(), "python docs/write_reference.py writes it anew"
+    assert written == json.loads(json.dumps(document.schema())), "python docs/write_reference.py writes it anew"
     validator = jsonschema.Draft202012Validator(written)
     about = {"mechanism": "message", "versions": {}, "machine": {}, "experiment": "by-hand"}
     for run in (store(*failing(), **about), store(Written(), None, **about)):
