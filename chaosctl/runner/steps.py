@@ -26,6 +26,7 @@ from chaosctl.runner.journal import Journal
 from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recovery import Recovery
+from chaosctl.verdict.coverage import STEADY_NS
 from chaosctl.workloads.workload import Invocation
 
 RACERS = 4
@@ -35,6 +36,8 @@ RACE_SHARE = 0.5
 """Races take this share of the time between two faults."""
 
 HOLD_NS, POLL_NS, READ_BACK_INTERVAL_NS = 200_000_000, 10_000_000, 1_000_000_000
+
+MAX_WARM_UP_NS = 5_000_000_000
 
 SHED_AFTER_NS = 3_000_000_000
 """A node that still fails after this time gets only probes. Otherwise an overloaded one would look broken for good."""
@@ -80,16 +83,18 @@ class Steps(msgspec.Struct):
             if getattr(fault, "disk", None) == POWER_CUT and (why := why_no_power_cut or self._why_no_data()):
                 self._skip(name, why)
                 changes |= {"name": "crash-again", "disk": "keep"}
-            if not await self._step(fault.model_copy(update=changes), calm_ns):
+            await self._calm(calm_ns)
+            if not number:
+                await self._become_steady()
+            if not await self._step(fault.model_copy(update=changes)):
                 for later in names[number + 1 :]:
                     self._skip(later, f"the system did not recover from {changes['name']}")
                 return
         await self._calm(round(experiment.duration * 1e9) - planned_ns)
 
-    async def _step(self, fault: FaultTable, calm_ns: int) -> bool:
+    async def _step(self, fault: FaultTable) -> bool:
         """Run one fault, and return whether the system recovered."""
         workload, clients = self.plan.workload, self.recovery.clients
-        await self._calm(calm_ns)
         if workload.held_back:
             workload.is_holding = True
             await self._finish_earlier_operations()
@@ -136,6 +141,16 @@ class Steps(msgspec.Struct):
             self._send(workload.race(RACERS, random), nodes)
             await self._finish_probes(POLL_NS)
         await self.sleep_until(start_ns + length_ns)
+
+    async def _become_steady(self) -> None:
+        """Give a system that still fails operations more time. A run cannot pass if it did so just before a fault."""
+        tally = self.recovery.clients.tally
+        failures, deadline_ns = 0, self.journal.now_ns() + MAX_WARM_UP_NS
+        while failures < (latest := sum(tally.outcomes.values()) - tally.answered):
+            if self.journal.now_ns() >= deadline_ns:
+                return
+            failures = latest
+            await self.sleep_until(self.journal.now_ns() + STEADY_NS)
 
     def _send(self, operations: Sequence[Invocation], nodes: Sequence[str]) -> None:
         for operation, node in zip(operations, cycle(nodes)):

@@ -146,6 +146,7 @@ if __name__ == "__main__":
     options = parser.parse_args()
     peers = [Peer(address) for address in options.peers.split(",")]
     host, port = options.listen.split(":")
+    ThreadingHTTPServer.request_queue_size = 128
     server = ThreadingHTTPServer((host, int(port)), Handler)
     needed = (len(peers) + 1) // 2 + 1 if options.majority else 1
     server.store = Store(Copy(options.data / "log.jsonl"), peers, needed)
