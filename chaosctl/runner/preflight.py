@@ -89,8 +89,10 @@ class Preflight:
         if await self._read_back("write", self._follow_up("read", key)):
             tried.add("read")
         if "cas" in self._requests and self._workload.options.cas and unused:
-            for old, new in zip((unused.value[1], value), writes, strict=False):
+            for old, new in zip((value, unused.value[1]), writes, strict=False):
                 await self._try_cas(key, old, new.value[1], should_succeed=old == value)
+                if old == value and not await self._becomes(key, new.value[1]):
+                    break  # A cas that never works is a finding for the checks, and no error in the file.
         other_key = (key + 1) % self._workload.options.keys
         await self._send(self._follow_up("read", other_key))  # Shows how the service says "no such key".
         return tried

@@ -233,13 +233,7 @@ def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, sl
     from chaosctl.runtimes.processes import Processes  # noqa: PLC0415 - simulation runs without it.
     from chaosctl.runtimes.supervisor import Supervisor, remove_data  # noqa: PLC0415
 
-    for variable in NO_LONGER_READ & os.environ.keys() if plan.servers else ():
-        raise BadInput(f"{variable} is no longer supported: chaosctl starts database servers of its own. Unset it.")
-    for kind in plan.server_kinds:
-        if missing := load_server(kind).missing():
-            raise Missing(f"{plan.experiment.name}: unknown, not run: {kind} is not installed. Run: {missing}")
-    if plan.small_disks and (refused := enter_namespace()):
-        raise Missing(f"{plan.experiment.name}: unknown, not run: {refused}")
+    _check_machine(plan)
     kept = KeptRun(plan, results, "processes", slowdown)
     recorder = Recorder.to_folder(kept.folder)
     ending = Ending()
@@ -278,6 +272,17 @@ def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, sl
             return _finish(plan, kept, recorder, ending)
     finally:
         remove_data(kept.folder, temporary)
+
+
+def _check_machine(plan: Plan) -> None:
+    """Raise an error if this machine lacks the servers or the permissions that a plan needs."""
+    for variable in NO_LONGER_READ & os.environ.keys() if plan.servers else ():
+        raise BadInput(f"{variable} is no longer supported: chaosctl starts database servers of its own. Unset it.")
+    for kind in plan.server_kinds:
+        if missing := load_server(kind).missing():
+            raise Missing(f"{plan.experiment.name}: unknown, not run: {kind} is not installed. Run: {missing}")
+    if plan.small_disks and (refused := enter_namespace()):
+        raise Missing(f"{plan.experiment.name}: unknown, not run: {refused}")
 
 
 @contextmanager
