@@ -50,7 +50,7 @@ def main() -> None:
             text = dump(load(path.read_text(encoding="utf-8"), catalogue(), overrides=override))
             results = [run_trial(Trial(text, seed)) for seed in range(arguments.seeds)]
             assert all(result.verdict == "pass" for result in results), [result.why for result in results]
-            cells = [cell([result.figures for result in results], name) for name in (*TIMES, *OTHERS)]
+            cells = [cell([result.metrics for result in results], name) for name in (*TIMES, *OTHERS)]
             print(f"| {path.stem} | {pattern} | {' | '.join(cells)} |", flush=True)
 
 

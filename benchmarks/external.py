@@ -21,7 +21,7 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import Options, experiment_text
 from chaosctl.history.calls import calls_of
 from chaosctl.runner.plan import make_plan
-from chaosctl.runner.run import Finished, run_on_processes
+from chaosctl.runner.run import RunResult, run_on_processes
 
 EXAMPLES = Path(__file__).parent.parent / "examples"
 ECHO = EXAMPLES / "echo.js"
@@ -37,7 +37,7 @@ process.stdin.on("data", (data) => {
 """Loaded before the program: notes when the first operation came."""
 
 
-def run(text: str, folder: str) -> Finished:
+def run(text: str, folder: str) -> RunResult:
     """Return a finished run of an experiment on processes, its results in a folder."""
     plan = make_plan(load(text, catalogue()), 1, None, load_workload)
     return run_on_processes(plan, Path(folder))

@@ -8,7 +8,7 @@ mean `DELAY`. As there, detectors are compared at one bound on the time to detec
 delta + period for a bound. A fixed timeout has none but the delay's own: it is set to the same sum. Phi accrual's
 threshold is what it is set by, so its rows stand at the detection time that came of it.
 
-Mistakes are measured in one long run without a crash, detection in runs that end with one, at a time drawn from a
+Diagnostics are measured in one long run without a crash, detection in runs that end with one, at a time drawn from a
 period. A recurrence of few mistakes is a rough number: how many there were stands beside it.
 """
 

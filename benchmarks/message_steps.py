@@ -31,7 +31,7 @@ from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.seeds import stream
 from chaosctl.runner.journal import Journal
-from chaosctl.runner.members import Blueprint, Members
+from chaosctl.runner.members import LaunchConfig, Members
 from chaosctl.runner.router import Envelope, Header, Router
 from chaosctl.runtimes.processes import Outbox, Timers
 from chaosctl.runtimes.runtime import Launch
@@ -76,7 +76,7 @@ class NoProcesses:
 def router_over(runtime: NoProcesses, folder: Path) -> Router:
     """Return a router between two nodes that are up."""
     journal = Journal(runtime, Recorder.to_folder(folder))  # type: ignore[arg-type]  # All that is used of a runtime.
-    blueprint = Blueprint(None, Settings(), lambda _: "", {}, None, None, restarts_by_itself=False)
+    blueprint = LaunchConfig(None, Settings(), lambda _: "", {}, None, None, restarts_by_itself=False)
     members = Members(NODES, blueprint, runtime, journal)  # type: ignore[arg-type]
     for node in NODES:
         members.start(node)

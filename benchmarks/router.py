@@ -28,7 +28,7 @@ from chaosctl.network.network import Network
 from chaosctl.node.host import Settings
 from chaosctl.node.seeds import stream
 from chaosctl.runner.journal import Journal
-from chaosctl.runner.members import Blueprint, Members
+from chaosctl.runner.members import LaunchConfig, Members
 from chaosctl.runner.router import Router
 from chaosctl.runtimes.processes import Processes
 from chaosctl.runtimes.supervisor import Supervisor
@@ -121,9 +121,9 @@ async def play_ours(kind: str, supervisor: Supervisor, folder: Path, profile: cP
     return rate
 
 
-def blueprint(kind: str, folder: Path, origin_ns: int) -> Blueprint:
+def blueprint(kind: str, folder: Path, origin_ns: int) -> LaunchConfig:
     """Return how a player is launched."""
-    return Blueprint(
+    return LaunchConfig(
         command=(*PLAYER, kind),
         settings=Settings(events=True, origin_ns=origin_ns),
         directory=lambda node: str(folder / node / "data"),

@@ -29,7 +29,7 @@ from chaosctl.node.pattern import Pattern
 from chaosctl.node.seeds import stream
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.journal import Journal
-from chaosctl.runner.members import Blueprint, Members
+from chaosctl.runner.members import LaunchConfig, Members
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.router import Router
 from chaosctl.runtimes.runtime import Launch
@@ -154,7 +154,7 @@ async def play(runtime: Any) -> None:
     """Play until so many messages were sent; one ball, for 64 in flight would share what an instant costs."""
     journal = Journal(runtime, Recorder.in_memory())
     settings = Settings(events=True, pattern="ping-pong")
-    blueprint = Blueprint(None, settings, lambda _: "", {}, None, None, restarts_by_itself=False)
+    blueprint = LaunchConfig(None, settings, lambda _: "", {}, None, None, restarts_by_itself=False)
     members = Members(NODES, blueprint, runtime, journal)
     network = Network(NetworkModel(), {}, stream(1, "network"))
     router = Router(runtime, network, members, journal)

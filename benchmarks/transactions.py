@@ -46,7 +46,7 @@ def figures(pattern: str, seed: int, **settings: str) -> dict[str, float]:
     )
     result = run_trial(Trial(text, seed))
     assert result.verdict != "fail", result.why
-    return result.figures
+    return result.metrics
 
 
 def costs() -> bool:

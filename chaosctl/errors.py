@@ -1,12 +1,12 @@
 """What can go wrong that a person must act on, and the exit code that says so.
 
     ChaosctlError
-    ├── BadInput     the user's file, option or folder is wrong: exit 2, all mistakes at once
-    ├── RunBroke     the run itself could not be carried out: exit 3
+    ├── BadInput     the user's file, option or folder is wrong: exit 2, all diagnostics at once
+    ├── RunError     the run itself could not be carried out: exit 3
     └── Missing      what the run needs is not installed: nothing was tried, so the verdict is unknown: exit 4
 
 Exit codes are a contract: 1 is a regression of the user's system, so nothing else may leave with Python's 1:
-`explained` turns every other error into a RunBroke. This module imports nothing of chaosctl.
+`explained` turns every other error into a RunError. This module imports nothing of chaosctl.
 """
 
 import errno
@@ -40,7 +40,7 @@ class ExitCode(IntEnum):
 
 
 @dataclass(frozen=True)
-class Mistake:
+class Diagnostic:
     """One thing that is wrong in one place of a user's file.
 
     `line` and `column` count from 1 (0: the file as a whole); `path` is the key's path, as in `faults[1].when.nth`;
@@ -73,18 +73,18 @@ class ChaosctlError(Exception):
 
 
 class BadInput(ChaosctlError):
-    """The user's input is wrong; `mistakes` are all that were found, in the file's order."""
+    """The user's input is wrong; `diagnostics` are all that were found, in the file's order."""
 
     exit_code = ExitCode.BAD_INPUT
 
-    def __init__(self, mistakes: Sequence[Mistake] | str) -> None:
-        if isinstance(mistakes, str):
-            mistakes = [Mistake("", 0, 0, "", mistakes)]
-        self.mistakes = list(mistakes)
-        super().__init__("\n".join(str(mistake).removeprefix(": ") for mistake in self.mistakes))
+    def __init__(self, diagnostics: Sequence[Diagnostic] | str) -> None:
+        if isinstance(diagnostics, str):
+            diagnostics = [Diagnostic("", 0, 0, "", diagnostics)]
+        self.diagnostics = list(diagnostics)
+        super().__init__("\n".join(str(mistake).removeprefix(": ") for mistake in self.diagnostics))
 
 
-class RunBroke(ChaosctlError):
+class RunError(ChaosctlError):
     """The run could not be carried out: a node would not start, the results folder can't be written."""
 
 
@@ -129,11 +129,11 @@ def explain(error: BaseException, folder: Path | None = None) -> BaseException:
             return found[0]
     for leaf in leaves:
         if refusal := _refusal(leaf):
-            return RunBroke(refusal)
+            return RunError(refusal)
     if _was_memory_short():
-        return RunBroke(_SCARCE[errno.ENOMEM])
+        return RunError(_SCARCE[errno.ENOMEM])
     kept = _keep_traceback(error, folder)
-    return RunBroke(f"{BUG}{where(error)}. Please report it{kept}.")
+    return RunError(f"{BUG}{where(error)}. Please report it{kept}.")
 
 
 def last_line(error: BaseException) -> str:
@@ -142,16 +142,16 @@ def last_line(error: BaseException) -> str:
     return f"{REFUSED}{_refusal(refused[0])}" if refused else f"{BUG}{where(error)}"
 
 
-def cannot_write(path: object, error: OSError) -> RunBroke:
+def cannot_write(path: object, error: OSError) -> RunError:
     """Return what to raise where a file or folder cannot be written."""
     error.filename = str(path)
-    return RunBroke(_refusal(error, "written"))
+    return RunError(_refusal(error, "written"))
 
 
 def cannot_read(path: object, error: OSError | EOFError) -> ChaosctlError:
     """Return what to raise where a file or folder that the user named cannot be read."""
     if _number(error) in _SCARCE:
-        return RunBroke(_refusal(error))
+        return RunError(_refusal(error))
     return BadInput(f"{path}: cannot be read: {getattr(error, 'strerror', None) or error}")
 
 

@@ -22,7 +22,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import toml_text
 from chaosctl.history.folder import read_run
 from chaosctl.history.phases import Phases
-from chaosctl.reports.deeds import deed
+from chaosctl.reports.fault_text import deed
 from chaosctl.systems.system import load_system
 
 ROOT = Path(__file__).parents[1]

@@ -82,7 +82,7 @@ def reference() -> str:
         ("Patterns", "patterns", ("roles",)),
         ("Workloads", "workloads", ("operations",)),
         ("Checks", "checks", ()),
-        ("Metrics", "figures", ("unit",)),
+        ("Metrics", "metrics", ("unit",)),
     ):
         lines += [f"## {title}", "", f"| name | meaning |{''.join(f' {column} |' for column in columns)}"]
         lines.append("|---" * (2 + len(columns)) + "|")

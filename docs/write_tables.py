@@ -6,7 +6,7 @@
 A table belongs to the command above it. Its rows are listed in the page, each with a label and where its values are:
 `label | metric/phase/slice`. An output is a `console` block that begins with `$ chaosctl ...`; of a report, it is the
 part up to the next command. Tests fail if a page is out of date, or if a sentence of results.md no longer follows from
-its table (tests/cli/test_cli_results.py).
+its table (tests/cli/test_results.py).
 """
 
 import json
@@ -85,7 +85,7 @@ def _table(document: dict[str, Any], rows: Sequence[tuple[str, str]]) -> list[st
     columns = document["columns"]
     lines = [["", *(", ".join(column["label"]) for column in columns)], ["---", *["---:"] * len(columns)]]
     lines.append(["verdict", *map(_verdict, columns)])
-    metrics = {"/".join((each["metric"], each["phase"], *each["slice"])): each for each in document["figures"]}
+    metrics = {"/".join((each["metric"], each["phase"], *each["slice"])): each for each in document["metrics"]}
     for label, place in rows:
         metric = metrics.get(place, {"values": [None] * len(columns), "unit": ""})
         lines.append([label, *(_cell(value, metric["unit"]) for value in metric["values"])])

@@ -15,7 +15,7 @@ from chaosctl.cli.common import run_one
 from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.run import Finished, run_in_simulation
+from chaosctl.runner.run import RunResult, run_in_simulation
 
 # A shell without job control starts what it puts into the background deaf to ctrl-c, and so would be all that starts
 # here: tests that interrupt a run would wait for ever.
@@ -89,7 +89,7 @@ def every_third(rows: Iterable[Any]) -> list[Any]:
 class Run:
     """A finished run, asked as a reader of its report would."""
 
-    finished: Finished
+    finished: RunResult
 
     @property
     def verdict(self) -> str:
@@ -119,7 +119,7 @@ class Run:
         """Return the fields of the events of a name, with their node."""
         return [{"node": row.node, **row.fields} for row in self.finished.recording.events if row.event == name]
 
-    def figure(self, metric: str, **dimensions: str) -> float | None:
+    def metric(self, metric: str, **dimensions: str) -> float | None:
         """Return one value of a figure, for the whole run where no phase is asked for."""
         wanted = {"phase": "all", "side": "", "f": "", "node": ""} | dimensions
         for value in self.finished.metrics[metric]["values"]:

@@ -4,7 +4,7 @@ Gavin Lowe, "Testing for linearizability" (2017), section 4: nothing is decided 
 must have taken effect, after any of those under way. A configuration is (returns passed, state, which of those under
 way must still take effect, which may), so its size depends on the concurrency and not on the length of the history.
 
-What is left out, and why it may be (tests/checkers/test_checkers_fuzz.py breaks each rule and is to notice):
+What is left out, and why it may be (tests/checkers/test_fuzz.py breaks each rule and is to notice):
 - *reads at once*: a read that fits the state takes effect; it changes nothing, so all that can follow without can with.
 - *twins*: of equal updates under way the one that returns first is taken: in any order the two can change places
   (where it need not take effect and the other must, it is blind, and overwrites the other).

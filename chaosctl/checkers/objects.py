@@ -17,7 +17,7 @@ from chaosctl.checkers.check import value_text
 from chaosctl.checkers.linearizable_models import IMPOSSIBLE, MODELS, Model, MultiRegister, Mutex, OwnerAwareMutex
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.recording import Declared, Recording
+from chaosctl.history.recording import Recording, RunInfo
 
 # A history of one object prepared for the search: its returns in order, and what is under way at each.
 #
@@ -249,7 +249,7 @@ def objects_of(calls: list[Call], model: Model) -> Objects:
     return {"the " + type(model).__name__.lower(): calls}
 
 
-def models_of(objects: Objects, model: Model, declared: Declared) -> dict[Any, Model]:
+def models_of(objects: Objects, model: Model, declared: RunInfo) -> dict[Any, Model]:
     """Return the model of each object, with what it holds at first."""
     if not declared.initial_by_key and declared.initial is None:
         return dict.fromkeys(objects, model)

@@ -12,7 +12,7 @@ from chaosctl.checkers.objects import who
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import NEVER, forgetful_nodes
 from chaosctl.history.events import events_of, incarnation_of
-from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import Event
 from chaosctl.history.transactions import (
     LEGS,
@@ -95,7 +95,7 @@ class Change(NamedTuple):
     aborted_ns: int
 
 
-@worked_out_once
+@cached_per_recording
 def _changes(recording: Recording) -> dict[str, list[Change]]:
     """Return all changes by account."""
     found: defaultdict[str, list[Change]] = defaultdict(list)

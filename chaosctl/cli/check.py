@@ -8,7 +8,7 @@ import typer
 from chaosctl.cli.help import Recorded
 from chaosctl.cli.histories import Asked, judge_history, show_history
 from chaosctl.cli.output import print_json
-from chaosctl.errors import BadInput, ExitCode, Mistake, cannot_write
+from chaosctl.errors import BadInput, Diagnostic, ExitCode, cannot_write
 from chaosctl.history.findings import CheckResult
 from chaosctl.history.recording import Recording
 from chaosctl.reports.drawing import drawing_of
@@ -67,12 +67,12 @@ def check(
         raise BadInput(f"{what} only apply to files with a history. For a run, the experiment defines this.")
     codes: list[ExitCode] = []
     drawing: str | None = None
-    mistakes: list[Mistake] = []
+    diagnostics: list[Diagnostic] = []
     for name in histories:  # One at a time: many large ones do not fit into memory together.
         try:
             one = judge_history(Path(name), asked)
         except BadInput as error:
-            mistakes += _unreadable(name, error, as_json=as_json)
+            diagnostics += _unreadable(name, error, as_json=as_json)
             continue
         show_history(one, as_json=as_json)
         codes += [EXIT[found.valid] for found in one.checks.values()]
@@ -81,13 +81,13 @@ def check(
         try:
             run, verdict = _judge_run(run_name, results, write=write)
         except BadInput as error:
-            mistakes += _unreadable(run_name or str(results), error, as_json=as_json)
+            diagnostics += _unreadable(run_name or str(results), error, as_json=as_json)
             continue
         _show(run, as_json=as_json)
         codes.append(ExitCode(verdict.exit_code))
         drawing = drawing or (_first_drawing(run.recording, verdict.checks) if svg else None)
-    if mistakes:
-        raise BadInput(list(dict.fromkeys(mistakes)))
+    if diagnostics:
+        raise BadInput(list(dict.fromkeys(diagnostics)))
     if svg is not None:
         _write_drawing(drawing, svg)
     raise typer.Exit(ExitCode.worst(codes))
@@ -100,11 +100,11 @@ def _is_history(path: Path) -> bool:
     )
 
 
-def _unreadable(name: str, error: BadInput, *, as_json: bool) -> list[Mistake]:
+def _unreadable(name: str, error: BadInput, *, as_json: bool) -> list[Diagnostic]:
     """Return what is wrong with an input. With --json it gets an object, like every other input."""
     if as_json:
         print_json({"file": name, "error": str(error)})
-    return list(error.mistakes)
+    return list(error.diagnostics)
 
 
 def _judge_run(name: str | None, results: Path, *, write: bool) -> "tuple[StoredRun, Findings]":

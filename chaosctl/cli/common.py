@@ -12,18 +12,18 @@ from typing import TYPE_CHECKING
 import typer
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
-from chaosctl.errors import BadInput, Mistake
+from chaosctl.errors import BadInput, Diagnostic
 from chaosctl.experiment.credentials import tables_with_secrets
+from chaosctl.experiment.diagnostics import nearest, path_text
 from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load_file
-from chaosctl.experiment.mistakes import nearest, path_text
 from chaosctl.experiment.model import Experiment, FaultTable, Service
 from chaosctl.experiment.service import mechanism, needing_packets
 from chaosctl.experiment.toml import as_written
 from chaosctl.linux.namespaces import why_not
 from chaosctl.masking import references
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.run import Finished, Watcher, run_in_simulation, run_on_processes, run_slow_enough
+from chaosctl.runner.run import RunResult, Watcher, run_in_simulation, run_on_processes, run_slow_enough
 from chaosctl.systems.system import load_system
 
 if TYPE_CHECKING:
@@ -38,16 +38,16 @@ INTERPRETERS = {".py": "python3", ".js": "node", ".rb": "ruby", ".pl": "perl", "
 def load_plans(
     names: Sequence[str], *, seed: int | None, overrides: Sequence[str], simulate: bool | None
 ) -> list[Plan]:
-    """Return a plan for each file, or raise BadInput with the mistakes of all of them. `simulate` is as for plan_of."""
+    """Return a plan for each file, or raise BadInput with the diagnostics of all of them. `simulate` is as for plan_of."""
     plans: list[Plan] = []
-    mistakes: list[Mistake] = []
+    diagnostics: list[Diagnostic] = []
     for name in names:
         try:
             plans.append(load_plan(find(name), seed=seed, overrides=overrides, simulate=simulate))
         except BadInput as error:
-            mistakes.extend(error.mistakes)
-    if mistakes:
-        raise BadInput(mistakes)
+            diagnostics.extend(error.diagnostics)
+    if diagnostics:
+        raise BadInput(diagnostics)
     return plans
 
 
@@ -84,7 +84,7 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
 
 def run_one(
     plan: Plan, results: Path, *, simulate: bool, verbose: bool = False, slowdown: float | None = None
-) -> Finished:
+) -> RunResult:
     """Run a plan, with a live display where a person looks on; or (`verbose`) with what nodes write to stderr."""
     if simulate:
         return run_in_simulation(plan, results)
@@ -233,19 +233,19 @@ def save_baselines(names: Sequence[str]) -> None:
 
 def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> "list[tuple[Experiment, Baseline]]":
     """Return each experiment with its baseline, before anything runs; raises BadInput with all that is wrong."""
-    from chaosctl.errors import BadInput, Mistake  # noqa: PLC0415
+    from chaosctl.errors import BadInput, Diagnostic  # noqa: PLC0415
     from chaosctl.experiment.library import find  # noqa: PLC0415
     from chaosctl.search import baseline  # noqa: PLC0415
 
-    found, mistakes = [], list[Mistake]()
+    found, diagnostics = [], list[Diagnostic]()
     for name in names:
         try:
             experiment = load_plan(find(name), seed=0, overrides=overrides, simulate=True).experiment
             found.append((experiment, baseline.read(baseline.path_of(find(name)))))
         except BadInput as error:
-            mistakes += error.mistakes
-    if mistakes:
-        raise BadInput(mistakes)
+            diagnostics += error.diagnostics
+    if diagnostics:
+        raise BadInput(diagnostics)
     return found
 
 

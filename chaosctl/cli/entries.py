@@ -17,8 +17,8 @@ from chaosctl.catalogue import (
 )
 from chaosctl.checkers import CHECKS
 from chaosctl.experiment import library
+from chaosctl.experiment.diagnostics import is_duration
 from chaosctl.experiment.meanings import meanings, option_meanings
-from chaosctl.experiment.mistakes import is_duration
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.metrics import METRICS
@@ -38,9 +38,9 @@ def entries(kind: str) -> list[dict[str, Any]]:
         "workloads": _workload,
         "faults": _fault,
         "checks": lambda name: {"text": inspect.getdoc(load_check(name)) or ""},
-        "figures": _figure,
+        "metrics": _figure,
     }[kind]
-    names = {"checks": tuple(CHECKS), "figures": tuple(METRICS)}.get(kind) or getattr(known, kind)
+    names = {"checks": tuple(CHECKS), "metrics": tuple(METRICS)}.get(kind) or getattr(known, kind)
     return [{"name": name, **describe(name)} for name in names]
 
 

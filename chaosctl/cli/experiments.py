@@ -35,7 +35,7 @@ def new(
 
     Example: chaosctl new my-split --pattern raft-election
     """
-    from chaosctl.experiment.mistakes import unknown  # noqa: PLC0415
+    from chaosctl.experiment.diagnostics import unknown  # noqa: PLC0415
     from chaosctl.experiment.starter import starter  # noqa: PLC0415
 
     if schema:
@@ -112,7 +112,7 @@ def _show(name: str, experiment: "Experiment", *, as_json: bool) -> None:
     pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
     notes = list(Timeouts(experiment, pattern).notes())
     if as_json:
-        print_json({"file": name, "valid": True, "name": experiment.name, "mistakes": [], "notes": notes})
+        print_json({"file": name, "valid": True, "name": experiment.name, "diagnostics": [], "notes": notes})
         return
     glyphs = glyphs_for(sys.stdout.encoding or "ascii")
     typer.echo(f"{name}: valid")
@@ -123,9 +123,9 @@ def _show(name: str, experiment: "Experiment", *, as_json: bool) -> None:
 
 def _complain(name: str, error: BadInput, *, as_json: bool) -> None:
     if not as_json:
-        count = len(error.mistakes)
+        count = len(error.diagnostics)
         typer.echo(f"{error}\n{name}: {count} error{'s' * (count != 1)}\n", err=True)
         return
     keys = ("file", "line", "column", "path", "what")
-    mistakes: list[dict[str, Any]] = [{key: getattr(each, key) for key in keys} for each in error.mistakes]
-    print_json({"file": name, "valid": False, "mistakes": mistakes})
+    diagnostics: list[dict[str, Any]] = [{key: getattr(each, key) for key in keys} for each in error.diagnostics]
+    print_json({"file": name, "valid": False, "diagnostics": diagnostics})

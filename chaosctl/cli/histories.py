@@ -28,10 +28,10 @@ from chaosctl.checkers.objects import accepts, has_keys, is_keyed, is_named, rec
 from chaosctl.checkers.preloaded import there_before
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput
-from chaosctl.experiment.mistakes import unknown
+from chaosctl.experiment.diagnostics import unknown
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.importing import Imported, import_history
-from chaosctl.history.recording import Declared, Recording
+from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Operation
 from chaosctl.history.transactions import opened_with
 from chaosctl.reports.evidence import Judged, text_of
@@ -412,7 +412,7 @@ def _what_values_are(calls: list[Call], model: Model) -> list[str]:
     return ["each value is [key, value] (change with --no-keyed)"] if has_keys(calls, model) else []
 
 
-def _begun(declared: Declared, name: str, asked: Asked, model: Model | None, *, keyed: bool) -> Declared:
+def _begun(declared: RunInfo, name: str, asked: Asked, model: Model | None, *, keyed: bool) -> RunInfo:
     """Return what is declared, with what objects hold at first: one value for all, or a JSON object with one by key."""
     try:
         first = json.loads(asked.initial)

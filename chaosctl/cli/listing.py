@@ -15,7 +15,7 @@ from chaosctl.checkers import CHECKS
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput
 from chaosctl.experiment import library
-from chaosctl.experiment.mistakes import unknown
+from chaosctl.experiment.diagnostics import unknown
 from chaosctl.faults import FAULTS
 from chaosctl.metrics import METRICS
 from chaosctl.systems import SYSTEMS
@@ -37,11 +37,9 @@ class Kind(StrEnum):
     WORKLOADS = "workloads"
     CHECKS = "checks"
     METRICS = "metrics"
-    FIGURES = "figures"
-    """What `--json` calls the metrics, and earlier versions did everywhere."""
 
 
-KINDS = [kind for kind in Kind if kind is not Kind.METRICS]
+KINDS = list(Kind)
 OVERVIEW = {
     Kind.SYSTEMS: (SYSTEMS, "Real ones: ", ("etcd", "redis-sentinel")),
     Kind.FAULTS: (FAULTS, "", ("crash", "pause", "partition", "delay", "loss", "clock")),
@@ -69,7 +67,7 @@ def list_(
         return
     from chaosctl.cli.entries import details, entries  # noqa: PLC0415 - the overview loads none of what it names.
 
-    kind = Kind.FIGURES if kind is Kind.METRICS else kind
+    kind = Kind.METRICS if kind is Kind.METRICS else kind
     found = {each.value: entries(each.value) for each in ([kind] if kind else KINDS)}
     if kind and name:
         found = {kind.value: [_named(kind, name, found[kind.value]) | details(kind.value, name)]}
@@ -83,7 +81,7 @@ def list_(
 
 def _named(kind: Kind, name: str, rows: list[dict[str, Any]]) -> dict[str, Any]:
     """Return one row; raises BadInput with the nearest name."""
-    word = "metric" if kind is Kind.FIGURES else kind.value.removesuffix("s")
+    word = "metric" if kind is Kind.METRICS else kind.value.removesuffix("s")
     for row in rows:
         if row["name"] == name:
             return row

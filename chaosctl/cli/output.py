@@ -123,7 +123,7 @@ def interruptible() -> Iterator[None]:
 
 
 def write_page(path: Path, text: str) -> None:
-    """Write a page and say where on stderr; raises RunBroke where that can't be done."""
+    """Write a page and say where on stderr; raises RunError where that can't be done."""
     from chaosctl.history.folder import write_text  # noqa: PLC0415
 
     path.parent.mkdir(parents=True, exist_ok=True)

@@ -125,7 +125,7 @@ def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None
 
 
 def write_files(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
-    """Write reports into the runs' folders, and print where; raises RunBroke where that can't be done."""
+    """Write reports into the runs' folders, and print where; raises RunError where that can't be done."""
     from chaosctl.history.folder import (  # noqa: PLC0415
         HTML,
         JUNIT,

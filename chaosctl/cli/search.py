@@ -21,7 +21,7 @@ from chaosctl.cli.output import (
     tell_github,
     write_page,
 )
-from chaosctl.errors import BadInput, ExitCode, Mistake
+from chaosctl.errors import BadInput, Diagnostic, ExitCode
 
 if TYPE_CHECKING:
     from chaosctl.experiment.model import Experiment
@@ -304,12 +304,12 @@ def _tell_github(document: dict[str, Any], experiment: Path, metrics: Sequence[s
 
 def _checked_metrics(names: Sequence[str]) -> list[str]:
     """Return the names; raises BadInput if one is not a metric."""
-    from chaosctl.experiment.mistakes import unknown  # noqa: PLC0415
+    from chaosctl.experiment.diagnostics import unknown  # noqa: PLC0415
     from chaosctl.metrics import METRICS  # noqa: PLC0415
 
     found = list(names)
     if wrong := [name for name in found if name not in METRICS]:
-        raise BadInput([Mistake("--metric", 0, 0, "", unknown("metric", name, sorted(METRICS))) for name in wrong])
+        raise BadInput([Diagnostic("--metric", 0, 0, "", unknown("metric", name, sorted(METRICS))) for name in wrong])
     return found
 
 
@@ -323,23 +323,23 @@ def _loaded(names: Sequence[str]) -> list[Any]:
 
 
 def _load(variants: Sequence["Variant"], overrides: Sequence[str], *, simulate: bool) -> list[Any]:
-    """Return the columns; raises BadInput with the mistakes of all of them."""
+    """Return the columns; raises BadInput with the diagnostics of all of them."""
     from chaosctl.cli.common import load_plan  # noqa: PLC0415
     from chaosctl.experiment.library import find  # noqa: PLC0415
     from chaosctl.search.compare import Column  # noqa: PLC0415
 
     columns: list[Column] = []
-    mistakes: dict[Mistake, None] = {}
+    diagnostics: dict[Diagnostic, None] = {}
     for variant in variants:
         changed = (*overrides, *variant.overrides)
         try:
             plan = load_plan(find(variant.experiment), seed=0, overrides=changed, simulate=simulate)
         except BadInput as error:
-            mistakes |= dict.fromkeys(error.mistakes)
+            diagnostics |= dict.fromkeys(error.diagnostics)
         else:
             columns.append(Column(variant.label, changed, plan.experiment))
-    if mistakes:
-        raise BadInput(list(mistakes))
+    if diagnostics:
+        raise BadInput(list(diagnostics))
     return columns
 
 
@@ -502,7 +502,7 @@ def _find(name: str, results: Path) -> "tuple[Experiment, int]":
         try:
             folder = find_runs([name], results)[0]
         except BadInput as no_run:
-            raise BadInput([*no_experiment.mistakes, *no_run.mistakes]) from None
+            raise BadInput([*no_experiment.diagnostics, *no_run.diagnostics]) from None
         run = read_run(folder)
         experiment = recorded_experiment(run)
         if experiment.system.is_yours:

@@ -6,7 +6,7 @@ A fault that never happens makes the verdict `unknown`, so one that never can is
 import re
 from collections.abc import Iterator
 
-from chaosctl.experiment.mistakes import KeyPath, unknown
+from chaosctl.experiment.diagnostics import KeyPath, unknown
 from chaosctl.experiment.model import FaultTable, Match, Table, When, means_clients
 from chaosctl.experiment.validation import LEADERS, SERVICES, Known
 from chaosctl.experiment.values import Range, duration_text
@@ -34,15 +34,17 @@ def check_faults(known: Known) -> None:
         _check_target(known, fault, path)
         if known.experiment.system.is_yours and (key := fault.needs_pattern()):
             what = f'"{getattr(fault, key)}" works only with built-in patterns, not with your own nodes.'
-            known.mistakes.add((*path, key), what)
+            known.diagnostics.add((*path, key), what)
         if fault.kind == "command" and known.pattern is not None:
-            known.mistakes.add((*path, "kind"), "needs your own nodes or service. Built-in patterns have other faults.")
+            known.diagnostics.add(
+                (*path, "kind"), "needs your own nodes or service. Built-in patterns have other faults."
+            )
         if getattr(fault, "disk", None) == POWER_CUT and known.experiment.system.command:
-            known.mistakes.add((*path, "disk"), f'"{POWER_CUT}" needs a service or a pattern.')
+            known.diagnostics.add((*path, "disk"), f'"{POWER_CUT}" needs a service or a pattern.')
         if getattr(fault, "signal", None) == "TERM" and known.experiment.system.service is None:
-            known.mistakes.add((*path, "signal"), '"TERM" needs a service.')
+            known.diagnostics.add((*path, "signal"), '"TERM" needs a service.')
         if fault.kind == "reset" and known.experiment.system.service is None:
-            known.mistakes.add((*path, "kind"), "needs a service: these nodes have no connections. Use a loss.")
+            known.diagnostics.add((*path, "kind"), "needs a service: these nodes have no connections. Use a loss.")
         _check_direction(known, fault, path)
         for table, place in _tables(fault, path):
             if isinstance(table, When):
@@ -62,15 +64,15 @@ def check_faults(known: Known) -> None:
 def check_when(known: Known, when: When, path: KeyPath) -> None:
     """Note a trigger that is none, or waits for what does not exist."""
     given = [key for key in ("message", "event", "point") if getattr(when, key) is not None]
-    if len(given) != 1 and not known.mistakes.touches(*path):
+    if len(given) != 1 and not known.diagnostics.touches(*path):
         found = f", not {' and '.join(given)}" if given else ""
-        known.mistakes.add(path, f"needs exactly one of message, event and point{found}.", at_key=True)
+        known.diagnostics.add(path, f"needs exactly one of message, event and point{found}.", at_key=True)
     if when.message is None and given:
         for key, word in (("from", when.source), ("to", when.dest)):
             if word is not None:
-                known.mistakes.add((*path, key), f"needs `message`, not `{given[0]}`.", at_key=True)
+                known.diagnostics.add((*path, key), f"needs `message`, not `{given[0]}`.", at_key=True)
     if when.event is not None and known.experiment.system.is_yours and not known.has_leader:
-        known.mistakes.add((*path, "event"), "your own nodes report no events. Wait for a message instead.")
+        known.diagnostics.add((*path, "event"), "your own nodes report no events. Wait for a message instead.")
     elif when.event is not None:
         known.check_event(when.event, (*path, "event"))
     _check_ends(known, when, path)
@@ -113,20 +115,20 @@ def _check_target(known: Known, fault: FaultTable, path: KeyPath) -> None:
     if fault.target is None:
         return
     if not fault.may_affect():
-        known.mistakes.add((*path, "target"), f"a {fault.kind} fault has no target. Remove this key.", at_key=True)
+        known.diagnostics.add((*path, "target"), f"a {fault.kind} fault has no target. Remove this key.", at_key=True)
         return
     if isinstance(fault.target, str):
         _check_target_word(known, fault, fault.target, (*path, "target"))
         return
     if not fault.target:
-        known.mistakes.add((*path, "target"), "must name at least one node or role.")
+        known.diagnostics.add((*path, "target"), "must name at least one node or role.")
     for number, word in enumerate(fault.target):
         _check_target_word(known, fault, word, (*path, "target", number))
 
 
 def _check_target_word(known: Known, fault: FaultTable, word: str, path: KeyPath) -> None:
     if fault.kind == "disk" and word == MESSAGE_BROKER:
-        known.mistakes.add(path, "disk faults cannot affect a message broker. Choose a node or a database server.")
+        known.diagnostics.add(path, "disk faults cannot affect a message broker. Choose a node or a database server.")
     elif "node" in (may := fault.may_affect()):
         known.check_target(word, path, may_be_server="server" in may, may_be_service="service" in may)
     else:
@@ -158,21 +160,21 @@ def _check_groups(known: Known, groups: list[list[str]], path: KeyPath) -> None:
     taken: dict[str, int] = {}
     for number, group in enumerate(groups):
         if not group:
-            known.mistakes.add((*path, number), "is empty. Name at least one node.")
+            known.diagnostics.add((*path, number), "is empty. Name at least one node.")
         for index, word in enumerate(group):
             place = (*path, number, index)
             known.check_target(word, place, may_be_rest=True, may_be_service=True)
             if word in taken and taken[word] == number and word != "random":
-                known.mistakes.add(place, f'"{word}" appears twice in this group.')
+                known.diagnostics.add(place, f'"{word}" appears twice in this group.')
             elif word in taken and word not in (*nodes, *SERVICES, "random"):
-                known.mistakes.add(
+                known.diagnostics.add(
                     place, f'"{word}" is already in groups[{taken[word]}]. Only a node may be in two groups.'
                 )
             taken.setdefault(word, number)
     if nodes and "rest" in taken and set(nodes) <= set(taken):
-        known.mistakes.add((*path, taken["rest"]), '"rest" is empty, because the other groups name every node.')
+        known.diagnostics.add((*path, taken["rest"]), '"rest" is empty, because the other groups name every node.')
     if nodes and len(groups) == 1 and set(nodes) <= set(taken):
-        known.mistakes.add(path, "has all nodes in one group, so there is no partition.")
+        known.diagnostics.add(path, "has all nodes in one group, so there is no partition.")
 
 
 def _check_ends(known: Known, table: When | Match, path: KeyPath) -> None:
@@ -191,62 +193,64 @@ def _check_point(known: Known, when: When, path: KeyPath) -> None:
         hint = 'Write a point such as "role.call:pre" or "n1/role.call:post#2".'
         if POINT.fullmatch(f"{when.point}:pre"):
             hint = 'Add ":pre" for before it, or ":post" for after it.'
-        known.mistakes.add(place, f'"{when.point}" is not a point. {hint}')
+        known.diagnostics.add(place, f'"{when.point}" is not a point. {hint}')
         return
     if known.roles and match["role"] is None:
         pass  # Any point.
     elif known.roles and match["role"] not in known.roles:
-        known.mistakes.add(place, unknown("role", match["role"], known.roles))
+        known.diagnostics.add(place, unknown("role", match["role"], known.roles))
     elif known.roles:
         known.check_point(match["role"], match["call"], place)
     elif known.roles == ():
-        known.mistakes.add(place, "your own nodes have no points. Wait for a message instead.")
+        known.diagnostics.add(place, "your own nodes have no points. Wait for a message instead.")
     if match["node"] is not None:
         known.check_node(match["node"], place)
         if when.node is not None:
-            known.mistakes.add(
+            known.diagnostics.add(
                 (*path, "node"), f"the point already names its node, {match['node']}. Remove this key.", at_key=True
             )
     if match["nth"] is not None and when.nth not in {1, int(match["nth"])}:
-        known.mistakes.add((*path, "nth"), f"the point already has an occurrence, #{match['nth']}. Remove this key.")
+        known.diagnostics.add((*path, "nth"), f"the point already has an occurrence, #{match['nth']}. Remove this key.")
 
 
 def _check_repetition(known: Known, fault: FaultTable, path: KeyPath) -> None:
     end = known.experiment.duration
     if fault.duration is not None and fault.duration.low == 0:
-        known.mistakes.add(
+        known.diagnostics.add(
             (*path, "duration"), "must be more than 0. Without it, the fault lasts until the workload ends."
         )
     if fault.every is None:
         if fault.count is not None and fault.when is None:
-            known.mistakes.add((*path, "count"), "needs `every` or `when`.", at_key=True)
+            known.diagnostics.add((*path, "count"), "needs `every` or `when`.", at_key=True)
         return
     if fault.every.low == 0:
-        known.mistakes.add((*path, "every"), "must be more than 0.")
+        known.diagnostics.add((*path, "every"), "must be more than 0.")
     elif end and min(fault.count or MOST_OCCURRENCES + 1, end / fault.every.low) > MOST_OCCURRENCES:
-        known.mistakes.add((*path, "every"), f"would start the fault more than {MOST_OCCURRENCES} times.")
+        known.diagnostics.add((*path, "every"), f"would start the fault more than {MOST_OCCURRENCES} times.")
 
 
 def _check_order(known: Known) -> None:
     """Note two faults of one name, an `after` that names none, and those that wait for each other."""
-    faults, mistakes = known.experiment.faults, known.mistakes
+    faults, diagnostics = known.experiment.faults, known.diagnostics
     names = [fault.name for fault in faults if fault.name is not None]
     for number, fault in enumerate(faults):
         path: KeyPath = ("faults", number)
         if fault.name is not None and fault.name in [each.name for each in faults[:number]]:
-            mistakes.add((*path, "name"), f'two faults have the name "{fault.name}".')
+            diagnostics.add((*path, "name"), f'two faults have the name "{fault.name}".')
         if fault.after is None:
             continue
         if fault.after not in names:
             others = [name for name in names if name != fault.name]
-            mistakes.add((*path, "after"), unknown("fault", fault.after, others) if others else _nameless(fault.after))
+            diagnostics.add(
+                (*path, "after"), unknown("fault", fault.after, others) if others else _nameless(fault.after)
+            )
         elif (circle := _circle(faults, number)) is not None:
-            mistakes.add(
+            diagnostics.add(
                 (*path, "after"), f"these faults wait for each other and never start: {' after '.join(circle)}."
             )
         elif next(each for each in faults if each.name == fault.after).lasts() is None:
             what = f'"{fault.after}" never ends, so this fault would never start. Set the duration of "{fault.after}".'
-            mistakes.add((*path, "after"), what)
+            diagnostics.add((*path, "after"), what)
 
 
 def _nameless(after: str) -> str:
@@ -267,7 +271,7 @@ def _circle(faults: list[FaultTable], number: int) -> list[str] | None:
 def _check_begin(known: Known, number: int, begin: Range) -> None:
     """Note a fault that starts after the end of the workload."""
     end = known.experiment.duration
-    if not end or known.mistakes.touches("duration") or known.mistakes.touches("faults", number, "at"):
+    if not end or known.diagnostics.touches("duration") or known.diagnostics.touches("faults", number, "at"):
         return
     if begin.high < end:
         return
@@ -275,7 +279,7 @@ def _check_begin(known: Known, number: int, begin: Range) -> None:
     may = "starts" if begin.low >= end else "may start as late as"
     path: KeyPath = ("faults", number, "at" if fault.at is not None else "after")
     late = f"{may} {'at ' if begin.low >= end else ''}{duration_text(begin.high)}"
-    known.mistakes.add(path, f"{late}, but the workload and all faults end at {duration_text(end)}.")
+    known.diagnostics.add(path, f"{late}, but the workload and all faults end at {duration_text(end)}.")
 
 
 def _tables(table: Table, path: KeyPath) -> Iterator[tuple[Table, KeyPath]]:

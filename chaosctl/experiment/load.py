@@ -14,11 +14,9 @@ from pydantic.fields import FieldInfo
 
 from chaosctl.errors import BadInput
 from chaosctl.experiment.credentials import hide_secrets
-from chaosctl.experiment.fault_validation import check_faults, check_when
-from chaosctl.experiment.latency import timeout_factor
-from chaosctl.experiment.mistakes import (
+from chaosctl.experiment.diagnostics import (
+    Diagnostics,
     KeyPath,
-    Mistakes,
     element,
     explain,
     listing,
@@ -31,6 +29,8 @@ from chaosctl.experiment.mistakes import (
     unknown,
     wrong_type,
 )
+from chaosctl.experiment.fault_validation import check_faults, check_when
+from chaosctl.experiment.latency import timeout_factor
 from chaosctl.experiment.model import (
     DISTRIBUTIONS,
     Catalogue,
@@ -91,9 +91,9 @@ _NEEDED = {
 class Tables:
     """Builds the tables of one file; `options` are the keys of `[system.options]` and `[workload.options]` by table."""
 
-    def __init__(self, catalogue: Catalogue, mistakes: Mistakes, options: Mapping[str, Collection[str]]) -> None:
+    def __init__(self, catalogue: Catalogue, diagnostics: Diagnostics, options: Mapping[str, Collection[str]]) -> None:
         self.catalogue = catalogue
-        self.mistakes = mistakes
+        self.diagnostics = diagnostics
         self.options = options
         self.misplaced: set[str] = set()
 
@@ -130,11 +130,11 @@ class Tables:
         if word in names:
             return load(word), raw, True
         if word is None:
-            self.mistakes.add(path, f"is missing. Valid: {', '.join(sorted(names))}.", at_key=True)
+            self.diagnostics.add(path, f"is missing. Valid: {', '.join(sorted(names))}.", at_key=True)
         elif not isinstance(word, str):
-            self.mistakes.add(path, wrong_type(str, (), word))
+            self.diagnostics.add(path, wrong_type(str, (), word))
         else:
-            self.mistakes.add(path, unknown(what, word, names))
+            self.diagnostics.add(path, unknown(what, word, names))
         near = nearest(word, names) if isinstance(word, str) else None
         if near is not None:
             return load(near), {**raw, key: near}, True
@@ -159,10 +159,10 @@ class Tables:
             return value
         if isinstance(value, list) and value and all(isinstance(each, dict) for each in value):
             name = ".".join(str(part) for part in path if isinstance(part, str))
-            self.mistakes.add((*path, 0), f"must be one table, not a list. Write [{name}].", at_key=True)
+            self.diagnostics.add((*path, 0), f"must be one table, not a list. Write [{name}].", at_key=True)
             return self.build(model, value[0], (*path, 0))
         hint = ' such as { distribution = "constant", mean = "5ms" }' if model is Latency else ""
-        self.mistakes.add(path, f"must be a table{hint}, not {toml_value(value)}.")
+        self.diagnostics.add(path, f"must be a table{hint}, not {toml_value(value)}.")
         return None
 
     def _constant_latency(self, value: Any, path: KeyPath) -> Latency | None:
@@ -170,17 +170,17 @@ class Tables:
         try:
             parse_duration(value)
         except ValueError as error:
-            self.mistakes.add(path, str(error))
+            self.diagnostics.add(path, str(error))
             return None
         return self.build(Latency, {"distribution": "constant", "mean": value}, path)
 
     def _list(self, model: type[Table], value: Any, path: KeyPath) -> Any:
         name = ".".join(str(part) for part in path if isinstance(part, str))
         if isinstance(value, dict):
-            self.mistakes.add(path, f"must be a list of tables. Write [[{name}]] with two brackets.", at_key=True)
+            self.diagnostics.add(path, f"must be a list of tables. Write [[{name}]] with two brackets.", at_key=True)
             return [self.build(model, value, path)]
         if not isinstance(value, list):
-            self.mistakes.add(path, f"must be a list of tables, each under [[{name}]], not {toml_value(value)}.")
+            self.diagnostics.add(path, f"must be a list of tables, each under [[{name}]], not {toml_value(value)}.")
             return None
         built = [self._table(model, each, (*path, number), alone=True) for number, each in enumerate(value)]
         return [each for each in built if each is not None]
@@ -201,8 +201,8 @@ class Tables:
     def _renamed(self, raw: dict[str, Any], written: str, key: str, path: KeyPath) -> dict[str, Any]:
         """Note a misspelt key, and return the table with the right one: what stands under it is checked as well."""
         what = f"unknown key {toml_value(written)}.{suggestion(written, [key])}"
-        self.mistakes.add((*path, written), what, at_key=True)
-        self.mistakes.misspelt[*path, key] = written
+        self.diagnostics.add((*path, written), what, at_key=True)
+        self.diagnostics.misspelt[*path, key] = written
         return {key if each == written else each: value for each, value in raw.items()}
 
     def _refuse_key(self, model: type[Table], key: str, path: KeyPath, keys: list[str]) -> None:
@@ -220,7 +220,7 @@ class Tables:
             hint = f" It belongs to {listing(faults)}. For the keys of {kind}: chaosctl list faults {kind}"
         else:
             hint = suggestion(key, sorted(keys))
-        self.mistakes.add((*path, key), f"unknown key {toml_value(key)}.{hint}", at_key=True)
+        self.diagnostics.add((*path, key), f"unknown key {toml_value(key)}.{hint}", at_key=True)
 
     def _faults_with(self, model: type[Table], key: str) -> list[str]:
         """Return the other kinds of faults that have a key, where the table is a fault."""
@@ -231,14 +231,14 @@ class Tables:
     def _note(self, error: Any, fields: dict[str, FieldInfo], raw: dict[str, Any], path: KeyPath) -> str:
         """Note one of pydantic's errors; return the key that it concerns, "" for the table as a whole."""
         if not error["loc"]:
-            if not self.mistakes.touches(*path):  # Else it may well follow from what was found in the table.
-                self.mistakes.add(path, explain(error, None, ()), at_key=True)
+            if not self.diagnostics.touches(*path):  # Else it may well follow from what was found in the table.
+                self.diagnostics.add(path, explain(error, None, ()), at_key=True)
             return ""
         key = str(error["loc"][0])
         field = fields[key]
         if error["type"] == "missing":
             if key not in raw and not (not path and key in self.misplaced):
-                self.mistakes.add((*path, key), "is missing." if path else _NEEDED[key], at_key=True)
+                self.diagnostics.add((*path, key), "is missing." if path else _NEEDED[key], at_key=True)
             return key
         place, annotation, value = (*path, key), field.annotation, raw[key]
         for step in error["loc"][1:]:
@@ -246,12 +246,12 @@ class Tables:
             if inside is None or not isinstance(value, dict if isinstance(step, str) else list):
                 continue  # A union's member, which pydantic names in between.
             place, annotation, value = (*place, step), inside, value[step]
-        if self.mistakes.touches(*place) and error["type"] != "value_error":
+        if self.diagnostics.touches(*place) and error["type"] != "value_error":
             return key  # A union's other members found the same value wrong.
         sentence = explain(error, annotation, field.metadata if len(place) == len(path) + 1 else ())
         if len(members(annotation)) > 1 and error["type"] != "value_error":
             sentence = wrong_type(annotation, field.metadata, value)
-        self.mistakes.add(place, sentence)
+        self.diagnostics.add(place, sentence)
         return key
 
 
@@ -292,55 +292,55 @@ NO_CHOICE = ("name", "description", "seed", "expect", "swarm")
 
 
 def load_file(path: Path | str, catalogue: Catalogue, overrides: Sequence[str] = ()) -> Experiment:
-    """Return the experiment in a file; raises BadInput with all mistakes."""
+    """Return the experiment in a file; raises BadInput with all diagnostics."""
     return load(read_text(Path(path)), catalogue, file=str(path), overrides=overrides)
 
 
 def load(text: str | bytes, catalogue: Catalogue, *, file: str = "<text>", overrides: Sequence[str] = ()) -> Experiment:
-    """Return the experiment in a text; raises BadInput with all mistakes. Options are checked, durations in seconds.
+    """Return the experiment in a text; raises BadInput with all diagnostics. Options are checked, durations in seconds.
 
-    `file` is what mistakes call it; `overrides` are texts such as `workload.clients=16`.
+    `file` is what diagnostics call it; `overrides` are texts such as `workload.clients=16`.
     """
     text = decode(text, file)
-    mistakes = Mistakes(file, text)
-    data = parse(text, mistakes)
-    mistakes.overridden, wrong = apply_overrides(data, overrides)
+    diagnostics = Diagnostics(file, text)
+    data = parse(text, diagnostics)
+    diagnostics.overridden, wrong = apply_overrides(data, overrides)
     if wrong:
         raise BadInput(wrong)
-    mistakes.positions = locate(text)
-    _check_choices(data, mistakes)
+    diagnostics.positions = locate(text)
+    _check_choices(data, diagnostics)
     hide_secrets(data)
-    add_defaults(data, catalogue, mistakes)
-    convert_thresholds(data, catalogue, mistakes)
+    add_defaults(data, catalogue, diagnostics)
+    convert_thresholds(data, catalogue, diagnostics)
     named = Named.of(data, catalogue)
     keys = {table: struct.__struct_fields__ for table, struct in named.options.items()}
-    experiment = Tables(catalogue, mistakes, keys).build(Experiment, data)
-    checked = {table: _configured(getattr(experiment, table), named, table, mistakes) for table in named.options}
-    _check_sizes(experiment, named, checked, mistakes)
-    known = Known.of(experiment, catalogue, mistakes, named)
+    experiment = Tables(catalogue, diagnostics, keys).build(Experiment, data)
+    checked = {table: _configured(getattr(experiment, table), named, table, diagnostics) for table in named.options}
+    _check_sizes(experiment, named, checked, diagnostics)
+    known = Known.of(experiment, catalogue, diagnostics, named)
     for check in (check_whole, check_system, check_network, check_workload, check_service, check_faults, check_expect):
         check(known)
     for number, step in enumerate(experiment.workload.script):
         if step.when is not None:
             check_when(known, step.when, ("workload", "script", number, "when"))
-    mistakes.raise_if_any()
+    diagnostics.raise_if_any()
     for key, values in experiment.swarm.items():
         for written in map(toml_text, values):
             try:
                 load(text, catalogue, file=file, overrides=[*overrides, "swarm={}", f"{key}={written}"])
             except BadInput as error:
-                mistakes.add(("swarm", key), f"{written} does not work: {error.mistakes[0].what}", at_key=True)
-    mistakes.raise_if_any()
+                diagnostics.add(("swarm", key), f"{written} does not work: {error.diagnostics[0].what}", at_key=True)
+    diagnostics.raise_if_any()
     experiment = experiment.model_copy(update=checked)
-    _check_ranges(experiment, named, mistakes)
-    mistakes.raise_if_any()
+    _check_ranges(experiment, named, diagnostics)
+    diagnostics.raise_if_any()
     return experiment.model_copy(update={"workload": experiment.workload.for_network(timeout_factor(experiment))})
 
 
-def _check_choices(data: dict[str, Any], mistakes: Mistakes) -> None:
+def _check_choices(data: dict[str, Any], diagnostics: Diagnostics) -> None:
     """Remove from `[swarm]` what the command line sets, and what no seed can choose. That is a mistake."""
     choices = data["swarm"] if isinstance(data.get("swarm"), dict) else {}
-    fixed = set(map(path_text, mistakes.overridden))
+    fixed = set(map(path_text, diagnostics.overridden))
     for key, values in [*choices.items()]:
         wrong = ""
         if key.partition(".")[0] in NO_CHOICE:
@@ -348,26 +348,28 @@ def _check_choices(data: dict[str, Any], mistakes: Mistakes) -> None:
         elif isinstance(values, dict) and values:  # TOML reads `system.nodes = [3, 5]` as a table.
             wrong = f'must be in quotes as a whole, such as "{key}.{next(iter(values))}" = [...].'
         if wrong and key not in fixed:
-            mistakes.add(("swarm", key), wrong, at_key=True)
+            diagnostics.add(("swarm", key), wrong, at_key=True)
         if wrong or key in fixed:
             del choices[key]
 
 
-def _check_sizes(experiment: Experiment, named: Named, checked: Mapping[str, Configured], mistakes: Mistakes) -> None:
+def _check_sizes(
+    experiment: Experiment, named: Named, checked: Mapping[str, Configured], diagnostics: Diagnostics
+) -> None:
     """Note a workload that uses more accounts than the pattern has, or needs some where there are none; items too."""
-    doubted = any(mistakes.touches(table, "options") for table in ("system", "workload"))
+    doubted = any(diagnostics.touches(table, "options") for table in ("system", "workload"))
     if named.pattern is None or named.workload not in named.pattern.workloads or doubted:
         return
     has, struct = named.pattern.options(**checked["system"].options), named.options["workload"]
     for name in struct.of_pattern:
         there, used = getattr(has, name), checked["workload"].options.get(name)
         if used is not None and used > there:
-            mistakes.add(("workload", "options", name), f"must be at most {there}, as system.options.{name} says.")
+            diagnostics.add(("workload", "options", name), f"must be at most {there}, as system.options.{name} says.")
         elif used is None and not experiment.workload.script:
-            check_options(struct, {name: there}, ("system", "options"), mistakes)
+            check_options(struct, {name: there}, ("system", "options"), diagnostics)
 
 
-def _check_ranges(experiment: Experiment, named: Named, mistakes: Mistakes) -> None:
+def _check_ranges(experiment: Experiment, named: Named, diagnostics: Diagnostics) -> None:
     """Note a time `x_min` that is above `x_max`. One of them may be a default, which depends on the network."""
     names = durations(named.pattern.options) if named.pattern else frozenset()
     for high in sorted(names):
@@ -376,13 +378,13 @@ def _check_ranges(experiment: Experiment, named: Named, mistakes: Mistakes) -> N
             if lengths[low] > lengths[high]:
                 values = f"{duration_text(lengths[low])} and {duration_text(lengths[high])}"
                 path = ("system", "options", high if high in experiment.system.options else low)
-                mistakes.add(path, f"{low} must not be above {high}, but they are {values}.")
+                diagnostics.add(path, f"{low} must not be above {high}, but they are {values}.")
 
 
-def _configured(table: Configured, named: Named, name: str, mistakes: Mistakes) -> Configured:
+def _configured(table: Configured, named: Named, name: str, diagnostics: Diagnostics) -> Configured:
     """Return the system or the workload with its options checked."""
     struct = named.options[name]
-    checked = check_options(struct, table.options, (name, "options"), mistakes)
+    checked = check_options(struct, table.options, (name, "options"), diagnostics)
     configured = table.model_copy(update={"options": checked})
     times = durations(struct)  # type: ignore[arg-type]  # Every class is hashable.
     configured.remember_durations(times & set(checked))

@@ -12,7 +12,7 @@ from math import ceil
 from typing import Any
 
 from chaosctl.errors import BadInput
-from chaosctl.experiment.mistakes import unknown
+from chaosctl.experiment.diagnostics import unknown
 from chaosctl.experiment.service import CHECKS
 from chaosctl.experiment.values import duration_text, parse_duration, toml_key, toml_text
 

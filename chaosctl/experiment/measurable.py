@@ -6,7 +6,7 @@ A metric lists its `needs`: "workload:NAME", "event:NAME" or a key of `MISSING`.
 from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING
 
-from chaosctl.experiment.mistakes import listing, unknown
+from chaosctl.experiment.diagnostics import listing, unknown
 from chaosctl.experiment.model import FaultTable, Threshold
 from chaosctl.node.vocabulary import event_names
 
@@ -39,7 +39,7 @@ def unmeasurable(known: "Known", threshold: Threshold) -> Iterator[tuple[str, st
 
 
 def _metric_error(known: "Known", metric: str) -> str:
-    if known.workload is None or any(map(known.mistakes.touches, ("system", "workload", "faults"))):
+    if known.workload is None or any(map(known.diagnostics.touches, ("system", "workload", "faults"))):
         return ""
     for need in known.catalogue.metric_needs(metric):
         choices = need.split("|")
@@ -71,7 +71,7 @@ def _phase_error(known: "Known", threshold: Threshold, dimensions: Collection[st
     phase, faults = threshold.phase, known.experiment.faults
     if phase != "all" and "phase" not in dimensions:
         return f"{threshold.metric} has no phases. Remove this key."
-    if known.mistakes.touches("faults"):
+    if known.diagnostics.touches("faults"):
         return ""
     if phase in ("faults", "after") and not faults:
         return 'there are no faults, so the only phase is "before".'
@@ -86,7 +86,7 @@ def _operation_error(known: "Known", threshold: Threshold, dimensions: Collectio
     f, workload = threshold.f, known.experiment.workload
     if f is not None and "f" not in dimensions:
         return f"{threshold.metric} has no values per operation. Remove this key."
-    if f not in (known.operations or ()) or known.workload is None or known.mistakes.touches("workload"):
+    if f not in (known.operations or ()) or known.workload is None or known.diagnostics.touches("workload"):
         return ""
     if workload.script:
         return "" if any(step.f == f for step in workload.script) else f'the script has no "{f}".'
@@ -102,7 +102,7 @@ def _side_error(known: "Known", threshold: Threshold, dimensions: Collection[str
         return f"{threshold.metric} has no values per {dimension}. Remove this key."
     if side not in SIDES and known.nodes is not None and side not in known.nodes:
         return unknown("side or node", side, (*SIDES, *known.nodes))
-    if side not in SIDES or known.mistakes.touches("faults") or any(map(_has_sides, known.experiment.faults)):
+    if side not in SIDES or known.diagnostics.touches("faults") or any(map(_has_sides, known.experiment.faults)):
         return ""
     if _has(known, "partition"):
         return 'only partitions with `groups` or shape = "isolate" have sides. Name a node instead.'

@@ -2,7 +2,7 @@
 
 There are no unions: a fault's or a latency's model is found by its `kind` or `distribution` first, and validated
 against that model alone, so that one misspelling hides no other mistake. Loading, and the place of each mistake in
-the file, are load.py's and mistakes.py's.
+the file, are load.py's and diagnostics.py's.
 """
 
 import math

@@ -1,4 +1,4 @@
-"""The experiment file as a JSON Schema (2020-12), for editors: completion, and mistakes as they are made.
+"""The experiment file as a JSON Schema (2020-12), for editors: completion, and diagnostics as they are made.
 
 Written from the model, with the names that the catalogue knows. It says less than `chaosctl validate`: what tables
 mean together (a target that the pattern has not, a trigger that nobody emits) no schema can say.

@@ -3,7 +3,7 @@
 import re
 from typing import TYPE_CHECKING, Any
 
-from chaosctl.experiment.mistakes import KeyPath, Mistakes
+from chaosctl.experiment.diagnostics import Diagnostics, KeyPath
 from chaosctl.experiment.values import parse_duration, toml_value
 
 if TYPE_CHECKING:
@@ -13,7 +13,7 @@ PER_SECOND = {"s": 1, "ms": 1000}
 _PERCENT = re.compile(r"\s*([0-9]+(?:\.[0-9]+)?)\s*%\s*")
 
 
-def convert_thresholds(data: dict[str, Any], catalogue: "Catalogue", mistakes: Mistakes) -> None:
+def convert_thresholds(data: dict[str, Any], catalogue: "Catalogue", diagnostics: Diagnostics) -> None:
     """Replace the bounds in the parsed file, and note each bound that does not fit its metric."""
     expect = data.get("expect")
     thresholds = expect.get("thresholds") if isinstance(expect, dict) else None
@@ -29,7 +29,7 @@ def convert_thresholds(data: dict[str, Any], catalogue: "Catalogue", mistakes: M
                 if key in threshold:
                     threshold[key] = _in_unit(threshold[key], metric, catalogue.metric_unit(metric))
             except ValueError as error:
-                mistakes.add(path, str(error))
+                diagnostics.add(path, str(error))
                 del threshold[key]
 
 

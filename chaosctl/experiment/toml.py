@@ -11,8 +11,8 @@ from typing import Any
 
 import tomli
 
-from chaosctl.errors import BadInput, Mistake, cannot_read
-from chaosctl.experiment.mistakes import KeyPath, Mistakes, Span, nearest, path_text
+from chaosctl.errors import BadInput, Diagnostic, cannot_read
+from chaosctl.experiment.diagnostics import Diagnostics, KeyPath, Span, nearest, path_text
 from chaosctl.experiment.model import Configured, Experiment, Table
 from chaosctl.experiment.values import toml_key, toml_text
 
@@ -65,53 +65,53 @@ def read_text(path: Path) -> bytes:
 def decode(content: str | bytes, file: str) -> str:
     """Return the text without its byte order mark; raises BadInput where it is no text of ours."""
     if len(content) > LARGEST:
-        raise BadInput([Mistake(file, 0, 0, "", f"is larger than {LARGEST} bytes. Is this an experiment file?")])
+        raise BadInput([Diagnostic(file, 0, 0, "", f"is larger than {LARGEST} bytes. Is this an experiment file?")])
     text = content if isinstance(content, str) else _from_bytes(content, file)
     return text.removeprefix("\ufeff")
 
 
 def _from_bytes(content: bytes, file: str) -> str:
     if content.startswith((b"\xff\xfe", b"\xfe\xff")):
-        raise BadInput([Mistake(file, 0, 0, "", "is UTF-16. Save the file as UTF-8.")])
+        raise BadInput([Diagnostic(file, 0, 0, "", "is UTF-16. Save the file as UTF-8.")])
     try:
         return content.decode()
     except UnicodeDecodeError as error:
         before = content[: error.start].decode()
         line, column = before.count("\n") + 1, len(before) - before.rfind("\n")
         what = f"is not UTF-8 (byte 0x{content[error.start]:02x}). Save the file as UTF-8."
-        raise BadInput([Mistake(file, line, column, "", what)]) from None
+        raise BadInput([Diagnostic(file, line, column, "", what)]) from None
 
 
-def parse(text: str, mistakes: Mistakes) -> dict[str, Any]:
+def parse(text: str, diagnostics: Diagnostics) -> dict[str, Any]:
     """Return the parsed TOML; raises BadInput, with the one place where it is none."""
     if not text.strip():
-        mistakes.add((), "is empty. To write a new file, run `chaosctl new NAME --pattern PATTERN`.")
+        diagnostics.add((), "is empty. To write a new file, run `chaosctl new NAME --pattern PATTERN`.")
     try:
         data = tomli.loads(text)
     except RecursionError:
-        mistakes.add((), f"has more than {DEEPEST} levels of tables or lists.")
+        diagnostics.add((), f"has more than {DEEPEST} levels of tables or lists.")
     except ValueError as error:  # TOMLDecodeError, and what int() says of a number with thousands of digits.
-        _explain(str(error), mistakes)
+        _explain(str(error), diagnostics)
     else:
         if _depth(data) > DEEPEST:
-            mistakes.add((), f"has more than {DEEPEST} levels of tables or lists.")
-    mistakes.raise_if_any()
+            diagnostics.add((), f"has more than {DEEPEST} levels of tables or lists.")
+    diagnostics.raise_if_any()
     return data
 
 
-def _explain(complaint: str, mistakes: Mistakes) -> None:
+def _explain(complaint: str, diagnostics: Diagnostics) -> None:
     """Note what the parser said, where, and what was probably meant."""
     match = _PLACE.search(complaint)
     if match is None:  # Only int() complains without a place, and in words for programmers.
-        mistakes.add((), "has a number with thousands of digits.")
+        diagnostics.add((), "has a number with thousands of digits.")
         return
     what = _TUPLE.sub(lambda key: f"[{key[1].replace(_QUOTED_DOT, '.')}]", complaint[: match.start()])
-    last = max((number for number, line in enumerate(mistakes.lines, 1) if line.strip()), default=1)
-    line, column = (int(match[1]), int(match[2])) if match[1] else (last, len(mistakes.lines[last - 1]) + 1)
-    if line > 1 and column == 1 and not mistakes.lines[line - 1].strip():
-        line, column = line - 1, len(mistakes.lines[line - 2]) + 1
-    advice = _advice(what, line, column, mistakes.lines)
-    mistakes.add_at(Span(line, column, 1), f"is not TOML: {what[:1].lower()}{what[1:]}.{advice}")
+    last = max((number for number, line in enumerate(diagnostics.lines, 1) if line.strip()), default=1)
+    line, column = (int(match[1]), int(match[2])) if match[1] else (last, len(diagnostics.lines[last - 1]) + 1)
+    if line > 1 and column == 1 and not diagnostics.lines[line - 1].strip():
+        line, column = line - 1, len(diagnostics.lines[line - 2]) + 1
+    advice = _advice(what, line, column, diagnostics.lines)
+    diagnostics.add_at(Span(line, column, 1), f"is not TOML: {what[:1].lower()}{what[1:]}.{advice}")
 
 
 def _advice(what: str, line: int, column: int, lines: list[str]) -> str:
@@ -224,10 +224,10 @@ def _has_header(value: Any, path: tuple[str, ...]) -> bool:
 _PART = re.compile(r'(?:^|\.)(?:([A-Za-z0-9_-]+)|"([^"]+)")|\[([0-9]+)\]')
 
 
-def apply_overrides(data: dict[str, Any], overrides: Sequence[str]) -> tuple[dict[KeyPath, str], list[Mistake]]:
+def apply_overrides(data: dict[str, Any], overrides: Sequence[str]) -> tuple[dict[KeyPath, str], list[Diagnostic]]:
     """Change the data in place; return which paths were set by which text, and what is wrong with the texts."""
     applied: dict[KeyPath, str] = {}
-    mistakes: list[Mistake] = []
+    diagnostics: list[Diagnostic] = []
     for override in overrides:
         key, equals, text = override.partition("=")
         path = _parse_path(key.strip())
@@ -237,8 +237,8 @@ def apply_overrides(data: dict[str, Any], overrides: Sequence[str]) -> tuple[dic
             wrong = _assign(data, path, _parse_value(text.strip()))
             applied[path] = override
         if wrong:
-            mistakes.append(Mistake(f"--set {override}", 0, 0, "", wrong))
-    return applied, mistakes
+            diagnostics.append(Diagnostic(f"--set {override}", 0, 0, "", wrong))
+    return applied, diagnostics
 
 
 def _parse_path(text: str) -> KeyPath | None:

@@ -13,10 +13,9 @@ from typing import Any, get_type_hints
 
 import msgspec
 
-from chaosctl.experiment.measurable import unmeasurable
-from chaosctl.experiment.mistakes import (
+from chaosctl.experiment.diagnostics import (
+    Diagnostics,
     KeyPath,
-    Mistakes,
     element,
     is_duration,
     listing,
@@ -26,6 +25,7 @@ from chaosctl.experiment.mistakes import (
     unknown,
     wrong_type,
 )
+from chaosctl.experiment.measurable import unmeasurable
 from chaosctl.experiment.model import Catalogue, Experiment, Service, Threshold, is_client, means_clients
 from chaosctl.experiment.values import duration_text, parse_duration
 from chaosctl.node.messages import RUNNER
@@ -70,7 +70,7 @@ class Known(msgspec.Struct, frozen=True):
 
     experiment: Experiment
     catalogue: Catalogue
-    mistakes: Mistakes
+    diagnostics: Diagnostics
     pattern: Pattern | None
     nodes: tuple[str, ...] | None
     roles: tuple[str, ...] | None
@@ -81,15 +81,15 @@ class Known(msgspec.Struct, frozen=True):
     """Whether the description of a system tells who leads."""
 
     @classmethod
-    def of(cls, experiment: Experiment, catalogue: Catalogue, mistakes: Mistakes, named: Named) -> "Known":
+    def of(cls, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, named: Named) -> "Known":
         """See what is in doubt."""
         system, pattern, kind = experiment.system, named.pattern, named.workload
         described = described_system(system.service.kind if system.service else None, catalogue)
-        nodes_doubted = mistakes.touches("system", "nodes")
+        nodes_doubted = diagnostics.touches("system", "nodes")
         return cls(
             experiment=experiment,
             catalogue=catalogue,
-            mistakes=mistakes,
+            diagnostics=diagnostics,
             pattern=pattern,
             nodes=None if nodes_doubted else tuple(dict.fromkeys(name for name in system.node_names() if name)),
             roles=tuple(pattern.roles) if pattern else () if system.is_yours else None,
@@ -102,9 +102,9 @@ class Known(msgspec.Struct, frozen=True):
     def servers(self) -> tuple[str, ...]:
         """Return what this system's servers are called; they come with a backend or a broker that is not embedded."""
         system = self.experiment.system
-        if self.mistakes.touches("system", "options"):  # Nobody knows: any of them.
+        if self.diagnostics.touches("system", "options"):  # Nobody knows: any of them.
             return (*(server_of(node) for node in self.nodes or ()), MESSAGE_BROKER)
-        if self.pattern is None or self.nodes is None or self.mistakes.touches("system"):
+        if self.pattern is None or self.nodes is None or self.diagnostics.touches("system"):
             return ()
         placement = self.pattern.place(list(self.nodes), system.roles)
         databases = tuple(server_of(node) for node in self.pattern.servers(system.options, placement))
@@ -123,21 +123,21 @@ class Known(msgspec.Struct, frozen=True):
         if word in SERVICES:
             if not may_be_service:
                 only = "Only partitions and message faults can affect it."
-                self.mistakes.add(path, f'"{word}" is a service. {only}')
+                self.diagnostics.add(path, f'"{word}" is a service. {only}')
             return
         if word in self.servers():
             if not may_be_server:
                 only = "Only the faults crash, pause, disconnect and disk (full) can affect it."
-                self.mistakes.add(path, f'"{word}" is a server. {only} A crash needs disk = "keep".')
+                self.diagnostics.add(path, f'"{word}" is a server. {only} A crash needs disk = "keep".')
             return
         if word in CHOICES or (may_be_rest and word == "rest"):
             return
         if word in LEADERS and not (self.roles and word in self.roles):
             self._check_leader(word, path)
         elif word == "rest":
-            self.mistakes.add(path, '"rest" is only valid in `groups`.')
+            self.diagnostics.add(path, '"rest" is only valid in `groups`.')
         elif means_clients(word):
-            self.mistakes.add(path, f'"{word}" is a client. Name the node that it is connected to.')
+            self.diagnostics.add(path, f'"{word}" is a client. Name the node that it is connected to.')
         else:
             self._check_among(word, path, "target", (*CHOICES, *(LEADERS if self.pattern else ())))
 
@@ -146,7 +146,7 @@ class Known(msgspec.Struct, frozen=True):
         databases = [name for name in self.servers() if name != MESSAGE_BROKER]
         none = f'"{word}" is not a database server. To use one, set backend in [system.options].'
         if word not in databases:
-            self.mistakes.add(path, unknown("database server", word, databases) if databases else none)
+            self.diagnostics.add(path, unknown("database server", word, databases) if databases else none)
 
     def check_endpoint(self, word: str, path: KeyPath, *, leads: bool = True) -> None:
         """Note where a message's `from` or `to` is no node, client, role or (where it may be) the leader."""
@@ -162,7 +162,7 @@ class Known(msgspec.Struct, frozen=True):
     def check_node(self, word: str, path: KeyPath) -> None:
         """Note where this is no node's name."""
         if self.nodes is not None and word not in self.nodes:
-            self.mistakes.add(path, unknown("node", word, self.nodes))
+            self.diagnostics.add(path, unknown("node", word, self.nodes))
 
     def check_message(self, word: str, path: KeyPath) -> None:
         """Note a message type that nothing in the pattern declares; a user's command may have any."""
@@ -183,19 +183,19 @@ class Known(msgspec.Struct, frozen=True):
         if way in {"send", "reply", "rpc"} and message:
             self.check_message(message, path)
         elif names and call not in names:
-            self.mistakes.add(path, unknown("point", f"{role}.{call}", [f"{role}.{name}" for name in names]))
+            self.diagnostics.add(path, unknown("point", f"{role}.{call}", [f"{role}.{name}" for name in names]))
 
     def check_operation(self, word: str, path: KeyPath) -> None:
         """Note an operation (f) that the workload does not have."""
         if self.operations is not None and word not in self.operations:
-            self.mistakes.add(path, unknown("operation", word, self.operations))
+            self.diagnostics.add(path, unknown("operation", word, self.operations))
 
     def _check_declared(self, word: str, path: KeyPath, what: str, names: Sequence[str]) -> None:
         if names and word not in names:
             near = nearest(word, names)
             hint = f'Did you mean "{near}"?' if near else f"Valid: {', '.join(names)}."
             owner = self.pattern.name if self.pattern else "chaosctl sees only the requests of clients to a service. It"
-            self.mistakes.add(path, f'{owner} has no {what} "{word}". {hint}')
+            self.diagnostics.add(path, f'{owner} has no {what} "{word}". {hint}')
 
     def _check_leader(self, word: str, path: KeyPath) -> None:
         if self.has_leader:
@@ -205,21 +205,21 @@ class Known(msgspec.Struct, frozen=True):
             advice = 'Name a node, or "random".'
             if service is not None:
                 advice += " Or add `term_led`." if service.kind else " Or add a `leader` request to [system.service]."
-            self.mistakes.add(path, f'chaosctl does not know the "{word}" of your own nodes. {advice}')
+            self.diagnostics.add(path, f'chaosctl does not know the "{word}" of your own nodes. {advice}')
         elif self.pattern is not None and self.pattern.leader_event is None:
-            self.mistakes.add(path, f'{self.pattern.name} has no leader. Name a node, or "random".')
+            self.diagnostics.add(path, f'{self.pattern.name} has no leader. Name a node, or "random".')
 
     def _check_client(self, word: str, path: KeyPath) -> None:
         clients = self.experiment.workload.client_count(nodes=1)
-        if not 1 <= int(word[1:]) <= clients and not self.mistakes.touches("workload", "clients"):
-            self.mistakes.add(path, f"unknown client {word}. Valid: c1 to c{clients}.")
+        if not 1 <= int(word[1:]) <= clients and not self.diagnostics.touches("workload", "clients"):
+            self.diagnostics.add(path, f"unknown client {word}. Valid: c1 to c{clients}.")
 
     def _check_among(self, word: str, path: KeyPath, what: str, more: Sequence[str]) -> None:
         if self.nodes is None or self.roles is None:
             return
         if word not in self.nodes and word not in self.roles:
             more = (*more, *SERVICES) if nearest(word, SERVICES) else more
-            self.mistakes.add(path, unknown(what, word, (*self.nodes, *self.roles, *more)))
+            self.diagnostics.add(path, unknown(what, word, (*self.nodes, *self.roles, *more)))
 
 
 def is_own_file(kind: Any) -> bool:
@@ -259,23 +259,25 @@ def _name(data: Mapping[str, Any], table: str, key: str, names: Sequence[str]) -
 # seconds here; which ones were durations is kept, so that `dump` can write them so again.
 
 
-def check_options(struct: type[Any], options: dict[str, Any], path: KeyPath, mistakes: Mistakes) -> dict[str, Any]:
+def check_options(
+    struct: type[Any], options: dict[str, Any], path: KeyPath, diagnostics: Diagnostics
+) -> dict[str, Any]:
     """Return the options with durations in seconds; every wrong one is noted and left out."""
     kinds = get_type_hints(struct, include_extras=True)
     kinds = {name: kinds[name] for name in struct.__struct_fields__}
     right = {}
     for key, value in options.items():
         place = (*path, key)
-        found = len(mistakes)
+        found = len(diagnostics)
         if key not in kinds:
-            mistakes.add(place, unknown("option", key, sorted(kinds)), at_key=True)
+            diagnostics.add(place, unknown("option", key, sorted(kinds)), at_key=True)
         name = key if key in kinds else nearest(key, kinds)
         if name is None:
             continue
-        seconds = _convert(kinds[name], value, place, mistakes)
-        if len(mistakes) == found:
+        seconds = _convert(kinds[name], value, place, diagnostics)
+        if len(diagnostics) == found:
             right[key] = seconds
-    _check_whole(struct, right, path, mistakes)
+    _check_whole(struct, right, path, diagnostics)
     return right
 
 
@@ -286,53 +288,53 @@ def durations(struct: type[Any]) -> frozenset[str]:
     return frozenset(name for name, kind in kinds.items() if _holds_duration(kind))
 
 
-def refuse_dates(value: Any, path: KeyPath, mistakes: Mistakes) -> None:
+def refuse_dates(value: Any, path: KeyPath, diagnostics: Diagnostics) -> None:
     """Note TOML's dates and times inside a value of any type: no message can carry one."""
     if isinstance(value, dt.date | dt.time):
-        mistakes.add(path, f'must not be a date or time. Write it in quotes: "{value}".')
+        diagnostics.add(path, f'must not be a date or time. Write it in quotes: "{value}".')
     elif isinstance(value, dict | list):
         for key, each in value.items() if isinstance(value, dict) else enumerate(value):
-            refuse_dates(each, (*path, key), mistakes)
+            refuse_dates(each, (*path, key), diagnostics)
 
 
-def _convert(kind: Any, value: Any, path: KeyPath, mistakes: Mistakes) -> Any:
+def _convert(kind: Any, value: Any, path: KeyPath, diagnostics: Diagnostics) -> Any:
     """Return the value with durations in seconds, noting what is wrong in it."""
     written = value
     if all(is_duration(member) for member in members(kind)):
         try:
             value = parse_duration(value)
         except ValueError as error:
-            mistakes.add(path, str(error))
+            diagnostics.add(path, str(error))
             return value
     for member in members(kind):
         inside = element(member, 0 if isinstance(value, list) else "")
         if inside is not None and isinstance(value, list):
-            return [_convert(inside, each, (*path, number), mistakes) for number, each in enumerate(value)]
+            return [_convert(inside, each, (*path, number), diagnostics) for number, each in enumerate(value)]
         if inside is not None and isinstance(value, dict):
-            return {key: _convert(inside, each, (*path, key), mistakes) for key, each in value.items()}
+            return {key: _convert(inside, each, (*path, key), diagnostics) for key, each in value.items()}
     try:
         msgspec.convert(value, kind)
     except msgspec.ValidationError:
         is_zero = value != written
-        mistakes.add(path, "must be more than 0." if is_zero else wrong_type(kind, (), value))
+        diagnostics.add(path, "must be more than 0." if is_zero else wrong_type(kind, (), value))
     else:
         if isinstance(value, int | float) and value < 0:
-            mistakes.add(path, f"must not be negative, and is {value}.")
+            diagnostics.add(path, f"must not be negative, and is {value}.")
     return value
 
 
-def _check_whole(struct: type[Any], right: dict[str, Any], path: KeyPath, mistakes: Mistakes) -> None:
+def _check_whole(struct: type[Any], right: dict[str, Any], path: KeyPath, diagnostics: Diagnostics) -> None:
     """Note options that are missing, and what the struct itself refuses (its __post_init__) where all else is right."""
     required = [field.name for field in msgspec.structs.fields(struct) if field.required]
     for name in required:
-        if name not in right and not mistakes.touches(*path, name):
-            mistakes.add((*path, name), "is missing.", at_key=True)
-    if mistakes.touches(*path):
+        if name not in right and not diagnostics.touches(*path, name):
+            diagnostics.add((*path, name), "is missing.", at_key=True)
+    if diagnostics.touches(*path):
         return
     try:
         msgspec.convert(right, struct)
     except msgspec.ValidationError as error:
-        mistakes.add(path, re.sub(r" - at `\$.*`$", "", str(error)), at_key=True)
+        diagnostics.add(path, re.sub(r" - at `\$.*`$", "", str(error)), at_key=True)
 
 
 def _holds_duration(kind: Any) -> bool:
@@ -356,15 +358,15 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 def check_whole(known: Known) -> None:
     """Note a name that is no folder's name, and durations that are nothing."""
-    experiment, mistakes = known.experiment, known.mistakes
+    experiment, diagnostics = known.experiment, known.diagnostics
     if experiment.name is not None and not _NAME.fullmatch(experiment.name):
         slug = re.sub(r"[^a-z0-9]+", "-", experiment.name.lower()).strip("-")[:100]
         hint = f', such as "{slug}"' if slug else ""
-        mistakes.add(("name",), f"must consist of letters, digits and hyphens{hint}.")
+        diagnostics.add(("name",), f"must consist of letters, digits and hyphens{hint}.")
     if experiment.duration == 0:
-        mistakes.add(("duration",), "must be more than 0. It is how long the workload runs.")
+        diagnostics.add(("duration",), "must be more than 0. It is how long the workload runs.")
     if experiment.workload.timeout == 0:
-        mistakes.add(("workload", "timeout"), "must be more than 0.")
+        diagnostics.add(("workload", "timeout"), "must be more than 0.")
 
 
 REPLACED_PATTERNS = {
@@ -377,32 +379,32 @@ REPLACED_PATTERNS = {
 
 def check_system(known: Known) -> None:
     """Note what is wrong about the pattern or command, its nodes, roles and broken variant."""
-    system, mistakes, pattern = known.experiment.system, known.mistakes, known.pattern
+    system, diagnostics, pattern = known.experiment.system, known.diagnostics, known.pattern
     names = known.catalogue.patterns
     given = [key for key in ("pattern", "command", "service") if getattr(system, key) is not None]
     if len(given) > 1:
         what = "a system has a pattern, a command or a service, and only one of them."
-        mistakes.add(("system", given[1]), what, at_key=True)
-    elif not given and not mistakes.touches("system"):
-        mistakes.add(("system",), f"needs a pattern ({listing(names)}), a command or a service.", at_key=True)
+        diagnostics.add(("system", given[1]), what, at_key=True)
+    elif not given and not diagnostics.touches("system"):
+        diagnostics.add(("system",), f"needs a pattern ({listing(names)}), a command or a service.", at_key=True)
     if system.pattern in REPLACED_PATTERNS:
         instead = REPLACED_PATTERNS[system.pattern]
-        mistakes.add(("system", "pattern"), f'"{system.pattern}" is not available any more. Use {instead}.')
+        diagnostics.add(("system", "pattern"), f'"{system.pattern}" is not available any more. Use {instead}.')
     elif system.pattern is not None and system.pattern not in names:
-        mistakes.add(("system", "pattern"), unknown("pattern", system.pattern, names))
+        diagnostics.add(("system", "pattern"), unknown("pattern", system.pattern, names))
     if system.command is not None and not any(system.command):
-        mistakes.add(("system", "command"), 'must name a program, such as ["python", "my_node.py"].')
+        diagnostics.add(("system", "command"), 'must name a program, such as ["python", "my_node.py"].')
     _check_nodes(known)
     _check_roles(known)
     _check_placement(known)
     _check_quorums(known)
     _check_copies(known)
     if system.broken is not None and pattern is not None and system.broken not in pattern.broken:
-        mistakes.add(("system", "broken"), unknown("broken variant", system.broken, tuple(pattern.broken)))
+        diagnostics.add(("system", "broken"), unknown("broken variant", system.broken, tuple(pattern.broken)))
     if system.pattern is None and system.is_yours:
         for key in ("broken", "roles", "options"):
             if getattr(system, key):
-                mistakes.add(
+                diagnostics.add(
                     ("system", key),
                     "only patterns have this key. Pass arguments to your own node instead.",
                     at_key=True,
@@ -418,34 +420,39 @@ def check_network(known: Known) -> None:
                 known.check_endpoint(word, (*path, key), leads=False)
         if rule.message is not None:
             known.check_message(rule.message, (*path, "message"))
-        if rule.latency is None and rule.loss is None and rule.duplicate is None and not known.mistakes.touches(*path):
-            known.mistakes.add(path, "has no effect. Set latency, loss or duplicate.", at_key=True)
+        if (
+            rule.latency is None
+            and rule.loss is None
+            and rule.duplicate is None
+            and not known.diagnostics.touches(*path)
+        ):
+            known.diagnostics.add(path, "has no effect. Set latency, loss or duplicate.", at_key=True)
 
 
 def check_workload(known: Known) -> None:
     """Note a workload that does not exist or is not served, and script steps that can't be taken."""
-    workload, mistakes, pattern = known.experiment.workload, known.mistakes, known.pattern
+    workload, diagnostics, pattern = known.experiment.workload, known.diagnostics, known.pattern
     kinds = known.catalogue.workloads
     if workload.kind is None:
-        if known.experiment.system.command is not None and not mistakes.touches("workload", "kind"):
-            mistakes.add(("workload", "kind"), f"is missing. Choose what clients do: {listing(kinds)}.", at_key=True)
+        if known.experiment.system.command is not None and not diagnostics.touches("workload", "kind"):
+            diagnostics.add(("workload", "kind"), f"is missing. Choose what clients do: {listing(kinds)}.", at_key=True)
     elif workload.kind not in kinds:
-        mistakes.add(("workload", "kind"), unknown("workload", workload.kind, kinds))
+        diagnostics.add(("workload", "kind"), unknown("workload", workload.kind, kinds))
     elif pattern is not None and workload.kind not in pattern.workloads:
         served = listing(pattern.workloads)
-        mistakes.add(("workload", "kind"), f'{pattern.name} does not support "{workload.kind}". Valid: {served}.')
+        diagnostics.add(("workload", "kind"), f'{pattern.name} does not support "{workload.kind}". Valid: {served}.')
     for number, step in enumerate(workload.script):
         path: KeyPath = ("workload", "script", number)
-        if (step.at is None) == (step.when is None) and not mistakes.touches(*path):
-            mistakes.add(path, "needs either `at` or `when`.", at_key=True)
+        if (step.at is None) == (step.when is None) and not diagnostics.touches(*path):
+            diagnostics.add(path, "needs either `at` or `when`.", at_key=True)
         if step.at is not None and known.experiment.duration is not None and step.at >= known.experiment.duration:
             end = duration_text(known.experiment.duration)
-            mistakes.add((*path, "at"), f"is after the end of the workload, which runs for {end}.")
+            diagnostics.add((*path, "at"), f"is after the end of the workload, which runs for {end}.")
         if step.node is not None:
             known.check_node(step.node, (*path, "node"))
         if step.f is not None:
             known.check_operation(step.f, (*path, "f"))
-        refuse_dates(step.value, (*path, "value"), mistakes)
+        refuse_dates(step.value, (*path, "value"), diagnostics)
 
 
 REMOVED_CHECKS = {"integrity": "agreement"}
@@ -454,41 +461,41 @@ REMOVED_CHECKS = {"integrity": "agreement"}
 
 def check_expect(known: Known) -> None:
     """Note checks and metrics that do not exist, limits that limit nothing, and runtimes left out without a reason."""
-    expect, mistakes = known.experiment.expect, known.mistakes
+    expect, diagnostics = known.experiment.expect, known.diagnostics
     for key in ("violates", "checks"):
         for number, name in enumerate(getattr(expect, key)):
             if name not in known.catalogue.checks:
                 gone = f'check "{name}" was removed. Use "{REMOVED_CHECKS[name]}".' if name in REMOVED_CHECKS else ""
-                mistakes.add(("expect", key, number), gone or unknown("check", name, known.catalogue.checks))
-    if expect.violates and expect.verdict != "fail" and not mistakes.touches("expect", "verdict"):
-        mistakes.add(("expect", "violates"), 'needs verdict = "fail".', at_key=True)
+                diagnostics.add(("expect", key, number), gone or unknown("check", name, known.catalogue.checks))
+    if expect.violates and expect.verdict != "fail" and not diagnostics.touches("expect", "verdict"):
+        diagnostics.add(("expect", "violates"), 'needs verdict = "fail".', at_key=True)
     if not expect.runtimes:
-        mistakes.add(("expect", "runtimes"), 'must contain "processes", "simulation" or both.')
+        diagnostics.add(("expect", "runtimes"), 'must contain "processes", "simulation" or both.')
     elif len(set(expect.runtimes)) == 1 and not expect.why.strip():
-        mistakes.add(("expect", "runtimes"), "needs `why`: the reason why the other runtime is excluded.")
+        diagnostics.add(("expect", "runtimes"), "needs `why`: the reason why the other runtime is excluded.")
     for number, threshold in enumerate(expect.thresholds):
         _check_threshold(known, threshold, ("expect", "thresholds", number))
 
 
 def _check_nodes(known: Known) -> None:
-    mistakes, nodes = known.mistakes, known.experiment.system.nodes
+    diagnostics, nodes = known.diagnostics, known.experiment.system.nodes
     path: KeyPath = ("system", "nodes")
     count = nodes if isinstance(nodes, int) else len(nodes)
     if not 1 <= count <= MOST_NODES:
-        mistakes.add(path, f"must be from 1 to {MOST_NODES} nodes, not {count}.")
+        diagnostics.add(path, f"must be from 1 to {MOST_NODES} nodes, not {count}.")
     if isinstance(nodes, int):
         return
     for number, name in enumerate(nodes):
         if name in nodes[:number]:
-            mistakes.add((*path, number), f'two nodes have the name "{name}".')
+            diagnostics.add((*path, number), f'two nodes have the name "{name}".')
         if name in RESERVED or is_client(name):
-            mistakes.add((*path, number), f'"{name}" is a reserved name. Use another one, such as n{number + 1}.')
+            diagnostics.add((*path, number), f'"{name}" is a reserved name. Use another one, such as n{number + 1}.')
         elif known.roles and name in known.roles:
-            mistakes.add(
+            diagnostics.add(
                 (*path, number), f'"{name}" is a role of this pattern. Use another name, such as n{number + 1}.'
             )
         elif not _NAME.fullmatch(name):
-            mistakes.add(
+            diagnostics.add(
                 (*path, number), f'"{name}" is not a valid name. Use letters, digits and hyphens, such as "n1".'
             )
 
@@ -496,7 +503,7 @@ def _check_nodes(known: Known) -> None:
 def _check_quorums(known: Known) -> None:
     """Note quorums of the two phases that need not meet (Howard 2016), or that there are not members enough for."""
     system, pattern, nodes = known.experiment.system, known.pattern, known.nodes
-    if pattern is None or pattern.quorum is None or nodes is None or known.mistakes.touches("system"):
+    if pattern is None or pattern.quorum is None or nodes is None or known.diagnostics.touches("system"):
         return
     hosts = pattern.place(list(nodes), system.roles)
     members = len(hosts[pattern.quorum_role] if pattern.quorum_role else nodes)
@@ -504,10 +511,10 @@ def _check_quorums(known: Known) -> None:
     path: KeyPath = ("system", "options")
     for size in (elect, decide):
         if not 1 <= size <= members:
-            known.mistakes.add(path, f"a quorum must have 1 to {members} nodes, not {size}.", at_key=True)
+            known.diagnostics.add(path, f"a quorum must have 1 to {members} nodes, not {size}.", at_key=True)
             return
     if elect + decide <= members:
-        known.mistakes.add(
+        known.diagnostics.add(
             path,
             f"quorums of {elect} (phase 1) and {decide} (phase 2) nodes may not overlap. "
             f"Their sum must be more than {members}.",
@@ -518,7 +525,7 @@ def _check_quorums(known: Known) -> None:
 def _check_copies(known: Known) -> None:
     """Note copies `n` of a key, or answers `r` and `w` to wait for, that there are not replicas enough for."""
     system, pattern, nodes = known.experiment.system, known.pattern, known.nodes
-    if pattern is None or nodes is None or known.mistakes.touches("system"):
+    if pattern is None or nodes is None or known.diagnostics.touches("system"):
         return
     if "n" not in pattern.options.__struct_fields__:
         return
@@ -526,7 +533,7 @@ def _check_copies(known: Known) -> None:
     copies = system.options.get("n") or replicas
     for name, most in (("n", replicas), ("r", copies), ("w", copies)):
         if system.options.get(name, 0) > most:
-            known.mistakes.add(("system", "options", name), f"must be at most {most}: there are no more replicas.")
+            known.diagnostics.add(("system", "options", name), f"must be at most {most}: there are no more replicas.")
 
 
 def _check_roles(known: Known) -> None:
@@ -535,37 +542,37 @@ def _check_roles(known: Known) -> None:
     for role, nodes in known.experiment.system.roles.items():
         path: KeyPath = ("system", "roles", role)
         if role not in known.pattern.roles:
-            known.mistakes.add(path, unknown("role", role, tuple(known.pattern.roles)), at_key=True)
-        if not nodes and not known.mistakes.touches(*path):
-            known.mistakes.add(path, "must have at least 1 node. Remove the role to use the default.")
+            known.diagnostics.add(path, unknown("role", role, tuple(known.pattern.roles)), at_key=True)
+        if not nodes and not known.diagnostics.touches(*path):
+            known.diagnostics.add(path, "must have at least 1 node. Remove the role to use the default.")
         for number, node in enumerate(nodes):
             known.check_node(node, (*path, number))
             if node in nodes[:number]:
-                known.mistakes.add((*path, number), f'"{node}" appears twice.')
+                known.diagnostics.add((*path, number), f'"{node}" appears twice.')
 
 
 def _check_placement(known: Known) -> None:
     """Note roles that can't work where they are: such a system would never serve."""
     system, pattern, nodes = known.experiment.system, known.pattern, known.nodes
-    if pattern is None or nodes is None or known.mistakes.touches("system"):
+    if pattern is None or nodes is None or known.diagnostics.touches("system"):
         return
     for role, why in pattern.misplaced(list(nodes), pattern.place(list(nodes), system.roles)):
         path: KeyPath = ("system", "roles", role) if role in system.roles else ("system", "nodes")
-        known.mistakes.add(path, why, at_key=role not in system.roles)
+        known.diagnostics.add(path, why, at_key=role not in system.roles)
 
 
 def _check_threshold(known: Known, threshold: Threshold, path: KeyPath) -> None:
-    mistakes, metrics = known.mistakes, known.catalogue.metrics()
-    if threshold.min is None and threshold.max is None and not mistakes.touches(*path):
-        mistakes.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
+    diagnostics, metrics = known.diagnostics, known.catalogue.metrics()
+    if threshold.min is None and threshold.max is None and not diagnostics.touches(*path):
+        diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
     if threshold.min is not None and threshold.max is not None and threshold.min > threshold.max:
-        mistakes.add((*path, "min"), f"min is above max ({threshold.max:g}).")
+        diagnostics.add((*path, "min"), f"min is above max ({threshold.max:g}).")
     if threshold.metric is None:
         return
     if threshold.metric not in metrics:
-        mistakes.add((*path, "metric"), unknown("metric", threshold.metric, sorted(metrics)))
+        diagnostics.add((*path, "metric"), unknown("metric", threshold.metric, sorted(metrics)))
         return
     if threshold.f is not None and "f" in metrics[threshold.metric]:
         known.check_operation(threshold.f, (*path, "f"))
     for key, reason in unmeasurable(known, threshold):
-        mistakes.add((*path, key), reason)
+        diagnostics.add((*path, key), reason)

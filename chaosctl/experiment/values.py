@@ -163,7 +163,7 @@ def toml_value(value: Any) -> str:
 
 
 def _advice(value: Any) -> str:
-    """Return how to write what was probably meant, for the mistakes that TOML invites."""
+    """Return how to write what was probably meant, for the diagnostics that TOML invites."""
     if isinstance(value, time):
         seconds = value.hour * 3600 + value.minute * 60 + value.second + value.microsecond / 1e6
         return f' TOML reads this as a time of day. Write "{duration_text(seconds)}".'

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import Event
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER
@@ -29,7 +29,7 @@ class Acknowledged(msgspec.Struct, frozen=True):
     is_kept: bool
 
 
-@worked_out_once
+@cached_per_recording
 def acknowledged_of(recording: Recording) -> list[Acknowledged]:
     """Return every message that a broker acknowledged, once each, in the order in which it did."""
     taken: dict[tuple[str, str], Event] = {}

@@ -2,7 +2,7 @@
 
 from typing import Any, NamedTuple
 
-from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import Operation
 
 
@@ -75,7 +75,7 @@ def answered(recording: Recording, f: str, *, final: bool = False) -> list[Call]
     return [call for call in calls_of(recording, f) if call.outcome == "ok" and (call.invoked.final or not final)]
 
 
-@worked_out_once
+@cached_per_recording
 def load_of(recording: Recording) -> list[Call]:
     """Return the calls that say how well clients were served.
 
@@ -89,7 +89,7 @@ def load_of(recording: Recording) -> list[Call]:
     return [call for call in calls if call.completed or call.deadline_ns <= last_ns]
 
 
-@worked_out_once
+@cached_per_recording
 def _all_calls(recording: Recording) -> list[Call]:
     timeout_ns = round(recording.declared.timeout * 1e9)
     under_way: dict[int, int] = {}

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from chaosctl.history.events import runner_events
-from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.node.messages import RUNNER
 
 DEATHS = frozenset({"killed", "exited"})
@@ -25,7 +25,7 @@ class Downtime(NamedTuple):
         return self.died_ns < self.started_ns
 
 
-@worked_out_once
+@cached_per_recording
 def downtimes_of(recording: Recording) -> dict[str, list[Downtime]]:
     """Return when each node was down, in order; nodes that always were there are left out."""
     found: dict[str, list[Downtime]] = {}

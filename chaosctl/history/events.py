@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import Event
 from chaosctl.node.messages import RUNNER
 
@@ -31,7 +31,7 @@ def runner_events(recording: Recording, name: str) -> list[Event]:
     return list(_by_name(recording).get((name, True), ()))
 
 
-@worked_out_once
+@cached_per_recording
 def _once_by_name(recording: Recording) -> dict[str, list[Event]]:
     """Return the nodes' own events of each name, without doubles."""
     named = _by_name(recording).items()
@@ -104,7 +104,7 @@ def key_of(value: Any) -> bytes:
     return msgspec.json.encode(value, order="deterministic")
 
 
-@worked_out_once
+@cached_per_recording
 def _by_name(recording: Recording) -> dict[tuple[str, bool], list[Event]]:
     """Return the events by their name and whether the runner saw them itself: dozens of checks and figures ask."""
     found: dict[tuple[str, bool], list[Event]] = {}

@@ -16,10 +16,10 @@ from typing import Any, TypeVar
 import msgspec
 import tomli
 
-from chaosctl.errors import BadInput, Mistake, cannot_read, cannot_write
+from chaosctl.errors import BadInput, Diagnostic, cannot_read, cannot_write
 from chaosctl.experiment.values import service_text
 from chaosctl.history.findings import BaselineComparison, Findings, Measured
-from chaosctl.history.recording import Declared, Recording
+from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import FaultRow, MessageRow, Operation, is_torn, read_events, read_rows
 
 FORMAT = 1
@@ -38,7 +38,7 @@ LOG_BYTES = 65_536
 
 
 def create(results: Path, experiment: str, seed: int, started: str) -> Path:
-    """Make the folder of a new run and point `latest` at it; raises RunBroke where that can't be done.
+    """Make the folder of a new run and point `latest` at it; raises RunError where that can't be done.
 
     `started` is the UTC time as text ("2026-07-01T12:00:00Z"). Runs that start in the same second with the same seed
     get folders of their own: a number follows.
@@ -77,12 +77,12 @@ def safe_name(name: str) -> str:
 
 
 def write_json(path: Path, content: Any) -> None:
-    """Write a JSON file for people and programs, whole or not at all; raises RunBroke where it can't be written."""
+    """Write a JSON file for people and programs, whole or not at all; raises RunError where it can't be written."""
     _write(path, msgspec.json.format(msgspec.json.encode(content), indent=2) + b"\n")
 
 
 def write_text(path: Path, text: str) -> None:
-    """Write a text file, whole or not at all; raises RunBroke where it can't be written."""
+    """Write a text file, whole or not at all; raises RunError where it can't be written."""
     _write(path, text.encode())
 
 
@@ -205,7 +205,7 @@ def read_run(folder: Path) -> StoredRun:
     for name in (EXPERIMENT, RUN, VERDICT, METRICS, BASELINE, HISTORY, EVENTS, MESSAGES, FAULTS):
         below(folder, name)
     about = _about(folder)
-    recording = read_recording(folder, _convert(folder / RUN, about.get("declared"), Declared))
+    recording = read_recording(folder, _convert(folder / RUN, about.get("declared"), RunInfo))
     torn = [name for name in (HISTORY, EVENTS, FAULTS, MESSAGES) if is_torn(folder / name)]
     recording.notes.extend(f"The last line of {name} is incomplete." for name in torn)
     recording.complete = not torn and bool(about.get("complete", False))
@@ -225,7 +225,7 @@ def read_run(folder: Path) -> StoredRun:
     )
 
 
-def read_recording(folder: Path, declared: Declared) -> Recording:
+def read_recording(folder: Path, declared: RunInfo) -> Recording:
     """Return the rows of a run's folder; raises BadInput where they can't be read (messages: when they are)."""
     return Recording(
         declared,
@@ -237,21 +237,21 @@ def read_recording(folder: Path, declared: Declared) -> Recording:
 
 
 def find_runs(names: Sequence[str], results: Path) -> list[Path]:
-    """Return the folders of runs that a user names; of none the newest of all. Raises BadInput with all mistakes.
+    """Return the folders of runs that a user names; of none the newest of all. Raises BadInput with all diagnostics.
 
     A name is a run's folder, an experiment (its newest run; also by its built-in name, "bully/leader-crash"),
     `latest` (the newest of all), or such a path below `results`.
     """
     if not names:
         return [_newest_of_all(results)]
-    found, mistakes = [], []
+    found, diagnostics = [], []
     for name in names:
         try:
             found.append(_find_run(name, results))
         except BadInput as error:
-            mistakes.extend(error.mistakes)
-    if mistakes:
-        raise BadInput(mistakes)
+            diagnostics.extend(error.diagnostics)
+    if diagnostics:
+        raise BadInput(diagnostics)
     return found
 
 
@@ -275,7 +275,7 @@ class CommandRuns(msgspec.Struct):
 
 
 def save_command(results: Path, command: CommandRuns) -> None:
-    """Record what a command did, unless the newest run says it all; raises RunBroke where it can't be written."""
+    """Record what a command did, unless the newest run says it all; raises RunError where it can't be written."""
     if not results.is_dir():
         return
     if command.errors or len(command.runs) > 1:
@@ -364,11 +364,11 @@ def _about(folder: Path) -> dict[str, Any]:
     if about is None:
         raise BadInput(f"{folder}: not a run folder. It has no {RUN}.")
     if not isinstance(about, dict) or "declared" not in about:
-        raise BadInput([Mistake(str(folder / RUN), 1, 1, "", "not written by chaosctl: `declared` is missing.")])
+        raise BadInput([Diagnostic(str(folder / RUN), 1, 1, "", "not written by chaosctl: `declared` is missing.")])
     version = about.get("format", FORMAT)
     if not isinstance(version, int) or version > FORMAT:
         what = f"a newer chaosctl wrote this run (format {version}). This one reads formats up to {FORMAT}."
-        raise BadInput([Mistake(str(folder / RUN), 1, 1, "format", what)])
+        raise BadInput([Diagnostic(str(folder / RUN), 1, 1, "format", what)])
     return about
 
 
@@ -392,13 +392,13 @@ def _json(path: Path) -> Any:
     except OSError as error:
         raise cannot_read(path, error) from error
     except json.JSONDecodeError as error:
-        raise BadInput([Mistake(str(path), error.lineno, error.colno, "", f"not JSON: {error.msg}")]) from error
+        raise BadInput([Diagnostic(str(path), error.lineno, error.colno, "", f"not JSON: {error.msg}")]) from error
     except (UnicodeDecodeError, RecursionError) as error:
-        raise BadInput([Mistake(str(path), 1, 1, "", f"not JSON: {error}")]) from error
+        raise BadInput([Diagnostic(str(path), 1, 1, "", f"not JSON: {error}")]) from error
 
 
 def _convert(path: Path, content: Any, kind: type[Kind]) -> Kind:
     try:
         return msgspec.convert(content, kind)
     except msgspec.ValidationError as error:
-        raise BadInput([Mistake(str(path), 1, 1, "", f"invalid run file: {error}")]) from error
+        raise BadInput([Diagnostic(str(path), 1, 1, "", f"invalid run file: {error}")]) from error

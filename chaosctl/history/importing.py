@@ -17,9 +17,9 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.errors import BadInput, Mistake, cannot_read
+from chaosctl.errors import BadInput, Diagnostic, cannot_read
 from chaosctl.history.edn import DEEPEST, EdnError, entries, entries_by_line, read_all
-from chaosctl.history.recording import Declared, Recording
+from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import FaultRow, Operation, read_rows
 
 # What Jepsen's nemesis did, as faults: what it starts is held until it stops it. A picture needs no more.
@@ -132,7 +132,7 @@ class _Reader:
     lines: list[str]
     operations: list[Operation] = field(default_factory=list)
     nemesis: Nemesis = field(default_factory=Nemesis)
-    mistakes: list[Mistake] = field(default_factory=list)
+    diagnostics: list[Diagnostic] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     under_way: dict[int, Operation] = field(default_factory=dict)
     numbers: dict[str, int] = field(default_factory=dict)
@@ -161,9 +161,9 @@ class _Reader:
         """Note a mistake; raises BadInput with all of them when there are enough."""
         source = _printable(self.lines[line - 1] if 0 < line <= len(self.lines) else "")
         column = min(column, len(source) or 1)
-        self.mistakes.append(Mistake(str(self.path), line, column, "", what, source, len(source) - column + 1))
-        if len(self.mistakes) >= MOST_MISTAKES:
-            raise BadInput(self.mistakes)
+        self.diagnostics.append(Diagnostic(str(self.path), line, column, "", what, source, len(source) - column + 1))
+        if len(self.diagnostics) >= MOST_MISTAKES:
+            raise BadInput(self.diagnostics)
 
     def _with_names(self, rows: list[_Row]) -> list[_Row]:
         """Return the rows of transactions in one form: Elle's may have no name, and reads no place for an answer."""
@@ -295,7 +295,7 @@ def import_history(path: Path) -> Imported:
         return _imported("a Jepsen log", reader, _log_rows(reader))
     if first:
         what = "not a history. Valid formats: EDN or log of Jepsen ({:process 0, :type :invoke, ...}), or JSON."
-        raise BadInput([Mistake(str(path), 1, 1, "", what, _printable(first), len(_printable(first)))])
+        raise BadInput([Diagnostic(str(path), 1, 1, "", what, _printable(first), len(_printable(first)))])
     raise BadInput(f"{path}: contains no operation.")
 
 
@@ -314,7 +314,7 @@ def _text(path: Path) -> str:
         raise cannot_read(path, error) from error
     except UnicodeDecodeError as error:
         line = error.object[: error.start].count(b"\n") + 1
-        raise BadInput([Mistake(str(path), line, 1, "", "not a text file in UTF-8.")]) from error
+        raise BadInput([Diagnostic(str(path), line, 1, "", "not a text file in UTF-8.")]) from error
 
 
 def _imported(name: str, reader: _Reader, rows: Iterable[tuple[_Row, bool]]) -> Imported:
@@ -322,10 +322,10 @@ def _imported(name: str, reader: _Reader, rows: Iterable[tuple[_Row, bool]]) -> 
     for row, has_key in rows:
         has_keys = has_keys or has_key
         known.append(row)
-    if not reader.mistakes:
+    if not reader.diagnostics:
         reader.take_all(known)
-    if reader.mistakes:
-        raise BadInput(sorted(reader.mistakes, key=lambda mistake: mistake.line))
+    if reader.diagnostics:
+        raise BadInput(sorted(reader.diagnostics, key=lambda mistake: mistake.line))
     if not reader.operations:
         raise BadInput(f"{reader.path}: contains no operation.")
     recording = Recording(declare(reader.path, reader.operations), reader.operations, faults=reader.nemesis.faults)
@@ -518,10 +518,10 @@ def _named(process: Any) -> str:
     return process if isinstance(process, str) and not process.isdecimal() else json.dumps(process, default=str)
 
 
-def declare(path: Path, operations: list[Operation]) -> Declared:
+def declare(path: Path, operations: list[Operation]) -> RunInfo:
     """Return what is declared of a history that comes without an experiment: nothing but its end."""
     end_ns = max(row.time for row in operations)
-    return Declared(
+    return RunInfo(
         experiment=path.name,
         nodes=(),
         pattern="",

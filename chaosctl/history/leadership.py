@@ -10,7 +10,7 @@ from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.history.downtimes import DEATHS
 from chaosctl.history.events import events_of
 from chaosctl.history.phases import end_of
-from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import Event
 from chaosctl.node.messages import RUNNER
 
@@ -33,7 +33,7 @@ class LeaderTerm:
     is_over: bool = False
 
 
-@worked_out_once
+@cached_per_recording
 def changes_of(recording: Recording) -> list[Change]:
     """Return every change of who leads, in order; the first says that nobody does."""
     return changes_by(recording, {recording.declared.leader_event})
@@ -69,7 +69,7 @@ def leading_between(recording: Recording, start_ns: int, end_ns: int) -> list[di
     return [change.leading for change in before + within]
 
 
-@worked_out_once
+@cached_per_recording
 def terms_of(recording: Recording) -> list[LeaderTerm]:
     """Return who led from when to when, in the order they began; empty where the pattern has no leader.
 

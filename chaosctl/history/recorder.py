@@ -14,7 +14,7 @@ import msgspec
 
 from chaosctl.errors import cannot_write
 from chaosctl.history.folder import EVENTS, FAULTS, HISTORY, MESSAGES, read_recording
-from chaosctl.history.recording import Declared, Recording
+from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 
 # Which events were seen before: a durable event is sent again after a restart where it may not have been sent.
@@ -95,7 +95,7 @@ class Recorder:
 
     @classmethod
     def to_folder(cls, path: Path, *, messages_wanted: bool = True) -> "Recorder":
-        """Return a recorder that writes files in the folder; raises RunBroke where it can't."""
+        """Return a recorder that writes files in the folder; raises RunError where it can't."""
         return cls(path, messages_wanted=messages_wanted)
 
     @classmethod
@@ -119,7 +119,7 @@ class Recorder:
             self._faults.flush()
 
     def flush(self) -> None:
-        """Write out what is buffered; raises RunBroke once where it fails, and what was written stays."""
+        """Write out what is buffered; raises RunError once where it fails, and what was written stays."""
         for file in self._files:
             file.flush()
 
@@ -131,7 +131,7 @@ class Recorder:
             for file in self._files:
                 file.close()
 
-    def recording(self, declared: Declared) -> Recording:
+    def recording(self, declared: RunInfo) -> Recording:
         """Return what was recorded, so that it can be judged; from a folder it is read back."""
         if self._folder is None:
             kept = list(self._messages)
@@ -175,7 +175,7 @@ class RowsFile:
                 self.flush()
 
     def flush(self) -> None:
-        """Write all rows out; raises RunBroke the first time that fails."""
+        """Write all rows out; raises RunError the first time that fails."""
         self._encode()
         if not self._buffer:
             return

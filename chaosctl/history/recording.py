@@ -12,7 +12,7 @@ from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 T = TypeVar("T")
 
 
-class Declared(msgspec.Struct, frozen=True):
+class RunInfo(msgspec.Struct, frozen=True):
     """What the experiment says about the system: who is there, who plays what, how many make a quorum.
 
     `timeout` is an operation's deadline in seconds; `load_end_ns` and `end_ns` are when the load and the grace ended.
@@ -84,24 +84,24 @@ class Declared(msgspec.Struct, frozen=True):
 class Recording:
     """Everything that was seen of one run. `messages()` reads the log anew each time: it may not fit in memory."""
 
-    declared: Declared
+    declared: RunInfo
     operations: list[Operation] = field(default_factory=list)
     events: list[Event] = field(default_factory=list)
     faults: list[FaultRow] = field(default_factory=list)
     messages: Callable[[], Iterator[MessageRow]] = lambda: iter(())
     complete: bool = True
     notes: list[str] = field(default_factory=list)
-    worked_out: dict[object, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
+    cache: dict[object, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
 
-def worked_out_once(work: Callable[[Recording], T]) -> Callable[[Recording], T]:
+def cached_per_recording(work: Callable[[Recording], T]) -> Callable[[Recording], T]:
     """Return a function whose first call on a recording does the work, for several checks ask; nobody changes it."""
 
     @wraps(work)
     def of(recording: Recording) -> T:
-        if work not in recording.worked_out:
-            recording.worked_out[work] = work(recording)
-        known: T = recording.worked_out[work]
+        if work not in recording.cache:
+            recording.cache[work] = work(recording)
+        known: T = recording.cache[work]
         return known
 
     return of

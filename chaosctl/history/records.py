@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from chaosctl.errors import BadInput, Mistake, cannot_read
+from chaosctl.errors import BadInput, Diagnostic, cannot_read
 from chaosctl.node.messages import INDEFINITE, OUTAGES, ErrorCode, error_name
 
 OWN_RULES = frozenset(error_name(code) for code in ErrorCode if code not in INDEFINITE | OUTAGES)
@@ -200,7 +200,7 @@ def is_torn(path: Path) -> bool:
         raise cannot_read(path, error) from error
 
 
-def _not_a_row(path: Path, number: int, line: bytes, error: Exception) -> Mistake:
+def _not_a_row(path: Path, number: int, line: bytes, error: Exception) -> Diagnostic:
     source = line.decode("utf-8", "replace").strip()
     shown = source if len(source) <= 100 else source[:97] + "..."
-    return Mistake(str(path), number, 1, "", f"invalid row of {path.name}: {error}", shown, len(shown))
+    return Diagnostic(str(path), number, 1, "", f"invalid row of {path.name}: {error}", shown, len(shown))

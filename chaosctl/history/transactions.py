@@ -12,7 +12,7 @@ import msgspec
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import forgetful_nodes
 from chaosctl.history.events import by_node, events_of
-from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import Event
 
 STEPS = ("began", "decided", "prepared", "voted_no", "committed", "aborted", "empty_rollback", "ended")
@@ -103,7 +103,7 @@ def effects_of(branch: Branch) -> dict[str, int] | None:
     return effects
 
 
-@worked_out_once
+@cached_per_recording
 def transactions_of(recording: Recording) -> dict[str, Transaction]:
     """Return all transactions by gid, in the order in which they were first heard of.
 
@@ -167,7 +167,7 @@ def worked_on_after(recording: Recording, time_ns: int) -> dict[str, Event]:
     return last
 
 
-@worked_out_once
+@cached_per_recording
 def last_of_messages(recording: Recording) -> dict[tuple[str, str], Event]:
     """Return what is known last of every message that a node stored: (node, message) to the event."""
     last: dict[tuple[str, str], Event] = {}
@@ -182,7 +182,7 @@ def dead_letters(recording: Recording) -> set[str]:
     return {message for (_node, message), event in last.items() if event.event == "dead_lettered"}
 
 
-@worked_out_once
+@cached_per_recording
 def commits_by_node(recording: Recording) -> dict[str, list[tuple[Event, dict[str, int] | None]]]:
     """Return each node's commits in their order, once a gid, with what they change (None where nobody said)."""
     commits: dict[str, list[tuple[Event, dict[str, int] | None]]] = defaultdict(list)
@@ -253,7 +253,7 @@ def option(recording: Recording, name: str) -> int | None:
     return value if isinstance(value, int) else None
 
 
-@worked_out_once
+@cached_per_recording
 def opened_with(recording: Recording) -> dict[str, int]:
     """Return what was on every account at first, as the options declare it, or else the audits before all transfers.
 
@@ -290,7 +290,7 @@ def is_goods(account: str) -> bool:
     return account.startswith(("stock/", "sold/"))
 
 
-@worked_out_once
+@cached_per_recording
 def matches_of(recording: Recording) -> list[Match]:
     """Return every final audit with its node's commits, as far as both are known for certain.
 

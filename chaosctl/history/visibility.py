@@ -18,7 +18,7 @@ from typing import Any
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import events_of, key_of
 from chaosctl.history.phases import end_of, occurrences
-from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import Event
 from chaosctl.history.registers import NEVER, discarded_values, final_values, is_pair, kept_values, siblings_of
 
@@ -61,7 +61,7 @@ class Visibility:
     is_exact: bool = True
 
 
-@worked_out_once
+@cached_per_recording
 def visibility_of(recording: Recording) -> Visibility:
     """Return what reads missed and what is lost. It is empty for a workload that is not in `DATA_TYPES`."""
     if recording.declared.workload not in DATA_TYPES:

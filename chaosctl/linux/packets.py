@@ -13,7 +13,7 @@ from typing import Any
 
 import trio
 
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.linux.namespaces import address_of
 from chaosctl.linux.ports import Place
@@ -62,7 +62,7 @@ class Packets:
         made = self._ask(self._setup)
         if isinstance(made, str):
             self.__exit__()
-            raise RunBroke(f"cannot make a network for each node: {made}")
+            raise RunError(f"cannot make a network for each node: {made}")
         self.namespaces = made
         return self
 
@@ -81,10 +81,10 @@ class Packets:
         _roots: Callable[[], Mapping[str, int]],
         _report: Callable[[str, str], None],
     ) -> None:
-        """Have the process follow a network until cancelled; raises RunBroke when it ends."""
+        """Have the process follow a network until cancelled; raises RunError when it ends."""
         network.share(self)
         await trio.lowlevel.wait_readable(self._runner.fileno())  # Answers are read where they are awaited.
-        raise RunBroke(ENDED)
+        raise RunError(ENDED)
 
     def add_effect(self, effect: Effect) -> bool:
         """Put an effect on the links between nodes that it concerns; returns whether there are any."""
@@ -110,5 +110,5 @@ class Packets:
             if self._runner.poll(ANSWER_S):
                 return self._runner.recv()
         except (EOFError, ConnectionError) as error:
-            raise RunBroke(ENDED) from error
-        raise RunBroke(f"the process that carries packets did not answer within {ANSWER_S:g} s.")
+            raise RunError(ENDED) from error
+        raise RunError(f"the process that carries packets did not answer within {ANSWER_S:g} s.")

@@ -11,7 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 from chaosctl.linux.namespaces import call
 
 SIZE = 512 * 1024 * 1024
@@ -40,7 +40,7 @@ def put_on_small_disk(folder: Path) -> None:
     _mount(folder, SIZE, flags=0)
     done = subprocess.run(["cp", "-a", f"{made}/.", str(folder)], capture_output=True, text=True, check=False)
     if done.returncode:
-        raise RunBroke(f"{folder} could not be put on a small disk: {done.stderr.strip()[-300:]}")
+        raise RunError(f"{folder} could not be put on a small disk: {done.stderr.strip()[-300:]}")
     shutil.rmtree(made)
 
 

@@ -8,11 +8,11 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 
 
 def make_data(folder: Path, user: str, command: Sequence[str], statements: str = "") -> None:
-    """Run the command that makes a server's data in this folder, as this user. Raises RunBroke.
+    """Run the command that makes a server's data in this folder, as this user. Raises RunError.
 
     It reads the statements.
     """
@@ -22,7 +22,7 @@ def make_data(folder: Path, user: str, command: Sequence[str], statements: str =
     )
     if made.returncode:
         said = (made.stderr + made.stdout).strip()[-500:]
-        raise RunBroke(f"{Path(command[0]).name} could not create {folder}: {said}")
+        raise RunError(f"{Path(command[0]).name} could not create {folder}: {said}")
 
 
 def make_folder(folder: Path, user: str) -> None:

@@ -9,7 +9,7 @@ from itertools import accumulate
 from typing import ClassVar, NamedTuple
 
 from chaosctl.history.phases import ALL
-from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.metrics.demand import Sample, Slice, demand_of, slices_of
 from chaosctl.metrics.metric import Observed, Value
 
@@ -130,6 +130,6 @@ class _Latencies(NamedTuple):
         return self.sorted_ns[bisect_left(self.cumulative_weights, percent * self.cumulative_weights[-1] / 100)]
 
 
-@worked_out_once
+@cached_per_recording
 def _latencies_by_slice(recording: Recording) -> dict[Slice, _Latencies]:
     return {part: _Latencies.of(samples) for part, samples in demand_of(recording).by_slice.items()}

@@ -8,7 +8,7 @@ from collections import Counter
 from typing import ClassVar, NamedTuple
 
 from chaosctl.history.calls import load_of
-from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.metrics.metric import PHASES, Observed, Value
 
 
@@ -67,7 +67,7 @@ class _Traffic(NamedTuple):
     by_type: Counter[str]
 
 
-@worked_out_once
+@cached_per_recording
 def _traffic(recording: Recording) -> _Traffic | None:
     """Count the messages between different nodes in one pass over the log; None if it cannot show them."""
     observed, nodes = Observed(recording), frozenset(recording.declared.nodes)

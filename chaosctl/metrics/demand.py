@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from chaosctl.history.calls import Call, load_of
 from chaosctl.history.phases import ALL, FAULTS, Phases
-from chaosctl.history.recording import Recording, worked_out_once
+from chaosctl.history.recording import Recording, cached_per_recording
 
 SLOW_FACTOR = 4
 """An answer is slow if it takes this many times the median latency of its kind of operation without faults."""
@@ -134,7 +134,7 @@ class Demand:
         return dict(slices)
 
 
-@worked_out_once
+@cached_per_recording
 def demand_of(recording: Recording) -> Demand:
     """Return the demand of a run."""
     return Demand(recording)

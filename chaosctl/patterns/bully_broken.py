@@ -1,4 +1,4 @@
-"""Mistakes that people make in elections with a majority rule; each overrides one step."""
+"""Diagnostics that people make in elections with a majority rule; each overrides one step."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.bully import Member

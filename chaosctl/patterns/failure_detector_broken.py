@@ -1,4 +1,4 @@
-"""Mistakes that people make with failure detectors; each overrides one step of the monitor."""
+"""Diagnostics that people make with failure detectors; each overrides one step of the monitor."""
 
 import math
 

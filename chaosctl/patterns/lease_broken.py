@@ -1,4 +1,4 @@
-"""Mistakes that people make with leases."""
+"""Diagnostics that people make with leases."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.leadership import NoFence

@@ -1,4 +1,4 @@
-"""Mistakes that people make in message transactions; each overrides one step of one role."""
+"""Diagnostics that people make in message transactions; each overrides one step of one role."""
 
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.message_transaction import COMMIT, Broker, Payload, ResourceManager

@@ -1,4 +1,4 @@
-"""Mistakes that people make in Multi-Paxos; each overrides one step of one role."""
+"""Diagnostics that people make in Multi-Paxos; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.key_value import Read, ReadOk

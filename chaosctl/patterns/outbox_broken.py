@@ -1,4 +1,4 @@
-"""Mistakes that people make with a local message table; each overrides one step of its role."""
+"""Diagnostics that people make with a local message table; each overrides one step of its role."""
 
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.accounts import MessageDone

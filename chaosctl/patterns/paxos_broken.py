@@ -1,4 +1,4 @@
-"""Mistakes that people make in single-decree Paxos; each overrides one step of one role."""
+"""Diagnostics that people make in single-decree Paxos; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.paxos import Acceptor, Ballot, ChosenSeen, Learn, Learner, Promised, Proposer, Value

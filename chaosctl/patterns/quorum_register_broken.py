@@ -1,4 +1,4 @@
-"""Mistakes that people make with quorums; each overrides one step."""
+"""Diagnostics that people make with quorums; each overrides one step."""
 
 from typing import Any
 

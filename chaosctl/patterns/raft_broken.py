@@ -1,4 +1,4 @@
-"""Mistakes that people make in Raft's election; each overrides one step of the voter."""
+"""Diagnostics that people make in Raft's election; each overrides one step of the voter."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.leadership import NoFence, WhoLeads, WhoLeadsOk
@@ -67,7 +67,7 @@ ELECTION_BROKEN: dict[str, type[Role]] = {
 }
 
 
-# Mistakes that people make in Raft's log; each overrides one step of the replica.
+# Diagnostics that people make in Raft's log; each overrides one step of the replica.
 
 
 class CommitsOldTerms(Replica):

@@ -1,4 +1,4 @@
-"""Mistakes that people make in elections on a ring."""
+"""Diagnostics that people make in elections on a ring."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.leadership import NoFence, WhoLeads, WhoLeadsOk

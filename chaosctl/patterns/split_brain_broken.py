@@ -1,4 +1,4 @@
-"""Mistakes that people make with an account that is replicated; each overrides one step."""
+"""Diagnostics that people make with an account that is replicated; each overrides one step."""
 
 from chaosctl.node.messages import Message
 from chaosctl.node.role import Role

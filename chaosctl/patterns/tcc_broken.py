@@ -1,4 +1,4 @@
-"""Mistakes that people make in Try, Confirm, Cancel; each overrides one step of one role."""
+"""Diagnostics that people make in Try, Confirm, Cancel; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.tcc import CONFIRMING, Cancel, ResourceManager, TransactionManager

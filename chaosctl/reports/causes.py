@@ -8,7 +8,7 @@ from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.findings import Findings
 from chaosctl.history.folder import StoredRun, below, last_lines
-from chaosctl.reports.happened import value_of
+from chaosctl.reports.run_summary import value_of
 from chaosctl.reports.words import brief
 
 ERROR = re.compile(r"^(?!\s).*(error|exception|panic|fatal|abort|killed)", re.IGNORECASE)

@@ -129,7 +129,7 @@ def short_rows(document: Mapping[str, Any], metrics: Collection[str]) -> Iterato
     if {*verdicts} != {"pass"}:
         yield Row("expected", tuple(Cell(column["expected"]) for column in columns))
     measurements = [
-        measured for measured in shown(document["figures"], metrics) if metrics or is_worth_showing(measured)
+        measured for measured in shown(document["metrics"], metrics) if metrics or is_worth_showing(measured)
     ]
     for phase, title in PHASES.items():
         there = [measured for measured in measurements if measured["phase"] == phase]
@@ -211,7 +211,7 @@ def rows(document: Mapping[str, Any], symbols: Symbols, metrics: Collection[str]
     yield Row(
         "expected", tuple(Cell(f"{column['expected']} {sign}") for column, sign in zip(columns, signs, strict=True))
     )
-    measurements = list(shown(document["figures"], metrics))
+    measurements = list(shown(document["metrics"], metrics))
     for metric in dict.fromkeys(measured["metric"] for measured in measurements):
         label = with_deadline(plain(metric), {column["deadline"] for column in columns})
         yield from _metric_rows(

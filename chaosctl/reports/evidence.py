@@ -17,7 +17,7 @@ from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Phases
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
-from chaosctl.reports.deeds import fault_line
+from chaosctl.reports.fault_text import fault_line
 from chaosctl.reports.lost_messages import lost_message, lost_messages
 from chaosctl.reports.story import run_argument
 from chaosctl.reports.words import Symbols, plain, time_text, value_text
@@ -223,7 +223,7 @@ def _fates(run: StoredRun, wanted: set[int]) -> dict[int, list[MessageRow]]:
             if row.id in wanted:
                 fates.setdefault(row.id, []).append(row)
     except BadInput as error:  # A damaged log must not hide the verdict that was reached.
-        run.recording.notes.append(str(error.mistakes[0].what))
+        run.recording.notes.append(str(error.diagnostics[0].what))
     return fates
 
 

@@ -5,8 +5,8 @@ Workflow commands as GitHub documents them ("Workflow commands for GitHub Action
 
 from collections.abc import Iterator
 
-from chaosctl.errors import BadInput, ChaosctlError, Mistake
-from chaosctl.experiment.mistakes import locate
+from chaosctl.errors import BadInput, ChaosctlError, Diagnostic
+from chaosctl.experiment.diagnostics import locate
 from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.folder import StoredRun
 from chaosctl.reports import baseline_text, summary
@@ -48,7 +48,7 @@ def worse_than_baseline(found: BaselineComparison, file: str) -> str:
 
 def errors(error: ChaosctlError) -> Iterator[str]:
     """Yield an annotation for each mistake in the user's input, or one for any other error."""
-    for mistake in error.mistakes if isinstance(error, BadInput) else [Mistake("", 0, 0, "", str(error))]:
+    for mistake in error.diagnostics if isinstance(error, BadInput) else [Diagnostic("", 0, 0, "", str(error))]:
         what = f"{mistake.path}: {mistake.what}" if mistake.path else mistake.what
         if mistake.file and not mistake.file.startswith("-"):
             yield command("fail", mistake.file, max(mistake.line, 1), "chaosctl", what)

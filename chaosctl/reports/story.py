@@ -18,7 +18,7 @@ from chaosctl.history.records import NOT_SENT
 from chaosctl.metrics import METRICS, depends_on_time
 from chaosctl.metrics.demand import demand_of
 from chaosctl.reports.causes import causes
-from chaosctl.reports.happened import happened, value_of
+from chaosctl.reports.run_summary import happened, value_of
 from chaosctl.reports.steps import HEADINGS, StepRow, not_tried, step_rows
 from chaosctl.reports.words import as_expected, bounds, brief, plain, time_text
 from chaosctl.verdict.machine import slowdown_advised

@@ -26,7 +26,7 @@ def render(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> s
             *_reasons("seeds that could not be run", document["broken"], width),
             *_died(document["died"], width),
             *_reasons("unknown", document["unknown"], width),
-            *_figures(document["figures"], width),
+            *_figures(document["metrics"], width),
         ]
     )
 

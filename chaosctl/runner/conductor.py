@@ -18,7 +18,7 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 from chaosctl.experiment.model import Step
 from chaosctl.faults.control import Control
 from chaosctl.faults.schedule import Schedule
@@ -30,16 +30,16 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.node.seeds import LazyRandom, stream
 from chaosctl.runner.commands import Commands
-from chaosctl.runner.handles import Handles
 from chaosctl.runner.journal import Journal
-from chaosctl.runner.members import Blueprint, Members
+from chaosctl.runner.maelstrom_services import services
+from chaosctl.runner.members import LaunchConfig, Members
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.preflight import Preflight
 from chaosctl.runner.recovery import Health, Recovery
 from chaosctl.runner.router import Router
 from chaosctl.runner.servers import Servers
-from chaosctl.runner.services import services
 from chaosctl.runner.steps import Steps
+from chaosctl.runner.system_control import SystemControl
 from chaosctl.runtimes.delays import LATE, slowdown_for
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
@@ -117,7 +117,7 @@ class Conductor:
     def __init__(
         self,
         plan: Plan,
-        blueprint: Blueprint,
+        blueprint: LaunchConfig,
         runtime: Runtime,
         recorder: Recorder,
         servers: Servers | None = None,
@@ -132,7 +132,7 @@ class Conductor:
         network = Network(experiment.network, plan.placement, stream(plan.seed, "network"))
         self.router = Router(runtime, network, self.members, self.journal)
         self.commands = Commands(self.journal)
-        self.handles = Handles(
+        self.handles = SystemControl(
             runtime,
             self.journal,
             self.members,
@@ -240,7 +240,7 @@ class Conductor:
             self.members.on_change = self._changed.set
         is_service = self.plan.experiment.system.service is not None
         if not self.members.is_any_up() or (is_service and self.members.not_ready):
-            raise RunBroke(self._why_not_ready())
+            raise RunError(self._why_not_ready())
         if self.preflight is not None:
             await self.preflight.run(stream(self.plan.seed, "trial"))
         self.journal.begin()

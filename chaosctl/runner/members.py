@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.errors import BUG, REFUSED, RunBroke
+from chaosctl.errors import BUG, REFUSED, RunError
 from chaosctl.events import TERMINATED
 from chaosctl.history.records import Event
 from chaosctl.linux.power_cut import cut_power
@@ -63,7 +63,7 @@ class Member(msgspec.Struct):
     led_since_ns: int = 0
 
 
-class Blueprint(msgspec.Struct, frozen=True):
+class LaunchConfig(msgspec.Struct, frozen=True):
     """How every node of this run is launched: the command or pattern, its settings less what an incarnation changes."""
 
     command: tuple[str, ...] | None
@@ -88,7 +88,7 @@ class Members:
     called with each incarnation's node as soon as lines can be handed to it. `are_strangers`: a user's command.
     """
 
-    def __init__(self, names: tuple[str, ...], blueprint: Blueprint, runtime: Runtime, journal: Journal) -> None:
+    def __init__(self, names: tuple[str, ...], blueprint: LaunchConfig, runtime: Runtime, journal: Journal) -> None:
         self.names = names
         self.members = {name: Member(name) for name in names}
         self.on_change: Callable[[], None] = lambda: None
@@ -233,7 +233,7 @@ class Members:
         if self.are_strangers:
             cut_power(Path(self._blueprint.directory(name)))
 
-    def condemn(self, name: str) -> None:
+    def expect_exit(self, name: str) -> None:
         """Note that a fault is about to end this incarnation: that it kills itself is the fault's, not an accident."""
         self.members[name].condemned, self.members[name].is_mended = True, False
 
@@ -297,7 +297,7 @@ class Members:
         refusal = "" if expected else self._last_line(name, REFUSED)
         self._journal.event(name, "exited", incarnation=incarnation, status=status, expected=expected, **cause)
         if refusal:
-            raise RunBroke(f"{name} ended: {refusal}")
+            raise RunError(f"{name} ended: {refusal}")
         self._went_down(member)
         member.is_dying = False
         if member.next_launch is not None:

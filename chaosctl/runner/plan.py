@@ -6,16 +6,16 @@ from functools import cached_property
 
 from msgspec.structs import asdict
 
-from chaosctl.errors import BadInput, Mistake
+from chaosctl.errors import BadInput, Diagnostic
 from chaosctl.experiment.fault_validation import POWER_CUT
 from chaosctl.experiment.latency import typical_s
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.faults.targets import words_of
-from chaosctl.history.recording import Declared
+from chaosctl.history.recording import RunInfo
 from chaosctl.node.host import Settings
 from chaosctl.node.pattern import Backend, BrokerSync, Options, Pattern, server_of
-from chaosctl.runner.members import Blueprint
+from chaosctl.runner.members import LaunchConfig
 from chaosctl.systems.system import DEFAULT_FAILURE_TIMEOUT_S, LEADER_EVENTS, System, load_system
 from chaosctl.verdict.machine import SCRIPT
 from chaosctl.workloads.workload import Workload
@@ -191,7 +191,7 @@ class Plan:
         slowdown: float = 1.0,
         databases: Mapping[str, str] = NO_DATABASES,
         broker: str = "",
-    ) -> Blueprint:
+    ) -> LaunchConfig:
         """Return how every node of this run is launched; `databases` and `broker` say where their servers are."""
         system = self.experiment.system
         settings = Settings(
@@ -206,7 +206,7 @@ class Plan:
             disk_sync=self.experiment.disk.sync,
             broker=broker,
         )
-        return Blueprint(
+        return LaunchConfig(
             command=self._command(),
             settings=settings,
             directory=directory,
@@ -228,13 +228,13 @@ class Plan:
             return command()
         return tuple(system.command) if system.command else None
 
-    def declared(self, load_end_ns: int, end_ns: int, *, is_simulated: bool) -> Declared:
+    def declared(self, load_end_ns: int, end_ns: int, *, is_simulated: bool) -> RunInfo:
         """Return what checks and figures may know of the experiment, with when load and grace really ended."""
         system, workload = self.experiment.system, self.experiment.workload
         pattern = self.pattern
         elect, decide = self._quorums()
         options = self._options
-        return Declared(
+        return RunInfo(
             experiment=self.experiment.name,
             nodes=self.nodes,
             pattern=system.pattern or "",
@@ -328,11 +328,11 @@ def make_plan(
 
 
 def _check_script(experiment: Experiment, workload: Workload) -> None:
-    mistakes = []
+    diagnostics = []
     for number, step in enumerate(experiment.workload.script):
         try:
             workload.scripted(step.f, step.value)
         except ValueError as error:
-            mistakes.append(Mistake(experiment.name, 0, 0, f"workload.script[{number}].value", str(error)))
-    if mistakes:
-        raise BadInput(mistakes)
+            diagnostics.append(Diagnostic(experiment.name, 0, 0, f"workload.script[{number}].value", str(error)))
+    if diagnostics:
+        raise BadInput(diagnostics)

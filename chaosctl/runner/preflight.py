@@ -12,7 +12,7 @@ import msgspec
 import trio
 
 from chaosctl.adapter.expectation import Expectation, Shape
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 from chaosctl.experiment.model import Service
 from chaosctl.history.records import OWN_RULES, Operation
 from chaosctl.node.messages import ErrorCode, error_name
@@ -48,7 +48,7 @@ class Preflight:
         self.last: Operation | None = None
 
     async def run(self, random: Random) -> None:
-        """Try all operations. Raises RunBroke if the file does not fit the service, or it does not serve in time."""
+        """Try all operations. Raises RunError if the file does not fit the service, or it does not serve in time."""
         self._deadline = trio.current_time() + self._service.start_timeout
         untried = set(self._requests or self._workload.operations)
         if self._service.endpoints:
@@ -64,13 +64,13 @@ class Preflight:
                 successes += 1
 
     async def _expect_empty(self) -> None:
-        """Raise RunBroke if the counter or queue of a running service has data from earlier."""
+        """Raise RunError if the counter or queue of a running service has data from earlier."""
         for change, query in (("add", "read"), ("enqueue", "dequeue")):
             if change in self._requests:
                 row = await self._send(self._workload.scripted(query, None))
                 if row is not None and row.type == "ok" and row.value:
                     found = f"{query} returned {row.value} before the first {change}"
-                    raise RunBroke(f"{found}. Reset the service before each run.")
+                    raise RunError(f"{found}. Reset the service before each run.")
 
     async def _try_register(self, random: Random) -> set[str]:
         """Write a key and read it back, then try `cas` on it. Return the operations that need no other try."""
@@ -98,18 +98,18 @@ class Preflight:
         return tried
 
     async def _try_cas(self, key: Any, old: Any, new: Any, *, should_succeed: bool) -> None:
-        """Raise RunBroke if a `cas` did the right thing, but its answer was understood as the opposite."""
+        """Raise RunError if a `cas` did the right thing, but its answer was understood as the opposite."""
         row = await self._send(self._follow_up("cas", [key, [old, new]]))
         if row is None:
             return
         if not should_succeed and row.type == "ok" and not await self._becomes(key, new):
-            raise RunBroke(
+            raise RunError(
                 f"{OPERATIONS}.cas: a cas from a wrong value changed nothing, but got a status 2xx. "
                 "Say which body means success, such as success = true or success = { succeeded = true }."
             )
         is_refused = row.type == "fail" and self._requests["cas"].success is not None
         if should_succeed and is_refused and row.error and await self._becomes(key, new):
-            raise RunBroke(f"{OPERATIONS}.cas: {row.error[-1]}, but the value has changed. Correct `success`.")
+            raise RunError(f"{OPERATIONS}.cas: {row.error[-1]}, but the value has changed. Correct `success`.")
 
     async def _becomes(self, key: Any, value: Any) -> bool:
         for _ in range(MAX_READS):
@@ -120,7 +120,7 @@ class Preflight:
         return False
 
     async def _read_back(self, change: str, read: Invocation) -> bool:
-        """Read until a value comes; False if a read fails. Raises RunBroke if none comes, as with a wrong path."""
+        """Read until a value comes; False if a read fails. Raises RunError if none comes, as with a wrong path."""
         for attempt in range(1, MAX_READS + 1):
             row = await self._send(read, after=change if attempt == MAX_READS else "")
             if row is None or row.type != "ok":
@@ -128,10 +128,10 @@ class Preflight:
             if (row.value[1] if read.f == "read" else row.value) is not None:
                 return True
             await trio.sleep(READ_RETRY_S)
-        raise RunBroke(f"a {read.f} found no value, but clients have written {self._written[-1]}")
+        raise RunError(f"a {read.f} found no value, but clients have written {self._written[-1]}")
 
     async def _try(self, invocation: Invocation) -> bool:
-        """Return whether the service served an operation, after a pause if not. Raises RunBroke past the deadline."""
+        """Return whether the service served an operation, after a pause if not. Raises RunError past the deadline."""
         row = await self._send(invocation)
         may_refuse = invocation.f != "release"  # Its owner has just acquired the lock.
         if row is not None and (row.type == "ok" or (may_refuse and row.error and row.error[0] in OWN_RULES)):
@@ -139,7 +139,7 @@ class Preflight:
         if trio.current_time() > self._deadline:
             error = row.error[-1] if row is not None and row.error else "net-timeout"
             why = "no complete answer within workload.timeout" if error == "net-timeout" else error
-            raise RunBroke(f"no {invocation.f} succeeded in {self._service.start_timeout:g} s: {why}")
+            raise RunError(f"no {invocation.f} succeeded in {self._service.start_timeout:g} s: {why}")
         await trio.sleep(RETRY_S)
         return False
 
@@ -156,7 +156,7 @@ class Preflight:
         await self._finish()
         row = self.last
         if row is not None and row.error and row.error[0] == error_name(ErrorCode.NOT_SUPPORTED):
-            raise RunBroke(self._explain(row.f, row.error[1], after))
+            raise RunError(self._explain(row.f, row.error[1], after))
         return row
 
     def _follow_up(self, operation: str, value: Any) -> Invocation:

@@ -16,8 +16,8 @@ from chaosctl.history.records import MessageRow
 from chaosctl.network.network import Delivery, Message, Network
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.journal import Journal
+from chaosctl.runner.maelstrom_services import Service
 from chaosctl.runner.members import INIT_CLIENT, Members
-from chaosctl.runner.services import Service
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
 

@@ -19,12 +19,12 @@ import trio
 
 from chaosctl import __version__
 from chaosctl.backends.launch import load_server
-from chaosctl.errors import BadInput, ExitCode, Missing, RunBroke, cannot_write, explained
+from chaosctl.errors import BadInput, ExitCode, Missing, RunError, cannot_write, explained
 from chaosctl.experiment.service import mechanism
 from chaosctl.experiment.toml import dump
 from chaosctl.history import folder
 from chaosctl.history.recorder import Recorder
-from chaosctl.history.recording import Declared, Recording
+from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Event
 from chaosctl.linux.power_cut import disks
 from chaosctl.linux.small_disk import enter_namespace
@@ -79,8 +79,8 @@ class Ending(msgspec.Struct):
     interrupted: bool = False
 
 
-class KeptRun:
-    """The folder of one run, made anew below `results`; raises RunBroke where it can't be written.
+class RunFolder:
+    """The folder of one run, made anew below `results`; raises RunError where it can't be written.
 
     run.json is there from the start, marked incomplete: a run that is killed leaves what it saw, and can be read.
     """
@@ -102,7 +102,7 @@ class KeptRun:
         """Return where a node's data lies, as an absolute path: a node's process runs in a folder of its own."""
         return str((self.folder / "nodes" / node / "data").absolute())
 
-    def declared(self, ending: Ending) -> Declared:
+    def declared(self, ending: Ending) -> RunInfo:
         """Return what checks and metrics may know of this run."""
         is_simulated = self._runtime == "simulation"
         return self._plan.declared(ending.load_end_ns, ending.end_ns, is_simulated=is_simulated)
@@ -161,7 +161,7 @@ MAX_EXTENSIONS = 3
 """How often a search extends a suspected run. A system that still works on a finding needs more than one."""
 
 
-class Finished(msgspec.Struct, frozen=True):
+class RunResult(msgspec.Struct, frozen=True):
     """A run that came to its end: where it lies (None: nowhere), what it saw, and what that amounts to."""
 
     folder: Path | None
@@ -179,7 +179,7 @@ class Finished(msgspec.Struct, frozen=True):
 
 def run_slow_enough(
     plan: Plan, results: Path, watch: Watcher | None = None, tell: Callable[[str], object] = lambda _line: None
-) -> Finished:
+) -> RunResult:
     """Run a plan on real processes, slower where the machine is so busy that its delays would change the run.
 
     Where it becomes too busy during the run, and that therefore proves nothing, the run is repeated once. `tell` takes
@@ -204,7 +204,7 @@ def run_slow_enough(
     return again
 
 
-def simulate_to_verdict(plan: Plan, results: Path | None, *, messages_wanted: bool = True) -> Finished:
+def simulate_to_verdict(plan: Plan, results: Path | None, *, messages_wanted: bool = True) -> RunResult:
     """Simulate a plan. If it ends too early for a suspected finding, clear or confirm that in a longer run.
 
     The seed makes it the same run. The metrics are those of the first one, so that they compare with other seeds.
@@ -225,8 +225,8 @@ def extended(plan: Plan, verdict: RunVerdict) -> Plan | None:
     return make_plan(experiment, plan.seed, plan.pattern, lambda _name: type(plan.workload))  # Workloads have state.
 
 
-def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, slowdown: float = 1.0) -> Finished:
-    """Run a plan on real processes into a new folder below `results`; raises RunBroke where it can't be done.
+def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, slowdown: float = 1.0) -> RunResult:
+    """Run a plan on real processes into a new folder below `results`; raises RunError where it can't be done.
 
     All time of the run passes slower than real time by the factor `slowdown`; what is recorded is in the run's time.
     """
@@ -234,7 +234,7 @@ def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, sl
     from chaosctl.runtimes.supervisor import Supervisor, remove_data  # noqa: PLC0415
 
     _check_machine(plan)
-    kept = KeptRun(plan, results, "processes", slowdown)
+    kept = RunFolder(plan, results, "processes", slowdown)
     recorder = Recorder.to_folder(kept.folder)
     ending = Ending()
     interrupts = _Interrupts(ending)
@@ -286,7 +286,7 @@ def _check_machine(plan: Plan) -> None:
 
 
 @contextmanager
-def _connected(plan: Plan, kept: KeptRun) -> Iterator["TcpProxy | Packets | None"]:
+def _connected(plan: Plan, kept: RunFolder) -> Iterator["TcpProxy | Packets | None"]:
     """Connect the nodes of a service, and write how each is started; None for other systems."""
     service = plan.experiment.system.service
     if service is None:
@@ -311,7 +311,7 @@ def _connected(plan: Plan, kept: KeptRun) -> Iterator["TcpProxy | Packets | None
 
 
 @contextmanager
-def _disks(plan: Plan, kept: KeptRun) -> Iterator[str]:
+def _disks(plan: Plan, kept: RunFolder) -> Iterator[str]:
     """Give the nodes disks that can lose power, if needed. A stepwise run does without them, and gets the reason."""
     with ExitStack() as stack:
         why_not = enter_namespace() if plan.loses_power and os.geteuid() == 0 else ""
@@ -326,19 +326,19 @@ def _disks(plan: Plan, kept: KeptRun) -> Iterator[str]:
 
 
 @contextmanager
-def _saved(kept: KeptRun, recorder: Recorder, ending: Ending) -> Iterator[None]:
+def _saved(kept: RunFolder, recorder: Recorder, ending: Ending) -> Iterator[None]:
     """Whatever ends the run: what was seen until then stays readable, and the error says where it is."""
     try:
         with explained(folder=kept.folder):
             yield
-    except RunBroke as error:
-        with suppress(RunBroke):  # Where the disk is full, that has been said already.
+    except RunError as error:
+        with suppress(RunError):  # Where the disk is full, that has been said already.
             recorder.close()
             kept.write_ending(ending)
-        raise RunBroke("\n".join([str(error), *_last_words(kept, ending)])) from error
+        raise RunError("\n".join([str(error), *_last_words(kept, ending)])) from error
 
 
-def _last_words(kept: KeptRun, ending: Ending) -> list[str]:
+def _last_words(kept: RunFolder, ending: Ending) -> list[str]:
     """Return what the nodes that ended or did not answer said last on stderr, and where the rest of it is."""
     words = []
     for node in [node for node, problems in ending.problems.items() if problems.keys() & {"died", "no-init-ok"}]:
@@ -354,13 +354,13 @@ def _printable(line: str) -> str:
 
 def run_in_simulation(
     plan: Plan, results: Path | None, *, messages_wanted: bool = True, recorder: Recorder | None = None
-) -> Finished:
+) -> RunResult:
     """Run a plan under virtual time, into a new folder or (None) in memory alone, there with a recorder of yours."""
     if results is None:
         _forget_the_last_run()
         recorder = recorder or Recorder.in_memory(messages_wanted=messages_wanted)
         return _finish(plan, None, recorder, _simulate(plan, recorder, Ending()))
-    kept = KeptRun(plan, results, "simulation")
+    kept = RunFolder(plan, results, "simulation")
     recorder = Recorder.to_folder(kept.folder, messages_wanted=messages_wanted)
     ending = Ending()
     with _saved(kept, recorder, ending):
@@ -486,7 +486,7 @@ def _no_directory(_node: str) -> str:
     return ""
 
 
-def _finish(plan: Plan, kept: KeptRun | None, recorder: Recorder, ending: Ending) -> Finished:
+def _finish(plan: Plan, kept: RunFolder | None, recorder: Recorder, ending: Ending) -> RunResult:
     if kept is not None:
         kept.write_ending(ending)
     recorder.close()
@@ -497,4 +497,4 @@ def _finish(plan: Plan, kept: KeptRun | None, recorder: Recorder, ending: Ending
     verdict = judge(recording, plan.experiment.expect, plan.check_names, metrics)
     if kept is not None:
         kept.write_findings(metrics, verdict)
-    return Finished(kept.folder if kept else None, plan, recording, metrics, verdict, interrupted=ending.interrupted)
+    return RunResult(kept.folder if kept else None, plan, recording, metrics, verdict, interrupted=ending.interrupted)

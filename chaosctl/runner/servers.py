@@ -16,7 +16,7 @@ import trio
 
 from chaosctl.backends.launch import is_serving, server
 from chaosctl.backends.redis_server import PROMISES
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 from chaosctl.linux import small_disk
 from chaosctl.linux.users import copy_owned
 from chaosctl.node.host import Settings
@@ -95,7 +95,7 @@ class Servers:
         return self._servers[MESSAGE_BROKER].address if MESSAGE_BROKER in self._servers else ""
 
     async def start_all(self) -> None:
-        """Make and start every server; returns when all take statements. Raises RunBroke where one does not."""
+        """Make and start every server; returns when all take statements. Raises RunError where one does not."""
         made: dict[str, Path] = {}
         for one in self._servers.values():
             await trio.to_thread.run_sync(_make, one, made.get(one.kind))
@@ -109,7 +109,7 @@ class Servers:
             with trio.move_on_after(READY_TIMEOUT_S) as patience:
                 await self._become_ready(name)
             if patience.cancelled_caught:
-                raise RunBroke(f"{name}, a {one.kind} server, was not ready in {READY_TIMEOUT_S:g} s")
+                raise RunError(f"{name}, a {one.kind} server, was not ready in {READY_TIMEOUT_S:g} s")
 
     def live(self) -> list[str]:
         """Return the servers that run, paused ones included."""
@@ -181,7 +181,7 @@ class Servers:
         one = self._servers[name]
         while not await trio.to_thread.run_sync(is_serving, one.server):
             if not one.is_running:
-                raise RunBroke(f"{name} exited before it was ready. See {one.folder.parent / 'stderr.log'}")
+                raise RunError(f"{name} exited before it was ready. See {one.folder.parent / 'stderr.log'}")
             await trio.sleep(POLL_S)
 
     def _tell(self, one: Running, event: str, **fields: Any) -> None:

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import trio
 from outcome import Error, Value, capture
 
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 
 T = TypeVar("T")
 
@@ -29,7 +29,7 @@ TRIED = 8
 """So many tasks in the order of a seed are no accident."""
 
 
-class OrderNotFixed(RunBroke):
+class OrderNotFixed(RunError):
     """The installed version of trio takes the order of tasks from no seed."""
 
 

@@ -33,7 +33,7 @@ from types import TracebackType
 import msgspec
 import trio
 
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 from chaosctl.linux.process_tree import descendants, is_waiting, signal_tree
 from chaosctl.masking import LogMask
 from chaosctl.node.host import run_time_ns
@@ -335,14 +335,14 @@ class Processes:
                 raise
             if group.exceptions[0] is error:
                 return False
-            raise group.exceptions[0] from None  # A RunBroke is for a person: it comes without our nursery's wrapping.
+            raise group.exceptions[0] from None  # A RunError is for a person: it comes without our nursery's wrapping.
 
     def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> Timer:  # noqa: ARG002
         """Run an action at that time, up to 1 ms late, in the order they were asked for: no two share an instant."""
         return self._timers.call_at(time_ns, action)
 
     def start(self, launch: Launch) -> None:
-        """Begin to start an incarnation. Raises RunBroke where there is no such program or no place for its data."""
+        """Begin to start an incarnation. Raises RunError where there is no such program or no place for its data."""
         assert launch.node not in self._living, f"{launch.node} is started while its last incarnation is not gone"
         directory = Path(launch.settings.directory).absolute()  # The node will run in it, and look for it again.
         try:
@@ -350,7 +350,7 @@ class Processes:
                 shutil.rmtree(directory, ignore_errors=True)
             directory.mkdir(parents=True, exist_ok=True)
         except OSError as error:
-            raise RunBroke(f"cannot create the data folder of {launch.node}: {error}") from error
+            raise RunError(f"cannot create the data folder of {launch.node}: {error}") from error
         command = None if launch.command is None else _program(launch.command)
         self._living[launch.node] = Incarnation(launch, ordered_ns=self.now_ns())
         if self._may_begin.is_set() and len(self._beginning()) > CROWD:
@@ -430,7 +430,7 @@ class Processes:
             except ConnectionResetError:
                 data = b""
             if not data:
-                raise RunBroke("the process that starts the nodes ended unexpectedly. See stderr for its error.")
+                raise RunError("the process that starts the nodes ended unexpectedly. See stderr for its error.")
             if flags & socket.MSG_CTRUNC:  # The kernel drops the descriptors that we may not have.
                 raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
             for descriptor in received:
@@ -444,7 +444,7 @@ class Processes:
                 elif isinstance(report, Exited):
                     self._take_end(report)
                 else:
-                    raise RunBroke(report.why)
+                    raise RunError(report.why)
 
     def _take_start(self, report: Started, descriptors: list[int]) -> None:
         incarnation = self._living[report.node]
@@ -527,10 +527,10 @@ def _ignore(*_heard: object) -> None:
 def _program(command: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command with its files as absolute paths, since a node runs in a folder of its own.
 
-    Raises RunBroke where there is no such program.
+    Raises RunError where there is no such program.
     """
     program = shutil.which(command[0])
     if program is None:
-        raise RunBroke(f"system.command: no such program: {command[0]}. Install it, or correct the file.")
+        raise RunError(f"system.command: no such program: {command[0]}. Install it, or correct the file.")
     files = (str(Path(word).absolute()) if os.path.isfile(word) else word for word in command[1:])
     return (str(Path(program).absolute()), *files)

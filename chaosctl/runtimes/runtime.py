@@ -63,7 +63,7 @@ class Runtime(Protocol):
         """Wait for a time."""
 
     def start(self, launch: Launch) -> None:
-        """Begin to start an incarnation; its `init_ok` tells that it is ready. Raises RunBroke if it can't be."""
+        """Begin to start an incarnation; its `init_ok` tells that it is ready. Raises RunError if it can't be."""
 
     def kill(self, node: str) -> None:
         """SIGKILL the node's whole group (or the like); `on_exit` follows. No call of this loses lines it wrote."""

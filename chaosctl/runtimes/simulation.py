@@ -13,7 +13,7 @@ from typing import TypeVar
 import trio
 from outcome import Error, capture
 
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 from chaosctl.node.seeds import LazyRandom, stream
 from chaosctl.runtimes.delays import Delay
 from chaosctl.runtimes.fixed_order import run_in_fixed_order
@@ -97,7 +97,7 @@ class Simulation:
     def start(self, launch: Launch) -> None:
         """Start an incarnation of one of our patterns; any other program needs real processes."""
         if launch.command is not None:
-            raise RunBroke(f"{launch.node}: only built-in patterns can be simulated. Run without --simulate.")
+            raise RunError(f"{launch.node}: only built-in patterns can be simulated. Run without --simulate.")
         machine = self._machine(launch.node)
         if launch.wipe:
             machine.disk.wipe()
@@ -176,7 +176,7 @@ class Simulation:
 
 
 def _refuse(launch: Launch, _host: SimulatedHost) -> Program:
-    raise RunBroke(f"{launch.node}: this simulation was made without nodes")
+    raise RunError(f"{launch.node}: this simulation was made without nodes")
 
 
 def _ignore(*_told: object) -> None:

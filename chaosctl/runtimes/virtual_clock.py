@@ -17,7 +17,7 @@ from typing import Any
 import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 from chaosctl.runtimes.fixed_order import Loop
 
 SECOND_NS = 1_000_000_000
@@ -45,7 +45,7 @@ def to_ns(seconds: float) -> int:
     return round(seconds * SECOND_NS)
 
 
-class LimitReached(RunBroke):
+class LimitReached(RunError):
     """A simulation was ended by one of its limits: a deadlock, a loop that never waits, a run-away."""
 
 

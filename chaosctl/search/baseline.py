@@ -18,7 +18,7 @@ import msgspec
 from msgspec.structs import replace
 
 from chaosctl.errors import BadInput, cannot_read
-from chaosctl.experiment.mistakes import KeyPath, path_text
+from chaosctl.experiment.diagnostics import KeyPath, path_text
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml import as_written
 from chaosctl.history.findings import BaselineComparison, Change
@@ -57,7 +57,7 @@ class Baseline(msgspec.Struct, kw_only=True):
     format: int
     experiment: str
     seeds: list[Seed]
-    figures: dict[str, list[float | None]]
+    metrics: dict[str, list[float | None]]
 
 
 def path_of(experiment: Path) -> Path:
@@ -73,10 +73,10 @@ def measured(experiment: str, workers: int, seeds: range = SEEDS) -> Baseline:
 
 def summary(experiment: str, results: Sequence[Result | Died]) -> Baseline:
     """Return what a baseline keeps of the results of its seeds."""
-    figures = [{} if isinstance(result, Died) else result.figures for result in results]
-    names = [name for name in dict.fromkeys(name for values in figures for name in values) if _is_kept(name)]
-    values = {name: [_rounded(of_seed.get(name)) for of_seed in figures] for name in names}
-    return Baseline(format=FORMAT, experiment=experiment, seeds=[*map(_seed, results)], figures=values)
+    metrics = [{} if isinstance(result, Died) else result.metrics for result in results]
+    names = [name for name in dict.fromkeys(name for values in metrics for name in values) if _is_kept(name)]
+    values = {name: [_rounded(of_seed.get(name)) for of_seed in metrics] for name in names}
+    return Baseline(format=FORMAT, experiment=experiment, seeds=[*map(_seed, results)], metrics=values)
 
 
 def save(baseline: Baseline, path: Path) -> None:
@@ -111,10 +111,10 @@ def read(path: Path) -> Baseline:
     try:
         plan_of(Trial(baseline.experiment, 0))
     except BadInput as error:
-        why = error.mistakes[0]
+        why = error.diagnostics[0]
         raise BadInput(f"{path}: its experiment no longer works: {why.path}: {why.what} Save a new one.") from error
     # Someone may have removed a metric since the baseline was saved.
-    baseline.figures = {name: values for name, values in baseline.figures.items() if name.partition("/")[0] in METRICS}
+    baseline.metrics = {name: values for name, values in baseline.metrics.items() if name.partition("/")[0] in METRICS}
     return baseline
 
 
@@ -164,7 +164,7 @@ def changes(
     A metric is worse if its median is, by more than the tolerance, and chance does not explain it. A baseline has
     dozens of metrics, so each must be that much less likely to be chance (Bonferroni).
     """
-    names = dict.fromkeys([*before.figures, *now.figures])
+    names = dict.fromkeys([*before.metrics, *now.metrics])
     level = LEVEL / max(1, len(names)) if is_chance_allowed else 1.0
     found = [*_verdicts(before, now, LEVEL if is_chance_allowed else 1.0)]
     allowed = TOLERANCE if tolerance is None else tolerance
@@ -198,9 +198,9 @@ def _joined(first: Baseline, more: Baseline) -> Baseline:
     """Return one baseline of the seeds of two."""
     counts = len(first.seeds), len(more.seeds)
     nothing: list[list[float | None]] = [[None] * count for count in counts]
-    names = dict.fromkeys([*first.figures, *more.figures])
-    figures = {name: first.figures.get(name, nothing[0]) + more.figures.get(name, nothing[1]) for name in names}
-    return replace(first, seeds=first.seeds + more.seeds, figures=figures)
+    names = dict.fromkeys([*first.metrics, *more.metrics])
+    metrics = {name: first.metrics.get(name, nothing[0]) + more.metrics.get(name, nothing[1]) for name in names}
+    return replace(first, seeds=first.seeds + more.seeds, metrics=metrics)
 
 
 def _seed(result: Result | Died) -> Seed:
@@ -277,5 +277,5 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
 
 
 def _values(name: str, side: Baseline, count: int) -> Mapping[int, float]:
-    values = side.figures.get(name, [])[:count]
+    values = side.metrics.get(name, [])[:count]
     return {seed: value for seed, value in enumerate(values) if value is not None}

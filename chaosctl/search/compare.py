@@ -22,7 +22,7 @@ from typing import Any
 
 import tomli
 
-from chaosctl.errors import BadInput, ExitCode, RunBroke
+from chaosctl.errors import BadInput, ExitCode, RunError
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml import dump
 from chaosctl.experiment.values import toml_text
@@ -31,7 +31,7 @@ from chaosctl.history.phases import AFTER, ALL, BEFORE, FAULTS
 from chaosctl.metrics import METRICS, load
 from chaosctl.metrics.demand import Window, availability_windows
 from chaosctl.node.seeds import stream
-from chaosctl.runner.run import Finished, run_on_processes, simulate_to_verdict
+from chaosctl.runner.run import RunResult, run_on_processes, simulate_to_verdict
 from chaosctl.runtimes.delays import MOST, choose_slowdown
 from chaosctl.search.pool import Died, Pool
 from chaosctl.search.sweep import Search, Sweep, keep_worst
@@ -119,7 +119,7 @@ class Comparison:
 
 
 def new_folder(comparison: Comparison, results: Path) -> Path:
-    """Make a folder for what is found, below `results`; raises RunBroke where that can't be done."""
+    """Make a folder for what is found, below `results`; raises RunError where that can't be done."""
     started = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     return create(results, "compare", comparison.seeds.start, started)
 
@@ -165,7 +165,7 @@ def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job
             results = _column_folder(comparison, job.column, folder)
             try:
                 finished = run_on_processes(plan_of(Trial(job.text, job.seed)), results, slowdown=comparison.slowdown)
-            except RunBroke as error:
+            except RunError as error:
                 yield job, _broken(job, error)
                 continue
             if finished.interrupted:
@@ -201,7 +201,7 @@ def run_job(job: Job) -> Outcome:
     """Run one job in simulation; one that could not be carried out has the verdict BROKEN."""
     try:
         return _outcome(job, simulate_to_verdict(plan_of(Trial(job.text, job.seed)), None))
-    except RunBroke as error:
+    except RunError as error:
         return _broken(job, error)
 
 
@@ -212,7 +212,7 @@ def _jobs(comparison: Comparison) -> Iterator[Job]:
             yield Job(number, text, seed)
 
 
-def _outcome(job: Job, finished: Finished) -> Outcome:
+def _outcome(job: Job, finished: RunResult) -> Outcome:
     verdict, metrics = finished.verdict, finished.metrics
     return Outcome(
         seed=job.seed,
@@ -226,7 +226,7 @@ def _outcome(job: Job, finished: Finished) -> Outcome:
             *(name for name, check in verdict.checks.items() if check.valid != "unknown"),
             *(limit.metric for limit in verdict.thresholds if limit.valid != "unknown"),
         ),
-        figures=flat(metrics),
+        metrics=flat(metrics),
         at_least=tuple(name for name, measured in metrics.items() if _never_ended(measured)),
         is_disturbed=is_disturbed(finished.recording),
         windows=tuple(availability_windows(finished.recording, WINDOWS)),
@@ -239,7 +239,7 @@ def _never_ended(measured: dict[str, Any]) -> bool:
     return any(value.get("extra", {}).get("at_least", False) for value in measured["values"])
 
 
-def _broken(job: Job, error: RunBroke) -> Outcome:
+def _broken(job: Job, error: RunError) -> Outcome:
     return Outcome(seed=job.seed, verdict=BROKEN, as_expected=False, why=str(error))
 
 
@@ -386,7 +386,7 @@ def as_document(comparison: Comparison) -> dict[str, Any]:
         "exit_code": int(comparison.exit_code),
         "is_interrupted": comparison.is_interrupted,
         "columns": [_column(column) for column in comparison.columns],
-        "figures": _measurements([column.outcomes for column in comparison.columns]),
+        "metrics": _measurements([column.outcomes for column in comparison.columns]),
     }
 
 
@@ -413,7 +413,7 @@ def _column(column: Column) -> dict[str, Any]:
 
 
 def _measurements(columns: Sequence[Mapping[int, Outcome]]) -> list[dict[str, Any]]:
-    names = {name for outcomes in columns for outcome in outcomes.values() for name in outcome.figures}
+    names = {name for outcomes in columns for outcome in outcomes.values() for name in outcome.metrics}
     return [_measurement(name, columns) for name in sorted(names, key=_order)]
 
 
@@ -437,7 +437,7 @@ def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> dict[st
     metric, phase, *rest = name.split("/")
     definition = load(metric)
     samples = [
-        {seed: outcome.figures[name] for seed, outcome in outcomes.items() if name in outcome.figures}
+        {seed: outcome.metrics[name] for seed, outcome in outcomes.items() if name in outcome.metrics}
         for outcomes in columns
     ]
     values = [_value(metric, found, outcomes) for found, outcomes in zip(samples, columns, strict=True)]
@@ -522,7 +522,7 @@ def what_got_worse(document: dict[str, Any]) -> list[str]:
         for check, times in column["violated"].items():
             if check not in old["violated"]:
                 found.append(f"{name}: {check} failed in {times} of {document['seeds']} seeds, and never before")
-        for measured in document["figures"]:
+        for measured in document["metrics"]:
             value = measured["values"][number]
             decides = (measured["metric"], measured["phase"], measured["slice"]) == DECIDES
             if decides and value and value.get("judged") == "worse":

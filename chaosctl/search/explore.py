@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
 from chaosctl.catalogue import catalogue, load_check, load_pattern, load_workload
-from chaosctl.errors import ExitCode, RunBroke
+from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, FaultTable, Match, When
 from chaosctl.experiment.timeouts import Timeouts
@@ -69,7 +69,7 @@ class Place(NamedTuple):
         return f"{self.site}#{self.nth}"
 
 
-class Harm(NamedTuple):
+class PlacedFault(NamedTuple):
     """One fault at one place: what a schedule is made of, small enough to be sent to workers by the thousand."""
 
     place: Place
@@ -94,9 +94,9 @@ class Patience(NamedTuple):
         return cls(round(SOONER_THAN * min(timeouts), 6), round(LATER_THAN * max(timeouts), 6))
 
 
-def harms_at(place: Place) -> list[Harm]:
+def harms_at(place: Place) -> list[PlacedFault]:
     """Return every single fault at a place."""
-    return [Harm(place, what) for what in (TO_MESSAGE if place.dest else AT_POINT)]
+    return [PlacedFault(place, what) for what in (TO_MESSAGE if place.dest else AT_POINT)]
 
 
 def places_of(recording: Recording, occurrences: int) -> list[tuple[int, Place]]:
@@ -118,7 +118,7 @@ def places_of(recording: Recording, occurrences: int) -> list[tuple[int, Place]]
 
 
 @lru_cache(maxsize=4096)  # Each is tried with every other.
-def faults_of(harm: Harm, patience: Patience) -> tuple[FaultTable, ...]:
+def faults_of(harm: PlacedFault, patience: Patience) -> tuple[FaultTable, ...]:
     """Return a harm as faults of the experiment's file: one; but a copy that comes late is a delay, then a copy."""
     place = harm.place
     if place.dest:
@@ -132,7 +132,7 @@ def faults_of(harm: Harm, patience: Patience) -> tuple[FaultTable, ...]:
     return (Crash(when=when, restart_after=_fixed(patience.fast if harm.what == "crash" else patience.late)),)
 
 
-def scheduled(experiment: Experiment, harms: Sequence[Harm], patience: Patience) -> Experiment:
+def scheduled(experiment: Experiment, harms: Sequence[PlacedFault], patience: Patience) -> Experiment:
     """Return the experiment with its operator's orders, these faults, and no others."""
     aimed = [fault for harm in harms for fault in faults_of(harm, patience)]
     return experiment.model_copy(update={"faults": [*orders_of(experiment), *aimed]})
@@ -143,7 +143,7 @@ def orders_of(experiment: Experiment) -> list[FaultTable]:
     return [fault for fault in experiment.faults if isinstance(fault, Operator)]
 
 
-def words_of(harms: Sequence[Harm], patience: Patience) -> str:
+def words_of(harms: Sequence[PlacedFault], patience: Patience) -> str:
     """Return a schedule in words, with the times that are meant."""
     times = {"crash": f" (back after {duration_text(patience.fast)})"}
     times |= dict.fromkeys(("crash-late", "stall", "delay", "duplicate-late"), f" ({duration_text(patience.late)})")
@@ -191,7 +191,7 @@ class Attempt:
 
     text: str
     seed: int
-    harms: tuple[Harm, ...]
+    harms: tuple[PlacedFault, ...]
     told: int = 0
 
 
@@ -225,7 +225,7 @@ def try_schedule(attempt: Attempt) -> Outcome:
         for _ in range(MAX_EXTENSIONS):
             if longer := extended(plan, verdict):
                 plan, verdict = longer, judge_in_simulation(longer, messages_wanted=wanted)[1]
-    except RunBroke as error:
+    except RunError as error:
         return Outcome("unknown", str(error))
     return Outcome(
         verdict=verdict.verdict,
@@ -266,7 +266,7 @@ FILES_AT_MOST = 100
 UNKNOWN_AT_MOST = 0.05
 """Where a larger share of schedules has no verdict, though their faults happened, nothing is proven."""
 
-Harms = tuple[Harm, ...]
+Harms = tuple[PlacedFault, ...]
 
 
 @dataclass
@@ -278,7 +278,7 @@ class Coverage:
 
 
 @dataclass(frozen=True)
-class Conviction:
+class Counterexample:
     """A schedule that violates something."""
 
     harms: Harms
@@ -305,11 +305,11 @@ class Exploration:
     held: int = 0
     missed: int = 0
     suspected: int = 0
-    convictions: list[Conviction] = field(default_factory=list)
+    convictions: list[Counterexample] = field(default_factory=list)
     unknown: Counter[str] = field(default_factory=Counter)
     died: list[str] = field(default_factory=list)
     sites: dict[str, tuple[int, int]] = field(default_factory=dict)
-    settled: set[Harm] = field(default_factory=set)
+    settled: set[PlacedFault] = field(default_factory=set)
     wall_s: float = 0.0
     cpu_s: float = 0.0
     is_interrupted: bool = False
@@ -352,7 +352,7 @@ class Exploration:
         """Put the convictions in order, the shortest first: few faults, then early ones."""
         order = {place: number for number, (_, place) in enumerate(self.baseline.places)}
 
-        def length(conviction: Conviction) -> tuple[int, list[int], Harms]:
+        def length(conviction: Counterexample) -> tuple[int, list[int], Harms]:
             harms = conviction.harms
             return len(harms), [order.get(harm.place, len(order)) for harm in harms], harms
 
@@ -376,7 +376,7 @@ class Exploration:
     def _judge(self, harms: Harms, outcome: Outcome) -> None:
         self.cpu_s += outcome.cpu_s
         if outcome.verdict == "fail":
-            self.convictions.append(Conviction(harms, outcome.violated, outcome.why, outcome.extended))
+            self.convictions.append(Counterexample(harms, outcome.violated, outcome.why, outcome.extended))
         elif outcome.is_suspected:
             self.suspected += 1
             self.unknown[outcome.why] += 1
@@ -527,10 +527,10 @@ class _Search:
         is_late = seconds is not None and time.perf_counter() - self._begun > seconds
         return is_late or (limit is not None and self._done.tried >= limit)
 
-    def _pairs(self, firsts: list[Harm]) -> list[Harms]:
+    def _pairs(self, firsts: list[PlacedFault]) -> list[Harms]:
         """Return every pair of faults of which the second is in the trace of a run with the first."""
         reached = {place: time_ns for time_ns, place in self._done.baseline.places}
-        pairs: dict[frozenset[Harm], Harms] = {}
+        pairs: dict[frozenset[PlacedFault], Harms] = {}
         for (first,), outcome in self._run([(first,) for first in firsts], told=self._breadth.occurrences):
             if isinstance(outcome, Outcome):
                 for second in _seconds(first, outcome.places, reached[first.place]):
@@ -546,7 +546,7 @@ class _Search:
         return ordered
 
 
-def _seconds(first: Harm, places: Sequence[tuple[int, Place]], since_ns: int) -> Iterator[Harm]:
+def _seconds(first: PlacedFault, places: Sequence[tuple[int, Place]], since_ns: int) -> Iterator[PlacedFault]:
     """Yield every fault that may follow the first: after it in the trace, where that tells the order of an instant."""
     known = next((number for number, (_, place) in enumerate(places) if place == first.place), -1)
     begin = 0 if first.place.dest else known + 1  # Of points the order is known, of messages only the time.

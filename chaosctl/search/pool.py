@@ -19,7 +19,7 @@ from itertools import islice
 from multiprocessing.connection import Connection, wait
 from typing import Any, Generic, TypeVar, cast
 
-from chaosctl.errors import ChaosctlError, RunBroke, explained
+from chaosctl.errors import ChaosctlError, RunError, explained
 
 J = TypeVar("J")
 R = TypeVar("R")
@@ -125,9 +125,9 @@ class Pool(Generic[J, R]):
         try:
             with explained(), _environment(self._environment):
                 process.start()
-        except RunBroke as error:
+        except RunError as error:
             if isinstance(error.__cause__, EOFError | ConnectionError):  # The process that forks them has ended.
-                raise RunBroke("No worker could be started. Raise the limits (`ulimit -a`), or free memory.") from error
+                raise RunError("No worker could be started. Raise the limits (`ulimit -a`), or free memory.") from error
             raise
         theirs.close()  # So that the end of the worker is the end of the pipe.
         return _Worker(process, ours)

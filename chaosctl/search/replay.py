@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from chaosctl.catalogue import load_pattern, load_workload
-from chaosctl.errors import BadInput, RunBroke, cannot_read
+from chaosctl.errors import BadInput, RunError, cannot_read
 from chaosctl.history.folder import EVENTS, FAULTS, HISTORY, MESSAGES, METRICS, RUN, VERDICT, read_run
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
@@ -160,7 +160,7 @@ def traced(trial: Trial) -> bytes:
     try:
         with _told_draws(lines):
             finished = run_in_simulation(plan_of(trial), None, recorder=_Telling(lines))
-    except RunBroke as error:
+    except RunError as error:
         lines.append(f"its end\t{error}")
     else:
         lines += [

@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
-from chaosctl.errors import BadInput, RunBroke
+from chaosctl.errors import BadInput, RunError
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, Step, Table
 from chaosctl.experiment.toml import as_written, dump
@@ -339,7 +339,7 @@ def _run(plan: Plan) -> Seen:
     """Simulate a plan."""
     try:
         recording, verdict = judge_in_simulation(plan, messages_wanted=True)
-    except RunBroke as error:
+    except RunError as error:
         return frozenset(), str(error), []
     load = [row for row in recording.operations if row.type == "invoke" and not row.final]
     end_ns = recording.declared.load_end_ns
@@ -352,7 +352,7 @@ def _run_for_real(plan: Plan) -> Seen:
     with TemporaryDirectory() as folder:
         try:
             finished = run_slow_enough(plan, Path(folder))
-        except RunBroke as error:
+        except RunError as error:
             return frozenset(), str(error), []
     if finished.interrupted:
         raise KeyboardInterrupt

@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from chaosctl.errors import ExitCode, RunBroke, cannot_write
+from chaosctl.errors import ExitCode, RunError, cannot_write
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml import dump
 from chaosctl.history.folder import below, safe_name
@@ -32,7 +32,7 @@ SEEDS = "seeds.jsonl"
 
 
 class SeedsLog:
-    """The results of one sweep below `results`, read at first and then added to; raises RunBroke where it can't be."""
+    """The results of one sweep below `results`, read at first and then added to; raises RunError where it can't be."""
 
     def __init__(self, results: Path, experiment: str, text: str, *, swarm: bool) -> None:
         self.folder = below(results, safe_name(experiment), "sweep")
@@ -221,7 +221,7 @@ def sweep(
 ) -> Sweep:
     """Run the seeds and return what was seen; what an earlier sitting left below `results` is not run again.
 
-    Ctrl-C (KeyboardInterrupt) ends it in order. Raises RunBroke where nearly every seed kills its worker.
+    Ctrl-C (KeyboardInterrupt) ends it in order. Raises RunError where nearly every seed kills its worker.
     """
     log = SeedsLog(results, experiment.name, dump(experiment), swarm=search.swarm)
     done = Sweep(experiment, search, [result for result in log.read() if search.has(result.seed)])
@@ -264,7 +264,7 @@ def keep_worst(done: Sweep, results: Path) -> Path | None:
     candidates = done.having("fail") or done.having("unknown") or done.having("pass")
     if not candidates or done.is_interrupted:
         return None
-    worst = min(candidates, key=lambda result: (result.figures.get("availability/all", 1.0), result.seed))
+    worst = min(candidates, key=lambda result: (result.metrics.get("availability/all", 1.0), result.seed))
     if worst.run:
         return Path(worst.run)
     return keep_trial(Trial(dump(done.experiment), worst.seed, done.search.swarm), results).folder
@@ -295,7 +295,7 @@ def _take(done: Sweep, log: SeedsLog, trial: Trial, result: Result | Died) -> No
     done.died[trial.seed] = result.how
     if len(done.died) >= max(DEATHS_AT_MOST, len(done.results)):
         ended = f"{len(done.died)} seeds ended their worker process, such as seed {trial.seed}"
-        raise RunBroke(f"{done.experiment.name}: {ended}: {result.how}")
+        raise RunError(f"{done.experiment.name}: {ended}: {result.how}")
 
 
 # A sweep as one JSON document: counts, groups of failures, and how every figure is distributed over the seeds.
@@ -340,7 +340,7 @@ def as_document(done: Sweep, kept: Mapping[str, Path]) -> dict[str, Any]:
             name: {"seeds": sum(map(bool, times)), "median": _median(times)}
             for name, times in done.rare_events().items()
         },
-        "figures": _figures(done.results),
+        "metrics": _figures(done.results),
         "wall_s": done.wall_s,
         "seeds_per_s": here / done.wall_s if done.wall_s else None,
         "simulated_s_per_s": done.simulated_s / done.wall_s if done.wall_s else None,
@@ -362,7 +362,7 @@ def _reasons(results: list[Result]) -> list[dict[str, Any]]:
 def _figures(results: list[Result]) -> dict[str, Any]:
     columns: dict[str, list[float]] = {}
     for result in results:
-        for name, value in result.figures.items():
+        for name, value in result.metrics.items():
             columns.setdefault(name, []).append(value)
     order = {metric: place for place, metric in enumerate(METRICS)}
     names = sorted(columns, key=lambda name: order[name.partition("/")[0]])

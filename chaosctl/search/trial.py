@@ -14,9 +14,9 @@ from typing import Any
 import msgspec
 
 from chaosctl.catalogue import load_pattern, load_workload
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.run import Finished, run_slow_enough, simulate_to_verdict
+from chaosctl.runner.run import RunResult, run_slow_enough, simulate_to_verdict
 from chaosctl.search.pool import Died
 from chaosctl.search.swarm import loaded, swarmed
 from chaosctl.verdict.decide import judge
@@ -39,7 +39,7 @@ class Trial:
 
 
 class Result(msgspec.Struct, kw_only=True):
-    """What one seed gave. `verdict` is pass, fail, unknown or BROKEN; `figures` as `flat` names them.
+    """What one seed gave. `verdict` is pass, fail, unknown or BROKEN; `metrics` as `flat` names them.
 
     `violated` are the checks and thresholds that failed; `sometimes` counts the pattern's rare events; `hit` are the
     occurrences of faults that touched something; `lost` messages dropped; `leaders` changes of leader. `run` is the
@@ -52,7 +52,7 @@ class Result(msgspec.Struct, kw_only=True):
     why: str
     is_suspected: bool = False
     violated: list[str] = []
-    figures: dict[str, float] = {}
+    metrics: dict[str, float] = {}
     sometimes: dict[str, int] = {}
     hit: int = 0
     lost: int = 0
@@ -67,7 +67,7 @@ def run_trial(trial: Trial) -> Result:
     begun = time.perf_counter()
     try:
         finished = simulate_to_verdict(plan_of(trial), None, messages_wanted=trial.messages_wanted)
-    except RunBroke as error:
+    except RunError as error:
         return Result(seed=trial.seed, verdict=BROKEN, as_expected=False, why=str(error))
     if trial.swarm and finished.verdict.verdict == "unknown":
         finished = _as_if_not_drawn(finished)
@@ -86,7 +86,7 @@ class RealRuns:
             begun = time.perf_counter()
             try:
                 finished = run_slow_enough(plan_of(trial), self.results)
-            except RunBroke as error:
+            except RunError as error:
                 yield trial, Result(seed=trial.seed, verdict=BROKEN, as_expected=False, why=str(error))
                 continue
             if finished.interrupted:
@@ -94,7 +94,7 @@ class RealRuns:
             yield trial, _result(trial, finished, time.perf_counter() - begun)
 
 
-def keep_trial(trial: Trial, results: Path) -> Finished:
+def keep_trial(trial: Trial, results: Path) -> RunResult:
     """Run the same again, into a folder below `results`."""
     return simulate_to_verdict(plan_of(trial), results)
 
@@ -108,7 +108,7 @@ def plan_of(trial: Trial) -> Plan:
     return make_plan(experiment, trial.seed, load_pattern(name) if name else None, load_workload)
 
 
-def _as_if_not_drawn(finished: Finished) -> Finished:
+def _as_if_not_drawn(finished: RunResult) -> RunResult:
     """Return a swarm's run judged as if the faults that hit nothing had not been drawn; as it is where none hit."""
     recording, plan = finished.recording, finished.plan
     hitting = {row.name for row in recording.faults if row.phase == "healed" and row.touched}
@@ -119,7 +119,7 @@ def _as_if_not_drawn(finished: Finished) -> Finished:
     return msgspec.structs.replace(finished, recording=recording, verdict=verdict)
 
 
-def _result(trial: Trial, finished: Finished, wall_s: float) -> Result:
+def _result(trial: Trial, finished: RunResult, wall_s: float) -> Result:
     recording, verdict = finished.recording, finished.verdict
     pattern = finished.plan.pattern
     counts = dict.fromkeys(pattern.sometimes if pattern else (), 0)
@@ -137,7 +137,7 @@ def _result(trial: Trial, finished: Finished, wall_s: float) -> Result:
         violated=violated,
         why=verdict.why,
         is_suspected=verdict.is_suspected,
-        figures=flat(finished.metrics),
+        metrics=flat(finished.metrics),
         sometimes=counts,
         hit=sum(1 for row in recording.faults if row.phase == "healed" and row.touched),
         lost=sum(1 for row in recording.messages() if row.fate == "dropped"),

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 from chaosctl.linux.users import make_folder
 from chaosctl.systems.mariadb import PORT, MariaDb, MariaDbOptions
 
@@ -78,5 +78,5 @@ def _position(command: list[str]) -> str:
     done = subprocess.run([*command, "--wsrep-recover"], check=False, capture_output=True, text=True)
     found = POSITION.search(done.stderr)
     if not found:
-        raise RunBroke(f"mariadbd could not recover after a crash: {done.stderr.strip()[-500:]}")
+        raise RunError(f"mariadbd could not recover after a crash: {done.stderr.strip()[-500:]}")
     return found[1]

@@ -10,7 +10,7 @@ from collections import Counter
 
 import msgspec
 
-from chaosctl.history.recording import Declared, Recording
+from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 
 MS = 1_000_000
@@ -28,7 +28,7 @@ ROLES = {
 }
 
 
-def declare(nodes: int = 3, **others) -> Declared:
+def declare(nodes: int = 3, **others) -> RunInfo:
     names = tuple(f"n{i + 1}" for i in range(nodes))
     usual = {
         "experiment": "told",
@@ -48,7 +48,7 @@ def declare(nodes: int = 3, **others) -> Declared:
         "load_end_ns": 8000 * MS,
         "end_ns": 10_000 * MS,
     }
-    return Declared(**(usual | others))
+    return RunInfo(**(usual | others))
 
 
 class Story:

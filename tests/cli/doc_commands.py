@@ -24,16 +24,16 @@ INLINE = re.compile(rf"`((?:{'|'.join(PROGRAMS)}) [^` ]+ [^`]+)`")
 SETS_UP = "installs chaosctl, as CI itself has done"
 NOT_RUN = {
     "make demo": "has a test of its own",
-    "chaosctl list faults corrupt": "test_cli_docs_extend.py runs it where this fault is registered",
+    "chaosctl list faults corrupt": "test_docs_extend.py runs it where this fault is registered",
     "make test": "is what runs this test",
     "pip install .": SETS_UP,
     "pip install git+REPOSITORY-URL": SETS_UP,
     "pip install git+URL": SETS_UP,
     "pip wheel --no-deps .": SETS_UP,
     "pip install mfusepy": SETS_UP,
-    "pytest --chaos experiments/": "takes long; test_cli_pytest_plugin.py runs the plugin on small files",
+    "pytest --chaos experiments/": "takes long; test_pytest_plugin.py runs the plugin on small files",
     'chaosctl compare examples/unique-ids/uuid4-py.toml --command "python3 uuid4.py" --command "python3 counter.py" '
-    "--seeds 1": "test_search_old_and_new.py runs it",
+    "--seeds 1": "test_old_and_new.py runs it",
 }
 """Commands that no test runs from the page, each with the reason."""
 
@@ -131,7 +131,7 @@ def shorter(words: list[str]) -> list[str]:
         return ["validate", *("--set" if word == "--vary" else word.partition(",")[0] for word in rest)]
     if name == "test":
         return [name, "--print", *rest]
-    if "--save-baseline" in rest or "--baseline" in rest:  # Twenty runs. test_search_baseline.py tests both.
+    if "--save-baseline" in rest or "--baseline" in rest:  # Twenty runs. test_baseline.py tests both.
         return ["validate", *(word for word in rest if not word.startswith("-"))]
     limits = {"sweep": ("--seeds", "2"), "compare": ("--seeds", "1"), "explore": ("--limit", "20")}
     if name not in limits:

@@ -1,11 +1,11 @@
 """Availability, latency, throughput and outages in scenarios whose right answer follows from arithmetic."""
 
 import pytest
-from written import Written
 
 from chaosctl.history.calls import load_of
 from chaosctl.metrics import measure_all
 from chaosctl.metrics.demand import availability_windows
+from tests.metrics.written import Written
 
 CRASH = '{ kind = "crash", target = "n1", at = "1s", restart_after = "2s" }'
 PAUSE = '{ kind = "pause", target = "n1", at = "1s", duration = "2s" }'
@@ -41,12 +41,12 @@ def every_100_ms(written, fails=lambda _ms: False, **call):
 @pytest.mark.parametrize("grace", ["500ms", "4s"])
 def test_a_node_that_is_down_half_of_the_duration_is_half_available(simulate, grace):
     run = simulate(experiment(CRASH), overrides=[f"grace={grace}"])
-    assert run.figure("availability") == about(0.5)
-    assert [run.figure("availability", phase=phase) for phase in ("before", "faults", "after")] == [1, 0, 1]
-    assert run.figure("throughput") == about(50, 2)
-    assert run.figure("operations") == about(200, 4)
-    assert run.figure("longest-unavailability") == about(2, 0.1)
-    assert run.figure("recovery-time") == 0
+    assert run.metric("availability") == about(0.5)
+    assert [run.metric("availability", phase=phase) for phase in ("before", "faults", "after")] == [1, 0, 1]
+    assert run.metric("throughput") == about(50, 2)
+    assert run.metric("operations") == about(200, 4)
+    assert run.metric("longest-unavailability") == about(2, 0.1)
+    assert run.metric("recovery-time") == 0
 
 
 def test_a_fault_changes_neither_when_nor_where_operations_are_due(simulate):
@@ -61,14 +61,14 @@ def test_a_fault_changes_neither_when_nor_where_operations_are_due(simulate):
 def test_two_of_five_nodes_in_the_minority_leave_60_percent(simulate):
     split = '{ kind = "partition", groups = [["n1", "n3"], ["rest"]], at = "1s", duration = "2s" }'
     run = simulate(experiment(split, 'rate = 50, timeout = "500ms"', "quorum-register", 5))
-    assert run.figure("availability", phase="faults") == about(0.6)
-    assert [run.figure("availability", side=side) for side in ("majority", "minority")] == [1, 0]
+    assert run.metric("availability", phase="faults") == about(0.6)
+    assert [run.metric("availability", side=side) for side in ("majority", "minority")] == [1, 0]
 
 
 def test_the_first_election_is_no_outage(simulate):
     run = simulate(experiment("", pattern="raft-election", nodes=3), overrides=["duration=1s"])
     assert "fail" in run.outcomes("who-leads")
-    assert run.figure("availability") == 1
+    assert run.metric("availability") == 1
 
 
 def test_a_system_that_starts_for_most_of_the_run_is_unavailable():
@@ -79,40 +79,40 @@ def test_a_system_that_starts_for_most_of_the_run_is_unavailable():
 def test_latency_runs_from_when_an_operation_was_due(simulate, clients):
     """Half of the operations wait, evenly up to 2 s. So the slowest 5 % wait 1.8 s or more."""
     run = simulate(experiment(PAUSE, f'rate = 100, timeout = "3s"{clients}'))
-    assert [run.figure(f"latency-{name}") for name in ("p95", "p99", "max")] == about([1800, 1960, 2000], 50)
-    assert run.figure("latency-p50", phase="faults") == about(1000, 100)
-    assert run.figure("availability") == 1
-    assert run.figure("availability", phase="faults") == 0
-    assert run.figure("throughput", phase="faults") <= 0.5  # One answer may have been on its way.
+    assert [run.metric(f"latency-{name}") for name in ("p95", "p99", "max")] == about([1800, 1960, 2000], 50)
+    assert run.metric("latency-p50", phase="faults") == about(1000, 100)
+    assert run.metric("availability") == 1
+    assert run.metric("availability", phase="faults") == 0
+    assert run.metric("throughput", phase="faults") <= 0.5  # One answer may have been on its way.
 
 
 def test_operations_that_no_client_could_send_are_unavailable(simulate):
     run = simulate(experiment(CRASH, 'rate = 100, timeout = "100ms", clients = 1, max_clients = 1'))
     assert sum(call.error == "not-sent" for call in load_of(run.finished.recording)) > 150
-    assert run.figure("availability") == about(2.1 / 4)  # Those of the last 100 ms can wait for the restart.
+    assert run.metric("availability") == about(2.1 / 4)  # Those of the last 100 ms can wait for the restart.
 
 
 def test_one_client_that_can_do_half_of_the_rate_gives_half_availability(simulate):
     """Each operation takes 20 ms. In the 4 s and the 0.45 s that the last ones may wait, 222 of 400 are done."""
     workload = 'rate = 100, timeout = "500ms", clients = 1, max_clients = 1'
     run = simulate(experiment("", workload), overrides=["network.latency=10ms"])
-    assert run.figure("availability") == about(222 / 400)
+    assert run.metric("availability") == about(222 / 400)
 
 
 def test_a_silent_node_gets_one_increment_at_a_time(simulate):
     """The first timeout holds about 6 increments, and each of the other 19 at most one. Unbounded, it would be 120."""
     run = simulate(experiment(CRASH, 'kind = "counter", rate = 100, timeout = "100ms"', "eventual"))
     assert run.outcomes("increment").count("info") < 35
-    assert run.figure("availability") == about(0.5)
+    assert run.metric("availability") == about(0.5)
 
 
 def test_without_a_rate_a_hang_weighs_as_long_as_it_lasts(simulate):
     slow = ['network.latency={distribution="constant", mean="10ms"}']
     run = simulate(experiment(CRASH, 'clients = 2, timeout = "100ms"'), overrides=slow)
-    assert run.figure("availability") == about(0.5, 0.03)
-    assert run.figure("longest-unavailability") == about(2, 0.2)
+    assert run.metric("availability") == about(0.5, 0.03)
+    assert run.metric("longest-unavailability") == about(2, 0.2)
     run = simulate(experiment(PAUSE, 'clients = 2, timeout = "3s"'), overrides=slow)
-    assert run.figure("latency-p95") == about(2000, 50)
+    assert run.metric("latency-p95") == about(2000, 50)
 
 
 def test_without_a_rate_fast_refusals_weigh_little():
@@ -125,14 +125,14 @@ def test_without_a_rate_fast_refusals_weigh_little():
 def test_a_cas_with_a_wrong_old_value_is_an_answer(simulate):
     run = simulate(experiment("", "rate = 50, burst = 5, options = { keys = 1, cas = 0.5, reads = 0.2 }"))
     assert "fail" in run.outcomes("cas")
-    assert run.figure("availability") == 1
+    assert run.metric("availability") == 1
 
 
 def test_slow_answers_during_a_delay_are_available_up_to_its_end(simulate):
     delay = '{ kind = "delay", amount = "100ms", at = "1s", duration = "2s" }'
     run = simulate(experiment(delay, "rate = 50", nodes=2))
-    assert run.figure("latency-max") > 200
-    assert run.figure("availability", phase="faults") == 1
+    assert run.metric("latency-max") > 200
+    assert run.metric("availability", phase="faults") == 1
 
 
 def test_the_gap_between_two_faults_is_no_fault():

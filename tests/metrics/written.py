@@ -1,12 +1,12 @@
 """Small recordings written by hand: times in milliseconds, three nodes unless told otherwise."""
 
-from chaosctl.history.recording import Declared, Recording
+from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 
 MS = 1_000_000
 
 
-def declare(nodes: int = 3, *, end_ms: int = 10_000, timeout: float = 1.0, **others) -> Declared:
+def declare(nodes: int = 3, *, end_ms: int = 10_000, timeout: float = 1.0, **others) -> RunInfo:
     names = tuple(f"n{i + 1}" for i in range(nodes))
     usual = {
         "experiment": "by-hand",
@@ -23,7 +23,7 @@ def declare(nodes: int = 3, *, end_ms: int = 10_000, timeout: float = 1.0, **oth
         "grace": 2.0,
         "load_end_ns": (end_ms - 2000) * MS,
     }
-    return Declared(**(usual | {"timeout": timeout, "end_ns": end_ms * MS} | others))
+    return RunInfo(**(usual | {"timeout": timeout, "end_ns": end_ms * MS} | others))
 
 
 class Written:
@@ -47,7 +47,7 @@ class Written:
             ),
         ]
         self.recording.operations.sort(key=lambda row: row.time)
-        self.recording.worked_out.clear()
+        self.recording.cache.clear()
         return self
 
     def event(self, at_ms: float, node: str, event: str, role: str = "voter", incarnation: int = 0, **fields):
@@ -56,7 +56,7 @@ class Written:
         row = Event(time=round(at_ms * MS), node=node, event=event, role=role, id=identity, fields=fields)
         row.incarnation = incarnation
         self.recording.events.append(row)
-        self.recording.worked_out.clear()
+        self.recording.cache.clear()
         return self
 
     def fault(self, from_ms: float, to_ms: float | None, kind: str = "crash", **row):

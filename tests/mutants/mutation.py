@@ -13,7 +13,7 @@ from functools import cache
 from random import Random
 
 from chaosctl.catalogue import catalogue, load_pattern
-from chaosctl.errors import RunBroke
+from chaosctl.errors import RunError
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml import dump
@@ -155,7 +155,7 @@ def _verdict(trial: Trial) -> tuple[str, str]:
     """Return a run's verdict, and why."""
     try:
         _, verdict = judge_in_simulation(plan_of(trial), messages_wanted=True)
-    except RunBroke as error:
+    except RunError as error:
         return BROKEN, str(error)
     return verdict.verdict, verdict.why
 

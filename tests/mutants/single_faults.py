@@ -13,7 +13,7 @@ from pathlib import Path
 from chaosctl.catalogue import catalogue
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.toml import dump
-from chaosctl.search.explore import Attempt, Harm, Outcome, harms_at, prepared, try_schedule
+from chaosctl.search.explore import Attempt, Outcome, PlacedFault, harms_at, prepared, try_schedule
 from chaosctl.search.pool import Died, Pool
 from tests.conftest import EXPERIMENTS
 from tests.mutants.hunt import Subject, subjects
@@ -29,7 +29,7 @@ class Single:
     """A conviction: in which experiment, by which fault (None: by none at all), of what."""
 
     experiment: str
-    harm: Harm | None
+    harm: PlacedFault | None
     violated: tuple[str, ...]
 
 
@@ -64,7 +64,7 @@ def convict(subject: Subject) -> Single | None:
     return other
 
 
-def attempt(experiment: str, harm: Harm | None, subject: Subject) -> Outcome:
+def attempt(experiment: str, harm: PlacedFault | None, subject: Subject) -> Outcome:
     """Return what becomes of a subject under one fault, or none."""
     with installed(subject):
         text = text_for(experiment, subject)
@@ -94,7 +94,7 @@ def seed_of(text: str) -> int:
     return prepared(text)[0].seed or 0
 
 
-def _attempts(text: str) -> Iterator[tuple[Harm | None, Outcome]]:
+def _attempts(text: str) -> Iterator[tuple[PlacedFault | None, Outcome]]:
     """Yield no fault at all, then (where that passes) each single fault in the order of explore, with its outcome."""
     seed = seed_of(text)
     bare = try_schedule(Attempt(text, seed, (), told=3))

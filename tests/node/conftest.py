@@ -4,10 +4,10 @@ from collections.abc import Callable
 
 import pytest
 import trio
-from fake_host import Bench
 
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
+from tests.node.fake_host import Bench
 
 
 @pytest.fixture

@@ -2,13 +2,9 @@
 
 import os
 import shutil
-import sys
-from pathlib import Path
 
 import msgspec
 import pytest
-
-sys.path.insert(0, str(Path(__file__).parent.parent / "metrics"))
 
 from chaosctl.history import folder
 from chaosctl.history.folder import StoredRun, read_run

@@ -1,7 +1,8 @@
 """Whole runs of small command nodes: in this process, or by the whole program."""
 
 import pytest
-from whole_program import Program, experiment
+
+from tests.runs.whole_program import Program, experiment
 
 
 @pytest.fixture

@@ -8,11 +8,8 @@ import uuid
 from dataclasses import dataclass, field
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parent.parent / "runtimes"))
-
-from leftovers import MARK
-
 from tests.conftest import HANGS
+from tests.runtimes.leftovers import MARK
 
 NODE = Path(__file__).with_name("misbehaving.py")
 

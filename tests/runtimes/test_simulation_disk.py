@@ -4,11 +4,11 @@ from functools import partial
 from random import Random
 
 import pytest
-from simulated import MS, Seen, body, launch, simulate
 
 from chaosctl.runtimes.memory_disk import MemoryDisk
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation
+from tests.runtimes.simulated import MS, Seen, body, launch, simulate
 
 
 def synced(*syncs: dict[str, bytes | None]) -> MemoryDisk:

@@ -13,13 +13,13 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from simulated import MS, Seen, body, launch, simulate
 
 from chaosctl.runtimes import guard
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation
 from chaosctl.runtimes.virtual_clock import LimitReached
 from tests.conftest import HANGS
+from tests.runtimes.simulated import MS, Seen, body, launch, simulate
 
 # Lambdas, for the name has to be looked up while the guard is there.
 FORBIDDEN: dict[str, Callable[[], object]] = {

@@ -9,10 +9,9 @@ from pathlib import Path
 
 import pytest
 import trio
-from simulated import MS, launch
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
-from chaosctl.errors import ExitCode, RunBroke
+from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.load import load_file
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import Message
@@ -28,6 +27,7 @@ from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation, run_simulated
 from chaosctl.runtimes.virtual_clock import LimitReached
+from tests.runtimes.simulated import MS, launch
 
 EXPERIMENT = Path(__file__).parent.parent.parent / "experiments" / "paxos" / "no-fault.toml"
 INIT = b'{"src":"c0","dest":"n1","body":{"type":"init","msg_id":1,"node_id":"n1","node_ids":["n1"]}}'
@@ -99,7 +99,7 @@ def test_a_program_of_the_users_own_is_refused_for_virtual_time_is_not_its_time(
     async def main(simulation: Simulation) -> None:
         simulation.start(Launch("n1", 0, ("node", "my_node.js"), Settings()))
 
-    with pytest.raises(RunBroke, match="n1: only built-in patterns can be simulated"):
+    with pytest.raises(RunError, match="n1: only built-in patterns can be simulated"):
         run_simulated(1, main)
 
 

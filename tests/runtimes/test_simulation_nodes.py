@@ -3,10 +3,10 @@
 import asyncio
 
 import trio
-from simulated import MS, Seen, body, launch, simulate
 
 from chaosctl.runtimes.simulated_node import INBOX, SimulatedHost
 from chaosctl.runtimes.simulation import Simulation
+from tests.runtimes.simulated import MS, Seen, body, launch, simulate
 
 
 def test_a_node_reads_its_lines_in_the_order_of_delivery() -> None:

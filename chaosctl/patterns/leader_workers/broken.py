@@ -1,4 +1,4 @@
-"""Mistakes that people make with leaders and workers; each overrides one step of one role."""
+"""Diagnostics that people make with leaders and workers; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.leader_workers.messages import Entry, Held

@@ -140,7 +140,7 @@ def sweep_page(document: Mapping[str, Any], runs: Mapping[str, RunLink]) -> str:
         for each in document[kind]
     ]
     rare = [_bar(plain(name), each["seeds"], document["seeds"]) for name, each in document["sometimes"].items()]
-    measurements = {name: each for name, each in document["figures"].items() if sweep_text.is_shown(name)}
+    measurements = {name: each for name, each in document["metrics"].items() if sweep_text.is_shown(name)}
     main = sweep_text.main_metrics(measurements)
     spreads = [
         _distribution(name, measurements[name])
@@ -203,7 +203,7 @@ def compare_page(document: Mapping[str, Any], metrics: Sequence[str], runs: Mapp
     heads = ["", *map(_variant_label, columns)]
     links: list[str | RunLink] = ["worst run", *(runs.get(number, "-") for number in range(len(columns)))]
     short, detailed = list(compare_text.short_rows(document, metrics)), compare_text.rows(document, UNICODE, metrics)
-    shown = compare_text.shown(document["figures"], metrics)
+    shown = compare_text.shown(document["metrics"], metrics)
     differing = [measured for measured in shown if compare_text.is_worth_showing(measured) and _differs(measured)]
     is_judged = any(value and value.get("judged") for measured in differing for value in measured["values"])
     note = BESIDE + JUDGED * is_judged

@@ -1,0 +1,55 @@
+"""What each promise of a service allows, and what it still forbids."""
+
+import pytest
+
+from chaosctl.verdict.decide import judge_check
+from tests.checkers.stories import Story
+
+
+def store(text):
+    """Tell `w1 r1 r R1`: a write, a read, a miss, a final read. `@n2` names the node, and `?` means no answer."""
+    story = Story()
+    for place, word in enumerate(text.split()):
+        operation, _, node = word.partition("@")
+        number = int(operation[1]) if operation[1:] else None
+        f, asked = ("write", number) if word[0] == "w" else ("read", None)
+        end = None if "?" in word else 10 * place + 5
+        story.call(
+            f, 10 * place, end, "ok", value=[0, asked], result=[0, number], node=node or "n1", final=word[0] == "R"
+        )
+    return story.recording()
+
+
+@pytest.mark.parametrize(
+    ("text", "cache", "eventual"),
+    [
+        ("w1 w2 r2 R2", "pass", "pass"),
+        ("w1 r1 R", "pass", "fail"),
+        ("w1 w2 r1 R2", "fail", "pass"),
+        ("w1 w2 R1", "fail", "fail"),
+        ("w1 w2@n2 R1 R1@n2", "fail", "pass"),
+        ("w1 w2@n2 R1 R2@n2", "fail", "fail"),
+        ("w1? w2 R1", "pass", "pass"),
+        ("w1 r7 R1", "fail", "fail"),
+    ],
+)
+def test_a_cache_may_forget_and_an_eventual_store_may_lag(text, cache, eventual):
+    assert [judge_check(name, store(text)).valid for name in ("cache-reads", "eventual-reads")] == [cache, eventual]
+
+
+@pytest.mark.parametrize(
+    ("text", "valid"),
+    [
+        ("+1 =1 +2 =3", "pass"),
+        ("+1 +2 =1 =3", "fail"),
+        ("+1 +4? =1 =5", "pass"),
+        ("+1 +4? =5 =1", "fail"),
+        ("+4? =4 +2 =4", "fail"),
+    ],
+)
+def test_indeterminate_adds_do_not_hide_a_lost_one(text, valid):
+    story = Story()
+    for place, word in enumerate(text.split()):
+        f, asked = ("add", int(word[1])) if word[0] == "+" else ("read", None)
+        story.call(f, 10 * place, None if "?" in word else 10 * place + 5, "ok", value=asked, result=int(word[1]))
+    assert judge_check("counter-current", story.recording()).valid == valid

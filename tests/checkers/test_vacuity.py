@@ -1,0 +1,193 @@
+"""Nothing passes vacuously: what makes a run prove nothing, and what does not."""
+
+import pytest
+
+from chaosctl.history.records import MessageRow
+from chaosctl.verdict.coverage import missing_need, reasons_for_unknown
+from tests.checkers.stories import Story
+
+LEADS = {"leader_event": "became_leader", "stepped_down_event": "stepped_down"}
+
+
+def _served(*, from_ms: int = 0, until_ms: int = 3000, bad_from_ms: int = 10_000, **declared) -> Story:
+    """Tell a run whose operations are ok up to some time."""
+    story = Story(**declared)
+    for begin in range(from_ms, until_ms, 50):
+        story.call("propose", begin, begin + 10, "ok" if begin < bad_from_ms else "fail:net-timeout", result=1)
+    return story
+
+
+def test_a_run_that_served_before_and_had_its_faults_may_prove_something():
+    assert reasons_for_unknown(_served().fault(1000, 2000).recording()) == []
+    assert reasons_for_unknown(_served().recording()) == []
+
+
+def test_a_busy_machine_is_not_why_an_interrupted_run_is_unknown():
+    busy = "!runner machine_busy process=n2 delay_ns=230000000 timeout_ns=20000000 slowdown_needed=0"
+    story = Story().events(busy)
+    assert "busy" in reasons_for_unknown(story.recording())[0]
+    story.complete = False
+    assert reasons_for_unknown(story.recording())[0].startswith("The recording is incomplete.")
+
+
+def test_a_crash_may_find_your_own_node_still_down():
+    story = _served().events("@1000 !n2 killed; @1010 !n2 started").fault(1000, 2000, kind="crash", name="first")
+    again = story.fault(1100, 1200, kind="crash", name="again", touched=0)
+    assert reasons_for_unknown(again.recording()) == []
+
+
+@pytest.mark.parametrize(("pattern", "proves_something"), [("", True), ("raft", False)])
+def test_your_own_nodes_may_have_nothing_to_say_across_a_partition(pattern, proves_something):
+    story = _served(pattern=pattern).fault(1000, 2000, cuts=[["n1", "n2"]], touched=0)
+    assert (reasons_for_unknown(story.recording()) == []) == proves_something
+
+
+@pytest.mark.parametrize(
+    ("story", "reason"),
+    [
+        (Story, "Clients sent no operation"),
+        (lambda: Story().call("read", 0, 9, final=True), "Clients sent no operation"),
+        (lambda: Story().call("propose", 0, None).call("propose", 0, 9, "info"), "No operation finished"),
+        (
+            lambda: _served(bad_from_ms=800).fault(1000, 2000),
+            "Only 6 of 10 operations succeeded in the 500 ms",
+        ),
+        (
+            lambda: _served(until_ms=400).call("propose", 400, None).fault(1000, 2000),
+            "No operation finished in the 500 ms",
+        ),
+        (lambda: _served().fault(1000, 2000, touched=0), '"split" had no effect'),
+        (lambda: _served().fault(1000, None), '"split" had no effect'),  # not known to have touched anything
+        (
+            lambda: _served().fault(1000, 2000).fault_row("never", name="crash", why="its trigger never fired"),
+            '"crash" did not start: its trigger never fired',
+        ),
+        (lambda: _served().fault_row("armed", name="crash"), '"crash" did not start'),
+        (lambda: _served().call("cas", 0, 9, "fail:not-supported"), "No cas succeeded, of 1 sent"),
+        (lambda: _served(is_service=True).fault(1000, 2000, cuts=[["n1", "n2"]], touched=0), 'kind = "crash"'),
+        (lambda: _served().events("@700 !n2 inbox-full"), "n2: its inbox overflowed"),
+        (lambda: _served().events("@700 !n2 no-init-ok"), "n2: it did not answer init"),
+    ],
+)
+def test_a_run_proves_nothing_with_the_reason(story, reason):
+    reasons = reasons_for_unknown(story().recording())
+    assert len(reasons) == 1
+    assert reason in reasons[0]
+
+
+def test_a_run_that_ended_while_nodes_were_starting_says_how_many_had():
+    recording = Story().events("@0 !n1 started; @0 !n2 started; @5 !n1 ready").recording()
+    recording.complete = False
+    assert reasons_for_unknown(recording)[0] == ("The recording is incomplete. It ended when 1 of 2 nodes had started.")
+
+
+def test_an_incomplete_recording_proves_nothing_and_says_what_is_missing():
+    recording = _served().recording()
+    recording.complete, recording.notes = False, ["The last line of history.jsonl is incomplete."]
+    assert reasons_for_unknown(recording) == [
+        "The recording is incomplete. The last line of history.jsonl is incomplete."
+    ]
+
+    interrupted = Story().recording()
+    interrupted.complete = False
+    assert "Clients sent no operation." in reasons_for_unknown(interrupted)  # More load would not help.
+
+
+def test_one_in_ten_may_fail_before_the_first_fault_but_not_two():
+    for failures, steady in ((1, True), (2, False)):
+        story = Story()
+        for number in range(10):
+            story.call("propose", 600 + number, 610 + number, "ok" if number < 10 - failures else "fail:net-timeout")
+        assert (reasons_for_unknown(story.fault(1000, 2000).recording()) == []) is steady
+
+
+def test_what_fails_while_the_system_starts_says_nothing_about_steadiness():
+    story = _served(from_ms=700)
+    for number in range(5):
+        story.call("propose", 510 + number, 520 + number, "fail:unavailable")
+    assert reasons_for_unknown(story.fault(1000, 2000).recording()) == []
+
+
+def test_refusals_by_the_systems_own_rules_say_nothing_about_steadiness():
+    story = Story().call("transfer", 600, 610)
+    for _ in range(5):
+        story.call("transfer", 600, 610, "fail:abort")
+    assert reasons_for_unknown(story.fault(1000, 2000).recording()) == []
+
+
+@pytest.mark.parametrize(
+    ("events", "is_steady"),
+    [
+        ("@100 n1 became_leader term=1", True),
+        ("@999 n1 became_leader term=1", True),
+        ("@1000 n1 became_leader term=1", False),
+        ("@100 n1 became_leader term=1; @200 n1 stepped_down term=1", False),
+        ("@100 n1 became_leader term=1; @800 n1 stepped_down term=1", True),  # led within the window
+        ("", False),
+    ],
+)
+def test_steady_means_that_there_was_a_leader_where_there_is_one(events, is_steady):
+    story = _served(**LEADS).events(events).fault(1000, 2000)
+    assert (reasons_for_unknown(story.recording()) == []) is is_steady
+
+
+def test_a_fault_from_the_start_asks_that_the_system_worked_at_some_time():
+    assert reasons_for_unknown(_served().fault(0, 2000).recording()) == []
+    assert reasons_for_unknown(_served().fault(0.4, 2000).recording()) == []  # in real time it takes a moment
+    never = Story().call("propose", 600, 610, "fail:net-timeout").fault(0, 2000)
+    assert reasons_for_unknown(never.recording()) == [
+        'No operation succeeded in the whole run. Set workload.timeout = "4s".'
+    ]
+    leaderless = _served(**LEADS).fault(0, 2000)
+    assert reasons_for_unknown(leaderless.recording()) == [
+        "No node became leader in the whole run. Start the faults later."
+    ]
+
+
+def test_a_fault_aimed_at_an_early_point_asks_that_the_system_worked_at_some_time():
+    story = _served(from_ms=100).fault_row("armed", occurrence=0).fault(30, 2000, occurrence=0)
+    assert reasons_for_unknown(story.recording()) == []
+
+
+def test_a_fault_that_comes_again_is_idle_only_if_it_always_was():
+    assert reasons_for_unknown(_served().fault(1000, 1100, touched=0).fault(1200, 1300).recording()) == []
+
+
+def test_a_low_rate_may_leave_the_time_before_a_fault_empty():
+    assert reasons_for_unknown(_served(until_ms=400).fault(1000, 2000).recording()) == []
+
+
+def test_followers_may_refuse_what_the_leader_serves():
+    story = _served()
+    for begin in range(0, 1000, 50):
+        story.call("propose", begin, begin + 10, "fail:temporarily-unavailable", node="n2")
+    assert reasons_for_unknown(story.fault(1000, 2000).recording()) == []
+
+
+@pytest.mark.parametrize(
+    ("need", "missing"),
+    [
+        ("operations", "Clients sent no operations."),
+        ("f:propose", "Clients sent no propose."),
+        ("ok:propose", "No propose succeeded."),
+        ("events:learned", 'No node reported the event "learned".'),
+        ("messages", "The run kept no messages."),
+        ("quorum", "The pattern declares no quorum."),
+    ],
+)
+def test_what_a_check_needs_is_named_where_it_is_missing(need, missing):
+    result = missing_need(Story(quorum=None).recording(), (need,))
+    assert result is not None
+    assert result.why.startswith(missing)
+
+
+def test_what_a_check_needs_is_found_where_it_is_there():
+    story = Story("n1 learned value=1").call("propose", 0, 1, result=1)
+    recording = story.recording()
+    recording.messages = lambda: iter([MessageRow(time=0, id=0, fate="sent")])
+    needs = ("operations", "f:propose", "ok:propose", "events:learned", "messages", "quorum", "complete")
+    assert missing_need(recording, needs) is None
+
+
+def test_the_runners_own_events_are_not_the_nodes():
+    assert missing_need(Story("!n1 learned value=1").recording(), ("events:learned",)) is not None

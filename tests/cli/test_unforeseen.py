@@ -1,0 +1,188 @@
+"""Exit codes are a contract: what nobody foresaw ends with 3 and a sentence, never with a traceback or with 1."""
+
+import errno
+import json
+import os
+import re
+import resource
+import signal
+import subprocess
+import sys
+
+import pytest
+import trio
+
+from chaosctl import __main__ as way_in
+from chaosctl import cli
+from chaosctl.errors import BadInput, RunError, explained
+from tests.conftest import ASK
+
+CRASHES = """from chaosctl.patterns.split_brain import Account
+
+
+async def take_over(account, term):
+    return term / 0
+
+
+Account.take_over = take_over
+"""
+
+
+@pytest.fixture
+def chaosctl(monkeypatch, capsys):
+    """Run the program in this process as a shell does; returns exit code, stdout and stderr."""
+
+    before = signal.getsignal(signal.SIGINT)
+
+    def run(*arguments: object) -> tuple[object, str, str]:
+        monkeypatch.setattr(sys, "argv", ["chaosctl", *map(str, arguments)])
+        with pytest.raises(SystemExit) as ended:
+            cli.main()
+        signal.signal(signal.SIGINT, before)  # A process that ends is left without a handler.
+        return ended.value.code, *capsys.readouterr()
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("error", "told"),
+    [
+        (OSError(errno.EMFILE, "Too many open files"), "Raise the limit with `ulimit -n`"),
+        (
+            OSError(errno.ENOSPC, "No space left on device", "x.db"),
+            "x.db cannot be used: No space left on device. Free",
+        ),
+        (
+            PermissionError(errno.EACCES, "Permission denied", "bin/python"),
+            "bin/python .* denied. Check its permissions.",
+        ),
+        (BlockingIOError(errno.EAGAIN, "Resource temporarily unavailable"), "`ulimit -u`"),
+        (RuntimeError("can't start new thread"), "`ulimit -u`"),
+        (MemoryError(), "Not enough memory."),
+        (ModuleNotFoundError("No module named 'msgspec'", name="msgspec"), "package msgspec is missing"),
+        (EOFError(), "bug in chaosctl: EOFError"),
+        (BrokenPipeError(errno.EPIPE, "Broken pipe"), "bug in chaosctl: BrokenPipeError"),
+        (
+            KeyError("x"),
+            r"bug in chaosctl: KeyError: 'x' \(.*test_unforeseen\.py, line \d+\)\. Please report it, with /",
+        ),
+    ],
+    ids=lambda value: type(value).__name__ if isinstance(value, Exception) else "",
+)
+@pytest.mark.parametrize("grouped", [False, True], ids=["alone", "in-a-nursery"])
+def test_any_error_in_a_command_is_exit_3_with_its_cause_in_a_sentence(error, told, grouped, chaosctl, monkeypatch):
+    async def fail_in_a_task() -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_fail, error)
+
+    def find_runs(*_arguments: object) -> None:
+        if grouped:
+            trio.run(fail_in_a_task, strict_exception_groups=True)
+        raise error
+
+    monkeypatch.setattr("chaosctl.history.folder.find_runs", find_runs)
+    code, _, said = chaosctl("report")
+    assert code == 3
+    assert re.search(told, said)
+    assert len(said.splitlines()) == 1
+
+
+def test_any_error_close_to_the_limit_of_memory_is_told_as_lack_of_memory(monkeypatch):
+    monkeypatch.setattr(resource, "getrlimit", lambda _kind: (2**20, 2**20))
+    with pytest.raises(RunError, match="Not enough memory"), explained():
+        raise ValueError("field 'target' is required for AnnAssign")  # As Python itself says it then.
+
+
+def test_an_error_that_cannot_even_be_explained_ends_with_3_too(monkeypatch, capsys):
+    def main() -> None:
+        raise MemoryError
+
+    monkeypatch.setattr(cli, "main", main)
+    with pytest.raises(SystemExit) as ended:
+        way_in.main()
+    assert (ended.value.code, capsys.readouterr().err) == (3, "chaosctl had to stop: There is not enough memory.\n")
+
+
+async def _fail(error: Exception) -> None:
+    raise error
+
+
+def test_the_users_own_error_outranks_what_else_a_nursery_raised():
+    with pytest.raises(BadInput), explained():
+        raise ExceptionGroup("both", [KeyError("x"), BadInput("wrong")])
+
+
+def test_a_bug_in_the_midst_of_a_run_keeps_what_was_measured(chaosctl, tmp_path, monkeypatch):
+    def measure_all(_recording: object) -> None:
+        raise KeyError("x")
+
+    monkeypatch.setattr("chaosctl.runner.run.measure_all", measure_all)
+    (tmp_path / "ask.toml").write_text(ASK)
+    code, _, said = chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)
+    (run,) = tmp_path.glob("ask/*Z-*")
+    assert code == 3
+    assert f"the incomplete run is in {run}" in said
+    assert "KeyError" in next(run.glob("chaosctl-traceback-*.txt")).read_text()
+    assert json.loads((run / "run.json").read_text())["complete"]
+    assert (run / "history.jsonl").read_text().endswith("}\n")
+
+
+@pytest.mark.parametrize("file", ["run.json", "metrics.json", "verdict.json", "history.jsonl", "experiment.toml"])
+def test_a_run_whose_files_were_damaged_is_bad_input_for_every_command(file, chaosctl, tmp_path):
+    (tmp_path / "ask.toml").write_text(ASK)
+    assert chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)[0] == 0
+    (run,) = tmp_path.glob("ask/*Z-*")
+    (run / file).write_text("a = " * file.endswith("toml") + "[" * 2000 + "]" * 2000 + "\n")
+    reading = {"check", "replay"} if file in {"experiment.toml"} else {"report"}
+    for command in reading:
+        code, _, said = chaosctl(command, run)
+        assert code == 2, command
+        assert file in said
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(("files", "nodes"), [(6, 3), (20, 3), (64, 20)])
+def test_too_few_open_files_are_told_wherever_they_run_out(files, nodes, tmp_path):
+    (tmp_path / "ask.toml").write_text(ASK)
+
+    def limit() -> None:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+
+    command = [sys.executable, "-m", "chaosctl", "run", "ask.toml", "--set", f"system.nodes={nodes}", "--slowdown=1"]
+    done = subprocess.run(command, cwd=tmp_path, preexec_fn=limit, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (3, "")
+    assert done.stderr.startswith(f"Too many open files: {files} are allowed.")
+
+
+def test_who_stops_reading_changes_no_exit_code(tmp_path):
+    (tmp_path / "ask.toml").write_text(ASK.replace('"pass"', '"fail"'))
+    reader, writer = os.pipe()
+    os.close(reader)
+    command = [sys.executable, "-m", "chaosctl", "run", "--simulate", "ask.toml"]
+    done = subprocess.run(command, cwd=tmp_path, stdout=writer, stderr=subprocess.PIPE, text=True, check=False)
+    os.close(writer)
+    assert (done.returncode, done.stderr) == (1, "")
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("runtime", [["--simulate"], ["--slowdown=1"]], ids=["simulation", "processes"])
+def test_a_built_in_pattern_that_crashes_is_reported_as_our_bug_with_its_file(runtime, tmp_path):
+    (tmp_path / "sitecustomize.py").write_text(CRASHES)  # Every Python process of the run imports it first.
+    experiment = "split-brain/two-three-refuses"
+    command = [sys.executable, "-m", "chaosctl", "run", *runtime, experiment]
+    env = os.environ | {"PYTHONPATH": str(tmp_path), "COLUMNS": "1000"}
+    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+    assert done.returncode == 4
+    reason = " ".join(done.stdout.split())
+    assert re.search(r"A bug in chaosctl ended n\d .*: ZeroDivisionError: .* \(.*sitecustomize.py, line 5\)", reason)
+
+
+@pytest.mark.processes
+def test_what_the_machine_refuses_a_node_ends_the_run_and_is_no_bug(tmp_path):
+    crashes = CRASHES.replace("return term / 0", """raise RuntimeError("can't start new thread")""")
+    (tmp_path / "sitecustomize.py").write_text(crashes)
+    command = [sys.executable, "-m", "chaosctl", "run", "--slowdown=1", "split-brain/two-three-refuses"]
+    env = os.environ | {"PYTHONPATH": str(tmp_path)}
+    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (3, "")
+    assert re.match(r"n\d ended: Too many processes for this user\. Stop some", done.stderr)

@@ -1,0 +1,290 @@
+"""Histories of others are read as they mean it, and what is no history is told with its line."""
+
+import gzip
+
+import pytest
+
+from chaosctl.errors import BadInput
+from chaosctl.history.importing import import_history
+
+EDN = """{:process 0, :type :invoke, :f :write, :value 1, :time 5}
+{:process 1, :type :invoke, :f :read, :value nil, :time 7} ; a comment
+{:process 0, :type :ok, :f :write, :value 1, :time 9}
+{:process 1, :type :info, :f :read, :value nil, :time 11, :error [:timeout "no answer"]}
+"""
+
+LOG = """INFO  jepsen.util - 0\t:invoke\t:cas\t[0 3]
+INFO  jepsen.util - :nemesis\t:info\t:start\tnil
+INFO  jepsen.util - 0\t:fail\t:cas\t[0 3]
+INFO  jepsen.util - 2\t:invoke\t:write\t4
+INFO  jepsen.util - :nemesis\t:info\t:stop\tnil
+INFO  jepsen.util - 2\t:info\t:write\t:timed-out
+"""
+
+STORE = """{:process 0, :type :invoke, :f :append, :key "0", :value "x \\"0\\" y"}
+{:process 0, :type :ok, :f :append, :key "0", :value "x \\"0\\" y"}
+{:process 0, :type :invoke, :f :get, :key "0", :value nil}
+"""
+
+OURS = """{"index":0,"time":12,"process":0,"type":"invoke","f":"read","value":[1,null],"client":"c1"}
+{"index":1,"time":13,"process":0,"type":"ok","f":"read","value":[1,7],"client":"c1"}
+"""
+
+
+@pytest.fixture
+def read(tmp_path):
+    """Read a text as a history."""
+
+    def read_text(text, name="history.edn"):
+        path = tmp_path / name
+        path.write_bytes(text if isinstance(text, bytes) else text.encode())
+        return import_history(path)
+
+    return read_text
+
+
+def rows(imported):
+    return [(row.process, row.type, row.f, row.value) for row in imported.recording.operations]
+
+
+def test_edn_is_read_row_by_row_with_its_times(read):
+    imported = read(EDN)
+    assert rows(imported)[:2] == [(0, "invoke", "write", 1), (1, "invoke", "read", None)]
+    last = imported.recording.operations[-1]
+    assert (last.time, last.type, last.error) == (11, "info", ["timeout", "no answer"])
+    assert imported.has_times
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        ("#{1 2}", [1, 2]),
+        ('"#{1 2}, :x 3"', "#{1 2}, :x 3"),
+        ("{0 97, 1 -5}", {"0": 97, "1": -5}),
+        ("{:a {:b (1 1.5 nil), :c 2}, :d #x/y [:k]}", {"a": {"b": [1, 1.5, None], "c": 2}, "d": ["k"]}),
+        ('"\\ud83d\\ude00 \\\\ \\n"', "\U0001f600 \\ \n"),
+        ("[99999999999999999999 007 1/2 2N]", [99999999999999999999, 7, "1/2", 2]),
+    ],
+)
+def test_edn_means_the_same_with_commas_and_without(read, value, expected):
+    with_commas = "{:process 0, :type :invoke, :f :a, :value %s}" % value  # noqa: UP031 - the text has braces.
+    without = with_commas.replace(", :type", " :type")
+    assert rows(read(with_commas)) == rows(read(without)) == [(0, "invoke", "a", expected)]
+
+
+@pytest.mark.parametrize("form", ["[{}]", "({})", "#jepsen.history/History [{}]"])
+def test_edn_may_be_one_vector_of_rows(read, form):
+    assert rows(read(form.format(EDN))) == rows(read(EDN))
+
+
+def test_rows_may_be_tagged_and_hold_transactions(read):
+    text = "#jepsen.history.Op{:process 3 :type :invoke :f :txn :value [[:r :x nil] [:w :y 2]]}"
+    assert rows(read(text)) == [(3, "invoke", "txn", [["r", "x", None], ["w", "y", 2]])]
+
+
+def test_a_jepsen_log_is_read_with_what_its_nemesis_did(read):
+    imported = read(LOG)
+    assert rows(imported)[0] == (0, "invoke", "cas", [0, 3])
+    assert rows(imported)[-1] == (2, "info", "write", "timed-out")
+    assert [(row.phase, row.occurrence) for row in imported.recording.faults] == [("applied", 0), ("healed", 0)]
+    assert not imported.has_times
+
+
+def test_what_the_nemesis_starts_by_name_it_stops_by_name(read):
+    nemesis = "{{:process :nemesis :type :info :f :{}}}\n"
+    steps = ("start-partition", "start-partition", "kill", "stop-partition", "start")  # Each row comes twice, or once.
+    faults = read(EDN + "".join(nemesis.format(step) for step in steps)).recording.faults
+    assert [(row.name, row.phase) for row in faults] == [
+        ("partition", "applied"),
+        ("kill", "applied"),
+        ("partition", "healed"),
+        ("kill", "healed"),
+    ]
+
+
+def test_a_store_with_keys_begins_with_empty_texts(read):
+    imported = read(STORE)
+    assert rows(imported)[0] == (0, "invoke", "append", ["0", 'x "0" y'])
+    assert imported.initial == ""
+
+
+@pytest.mark.parametrize("process", ['"reader"', ":reader", "1.0", "true", "nil", ""])
+def test_whoever_is_not_the_nemesis_is_a_client(read, process):
+    row = "{{:process {} :type {} :f :read :value {}}}\n" if process else "{{{}:type {} :f :read :value {}}}\n"
+    imported = read(EDN + row.format(process, ":invoke", "nil") + row.format(process, ":ok", 7))
+    assert [(each.type, each.value) for each in imported.recording.operations[-2:]] == [("invoke", None), ("ok", 7)]
+    invoked, completed = imported.recording.operations[-2:]
+    assert invoked.process == completed.process not in (0, 1)
+    assert imported.recording.faults == []
+
+
+def test_text_and_number_are_two_processes(read):
+    rows = '{:process 1 :type :invoke :f :read}\n{:process "1" :type :invoke :f :read}\n'
+    first, second = read(rows).recording.operations
+    assert (first.process, first.client, second.client) == (1, "", '"1"')
+    assert second.process != 1
+
+
+TXNS = """{:type :ok, :value [[:append :x 1] [:r :y [1]]]}
+{:type :ok, :value [[:append :y 1]]}
+"""
+
+
+def test_transactions_need_neither_a_name_nor_a_process_nor_an_invocation(read):
+    imported = read(TXNS)
+    operations = imported.recording.operations
+    assert [(row.type, row.f) for row in operations] == [("invoke", "txn")] * 2 + [("ok", "txn")] * 2
+    assert len({row.process for row in operations}) == 2
+    assert len(imported.notes) == 2
+
+
+def test_a_completion_without_an_invocation_begins_when_its_process_was_last_free(read):
+    row = "{{:process {} :type :ok :f :write :value {}}}\n"
+    imported = read(row.format(0, 1) + row.format(1, 2) + row.format(0, 3))
+    assert [(process, type_, value) for process, type_, _f, value in rows(imported)] == [
+        (0, "invoke", 1),
+        (1, "invoke", 2),
+        (0, "ok", 1),
+        (0, "invoke", 3),
+        (1, "ok", 2),
+        (0, "ok", 3),
+    ]
+
+
+@pytest.mark.parametrize(
+    "form", ["#:op{:process 3 :type :invoke :f :read}", "{:op/process 3 :op/type :invoke :op/f :read}"]
+)
+def test_a_row_may_be_a_map_in_a_namespace(read, form):
+    assert rows(read(form)) == [(3, "invoke", "read", None)]
+
+
+def test_json_of_others_needs_neither_index_nor_time(read):
+    lines = ['{"process":"a","type":"invoke","f":"read"}', '{"process":"nemesis","type":"info","f":"start"}']
+    lines.append('{"process":"a","type":"ok","f":"read","value":5}')
+    for text in ("\n".join(lines), f"[{', '.join(lines)}]", gzip.compress("\n".join(lines).encode())):
+        imported = read(text, "history.json")
+        assert rows(imported) == [(-1, "invoke", "read", None), (-1, "ok", "read", 5)]
+        assert [fault.name for fault in imported.recording.faults] == ["nemesis"]
+        assert imported.recording.complete
+
+
+def test_a_key_beside_the_value_makes_a_text_of_nothing_only_in_porcupines_stores(read):
+    row = '{{"process":0,"type":"{}","f":"{}","key":"x","value":null}}\n'
+    for f, first in (("read", None), ("get", None)):
+        assert read(row.format("invoke", f) + row.format("ok", f), "history.json").initial == first
+
+
+def test_a_mark_of_the_byte_order_is_no_part_of_a_history(read):
+    assert rows(read("\ufeff" + EDN)) == rows(read(EDN.encode("utf-16"))) == rows(read(EDN))
+
+
+def test_a_named_process_is_none_that_has_a_number_below_zero(read):
+    both = read("{:process -1 :type :invoke :f :read}\n{:process a :type :invoke :f :read}").recording.operations
+    assert both[0].process == -1 != both[1].process
+
+
+def test_one_of_two_rows_may_name_the_node_and_the_final_read(read):
+    lines = [
+        '{"process":0,"type":"invoke","f":"read"}',
+        '{"process":0,"type":"ok","f":"read","node":"n1","final":true}',
+    ]
+    invoked, completed = read("\n".join(lines), "history.json").recording.operations
+    assert (invoked.node, invoked.final) == (completed.node, completed.final) == ("n1", True)
+
+
+def test_transactions_of_elle_need_no_place_for_the_answer(read):
+    text = "{:process 1 :type :invoke :value [[:r x] [:append y 1]]}\n"
+    text += "{:process 1 :type :ok :value [[:r x [2]] [:append y 1]]}"
+    assert rows(read(text)) == [
+        (1, "invoke", "txn", [["r", "x", None], ["append", "y", 1]]),
+        (1, "ok", "txn", [["r", "x", [2]], ["append", "y", 1]]),
+    ]
+
+
+def test_json_may_take_several_lines_for_a_row(read):
+    row = '{\n  "process": 3,\n  "type": "invoke",\n  "f": "read"\n}\n'
+    assert rows(read(row, "history.json")) == rows(read(f"[\n{row}]", "history.json")) == [(3, "invoke", "read", None)]
+
+
+def test_a_stack_trace_in_a_row_makes_no_log_of_a_history(read):
+    text = '{:process 0 :type :invoke :f :read :error {:trace [[jepsen.util$await_fn invoke "util.clj" 436]]}}'
+    assert rows(read(text)) == [(0, "invoke", "read", None)]
+
+
+def test_a_log_may_hold_any_text_as_an_error_and_warnings_of_its_logger(read):
+    start = "2022-11-11 15:14:20,037{GMT}\tWARN\t[jepsen worker 1] jepsen.util: "
+    error = "SocketException: can't write \"x (Broken pipe)"
+    lines = ["1\t:invoke\t:cas\t[9 [0 1]]", "Ignoring exception while closing", f"1\t:info\t:cas\t[9 [0 1]]\t{error}"]
+    operations = read("\n".join(start + line for line in lines)).recording.operations
+    assert [(row.type, row.value, row.error) for row in operations] == [
+        ("invoke", [9, [0, 1]], None),
+        ("info", [9, [0, 1]], [error]),
+    ]
+
+
+def test_operations_are_found_between_what_else_jepsen_logs(read):
+    line = "2024-05-01 10:00:00,12{{GMT}}\tINFO\t[jepsen worker 0] jepsen.util: 0\t{}\t:read\t{}\n"
+    other = "2024-05-01 10:00:00,11{GMT}\tINFO\t[main] jepsen.core: Running test\n"
+    assert rows(read(other + line.format(":invoke", "nil") + other + line.format(":ok", "3"))) == [
+        (0, "invoke", "read", None),
+        (0, "ok", "read", 3),
+    ]
+
+
+def test_our_own_rows_are_read_with_the_faults_beside_them(read, tmp_path):
+    fault = '{"time":5,"occurrence":0,"name":"split","kind":"partition","phase":"applied"}\n'
+    (tmp_path / "faults.jsonl").write_text(fault)
+    imported = read(OURS, "history.jsonl")
+    assert rows(imported)[-1] == (0, "ok", "read", [1, 7])
+    assert imported.recording.faults[0].name == "split"
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "what"),
+    [
+        ("", None, "no operation"),
+        ("hello", 1, "not a history"),
+        (b"{:process 0}\n\xff\xfe", 2, "UTF-8"),
+        (EDN + "{:process 0, :type :inwoke, :f :read}", 5, 'Did you mean "invoke"?'),
+        (EDN + "{:process 0, :type :invoke}", 5, "f must be the name of the operation"),
+        (EDN + "{:process 0, :type :ok, :f :read}", 5, "but started no operation"),
+        ("{:process 0 :type :invoke :f :read}\n{:process 0 :type :ok :f :write}", 2, "but started read"),
+        (EDN + "[1 2]", 5, "an operation is a map"),
+        (EDN + "{:process 0, :type", 5, "never closed"),
+        (EDN + '{:process "0', 5, "a string is never closed"),
+        (EDN + "{:process 0 :type}", 5, "a key without a value"),
+        (EDN + "}", 5, "unexpected"),
+        (EDN + "{:process 0 :type :ok]", 5, '"]" closes what "{" opened'),
+        (EDN + "{:value " + "[" * 5000, 5, "more than 100 nested collections"),
+        (OURS + '{"value":' + "[" * 200 + "]" * 200 + "}", 3, "more than 100 nested collections"),
+        ("[" + OURS[:-1].replace("\n", ",") + ',{"value":"\\ud800"}]', 1, "half a character"),
+        ('{:value "\\ud800"}', 1, "half a character"),
+        (LOG + "INFO  jepsen.util - 2 :invoke", 7, "not a row of a Jepsen log"),
+        (OURS + '{"index":2}\n', 3, "row has no type"),
+        (OURS + '{"index":2,\n', 3, "invalid row"),
+        (OURS + '{"index":2,"ti', 3, "The file ends in the middle of this row."),
+        ('[{"process":0,\n"type":"invoke","f":"a"},\n{"index":2,"ti', 3, "The file ends in the middle of this row."),
+        ('[{"process":0,"type":"invoke","f":"a"},\n', 1, "the list is never closed"),
+        ("{:type :invoke :f :a}\n" * 2 + "{:type :ok :f :a}", 3, "and could complete any of 2 operations"),
+        (OURS.replace('"ok"', '"okay"'), 2, "unknown type 'okay'"),
+        (OURS + OURS, 3, "index 0 follows 1, but indexes must increase"),
+    ],
+)
+def test_what_is_no_history_is_told_with_its_line(read, text, line, what):
+    with pytest.raises(BadInput) as refused:
+        read(text)
+    mistake = refused.value.diagnostics[0]
+    assert what in mistake.what
+    assert line in (None, mistake.line)
+
+
+def test_all_mistakes_are_told_at_once_but_not_without_end(read):
+    with pytest.raises(BadInput) as refused:
+        read("{:process 0 :type :x :f :read}\n" * 500)
+    assert len(refused.value.diagnostics) == 20
+
+
+def test_a_mistake_shows_its_line_without_what_a_terminal_would_obey(read):
+    with pytest.raises(BadInput) as refused:
+        read("{:process 0 :type :x :f \x1b[31m}")
+    assert "\x1b" not in str(refused.value)

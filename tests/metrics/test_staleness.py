@@ -1,0 +1,91 @@
+"""Figures of what replicated stores gave up: each test a hand-made history with a number that can be worked out."""
+
+import pytest
+
+from chaosctl.metrics import measure_all
+from tests.metrics.written import Written
+
+
+class Store(Written):
+    def __init__(self):
+        super().__init__(workload="key-value")
+
+    def call(self, *told, **others):
+        super().call(*told, **others)
+        for index, row in enumerate(self.recording.operations):  # As a recorder numbers them: in order of time.
+            row.index = index
+        return self
+
+    def write(self, at_ms, value, took_ms=10, outcome="ok", **others):
+        return self.call(at_ms, took_ms, outcome, f="write", value=[0, value], **others)
+
+    def read(self, at_ms, value, **others):
+        return self.call(at_ms, 10, "ok", f="read", value=[0, value], **others)
+
+
+def value(written, name, phase="all", kind="", side="", **wanted):
+    rows = measure_all(written.recording).get(name, {"values": []})["values"]
+    part = {"phase": phase, "side": side, "f": "", "node": ""} | wanted
+    found = [
+        row for row in rows if all(row[k] == part[k] for k in part) and row.get("extra", {}).get("type", "") == kind
+    ]
+    assert len(found) <= 1
+    return found[0]["value"] if found else None
+
+
+@pytest.mark.parametrize(
+    ("story", "stale"),
+    [
+        (lambda s: s.write(0, 1).read(20, 1), 0),
+        (lambda s: s.write(0, 1).read(20, None), 1),  # As if nothing had been written.
+        (lambda s: s.write(0, 1).read(5, None), 0),  # It was not acknowledged yet.
+        (lambda s: s.write(0, 1).write(20, 2).read(40, 1), 1),
+        (lambda s: s.write(0, 1, took_ms=30).write(20, 2, took_ms=30).read(60, 1), 0),  # Concurrent: none is older.
+        (lambda s: s.write(0, 1, outcome="info:net-timeout").write(20, 2).read(40, 1), 0),  # It may come at any time.
+        (lambda s: s.write(0, 1).write(20, 2, outcome="fail:x").read(40, 1), 0),
+        (lambda s: s.write(0, 1).write(20, 2).read(40, {"siblings": [1, 2]}), 0),
+    ],
+)
+def test_a_read_is_stale_only_where_an_acknowledged_write_had_surely_overwritten_it(story, stale):
+    assert value(story(Store()), "stale-reads") == stale
+
+
+def test_siblings_are_counted_in_one_answer():
+    assert value(Store().write(0, 1).write(0, 2).read(40, {"siblings": [1, 2]}), "siblings") == 2
+
+
+def replaced(store, at_ms, value, *values):
+    return store.event(at_ms, "n1", "replaced", role="replica", key=0, value=value, values=list(values))
+
+
+def test_a_write_is_lost_where_what_is_there_in_the_end_was_made_by_somebody_who_had_not_seen_it():
+    store = Store().write(0, 1).write(20, 2).write(20, 3).read(9000, 3, final=True)
+    replaced(replaced(replaced(store, 0, 1, None), 20, 2, 1), 20, 3, 1)
+    assert value(store, "lost-writes") == 1  # 2; 3 was made by one that had seen 1.
+
+
+def test_siblings_lose_nothing():
+    store = Store().write(0, 1).write(0, 2).read(9000, {"siblings": [1, 2]}, final=True)
+    assert value(replaced(replaced(store, 0, 1), 0, 2), "lost-writes") == 0
+
+
+def test_what_a_deposed_primary_had_acknowledged_and_dropped_is_lost():
+    store = Store().write(0, 1).write(20, 2).write(40, 3).write(60, 4, outcome="info:net-timeout")
+    for number in (1, 2, 3, 4):
+        store.event(20 * number - 15, "n1", "sequenced", sequence=number, key=0, value=number)
+    store.event(500, "n1", "discarded", base=1).write(600, 5).read(9000, 5, final=True)
+    assert value(store, "lost-writes") == 2  # The backup had 1, and 4 was not acknowledged.
+
+
+def test_a_write_that_begins_in_the_instant_in_which_another_was_acknowledged_is_the_later_one():
+    store = Store().write(0, 1, process=9).write(10, 2, process=9).read(40, 1)
+    assert value(store, "stale-reads") == 1
+
+
+def test_events_of_other_systems_under_the_same_names_are_passed_over():
+    store = Store().fault(100, 200, kind="partition").write(0, 1).read(9000, 1, final=True)
+    for name in ("discarded", "stored", "replaced"):
+        store.event(150, "n1", name, role="theirs", values=3)
+    assert value(store, "convergence-time") is None
+    assert value(store, "lost-writes") == 0
+    assert value(Store().event(150, "n1", "discarded", role="server", writes=1), "lost-writes") is None

@@ -1,0 +1,139 @@
+"""Lost writes, stale reads and convergence for each data type, from histories that can be counted by hand."""
+
+import pytest
+
+from chaosctl.metrics import measure_all
+from tests.metrics.written import Written
+
+
+def history(workload, *steps):
+    """Each step is (f, request, answer). One starts every 100 ms and takes 10 ms. "f!" is final, "f?" unanswered."""
+    run = Written(workload=workload)
+    for number, (f, request, answer) in enumerate(steps):
+        name, _, node = f.rstrip("!?").partition("@")
+        run.call(
+            100 * number, 10, "info" if "?" in f else "ok", f=name, node=node or "n1", value=request, final="!" in f
+        )
+        run.recording.operations[-1].value = answer
+    return run
+
+
+def measured(run, name, phase="all"):
+    """Return the value, or (">=", value) for a lower bound."""
+    for row in measure_all(run.recording).get(name, {"values": []})["values"]:
+        if (row["phase"], row["side"]) == (phase, ""):
+            return (">=", row["value"]) if row.get("extra", {}).get("at_least") else row["value"]
+    return None
+
+
+def same(f, *values):
+    return [(f, value, value) for value in values]
+
+
+# Three writes; a read; its answer with all of them, and with only the first.
+DATA_TYPES = {
+    "key-value": (same("write", [0, 1]) + same("cas", [0, [1, 2]], [0, [2, 3]]), "read", [0, None], [0, 3], [0, 1]),
+    "g-set": (same("add", 1, 2, 3), "read", None, [1, 2, 3], [1]),
+    "broadcast": (same("broadcast", 1, 2, 3), "read", None, [3, 2, 1], [1]),
+    "set": (same("add", [0, 1], [0, 2]) + same("remove", [0, 1]), "read", [0, None], [0, [2]], [0, [1]]),
+    "g-counter": (same("add", 2, 2, 2), "read", None, 6, 2),
+    "pn-counter": (same("add", 4, -2, -2), "read", None, 0, 4),
+    "counter": (same("increment", [0, 1], [0, 3], [0, 3]), "read", [0, None], [0, 7], [0, 1]),
+    "txn-list-append": (
+        same("txn", *([["append", 0, n]] for n in (1, 2, 3))),
+        "txn",
+        [["r", 0, None]],
+        [["r", 0, [1, 2, 3]]],
+        [["r", 0, [1]]],
+    ),
+    "txn-rw-register": (
+        same("txn", *([["w", 0, n]] for n in (1, 2, 3))),
+        "txn",
+        [["r", 0, None]],
+        [["r", 0, 3]],
+        [["r", 0, 1]],
+    ),
+    "kafka": ([("send", ["k", n], n) for n in (1, 2, 3)], "poll", {"k": 2}, {"k": [[2, 2], [3, 3]]}, {}),
+    "shop": (same("order", *({"number": n} for n in (1, 2, 3))), "books", None, [[1], [2], [3]], [[1]]),
+}
+
+
+@pytest.mark.parametrize("workload", DATA_TYPES)
+def test_writes_that_arrive_late_make_reads_stale_but_are_not_lost(workload):
+    writes, f, request, new, old = DATA_TYPES[workload]
+    run = history(workload, *writes, (f, request, old), (f, request, new), (f"{f}!", request, new))
+    is_register = workload in ("key-value", "txn-rw-register")  # No read shows whether the second write ever arrived.
+    assert measured(run, "lost-writes") == ((">=", 0) if is_register else 0)
+    assert measured(run, "stale-reads") == 1 / 2
+    assert measured(run, "convergence-time") == ((">=", 0.19) if "counter" in workload else 0.19)  # 300 - 110 ms
+
+
+@pytest.mark.parametrize("workload", DATA_TYPES)
+def test_each_write_that_a_final_read_lacks_is_lost(workload):
+    writes, f, request, new, old = DATA_TYPES[workload]
+    run = history(workload, *writes, (f"{f}@n2!", request, old), (f"{f}!", request, new))
+    assert measured(run, "lost-writes") == ((">=", 2) if "counter" in workload else 2)
+
+
+@pytest.mark.parametrize("workload", DATA_TYPES)
+def test_zero_lost_writes_need_the_final_reads_of_all_nodes(workload):
+    writes, f, request, new, _ = DATA_TYPES[workload]
+    silent = (f"{f}@n2!?", request, None)
+    assert measured(history(workload, *writes, (f, request, new), silent), "lost-writes") is None
+    assert measured(history(workload, *writes, (f"{f}!", request, new), silent), "lost-writes") == (">=", 0)
+
+
+@pytest.mark.parametrize(("received", "unanswered", "lost"), [(3, 0, 0), (1, 0, 2), (1, 2, (">=", 0))])
+def test_a_queue_lost_what_no_dequeue_can_have_taken(received, unanswered, lost):
+    dequeues = [("dequeue", None, n) for n in range(received)] + [("dequeue?", None, None)] * unanswered
+    run = history("queue", *same("enqueue", 0, 1, 2), *dequeues, ("dequeue!", None, None))
+    assert measured(run, "lost-writes") == lost
+
+
+def test_a_later_write_does_not_hide_what_a_register_forgot():
+    steps = [*same("write", [0, 1], [0, 2]), *same("read", [0, None]), *same("write", [0, 3]), *same("read!", [0, 3])]
+    assert measured(history("key-value", *steps).fault(120, 150), "lost-writes") == 2
+    assert measured(history("key-value", *steps), "lost-writes") == (">=", 0)  # The read may only have been stale.
+
+
+def test_a_list_that_went_on_without_an_append_lost_it():
+    steps = same("txn", [["append", 0, 1]], [["append", 0, 2]], [["r", 0, [2]]]) + same("txn!", [["r", 1, None]])
+    assert measured(history("txn-list-append", *steps), "lost-writes") == 1
+
+
+def test_convergence_after_a_fault_counts_from_its_end():
+    run = history("g-set", ("add", 1, 1), *[("read", None, [])] * 5, ("read!", None, [1])).fault(0, 450, "partition")
+    assert [measured(run, "convergence-time", phase) for phase in ("all", "faults", "after")] == [0.49, 0.44, 0.05]
+
+
+@pytest.mark.parametrize(
+    ("workload", "f", "values"), [("g-counter", "add", [1, 1, 1]), ("key-value", "write", [[0, 1], [0, 2], [0, 3]])]
+)
+def test_a_lag_that_later_writes_can_hide_is_a_lower_bound(workload, f, values):
+    first, own, last = values  # At 300 ms, n2 has only its own write. It has lacked the first one for 290 ms.
+    steps = same(f, first) + same(f"{f}@n2", own) + same(f, last) + same("read@n2", own)
+    run = history(workload, *steps).fault(0, 250, "partition")
+    assert measured(run, "convergence-time") == (">=", 0.19 if workload == "g-counter" else 0.09)
+    assert measured(run, "convergence-time", "after") == 0.05
+
+
+def test_a_longer_lag_does_not_hide_a_write_that_never_arrives():
+    steps = [("add", 1, 1), *[("read", None, [])] * 4, ("add", 2, 2), ("read!", None, [1])]
+    assert measured(history("g-set", *steps).fault(0, 50, "partition"), "convergence-time", "after") == (">=", 0.35)
+
+
+def test_a_node_that_lacks_the_element_to_remove_has_answered(simulate):
+    run = simulate("eventual/set-partition")
+    assert run.metric("availability", f="remove") == 1
+
+
+def test_a_write_that_never_arrives_has_no_upper_bound():
+    run = history("g-set", ("add", 1, 1), ("read", None, []), ("read!", None, []))
+    assert measured(run, "convergence-time") == (">=", 0.19)
+
+
+@pytest.mark.parametrize("name", ["eventual/set-partition", "eventual/siblings-partition"])
+def test_writes_stay_invisible_to_the_other_side_for_as_long_as_a_partition_lasts(simulate, name):
+    run = simulate(name, overrides=["faults[0].duration=1s", "workload.rate=200"])
+    assert run.metric("convergence-time", phase="faults") == pytest.approx(1, abs=0.25)
+    assert run.metric("convergence-time", phase="after") < 0.5

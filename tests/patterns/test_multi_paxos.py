@@ -1,0 +1,92 @@
+"""What Multi-Paxos promises ("Paxos Made Simple", section 3): one phase 1 for all, no holes, and no second effect."""
+
+import pytest
+
+from chaosctl.errors import BadInput
+from chaosctl.patterns.key_value import ReadOk
+from chaosctl.patterns.multi_paxos import AcceptSlot, LogAcceptor, MultiPaxosOptions, PrepareLog, PromiseLog
+from chaosctl.patterns.state_machine import NOTHING, Command, Machine, Snapshotted
+from tests.patterns.fake_calls import FakeCalls
+
+WRITE = Command("c1", 1, "write", 0, 7)
+READ = Command("c1", 2, "read", 0)
+
+
+async def acceptor(calls: FakeCalls) -> LogAcceptor:
+    role = LogAcceptor(calls)
+    await role.start()
+    return role
+
+
+@pytest.mark.trio
+async def test_an_acceptor_that_forgot_slots_says_in_every_promise_that_they_are_chosen():
+    calls = FakeCalls("n1", ["n1", "n2", "n3"], MultiPaxosOptions(), ["acceptor", "proposer", "store"])
+    role = await acceptor(calls)
+    for slot in (1, 2, 3):
+        await role.on_accept_slot(AcceptSlot(src="n2", ballot=(1, "n2"), slot=slot, command=WRITE))
+    await role.on_snapshotted(Snapshotted(src="n1", slot=2))
+    role = await acceptor(calls)
+    await role.on_prepare_log(PrepareLog(src="n3", ballot=(2, "n3"), first=1))
+    assert calls.replied[-1] == PromiseLog(ballot=(2, "n3"), accepted=[(3, (1, "n2"), WRITE)], snapshot_slot=2)
+
+
+def test_a_snapshot_has_what_clients_were_answered_so_that_a_retry_has_no_second_effect():
+    machine = Machine(NOTHING)
+    machine.apply(WRITE)
+    machine.apply(READ)
+    again = Machine(machine.snapshot())
+    again.apply(Command("c2", 1, "write", 0, 8))
+    again.apply(READ)
+    assert again.answer("c1") == ReadOk(value=7)
+    assert again.slot == 4
+
+
+def test_a_node_that_was_away_takes_the_state_in_place_of_the_commands(simulate):
+    run = simulate("multi-paxos/away")
+    assert run.verdict == "pass"
+    assert run.events("installed")
+    assert run.metric("recovery-time") < 0.8
+
+
+@pytest.mark.thorough
+def test_a_stable_leader_prepares_once_and_then_takes_one_round_a_command(simulate):
+    run = simulate("multi-paxos/no-fault")
+    assert len({str(event["ballot"]) for event in run.events("promised")}) == 1
+
+
+def test_quorums_of_a_log_that_need_not_meet_are_refused(simulate):
+    with pytest.raises(BadInput, match="may not overlap"):
+        simulate("multi-paxos/no-fault", overrides=["system.options.phase_2=2"])
+
+
+HELD_LEADER = """
+name = "held-leader"
+duration = "1900ms"
+grace = "500ms"
+seed = 1
+[system]
+pattern = "multi-paxos"
+nodes = 3
+[network]
+latency = { distribution = "uniform", min = "4ms", max = "12ms" }
+[workload]
+clients = 9
+rate = 150
+timeout = "500ms"
+options = { keys = 1, reads = 0.3 }
+[[faults]]
+kind = "stall"
+when = { point = "n2/proposer.send.leading:pre", nth = 90 }
+duration = "900ms"
+[[faults]]
+kind = "partition"
+shape = "isolate"
+target = "n2"
+when = { point = "n2/proposer.send.leading:pre", nth = 90 }
+duration = "880ms"
+"""
+
+
+def test_what_a_leader_proposed_under_one_ballot_never_goes_out_under_a_later_one(simulate):
+    run = simulate(HELD_LEADER)
+    assert run.verdict == "pass", run.why

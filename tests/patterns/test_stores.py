@@ -1,0 +1,77 @@
+"""What each replicated store gives up in the same split: the CAP table's columns, a promise a test."""
+
+import pytest
+
+
+@pytest.mark.thorough
+def test_a_store_without_quorums_answers_everybody_in_a_split_and_reads_what_is_overwritten(simulate):
+    run = simulate("cap/eventual")
+    assert run.as_expected
+    assert run.violated == {"linearizable"}
+    assert run.metric("availability") == 1
+    assert run.metric("stale-reads", phase="before") == 0
+    assert run.metric("stale-reads", phase="faults") > 0.2
+    assert run.metric("lost-writes") > 0
+    assert run.metric("convergence-time", phase="after") < 0.5
+
+
+@pytest.mark.thorough
+def test_a_store_with_quorums_serves_one_side_of_a_split_and_never_reads_what_is_overwritten(simulate):
+    run = simulate("cap/quorum-register")
+    assert run.verdict == "pass"
+    assert run.metric("availability") < 1
+    assert run.metric("availability", phase="faults", side="majority") == 1
+    assert run.metric("availability", phase="faults", side="minority") < 0.5
+    assert run.metric("stale-reads") == 0
+
+
+@pytest.mark.thorough
+def test_siblings_lose_nothing_in_a_split_in_which_the_last_writer_wins_loses_writes(simulate):
+    kept, lost = simulate("eventual/siblings-partition"), simulate("eventual/partition")
+    assert kept.metric("siblings") > 1
+    assert kept.metric("lost-writes") == 0
+    assert lost.metric("siblings") == 1
+    assert lost.metric("lost-writes") > 0
+
+
+@pytest.mark.thorough
+def test_a_clock_five_seconds_slow_breaks_the_last_writer_wins_with_no_link_cut_unless_stamps_are_lamports(simulate):
+    wall = simulate("eventual/clock-offset")
+    lamport = simulate("eventual/clock-offset", overrides=["system.options.stamps=lamport"])
+    assert wall.metric("availability") == lamport.metric("availability") == 1
+    assert wall.metric("stale-reads", phase="faults") > 0.05
+    assert lamport.metric("stale-reads", phase="faults") == 0
+
+
+@pytest.mark.thorough
+def test_one_copy_read_and_one_written_of_three_is_no_register(simulate):
+    run = simulate("quorum-register/r1-w1")
+    assert run.violated == {"linearizable"}
+    assert simulate("quorum-register/r1-w1", overrides=["system.options.w=3"]).metric("stale-reads") == 0
+
+
+@pytest.mark.thorough
+def test_two_copies_on_the_ring_are_two_of_five_nodes_and_every_node_serves_them(simulate):
+    sizes = [f"system.options.{name}=2" for name in "nrw"]
+    run = simulate("eventual/no-fault", overrides=[*sizes, "system.options.stamps=wall"])
+    assert run.verdict == "pass"
+    assert run.metric("stale-reads") == 0
+    holders = {(event["key"], event["node"]) for event in run.events("stored")}
+    assert {sum(key == wanted for key, _ in holders) for wanted in ("0", "1", "2")} == {2}
+
+
+@pytest.mark.parametrize(
+    ("experiment", "roles"),
+    [
+        ("raft/crash", 'voter = ["n1", "n2", "n3"]'),
+        ("raft/crash", 'voter = ["n1", "n2", "n3"], store = ["n4", "n5"]'),
+        ("multi-paxos/crash", 'acceptor = ["n1", "n2", "n3"], proposer = ["n1", "n2"], store = ["n3", "n4", "n5"]'),
+    ],
+)
+def test_a_store_on_a_node_that_does_not_vote_serves_too(experiment, roles, simulate):
+    faults = 'faults=[{ kind = "crash", target = "n2", at = "1s", restart_after = "300ms" }]'
+    run = simulate(
+        experiment, overrides=[f"system.roles={{ {roles} }}", faults, "workload.rate=40", "expect.thresholds=[]"]
+    )
+    assert run.verdict == "pass", run.why
+    assert run.metric("availability", phase="after") > 0.9

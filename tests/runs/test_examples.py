@@ -1,0 +1,76 @@
+"""Nodes without chaosctl, right and wrong ones: each example ends as its file says, under faults, on processes.
+
+CI runs each program in one of its two languages, in turn; `make conformance` in both.
+"""
+
+import re
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+from itertools import groupby
+from pathlib import Path
+
+import pytest
+
+from tests.conftest import IS_FULL
+from tests.runs.whole_program import Program
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+FOLDERS = (".", "broadcast", "g-counter", "unique-ids", "lin-kv", "kafka", "services")
+FILES = sorted(path for folder in FOLDERS for path in (EXAMPLES / folder).glob("*.toml"))
+AT_ONCE = 4
+"""They wait, mostly: for faults to come and go."""
+
+UNKNOWN = 4
+"""Nothing was proven, as on a machine too busy to be steady: such a run is made again, alone."""
+
+CHALLENGES = dict(
+    re.findall(
+        r"^\| [^|]+ \| `-w (\S+) ([^`]*)`", (EXAMPLES.parent / "docs" / "your-system.md").read_text("utf-8"), re.M
+    )
+)
+"""Each workload with the options of Gossip Glomers, as the page says them; of two challenges the harder one."""
+
+PROGRAMS = [
+    (workload, path)
+    for workload in CHALLENGES
+    for path in sorted(EXAMPLES.glob("echo*.*" if workload == "echo" else f"{workload}/*"))
+    if path.suffix in (".py", ".js")
+]
+
+
+def in_one_language():
+    """Return one file of each program: the first in JavaScript, the next in Python, and so on."""
+    programs = [list(files) for _, files in groupby(FILES, lambda path: re.sub("-(js|py)$", "", path.stem))]
+    return [files[number % len(files)] for number, files in enumerate(programs)]
+
+
+@pytest.mark.thorough
+@pytest.mark.processes
+def test_every_example_ends_as_its_file_expects(tmp_path):
+    assert len(FILES) == 20
+    files = FILES if IS_FULL else in_one_language()
+    files = [path for path in files if shutil.which("node") or not path.stem.endswith("-js")]
+    run = Program(tmp_path).run
+    with ThreadPoolExecutor(AT_ONCE) as pool:
+        runs = dict(zip(files, pool.map(lambda path: run("run", str(path)), files), strict=True))
+    runs |= {path: run("run", str(path)) for path, first in runs.items() if first.returncode == UNKNOWN}
+    wrong = {path.stem: done.stdout + done.stderr for path, done in runs.items() if done.returncode}
+    busy = {name for name, said in wrong.items() if "The machine was busy" in said and said.startswith("?")}
+    assert {name: said for name, said in wrong.items() if name not in busy} == {}
+
+
+@pytest.mark.conformance
+@pytest.mark.processes
+@pytest.mark.parametrize(("workload", "program"), PROGRAMS, ids=lambda value: getattr(value, "name", value))
+def test_each_program_is_found_right_or_wrong_by_the_command_of_its_challenge(workload, program, tmp_path):
+    is_broken = "broken" in program.read_text("utf-8")
+    options = CHALLENGES[workload].split()
+    if workload == "unique-ids" and is_broken:
+        options[-1] += ",kill"
+    done = Program(tmp_path).run("test", "-w", workload, "--bin", str(program), *options)
+    assert done.returncode == is_broken, done.stdout + done.stderr
+
+
+def test_each_challenge_has_a_right_and_a_wrong_program_in_two_languages():
+    found = {(workload, path.suffix, "broken" in path.read_text("utf-8")) for workload, path in PROGRAMS}
+    assert len(found) == 4 * len(CHALLENGES) == 24

@@ -1,0 +1,90 @@
+"""A system that stays broken never passes, and one that comes back does. No load follows the fault in these runs."""
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaosctl.errors import RunError
+
+pytestmark = pytest.mark.processes
+
+EXPERIMENT = """
+name = "recovery"
+duration = "700ms"
+grace = "0s"
+recovery_timeout = "{limit}"
+seed = 1
+system = {{ command = {command}, nodes = {nodes} }}
+workload = {{ kind = "key-value", rate = 150, timeout = "1s", options = {{ keys = 3, cas = 0.25 }} }}
+faults = [{{ kind = "crash", target = "n1", at = "680ms" }}]
+expect = {{ checks = ["linearizable"] }}
+"""
+
+
+def seldom(*values):
+    return pytest.param(*values, marks=pytest.mark.conformance)
+
+
+@pytest.fixture
+def run_with(on_processes, tmp_path):
+    def run(habit, nodes=3, limit="60s"):
+        command = [sys.executable, "-S", str(Path(__file__).with_name("recovering.py")), habit, str(tmp_path / "kv")]
+        return on_processes(EXPERIMENT.format(command=json.dumps(command), nodes=nodes, limit=limit))
+
+    return run
+
+
+@pytest.mark.parametrize("habit", ["leader-serves", seldom("leader-writes"), seldom("slow")])
+def test_a_slow_starter_and_a_demoted_leader_pass(run_with, habit):
+    run = run_with(habit)
+    assert run.verdict == "pass", run.why
+
+
+@pytest.mark.parametrize(
+    ("habit", "nodes", "unserved"),
+    [
+        ("read-only", 3, {"write", "cas"}),
+        seldom("wedged", 3, {"read"}),
+        seldom("one-key", 3, {"read"}),
+        seldom("lucky", 1, {"write"}),
+        seldom("conflicts", 1, {"cas"}),
+    ],
+)
+def test_a_node_that_serves_only_a_part_again_does_not_pass(run_with, habit, nodes, unserved):
+    run = run_with(habit, nodes, "1s")
+    [event] = run.events("not_recovered")
+    assert {one["kind"] for one in event["unserved"] if one["node"] == "n1" and one["is_required"]} == unserved
+    assert "progress" in run.violated or (run.verdict == "unknown" and run.events("machine_busy")), run.why
+
+
+@pytest.mark.conformance
+def test_waiting_does_not_overwrite_lost_data(run_with):
+    assert run_with("forgets", 1).violated == {"linearizable"}
+
+
+DESCRIPTION = """from chaosctl.systems.system import System
+class Mine(System):
+    ports, workloads = (80,), ("key-value",)
+    def start(self): return [["sleep", "600"]]
+    def connect(self): return 1
+    def read(self, client, key): return 1
+    def write(self, client, key, value): pass
+    def {}
+"""
+
+
+@pytest.mark.parametrize(
+    ("method", "said"),
+    [
+        ("write(self, client, key, value): valeus", "write raised NameError"),
+        seldom("read(self, key): pass", "read raised TypeError"),
+        seldom("start(self): self.nod", "start raised AttributeError"),
+        seldom("term_led(self, client): {}['term']", "term_led raised KeyError"),
+    ],
+)
+def test_a_programming_error_in_a_description_ends_the_run_with_its_line(on_processes, tmp_path, method, said):
+    (tmp_path / "mine.py").write_text(DESCRIPTION.format(method))
+    with pytest.raises(RunError, match=f"mine.py:8: {said}"):
+        on_processes(f'name = "a"\nduration = "60s"\n[system]\nnodes = 1\nservice.kind = "{tmp_path}/mine.py"\n')

@@ -1,0 +1,229 @@
+"""A baseline fails what got worse and says by how much, tells what changed, and refuses what is not its own.
+
+The experiments that have one are held against it here: what CI runs of `chaosctl run --baseline`.
+"""
+
+import json
+import re
+from random import Random
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.catalogue import catalogue
+from chaosctl.cli.app import app
+from chaosctl.errors import BadInput
+from chaosctl.experiment.load import load_file
+from chaosctl.history.findings import BaselineComparison
+from chaosctl.reports.baseline_text import render
+from chaosctl.reports.words import symbols_for
+from chaosctl.search.baseline import Baseline, Seed, changes, compared, path_of, read
+from chaosctl.search.pool import cores
+from tests.conftest import ASK, EXPERIMENTS
+
+KEPT = [name for name, path in EXPERIMENTS.items() if path_of(path).is_file()]
+
+
+def baseline(verdict="pass", violated=(), **figures):
+    """Return a baseline of twenty seeds; a figure by name with __ for / has a value per seed, or one for all."""
+    named = {name.replace("__", "/").replace("_", "-"): values for name, values in figures.items()}
+    seed = Seed(verdict=verdict, as_expected=verdict == "pass", why=f"said {verdict}", violated=list(violated))
+    values = {name: given if isinstance(given, list) else [given] * 20 for name, given in named.items()}
+    return Baseline(format=2, experiment="", seeds=[seed] * 20, metrics=values)
+
+
+@pytest.mark.parametrize(
+    ("figure", "before", "now", "worse"),
+    [
+        ("availability__faults", 0.9, 0.8, True),
+        ("availability__faults", 0.9, 0.86, False),  # Four points: within a tolerance of five.
+        ("availability__faults", 0.8, 0.9, False),  # Better.
+        ("latency_p50__all", 10.0, 10.4, False),
+        ("latency_p50__all", 10.0, 10.6, True),
+        ("lost_writes__all", 0.0, 1.0, True),  # Of nothing there is no share: any loss is worse.
+        ("latency_p50__all", 10.0, None, True),  # What can't be measured any more is no pass.
+        ("latency_p50__all", None, 10.0, False),
+    ],
+)
+def test_a_figure_is_worse_only_beyond_the_tolerance(figure, before, now, worse):
+    (found,) = changes(baseline(**{figure: before}), baseline(**{figure: now}), tolerance=None)
+    assert found.is_worse is worse
+
+
+@pytest.mark.parametrize("tolerance", [None, 0.0])
+def test_chance_makes_no_metric_worse_and_a_change_of_all_seeds_is_none(tolerance):
+    random = Random(2)
+    before = {f"latency_p50__{number}": [random.expovariate(1) for _ in range(20)] for number in range(50)}
+    anew = {name: [random.expovariate(1) for _ in range(20)] for name in before}
+    slower = {name: [value * 1.1 for value in values] for name, values in before.items()}
+    twice = {name: [value * 8 for value in values] for name, values in anew.items()}
+    same, worse, much = (changes(baseline(**before), baseline(**now), tolerance) for now in (anew, slower, twice))
+    assert not any(change.is_worse for change in same)
+    assert any(change.spread for change in same)
+    assert all(change.is_worse for change in worse)
+    assert sum(change.is_worse for change in much) > 40
+
+
+def test_what_chance_explains_is_told():
+    before, now = [5.0 + number for number in range(20)], [25.0 - number for number in range(20)]
+    found = changes(baseline(takeover_time__all=before), baseline(takeover_time__all=now), tolerance=None)
+    said = render(BaselineComparison(experiment="x", file="x", worse=0, changes=found), symbols_for("utf-8"))
+    assert "Chance explains this: the seeds of the baseline gave 5 s to 24 s" in said
+
+
+@pytest.mark.parametrize(("gone", "worse"), [(8, False), (20, True)])
+def test_a_figure_that_most_seeds_lost_is_worse_and_one_that_some_lost_is_told(gone, worse):
+    now = [None] * gone + [1.0] * (20 - gone)
+    found = changes(baseline(takeover_time__all=1.0), baseline(takeover_time__all=now), tolerance=None)
+    assert [change.is_worse for change in found] == [worse]
+
+
+def test_a_change_says_by_how_much_in_which_phase_and_what_the_worst_seed_gave_before_and_now():
+    now = baseline(availability__faults=[0.8] * 3 + [0.2] + [0.8] * 16)
+    found = changes(baseline(availability__faults=0.9), now, tolerance=None)
+    assert [(change.phase, change.seed, change.before, change.now) for change in found] == [("faults", 3, 0.9, 0.8)]
+    said = render(BaselineComparison(experiment="x", file="x.toml", worse=1, changes=found), symbols_for("utf-8"))
+    assert "Availability (during faults) fell from 90 % to 80 %." in said
+    assert re.search(r"availability \(during faults\) +90 % +80 % +-10 points", said)
+    assert "chaosctl run --simulate --seed 3 x.toml" in said
+
+
+def test_what_is_as_it_was_is_no_change():
+    assert changes(baseline(latency_p50__all=1.0), baseline(latency_p50__all=1.0), tolerance=0) == []
+
+
+@pytest.mark.parametrize("verdict", ["fail", "unknown", "broken"])
+def test_a_verdict_that_was_as_expected_and_is_no_more_is_worse_and_not_the_other_way_round(verdict):
+    assert all(change.is_worse for change in changes(baseline(), baseline(verdict), tolerance=1))
+    assert not any(change.is_worse for change in changes(baseline(verdict), baseline(), tolerance=1))
+
+
+@pytest.mark.parametrize(("violated", "worse"), [(["linearizable"], True), ([], False)])
+def test_a_single_seed_that_misses_a_threshold_may_be_chance_but_a_check_that_fails_is_worse(violated, worse):
+    now = baseline()
+    now.seeds[7] = Seed(verdict="fail", as_expected=False, violated=violated)
+    assert [change.is_worse for change in changes(baseline(), now, tolerance=None)] == [worse]
+
+
+@pytest.fixture
+def chaosctl(tmp_path):
+    """Return a function that runs the program on an experiment which has a baseline, made on first use."""
+    file = tmp_path / "ask.toml"
+    file.write_text(ASK)
+
+    def carried_out(command, *options):
+        arguments = [command, str(file), *options]
+        if command != "report":
+            arguments += ["--results", str(tmp_path / "results")]
+        return CliRunner().invoke(app, arguments)
+
+    return carried_out
+
+
+def test_the_same_code_is_no_worse_than_its_baseline_and_a_worse_one_is_exit_1(chaosctl, tmp_path):
+    assert chaosctl("report", "--save-baseline").exit_code == 0
+    same = chaosctl("run", "--simulate", "--quiet", "--baseline")
+    assert same.exit_code == 0
+    assert "ask is not worse than its baseline" in same.stdout
+    file = tmp_path / "ask.baseline.json"
+    content = json.loads(file.read_text())
+    content["metrics"]["latency-p50/all"] = [value / 2 for value in content["metrics"]["latency-p50/all"]]
+    file.write_text(json.dumps(content))
+    worse = chaosctl("sweep", "--seeds", "1", "--workers", "1", "--baseline")
+    assert worse.exit_code == 1
+    assert "latency-p50" in worse.stdout
+    assert "+100 %" in worse.stdout
+
+
+@pytest.mark.parametrize("kind", ["missing", "experiment", "format", "garbage"])
+def test_a_missing_or_foreign_baseline_is_exit_2_before_anything_runs(kind, chaosctl, tmp_path):
+    file = tmp_path / "ask.baseline.json"
+    if kind != "missing":
+        assert chaosctl("report", "--save-baseline").exit_code == 0
+        content = json.loads(file.read_text())
+        wrong = {"experiment": ("experiment", 'duration = "1s"'), "format": ("format", 1)}
+        file.write_text("{" if kind == "garbage" else json.dumps(content | dict([wrong[kind]])))
+    refused = chaosctl("run", "--simulate", "--baseline").exception
+    assert isinstance(refused, BadInput)  # Which main() makes exit 2 of.
+    assert not (tmp_path / "results").exists()
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize("name", KEPT)
+def test_an_experiment_is_no_worse_than_its_baseline(name):
+    file = EXPERIMENTS[name]
+    experiment = load_file(file, catalogue())
+    found = compared(read(path_of(file)), experiment, name, cores())
+    assert [change for change in found.changes if change.is_worse] == [], f"chaosctl run --simulate --baseline {name}"
+    assert found.not_compared == []
+
+
+def test_an_experiment_of_nearly_every_pattern_has_a_baseline():
+    assert len(KEPT) >= 20
+
+
+@pytest.mark.parametrize("command", ["run --simulate", "sweep --seeds 1 --workers 1"])
+def test_exit_code_first_line_summary_annotation_and_junit_agree_that_it_got_worse(
+    command, chaosctl, tmp_path, monkeypatch
+):
+    assert chaosctl("report", "--save-baseline").exit_code == 0
+    file = tmp_path / "ask.baseline.json"
+    content = json.loads(file.read_text())
+    latencies = [name for name in content["metrics"] if name.startswith("latency-p50/")]
+    assert len(latencies) > 1, "one metric, counted once for all phases"
+    for name in latencies:
+        content["metrics"][name] = [value and value / 3 for value in content["metrics"][name]]
+    content["metrics"]["availability/all"] = [1.2] * 20
+    file.write_text(json.dumps(content))
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
+    monkeypatch.setenv("GITHUB_WORKSPACE", str(tmp_path))
+    done = chaosctl(*command.split(), "--baseline")
+    assert done.exit_code == 1
+    first, sentence, _, _, *metrics = done.stdout.splitlines()
+    assert first.endswith("FAIL  ask is worse than its baseline")
+    assert sentence == "  Availability fell from 120 % to 100 %. In total, 2 metrics got worse."
+    assert [line.split()[0] for line in metrics[:2]] == ["latency-p50", "availability"]  # The largest change first.
+    assert f"If you intended this change: chaosctl report --save-baseline {tmp_path / 'ask.toml'}" in done.stdout
+    summary = (tmp_path / "summary.md").read_text()
+    assert summary.startswith("## ✗ FAIL: ask is worse than its baseline")
+    assert "PASS" not in summary
+    assert "::error file=ask.toml,line=1,title=Worse than the baseline::Availability fell" in done.stderr
+    if command.startswith("run"):
+        report = ["report", "--results", str(tmp_path / "results")]
+        assert CliRunner().invoke(app, report).stdout == done.stdout
+        assert json.loads(CliRunner().invoke(app, [*report, "--json"]).stdout)["baseline"]["worse"] == 2
+        assert CliRunner().invoke(app, [*report, "--junit", "--html"]).exit_code == 0
+        (folder,) = tmp_path.glob("results/ask/2*")
+        assert 'failures="1"' in (folder / "junit.xml").read_text()
+        page = (folder / "report.html").read_text()
+        assert "<title>fail: ask is worse than its baseline</title>" in page
+        assert page.index(sentence.strip()) < page.index("latency-p50") < page.index("PASS")
+
+
+def test_a_baseline_of_an_earlier_version_is_compared_without_the_metrics_that_were_removed(tmp_path):
+    file = EXPERIMENTS["raft/crash"]
+    document = json.loads(path_of(file).read_text())
+    document["metrics"] = {"availability/all": [1.0] * 20, "k-staleness/all/k=1": [1.0] * 20}
+    (tmp_path / "old.json").write_text(json.dumps(document))
+    assert {*read(tmp_path / "old.json").metrics} == {"availability/all"}
+
+
+def test_a_baseline_has_one_line_per_seed_and_metric(chaosctl, tmp_path):
+    assert chaosctl("report", "--save-baseline").exit_code == 0
+    lines = [line.strip(" ,") for line in (tmp_path / "ask.baseline.json").read_text().splitlines()]
+    assert len([json.loads(line) for line in lines if '"as_expected"' in line]) == 20
+    (latency,) = (line for line in lines if line.startswith('"latency-p50/all"'))
+    assert len(json.loads(latency.partition(":")[2])) == 20
+
+
+def test_a_changed_experiment_compares_the_one_that_was_saved_and_says_what_it_leaves_out(chaosctl, tmp_path):
+    assert chaosctl("report", "--save-baseline").exit_code == 0
+    file = tmp_path / "ask.toml"
+    file.write_text(file.read_text() + '\n[network]\nlatency = { distribution = "constant", mean = "3ms" }\n')
+    changed = chaosctl("run", "--simulate", "--baseline", "--seed", "0", "--set", "expect.checks=['agreement']")
+    assert changed.exit_code == 0, changed.stdout
+    assert "ask is not worse than its baseline" in changed.stdout
+    keys = "network.latency.distribution, network.latency.mean, expect.checks"
+    assert f"The file has changed since the baseline was saved: {keys}." in changed.stdout
+    assert "Verdicts were not compared" in changed.stdout

@@ -1,0 +1,161 @@
+"""Systems with a description: etcd and Redis as they are installed here, and a description in a file of the user."""
+
+import os
+import re
+import uuid
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.catalogue import catalogue
+from chaosctl.cli.app import app
+from chaosctl.cli.common import load_plan, run_one
+from chaosctl.errors import BadInput, Missing
+from chaosctl.experiment import library
+from chaosctl.experiment.load import load
+from chaosctl.experiment.service import mechanism
+from chaosctl.linux.namespaces import why_not
+from chaosctl.systems.system import load_system
+from tests.conftest import HANGS, Run
+from tests.runtimes.leftovers import MARK, left_after
+
+ALONE = Path(__file__).parents[2] / "examples" / "redis" / "alone.toml"
+
+EVERY_FAULT = """[
+    { kind = "partition", shape = "isolate", target = "leader", at = "1s", duration = "2s" },
+    { kind = "partition", shape = "one-way", from = "n1", to = "rest", at = "4s", duration = "1s" },
+    { kind = "partition", shape = "bridge", target = "n2", at = "6s", duration = "1s" },
+    { kind = "crash", target = "leader", at = "8s", restart_after = "1s" },
+    { kind = "pause", target = "leader", at = "11s", duration = "1500ms" },
+    { kind = "delay", amount = "20ms", at = "14s", duration = "1s" },
+    { kind = "bandwidth", bytes_per_second = 100000, at = "16s", duration = "1s" },
+    { kind = "reset", target = "leader", at = "17100ms", duration = "500ms" },
+    { kind = "crash", target = "all", at = "18s", restart_after = "100ms" },
+]"""
+
+
+@pytest.fixture
+def run_file(tmp_path, monkeypatch):
+    """Run a file on real servers, which CI must have. In the end no process of them may be left."""
+    mark = uuid.uuid4().hex
+    monkeypatch.setenv(MARK, mark)
+
+    def run(path, *overrides):
+        overrides = (f"system.service.start_timeout={HANGS}s", *overrides)
+        try:
+            plan = load_plan(path, seed=1, overrides=overrides, simulate=False)
+        except BadInput as missing:
+            if not re.search("is (not )?installed", str(missing)) or os.environ.get("CHAOSCTL_SERVERS") == "required":
+                raise
+            pytest.skip(str(missing))
+        try:
+            return Run(run_one(plan, tmp_path, simulate=False))
+        except Missing as missing:  # A container may forbid to mount disks.
+            pytest.skip(str(missing))
+
+    yield run
+    assert left_after(mark) == []
+
+
+IN_CI = ("etcd/partition", "redis-sentinel/power-cut")
+SYSTEMS = [name for name in library.names() if name.partition("/")[0] in catalogue().systems]
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(name, marks=pytest.mark.thorough if name in IN_CI else pytest.mark.conformance) for name in SYSTEMS],
+)
+def test_a_real_system_ends_as_published(run_file, name):
+    run = run_file(library.find(name))
+    assert run.as_expected, run.why
+    report = CliRunner().invoke(app, ["report", str(run.finished.folder)]).stdout
+    assert f"{name.partition('/')[0]} {run.finished.plan.described.version()}" in report
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", ["mariadb", "postgresql"])
+def test_a_database_is_serializable_through_a_crash(run_file, name):
+    crash = 'faults=[{ kind = "crash", target = "all", at = "1s", restart_after = "100ms" }]'
+    run = run_file(library.find(f"{name}/serializable"), crash)
+    assert run.as_expected, run.why
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+@pytest.mark.parametrize("network", ["streams", "packets"])
+def test_etcd_is_linearizable_under_every_fault(run_file, network):
+    if network == "packets" and (refused := why_not()):
+        pytest.skip(refused)
+    faults = " ".join(EVERY_FAULT.split()).replace(", ]", "]")
+    overrides = ("duration=20s", f"faults={faults}", f"system.service.network={network}")
+    run = run_file(library.find("etcd/partition"), *overrides)
+    assert run.as_expected, run.why
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_a_description_of_the_user_finds_what_redis_forgets(run_file):
+    assert run_file(ALONE).violated == {"linearizable"}
+
+
+def test_where_linux_forbids_packets_only_what_needs_them_is_refused(monkeypatch):
+    monkeypatch.setattr("chaosctl.cli.common.why_not", lambda: "Linux forbids it. Run: sudo sysctl")
+    store, loss = Path(__file__).parents[2] / "examples/kvd/majority.toml", 'faults=[{ kind = "loss" }]'
+    assert mechanism(load_plan(store, seed=1, overrides=(), simulate=False).experiment) == "streams"
+    with pytest.raises(BadInput, match=r"faults\[0\]\.kind: .* Run: sudo sysctl"):
+        load_plan(store, seed=1, overrides=(loss,), simulate=False)
+
+
+def test_a_system_that_is_not_installed_is_an_error_with_the_command_that_installs_it(monkeypatch, tmp_path):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(BadInput, match=r"etcd is not installed\. Run: apt-get install etcd-server"):
+        load_plan(library.find("etcd/partition"), seed=1, overrides=(), simulate=False)
+
+
+def test_a_server_that_is_too_old_for_an_option_is_an_error_with_the_version_that_has_it(monkeypatch, tmp_path):
+    server = tmp_path / "nats-server"
+    server.write_text("#!/bin/sh\necho nats-server: v2.9.10")
+    server.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    with pytest.raises(BadInput, match=r"options\.sync_interval: needs nats-server 2\.10 or newer, but 2\.9\.10 is"):
+        load_plan(library.find("nats/power-cut-always"), seed=1, overrides=(), simulate=False)
+    server.write_text("#!/bin/sh\necho nats-server: v2.10.0")
+    load_plan(library.find("nats/power-cut-always"), seed=1, overrides=(), simulate=False)
+
+
+@pytest.mark.parametrize(
+    ("service", "more", "told"),
+    [
+        ('kind = "ectd"', "", 'Did you mean "etcd"?'),
+        ('kind = "mine.py"', "", "no such file: "),
+        ('kind = "etcd"\nready = "http://{listen:1}/"', "", "cannot stand beside `kind`"),
+        ('kind = "etcd"\noptions = { serialisable = true }', "", 'Did you mean "serializable"?'),
+        ('kind = "etcd"', '[workload]\nkind = "bank"', "Valid: key-value and lock"),
+        ('kind = "rabbitmq"\nnetwork = "streams"', "", 'must be "packets" for this system'),
+        ('kind = "etcd"\nnetwork = "streams"', '[[faults]]\nkind = "loss"', 'needs network = "packets"'),
+        ('kind = "etcd"', '[[faults]]\nkind = "duplicate"\nmessage = "write"', "would have to do them twice"),
+    ],
+)
+def test_a_mistake_about_a_system_is_told_with_what_to_do(service, more, told):
+    text = f'name = "mine"\nduration = "12s"\n[system.service]\n{service}\n{more}\n'
+    with pytest.raises(BadInput) as raised:
+        load(text, catalogue())
+    assert told in str(raised.value)
+    assert len(raised.value.diagnostics) == 1
+
+
+@pytest.mark.parametrize(
+    ("text", "told"),
+    [
+        ("import no_such_module", "ModuleNotFoundError"),
+        ("x = 1", "must have one class"),
+        ("from chaosctl.systems.system import System\nclass Mine(System): ...", "Mine needs `ports`"),
+    ],
+)
+def test_a_file_that_describes_no_system_is_an_error(tmp_path, text, told):
+    (tmp_path / "mine.py").write_text(text)
+    with pytest.raises(BadInput, match=told):
+        load_system(str(tmp_path / "mine.py"))
