@@ -6,13 +6,15 @@ A program does not say who it is when it connects. Its address cannot tell eithe
 import os
 import socket
 import struct
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import suppress
 
 from chaosctl.linux.loopback import Loopback
 from chaosctl.linux.process_tree import descendants, parent_of
 
 Address = tuple[str, int]
+
+MAX_REMEMBERED_PROCESSES = 100
 
 NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY = 4, 20
 ANY = 0xFFFFFFFF
@@ -37,21 +39,23 @@ class Owners:
 
         Raises LookupError where the client has closed it already: nobody can tell then. Blocks for milliseconds.
         """
-        node = self.node_with(_inode(self._kernel, client, server))
-        # Again, because the client may have closed it, or passed it to a new process, while we looked.
-        node = node or self.node_with(_inode(self._kernel, client, server))
+        inode = _inode(self._kernel, client, server)
+        node = self.nodes_with({inode}).get(inode)
         if node is None:
-            _inode(self._kernel, client, server)
+            _inode(self._kernel, client, server)  # The client may have closed it during the search.
         return node
 
-    def node_with(self, inode: int) -> str | None:
-        """Return the node whose process has this socket; None for a program that is no node."""
-        name = f"socket:[{inode}]"
-        for pid in self._candidates():
-            if _has_open(pid, name):
-                self._last = [pid, *(each for each in self._last if each != pid)][:100]
-                return self._node_above(pid)
-        return None
+    def nodes_with(self, inodes: Set[int]) -> dict[int, str | None]:
+        """Return the node that has each of these sockets. Sockets of other programs are left out."""
+        wanted = {f"socket:[{inode}]": inode for inode in inodes}
+        nodes: dict[int, str | None] = {}
+        for pid in self._candidates() if wanted else ():
+            for name in filter(wanted.__contains__, _open_files(pid)):
+                self._last = [pid, *(other for other in self._last if other != pid)][:MAX_REMEMBERED_PROCESSES]
+                nodes[wanted.pop(name)] = self._node_above(pid)
+                if not wanted:
+                    return nodes
+        return nodes
 
     def _candidates(self) -> Iterator[int]:
         """Yield the processes of nodes, those first that connected lately."""
@@ -84,10 +88,9 @@ def _inode(kernel: socket.socket, client: Address, server: Address) -> int:
     return inode
 
 
-def _has_open(pid: int, name: str) -> bool:
+def _open_files(pid: int) -> Iterator[str]:
+    """Yield the names of a process's open files, the highest descriptors first: they are usually the newest."""
     with suppress(OSError):  # It has ended, or belongs to another user.
-        for descriptor in os.listdir(f"/proc/{pid}/fd"):
+        for descriptor in reversed(os.listdir(f"/proc/{pid}/fd")):
             with suppress(OSError):
-                if os.readlink(f"/proc/{pid}/fd/{descriptor}") == name:
-                    return True
-    return False
+                yield os.readlink(f"/proc/{pid}/fd/{descriptor}")

@@ -56,6 +56,8 @@ MAX_GUESSES = 10
 
 BYPASS_POLL_S = 0.3
 
+MAX_EXIT_S = 0.5
+
 TCP_ESTABLISHED = 1
 
 
@@ -111,14 +113,18 @@ class TcpProxy:
         owners, links = Owners(roots, self._loopback), _Links(network, clock, report)
         self._resources.callback(owners.close)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._watch_for_bypass, owners, report)
+            if len(self.namespaces) > 1:
+                # With owners of its own: it mostly finds adapters, which would slow down the search for senders.
+                watcher = Owners(roots, self._loopback)
+                self._resources.callback(watcher.close)
+                nursery.start_soon(self._watch_for_bypass, watcher, report)
             for port in self._ports:
                 listener = trio.SocketListener(trio.socket.from_stdlib_socket(port.listener))
                 nursery.start_soon(partial(trio.serve_listeners, partial(self._serve, port, owners, links), [listener]))
 
     async def _serve(self, port: "ProxyPort", owners: Owners, links: "_Links", stream: trio.SocketStream) -> None:
         """Forward one connection until both sides have closed it, or it is reset."""
-        client = _Endpoint(stream, self._nodes_behind(stream, port, owners, links))
+        client = _Endpoint(stream, await self._nodes_behind(stream, port, owners, links))
         try:
             upstream = self._loopback.new_socket()
         except OSError as error:
@@ -141,11 +147,16 @@ class TcpProxy:
                 client.reset()
                 server.reset()
 
-    def _nodes_behind(self, client: trio.SocketStream, port: "ProxyPort", owners: Owners, links: "_Links") -> list[str]:
+    async def _nodes_behind(
+        self, client: trio.SocketStream, port: "ProxyPort", owners: Owners, links: "_Links"
+    ) -> list[str]:
         """Return the node that has connected, or all that may have."""
         try:
             ends = client.socket.getpeername(), client.socket.getsockname()
             node = owners.node_of(*ends)  # Not in a thread: on a busy machine, clients would time out meanwhile.
+            if node is None:  # A process that is being killed has no files any more, but its sockets are still open.
+                await trio.sleep(MAX_EXIT_S)
+                node = owners.node_of(*ends)
         except (LookupError, OSError):  # It is closed or reset already.
             return [other for other in self.namespaces if other != port.node] or [port.node]
         if node is None:
@@ -161,8 +172,9 @@ class TcpProxy:
         while True:
             await trio.sleep(BYPASS_POLL_S)
             before, seen = seen, set(row.findall(await trio.to_thread.run_sync(self._loopback.tcp_table)))
+            sources = await trio.to_thread.run_sync(owners.nodes_with, {int(inode) for _, inode in seen - before})
             for port, inode in seen - before:
-                source = await trio.to_thread.run_sync(owners.node_with, int(inode))
+                source = sources.get(int(inode))
                 if source not in (None, nodes[port]):
                     advice = "Let nodes tell others the address of {self}, not of {listen}."
                     report(nodes[port], f"{source} reached {nodes[port]} past all faults. {advice}")

@@ -60,6 +60,9 @@ was 1.4 to 2.7 ms, and two-phase commit served 60 to 90 % of what it serves else
 was 0.4 to 1.1 ms again, and all was served.
 """
 
+MAX_WATCHED_THREADS = 4
+"""Per process. To read the counters of hundreds of threads would itself delay the run."""
+
 
 class Delay(NamedTuple):
     """What the machine did to a run, in nanoseconds of run time.
@@ -182,7 +185,7 @@ def _waits(pid: int) -> list[tuple[str, int]]:
     """Return how long each thread of a process has ever waited for a processor (ns); nothing where nobody counts it."""
     waits = []
     try:
-        for thread in os.listdir(LINUX.format(pid)):
+        for thread in os.listdir(LINUX.format(pid))[:MAX_WATCHED_THREADS]:
             with open(f"{LINUX.format(pid)}/{thread}/schedstat", "rb") as file:
                 waits.append((thread, int(file.read().split()[1])))
     except (OSError, IndexError, ValueError):
