@@ -31,7 +31,7 @@ from chaosctl.linux.namespaces import enter
 from chaosctl.linux.power_cut import DISK, restore_power, sync_disk
 from chaosctl.linux.process_tree import descendants
 from chaosctl.masking import mask
-from chaosctl.node.host import VARIABLE, read_settings
+from chaosctl.node.host import SETTINGS_VARIABLE, read_settings
 from chaosctl.node.messages import RUNNER, ErrorCode
 from chaosctl.systems.system import READ_ONLY, VALUE_FIELDS, Indeterminate, Refused, System
 
@@ -102,7 +102,7 @@ def _restore_power(timeout: float) -> None:
 
 
 def _start(command: list[str], system: System) -> subprocess.Popen[bytes]:
-    variables = {key: value for key, value in os.environ.items() if key != VARIABLE} | dict(system.environment)
+    variables = {key: value for key, value in os.environ.items() if key != SETTINGS_VARIABLE} | dict(system.environment)
     folder = variables["PWD"] = system.working_folder or str(Path.cwd())
     try:
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=variables, cwd=folder)

@@ -2,7 +2,7 @@
 
 from chaosctl.backends.connection import ServerLink
 from chaosctl.backends.sql import SqlDatabase
-from chaosctl.node.calls import Backends, Incarnation, KeptStore
+from chaosctl.node.calls import Backends, BackendStore, Incarnation
 from chaosctl.node.host import Settings
 from chaosctl.node.role import Database, MessageBroker
 
@@ -14,7 +14,7 @@ class ServerBackends(Backends):
         self._database, self._broker, self._broker_role = settings.database, settings.broker, broker_role
         self._link = ServerLink()
 
-    def store(self, node: Incarnation, role: str) -> KeptStore:
+    def store(self, node: Incarnation, role: str) -> BackendStore:
         """Return Redis for the role whose messages are the broker's, else the node's store."""
         if not self._broker or role != self._broker_role:
             return super().store(node, role)

@@ -16,7 +16,7 @@ import trio
 from chaosctl.backends.connection import Connection, Dialect, Lost, Pool, Refused, ServerLink, dialect_of
 from chaosctl.node.calls import Incarnation
 from chaosctl.node.database import LocalTransaction
-from chaosctl.node.events import KEPT_PREFIX, Events, Held, Holding
+from chaosctl.node.events import EVENT_PREFIX, EventBuffer, Events, HeldEvent
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.points import Point
 from chaosctl.node.role import Then
@@ -36,9 +36,9 @@ class Notes:
     def __init__(self, store: NodeStore, events: Events, prefix: str) -> None:
         self._store, self._events, self._prefix = store, events, prefix
 
-    async def note(self, step: Step, gid: str, then: Then | None) -> list[Held]:
+    async def note(self, step: Step, gid: str, then: Then | None) -> list[HeldEvent]:
         """Note, durably, what `then` tells of a step that the server is to take next; return it, untold."""
-        held = Holding()
+        held = EventBuffer()
         if then is not None:
             with self._events.holding(held):
                 then()
@@ -56,7 +56,7 @@ class Notes:
         for key in sorted(key for key in self._store.memory if key.startswith(self._prefix)):
             step, _, gid = key.removeprefix(self._prefix).partition("/")
             if (gid in prepared) == (step == "prepared"):  # It is as it was to be told: the server had done it.
-                self._events.send_held(value_decoder(list[Held])(self._store.memory[key]))
+                self._events.send_held(value_decoder(list[HeldEvent])(self._store.memory[key]))
             self._store.write(key, None)
         await self._store.sync()
 
@@ -93,7 +93,7 @@ class SqlDatabase:
         """Wait until the server is there, learn what is in doubt, and tell what the last incarnation could not."""
         await self._finishers.persistently(self.dialect.open)
         self._prepared = dict.fromkeys((await self._finishers.persistently(self.dialect.in_doubt))[0])
-        told, _ = await self._finishers.persistently(self.dialect.scan, KEPT_PREFIX)
+        told, _ = await self._finishers.persistently(self.dialect.scan, EVENT_PREFIX)
         self._events.send_held(sorted(told.items()))
         await self._notes.tell_left(self._prepared)
         self._told += told
@@ -201,7 +201,7 @@ class SqlDatabase:
     async def _has_committed(self, event: str) -> bool:
         """Return whether a commit whose answer was lost is done, by an event of it; it does not run any more then."""
         await self._finishers.persistently(self.dialect.open)
-        return event in (await self._finishers.persistently(self.dialect.scan, KEPT_PREFIX))[0]
+        return event in (await self._finishers.persistently(self.dialect.scan, EVENT_PREFIX))[0]
 
     async def _roll_back(self, transaction: "SqlTransaction") -> None:
         transaction.is_over = is_done = True
@@ -249,7 +249,7 @@ class SqlTransaction(LocalTransaction):
 
     def __init__(self, database: SqlDatabase, connection: Connection, gid: str | None) -> None:
         super().__init__(database, gid)
-        self.connection, self.held = connection, Holding()
+        self.connection, self.held = connection, EventBuffer()
         self._call, self._dialect = partial(database.call, self), database.dialect
         self._read: dict[str, bytes | None] = {}
 

@@ -15,7 +15,7 @@ import trio
 from chaosctl.backends.connection import Connection, Lost
 from chaosctl.backends.redis import RedisStreams
 from chaosctl.node.calls import Incarnation
-from chaosctl.node.events import Held
+from chaosctl.node.events import HeldEvent
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.points import Point
 from chaosctl.node.role import M
@@ -112,7 +112,7 @@ class StreamStore:
         self._memory: dict[str, bytes] = {}
         self._dirty: dict[str, bytes | None] = {}
         self._one_sync = trio.Lock()
-        self.held: list[Held] = []
+        self.held: list[HeldEvent] = []
 
     async def open(self) -> None:
         """Read what Redis has, and tell what the last incarnation could not; waits for Redis."""

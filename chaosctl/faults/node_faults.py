@@ -9,7 +9,7 @@ from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault, Occurrence
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.targets import is_leader_missing, resolve
-from chaosctl.node.host import UNDO_KEPT
+from chaosctl.node.host import MAX_LOST_SYNCS
 from chaosctl.node.pattern import node_of
 
 
@@ -52,7 +52,7 @@ class Crash(NodeFault):
     disk: Literal["keep", "lose-unsynced", "lose-tail", "wipe"] = "keep"
     """`lose-unsynced`: a power cut, which only synced writes survive. Patterns lose the others in every crash.
     `lose-tail`: the last syncs are lost too. `wipe`: the disk is empty."""
-    lost: int = Field(1, ge=1, le=UNDO_KEPT)
+    lost: int = Field(1, ge=1, le=MAX_LOST_SYNCS)
     """With `lose-tail`: how many syncs are lost."""
     signal: Literal["KILL", "TERM"] = "KILL"
     """`TERM` asks a service to stop, as a deployment does. It gets requests until it ends, and only then restarts."""

@@ -91,7 +91,7 @@ class Packets:
         nodes = self._setup.addresses
         links = frozenset((a, b) for a in nodes for b in nodes if a != b and effect.concerns(a, b, OPAQUE))
         if links:
-            there = replace(effect, concerns=Links(links), on_spent=None, change=None, longest_queue=MAX_QUEUE_S)
+            there = replace(effect, concerns=Links(links), on_spent=None, change=None, max_queue_s=MAX_QUEUE_S)
             self._handles[effect] = self._ask(there)
         return bool(links)
 

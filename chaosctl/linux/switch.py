@@ -144,7 +144,7 @@ class Switch:
         Otherwise one packet may have 64 KiB, which is ten times faster.
         """
         is_limited = self._is_lossy or any(
-            effect.hurts_packets or effect.bandwidth for effect in self._effects.values()
+            effect.is_packet_level or effect.bandwidth for effect in self._effects.values()
         )
         for end in self._ends.values():
             end.limit_packets(1 if is_limited else namespaces.MAX_SEGMENTS)

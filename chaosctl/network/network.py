@@ -72,7 +72,7 @@ class Effect:
 
     `cut` drops all; `reset` too, and breaks their connection; `loss` and `duplicate` are probabilities; `delay` comes
     on top of the link's latency, for the share `reorder` of the messages where that is above zero, so that later ones
-    overtake these. `bandwidth` is in bytes a second for each link; what would wait for it longer than `longest_queue`
+    overtake these. `bandwidth` is in bytes a second for each link; what would wait for it longer than `max_queue_s`
     seconds is dropped (None: nothing). `held` keeps messages back until the effect is removed. `change` returns another
     body for a message between own nodes or clients; only where this differs does it count.
     `skip` messages pass unaffected first, then `limit` are affected (None: all); `per_link`: counted for each link by
@@ -88,7 +88,7 @@ class Effect:
     reorder: float = 0.0
     delay: Sampler | None = None
     bandwidth: float | None = None
-    longest_queue: float | None = None
+    max_queue_s: float | None = None
     held: bool = False
     change: Callable[[dict[str, Any]], dict[str, Any]] | None = None
     skip: int = 0
@@ -103,7 +103,7 @@ class Effect:
         self.waiting: list[tuple[Message, list[Effect]]] = []  # What it holds, with all effects that took it when sent.
 
     @property
-    def hurts_packets(self) -> bool:
+    def is_packet_level(self) -> bool:
         """Whether it does what TCP hides: where packets are lost, doubled or reordered, requests are merely late."""
         return bool(self.loss or self.duplicate or self.reorder)
 
@@ -140,7 +140,7 @@ class Effect:
         """Return how long it takes to put the last byte on the link, which one message at a time may use."""
         link = (message.process, message.dest)
         begun_ns = max(now_ns, self.busy_until_ns.get(link, 0))
-        if self.longest_queue is not None and begun_ns - now_ns > self.longest_queue * 1e9:
+        if self.max_queue_s is not None and begun_ns - now_ns > self.max_queue_s * 1e9:
             return None
         ended_ns = begun_ns + round(message.size * 1e9 / bandwidth)
         self.busy_until_ns[link] = ended_ns
@@ -254,7 +254,7 @@ class Network:
         """Return when a link with a limited bandwidth has sent all that waits for it."""
         return max((effect.busy_until_ns.get((source, dest), 0) for effect in self._effects), default=0)
 
-    def cut_ways(self, processes: Sequence[str]) -> set[tuple[str, str]]:
+    def cut_links(self, processes: Sequence[str]) -> set[tuple[str, str]]:
         """Return the ways, (from, to), that a cut holds shut now."""
         return {
             (source, dest)
@@ -266,7 +266,7 @@ class Network:
 
     def add_effect(self, effect: Effect) -> None:
         """Put an effect on the links it concerns."""
-        if self._packets is not None and self._packets.add_effect(effect) and effect.hurts_packets:
+        if self._packets is not None and self._packets.add_effect(effect) and effect.is_packet_level:
             return
         self._effects.append(effect)
         if effect.cut:

@@ -10,7 +10,7 @@ import trio
 
 from chaosctl.events import Event, fields_of
 from chaosctl.node.database import LOCK_TIMEOUT, EmbeddedDatabase, RowLocks
-from chaosctl.node.events import Events, Held
+from chaosctl.node.events import Events, HeldEvent
 from chaosctl.node.host import Host, NodeClock
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.points import Point, Points
@@ -170,11 +170,11 @@ class _Rpc:
         self.answer, self.is_answered = answer, trio.Event()
 
 
-class KeptStore(Store, Protocol):
+class BackendStore(Store, Protocol):
     """A role's store as its node sees it."""
 
     @property
-    def held(self) -> list[Held] | None:
+    def held(self) -> list[HeldEvent] | None:
         """Durable events that this store keeps with its next sync; None where the node's store does."""
 
     async def open(self) -> None:
@@ -184,7 +184,7 @@ class KeptStore(Store, Protocol):
 class Backends:
     """Where roles keep rows and messages: in the node itself. `backends.servers.ServerBackends` has real servers."""
 
-    def store(self, node: Incarnation, role: str) -> KeptStore:
+    def store(self, node: Incarnation, role: str) -> BackendStore:
         """Return where a role keeps its own keys."""
         return RoleStore(node.store, node.points, role)
 

@@ -18,25 +18,25 @@ from chaosctl.node.host import Host, Settings
 from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import Composer
 
-KEPT_PREFIX = "/event/"
+EVENT_PREFIX = "/event/"
 """Store keys of durable events; no role's name is empty, so no role's key begins so."""
 
 TOO_MANY = 1_000
 """So many dropped messages of one kind are a problem to report; one or two are what faults do."""
 
 
-Held = tuple[str, bytes]
+HeldEvent = tuple[str, bytes]
 """A durable event that is not sent yet: its key, and its line."""
 
 
-class Holding(msgspec.Struct):
+class EventBuffer(msgspec.Struct):
     """Durable events of a step that a real database takes, held back until it has taken it."""
 
-    lines: list[Held] = msgspec.field(default_factory=list)
+    lines: list[HeldEvent] = msgspec.field(default_factory=list)
     is_over: bool = False
 
 
-_holding: ContextVar[Holding | None] = ContextVar("holding", default=None)
+_holding: ContextVar[EventBuffer | None] = ContextVar("holding", default=None)
 """What the running task holds back; a task that it has spawned sees it too, and that it is over."""
 
 
@@ -55,7 +55,7 @@ class Events:
         """Send again what earlier incarnations may not have sent, and from now on follow the store's syncs."""
         if not self._is_wanted:
             return
-        for key in sorted(key for key in self._store.memory if key.startswith(KEPT_PREFIX)):
+        for key in sorted(key for key in self._store.memory if key.startswith(EVENT_PREFIX)):
             self._send_kept(key, self._store.memory[key])
         self._store.before_commit = lambda: self._forget_sent(host)
         self._store.after_commit = self._report_sync
@@ -68,7 +68,7 @@ class Events:
         fields: dict[str, Any],
         *,
         durable: bool,
-        held: list[Held] | None = None,
+        held: list[HeldEvent] | None = None,
     ) -> None:
         """Send an event, now or with the sync that makes it durable; where others make it so, it goes to `held`."""
         if not self._is_wanted:
@@ -79,7 +79,7 @@ class Events:
         if not durable:
             self._transmit(line)
             return
-        key = f"{KEPT_PREFIX}{self._incarnation:06}/{self._number:09}"
+        key = f"{EVENT_PREFIX}{self._incarnation:06}/{self._number:09}"
         holding = _holding.get()
         if held is not None:
             held.append((key, line))
@@ -89,7 +89,7 @@ class Events:
             self.send_held([(key, line)])
 
     @contextmanager
-    def holding(self, holding: Holding) -> Iterator[None]:
+    def holding(self, holding: EventBuffer) -> Iterator[None]:
         """Hold back the durable events of what is done inside; `send_held` sends them."""
         before = _holding.set(holding)
         try:
@@ -98,7 +98,7 @@ class Events:
             holding.is_over = True
             _holding.reset(before)
 
-    def send_held(self, held: Iterable[Held]) -> None:
+    def send_held(self, held: Iterable[HeldEvent]) -> None:
         """Store durable events with the next sync, and send them when that completes."""
         for key, line in held:
             self._store.write(key, line)

@@ -13,7 +13,7 @@ import msgspec
 
 from chaosctl.errors import BadInput
 
-UNDO_KEPT = 16
+MAX_LOST_SYNCS = 16
 """So many last syncs of a disk can be undone; what they replaced is kept for that."""
 
 
@@ -68,7 +68,7 @@ class Host(Protocol):
         """Keep an armed point's count over all incarnations where no crash can lose it; cheap, and never waits."""
 
 
-VARIABLE = "CHAOSCTL_NODE"
+SETTINGS_VARIABLE = "CHAOSCTL_NODE"
 """The environment variable that has the settings, as JSON."""
 
 
@@ -124,9 +124,9 @@ def run_time_ns(origin_ns: int, slowdown: float) -> int:
 def read_settings(environment: Mapping[str, str]) -> Settings:
     """Return what CHAOSCTL_NODE says, or the defaults; raises BadInput where it is not understood."""
     try:
-        return msgspec.json.decode(environment.get(VARIABLE, "{}"), type=Settings)
+        return msgspec.json.decode(environment.get(SETTINGS_VARIABLE, "{}"), type=Settings)
     except msgspec.DecodeError as problem:
-        raise BadInput(f"{VARIABLE}: {problem}") from problem
+        raise BadInput(f"{SETTINGS_VARIABLE}: {problem}") from problem
 
 
 class NodeClock:

@@ -109,7 +109,7 @@ class _Screen:
         return [Text("roles          " + told)]
 
     def _links(self) -> Text:
-        cut = self._conductor.router.network.cut_ways(self._conductor.plan.nodes)
+        cut = self._conductor.router.network.cut_links(self._conductor.plan.nodes)
         told = links_text(self._conductor.plan.nodes, cut)
         return Text("links          " + (told or "all whole"), style="red" if told else "dim")
 

@@ -40,7 +40,7 @@ from chaosctl.runner.router import Router
 from chaosctl.runner.servers import Servers
 from chaosctl.runner.steps import Steps
 from chaosctl.runner.system_control import SystemControl
-from chaosctl.runtimes.delays import LATE, slowdown_for
+from chaosctl.runtimes.delays import MAX_LATENESS_RATIO, slowdown_for
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
 from chaosctl.workloads.workload import Workload
@@ -389,12 +389,12 @@ class Conductor:
                 delay_ns=delay.longest_ns,
                 timeout_ns=round(limit * 1e9),
                 timeout_key=key,
-                delays=[[at - (self.journal.zero_ns or 0), ns] for at, ns in delay.each if ns > limit * 1e9],
+                delays=[[at - (self.journal.zero_ns or 0), ns] for at, ns in delay.per_window if ns > limit * 1e9],
                 slowdown_needed=self._slower(delay.longest_ns, shortest[0]),
             )
         late_ns = delay.mean_ns + self._synced_ns / max(1, self.router.count)
-        if late_ns > LATE * self.plan.latency * 1e9:
-            needed = self._slower(late_ns, LATE * self.plan.latency)
+        if late_ns > MAX_LATENESS_RATIO * self.plan.latency * 1e9:
+            needed = self._slower(late_ns, MAX_LATENESS_RATIO * self.plan.latency)
             self.journal.event(RUNNER, "messages_late", mean_ns=round(late_ns), slowdown_needed=needed)
 
     def _record_lag(self) -> None:

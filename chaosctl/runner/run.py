@@ -35,7 +35,7 @@ from chaosctl.node.points import EVERY_POINT
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.servers import Servers
-from chaosctl.runtimes.delays import CROWD, MOST, choose_slowdown
+from chaosctl.runtimes.delays import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
 from chaosctl.runtimes.runtime import Launch
 from chaosctl.verdict.decide import RunVerdict, judge
 from chaosctl.verdict.liveness import time_needed_s
@@ -190,10 +190,12 @@ def run_slow_enough(
     nodes = len(plan.nodes)
     slowdown = choose_slowdown(plan.shortest_delay[0], plan.latency, nodes)
     if slowdown > 1:
-        why = "This machine is busy" if nodes <= CROWD else f"{nodes} nodes share this machine"
+        why = "This machine is busy" if nodes <= MANY_NODES else f"{nodes} nodes share this machine"
         tell(f"{why}: running {slowdown:g} times slower.")
     finished = run_on_processes(plan, results, watch, slowdown)
-    needed = min(MOST, slowdown_needed(finished.recording)) if finished.exit_code == ExitCode.UNKNOWN else 0
+    needed = (
+        min(MAX_AUTO_SLOWDOWN, slowdown_needed(finished.recording)) if finished.exit_code == ExitCode.UNKNOWN else 0
+    )
     if needed <= slowdown:
         return finished
     tell(f"This machine became busy during the run: repeating it {needed:g} times slower.")

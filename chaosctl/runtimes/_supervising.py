@@ -28,7 +28,7 @@ from typing import Any
 import msgspec
 
 from chaosctl.errors import BadInput, ChaosctlError, explained
-from chaosctl.node.host import VARIABLE, Settings
+from chaosctl.node.host import SETTINGS_VARIABLE, Settings
 from chaosctl.registry import load
 from chaosctl.runtimes.supervisor import Exited, Forget, Lines, Order, Refused, Report, Start, Started, remove_data
 
@@ -196,7 +196,7 @@ def _take_place(descriptors: list[int], supervisor: int) -> None:
 
 def _become(start: Start) -> None:
     os.chdir(start.settings.directory or ".")
-    os.environ[VARIABLE] = msgspec.json.encode(start.settings).decode()
+    os.environ[SETTINGS_VARIABLE] = msgspec.json.encode(start.settings).decode()
     if start.command is None:
         node_process = importlib.import_module("chaosctl.runtimes.node_process")
         node_process.main(_load_pattern(start.settings.pattern), start.settings)

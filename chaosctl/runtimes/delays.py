@@ -30,10 +30,10 @@ LEAST_SHARE = 0.01
 MARGIN = 1.5
 """A run has more processes than the probe, which wait for each other."""
 
-MOST = 20
+MAX_AUTO_SLOWDOWN = 20
 """For few nodes, chaosctl chooses no larger factor by itself: a run of 5 s would take minutes."""
 
-CROWD = 20
+MANY_NODES = 20
 """More nodes than this need a slower run for their number alone. All of them start before the first one begins."""
 
 EXCHANGE_S = 200e-6
@@ -52,7 +52,7 @@ LARGEST = 1000
 ROUNDING_NS = 1_000_000
 """epoll waits for whole milliseconds: timers are late by up to one on any machine."""
 
-LATE = 1.5
+MAX_LATENESS_RATIO = 1.5
 """Where the machine adds more than so many times the link latency to a message, availability and the like change.
 
 Measured on 2 cores at a latency of 1 ms, all disks together: 0.5 to 1.4 ms where nothing else ran. At a load of 12 it
@@ -73,7 +73,7 @@ class Delay(NamedTuple):
     process: str = ""
     longest_ns: int = 0
     mean_ns: int = 0
-    each: tuple[tuple[int, int], ...] = ()
+    per_window: tuple[tuple[int, int], ...] = ()
     """The start and length of the longest delay in each window of `WINDOW_S`."""
 
 
@@ -97,8 +97,10 @@ def choose_slowdown(shortest_timeout: float, latency: float, nodes: int) -> floa
     """
     stalls = probe()
     for_timeouts, for_latency = slowdown_for(stalls.longest, shortest_timeout), slowdown_for(stalls.mean, latency)
-    slowdown = min(MOST, for_timeouts if for_latency > MOST else max(for_timeouts, for_latency))
-    if nodes <= CROWD:
+    slowdown = min(
+        MAX_AUTO_SLOWDOWN, for_timeouts if for_latency > MAX_AUTO_SLOWDOWN else max(for_timeouts, for_latency)
+    )
+    if nodes <= MANY_NODES:
         return slowdown
     election_s = nodes**2 * EXCHANGE_S / ((os.cpu_count() or 1) * stalls.share)
     return max(slowdown, min(MOST_FOR_CROWD, slowdown_for(election_s, ELECTION * shortest_timeout)))

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from random import Random
 from typing import TYPE_CHECKING
 
-from chaosctl.node.host import UNDO_KEPT
+from chaosctl.node.host import MAX_LOST_SYNCS
 from chaosctl.runtimes.virtual_clock import Due, to_ns
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ class MemoryDisk:
     def __init__(self, random: Callable[[], Random]) -> None:
         self._random = random
         self._kept: dict[str, bytes] = {}
-        self._undo: deque[Writes] = deque(maxlen=UNDO_KEPT)
+        self._undo: deque[Writes] = deque(maxlen=MAX_LOST_SYNCS)
         self._in_flight: Writes | None = None
 
     def load(self, lost: int) -> dict[str, bytes]:

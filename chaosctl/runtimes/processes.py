@@ -38,7 +38,7 @@ from chaosctl.linux.process_tree import descendants, is_waiting, signal_tree
 from chaosctl.masking import LogMask
 from chaosctl.node.host import run_time_ns
 from chaosctl.node.messages import RUNNER
-from chaosctl.runtimes.delays import CROWD, Delays, waited_ns
+from chaosctl.runtimes.delays import MANY_NODES, Delays, waited_ns
 from chaosctl.runtimes.runtime import Launch, Timer, edges_of_log
 from chaosctl.runtimes.supervisor import Exited, Forget, Lines, Order, Report, Start, Started, Supervisor
 
@@ -353,7 +353,7 @@ class Processes:
             raise RunError(f"cannot create the data folder of {launch.node}: {error}") from error
         command = None if launch.command is None else _program(launch.command)
         self._living[launch.node] = Incarnation(launch, ordered_ns=self.now_ns())
-        if self._may_begin.is_set() and len(self._beginning()) > CROWD:
+        if self._may_begin.is_set() and len(self._beginning()) > MANY_NODES:
             self._may_begin = trio.Event()
             self._nursery.start_soon(self._hold_crowd)
         settings = msgspec.structs.replace(launch.settings, directory=str(directory))

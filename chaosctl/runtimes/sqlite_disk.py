@@ -11,7 +11,7 @@ from pathlib import Path
 
 import trio
 
-from chaosctl.node.host import UNDO_KEPT
+from chaosctl.node.host import MAX_LOST_SYNCS
 
 _TABLES = """
     BEGIN;
@@ -36,7 +36,7 @@ class SqliteDisk:
             return {}
         with self._file:
             self._file.execute("BEGIN IMMEDIATE")
-            for _ in range(min(lost, UNDO_KEPT)):
+            for _ in range(min(lost, MAX_LOST_SYNCS)):
                 self._undo_last(self._file)
         return dict(self._file.execute("SELECT key, value FROM store ORDER BY key"))
 
@@ -56,7 +56,7 @@ class SqliteDisk:
                 file.execute("BEGIN IMMEDIATE")
                 file.executemany(undo, [(self._last, key) for key in writes])
                 _apply(file, writes)
-                file.execute("DELETE FROM undo WHERE sync <= ?", (self._last - UNDO_KEPT,))
+                file.execute("DELETE FROM undo WHERE sync <= ?", (self._last - MAX_LOST_SYNCS,))
         except sqlite3.Error as failure:
             raise OSError(errno.EIO, str(failure)) from failure
 

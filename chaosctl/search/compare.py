@@ -32,7 +32,7 @@ from chaosctl.metrics import METRICS, load
 from chaosctl.metrics.demand import Window, availability_windows
 from chaosctl.node.seeds import stream
 from chaosctl.runner.run import RunResult, run_on_processes, simulate_to_verdict
-from chaosctl.runtimes.delays import MOST, choose_slowdown
+from chaosctl.runtimes.delays import MAX_AUTO_SLOWDOWN, choose_slowdown
 from chaosctl.search.pool import Died, Pool
 from chaosctl.search.sweep import Search, Sweep, keep_worst
 from chaosctl.search.trial import BROKEN, Result, Trial, flat, plan_of
@@ -170,7 +170,11 @@ def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job
                 continue
             if finished.interrupted:
                 raise KeyboardInterrupt
-            needed = min(MOST, slowdown_needed(finished.recording)) if finished.exit_code == ExitCode.UNKNOWN else 0
+            needed = (
+                min(MAX_AUTO_SLOWDOWN, slowdown_needed(finished.recording))
+                if finished.exit_code == ExitCode.UNKNOWN
+                else 0
+            )
             # A failure or a suspected finding may not happen again, so it is never discarded.
             has_finding = has_finding or finished.verdict.verdict == "fail" or finished.verdict.has_suspected_check
             if may_restart and needed > comparison.slowdown and not has_finding:

@@ -16,7 +16,7 @@ MAX_SERIAL_MESSAGES = 10
 """A measured time includes at most this many messages in a row. A transaction has six."""
 
 MIN_SERVED_SHARE = 0.6
-"""With late messages, a pattern still serves this share of its usual load. See `runtimes.delays.LATE`."""
+"""With late messages, a pattern still serves this share of its usual load. See `runtimes.delays.MAX_LATENESS_RATIO`."""
 
 MAX_LOST_SHARE = 0.05
 """If delays take more of a run than this, its metrics cannot be compared with those of other runs."""

@@ -14,7 +14,7 @@ import trio
 
 from chaosctl.errors import RunError
 from chaosctl.node.host import Settings
-from chaosctl.runtimes.delays import CROWD
+from chaosctl.runtimes.delays import MANY_NODES
 from chaosctl.runtimes.processes import Processes
 from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.supervisor import Supervisor
@@ -99,7 +99,7 @@ def test_the_first_line_comes_to_many_nodes_when_the_slowest_has_started(run):
     slow = "i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done; echo started; exec cat"
 
     async def test(seen):
-        others = [f"n{number}" for number in range(2, 2 + CROWD)]
+        others = [f"n{number}" for number in range(2, 2 + MANY_NODES)]
         seen.start("n1", "sh", "-c", slow)
         for node in others:
             seen.start(node, "cat")

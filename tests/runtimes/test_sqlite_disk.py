@@ -4,7 +4,7 @@ import sqlite3
 
 import pytest
 
-from chaosctl.node.host import UNDO_KEPT
+from chaosctl.node.host import MAX_LOST_SYNCS
 from chaosctl.runtimes.sqlite_disk import SqliteDisk
 
 pytestmark = pytest.mark.trio
@@ -47,8 +47,8 @@ async def test_a_disk_goes_on_where_lose_tail_left_it(tmp_path):
 
 
 async def test_only_the_last_syncs_can_be_undone(tmp_path):
-    await written(tmp_path, *({"a": b"%d" % number} for number in range(UNDO_KEPT + 3)))
-    assert SqliteDisk(tmp_path).load(UNDO_KEPT + 3) == {"a": b"2"}
+    await written(tmp_path, *({"a": b"%d" % number} for number in range(MAX_LOST_SYNCS + 3)))
+    assert SqliteDisk(tmp_path).load(MAX_LOST_SYNCS + 3) == {"a": b"2"}
 
 
 async def test_a_commit_that_sqlite_refuses_fails_as_a_disk_does_and_leaves_nothing(tmp_path):
