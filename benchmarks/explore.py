@@ -23,7 +23,8 @@ from chaosctl.catalogue import catalogue
 from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load_file
 from chaosctl.runtimes.simulation import Simulation, run_simulated
-from chaosctl.search.explore import Attempt, Breadth, Exploration, Outcome, explore, try_schedule
+from chaosctl.search.explore import Breadth, Exploration, explore
+from chaosctl.search.schedules import Attempt, Outcome, try_schedule
 
 COUNTED = 20_000
 EMPTY_RUNS = 500

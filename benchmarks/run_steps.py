@@ -24,7 +24,7 @@ from chaosctl.runner.run import judge_in_simulation
 from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation, run_simulated
-from chaosctl.search.explore import plan_of, prepared
+from chaosctl.search.schedules import plan_of, prepared
 from chaosctl.verdict.decide import judge
 
 SCRIPT = 'workload.script=[{at = "10ms", node = "n1", f = "transfer", value = { from = "a0", to = "a1", amount = 10 }}]'

@@ -22,6 +22,7 @@ BELOW = {
     "registry": set(),
     "events": set(),
     "masking": set(),
+    "text": set(),
     "node": set(),
     "experiment": {"node"},
     "network": {"experiment", "node"},
@@ -88,7 +89,7 @@ def test_a_module_imports_downwards_only() -> None:
     wrong = {}
     for path, tree in trees().items():
         package = path.relative_to(SOURCE).parts[0].removesuffix(".py")
-        allowed = BELOW.get(package, set()) | {package, "errors", "registry", "events", "masking"}
+        allowed = BELOW.get(package, set()) | {package, "errors", "registry", "events", "masking", "text"}
         if str(path.relative_to(ROOT)) in RUNS_PATTERNS:
             allowed |= {"patterns", "runtimes"}
         if package in BELOW and not imports_of(tree) <= allowed:

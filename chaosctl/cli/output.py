@@ -36,7 +36,7 @@ def print_json(document: Mapping[str, Any]) -> None:
 def print_comparison(found: "BaselineComparison", *, as_json: bool = False, quiet: bool = False) -> None:
     """Print on stdout what changed since the baseline."""
     from chaosctl.reports.baseline_text import render  # noqa: PLC0415
-    from chaosctl.reports.words import symbols_for  # noqa: PLC0415
+    from chaosctl.reports.symbols import symbols_for  # noqa: PLC0415
 
     if as_json:
         print_json({"baseline": msgspec.to_builtins(found)})

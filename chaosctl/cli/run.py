@@ -309,18 +309,19 @@ def replay(
 
 
 def _told(folder: Path, outcome: "Replay") -> str:
-    from chaosctl.reports.words import plain, symbols_for  # noqa: PLC0415
+    from chaosctl.reports.symbols import symbols_for  # noqa: PLC0415
+    from chaosctl.text import printable  # noqa: PLC0415
 
     signs, first = symbols_for(sys.stdout.encoding or "ascii").verdicts, outcome.divergence
     if first is None:
-        return f"{signs['pass']} PASS  {plain(str(folder))}: the same result, byte for byte"
+        return f"{signs['pass']} PASS  {printable(str(folder))}: the same result, byte for byte"
     width = max(60, shutil.get_terminal_size().columns) - 12
     return "\n".join(
         [
-            f"{signs['fail']} FAIL  {plain(str(folder))}: differs first in {first.file}, line {first.line}",
-            f"  recorded  {plain(first.recorded, width)}",
-            f"  replayed  {plain(first.replayed, width)}",
-            *(f"  why       {plain(reason)}" for reason in outcome.reasons),
+            f"{signs['fail']} FAIL  {printable(str(folder))}: differs first in {first.file}, line {first.line}",
+            f"  recorded  {printable(first.recorded, width)}",
+            f"  replayed  {printable(first.replayed, width)}",
+            *(f"  why       {printable(reason)}" for reason in outcome.reasons),
         ]
     )
 

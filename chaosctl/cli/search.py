@@ -26,8 +26,9 @@ from chaosctl.errors import BadInput, Diagnostic, ExitCode
 if TYPE_CHECKING:
     from chaosctl.experiment.model import Experiment
     from chaosctl.search.baseline import Baseline
-    from chaosctl.search.compare import Comparison, Variant
+    from chaosctl.search.compare import Comparison
     from chaosctl.search.sweep import Search, Sweep
+    from chaosctl.search.variants import Variant
 
 
 def sweep(
@@ -153,7 +154,7 @@ def _sweep(
 
 def _check(experiment: "Experiment", search: "Search", workers: int, *, as_json: bool) -> ExitCode:
     from chaosctl.reports import sweep_text  # noqa: PLC0415
-    from chaosctl.search.replay import check_determinism  # noqa: PLC0415
+    from chaosctl.search.determinism import check_determinism  # noqa: PLC0415
     from chaosctl.search.sweep import trials  # noqa: PLC0415
 
     seeds, differ = 0, []
@@ -171,7 +172,7 @@ def _check(experiment: "Experiment", search: "Search", workers: int, *, as_json:
 
 
 def _print(document: dict[str, Any], render: Callable[..., str], *, as_json: bool) -> None:
-    from chaosctl.reports.words import symbols_for  # noqa: PLC0415
+    from chaosctl.reports.symbols import symbols_for  # noqa: PLC0415
 
     if as_json:
         print_json(document)
@@ -250,7 +251,9 @@ def compare(
     """
     from chaosctl.experiment.library import find  # noqa: PLC0415
     from chaosctl.reports.html.searches import compare_page, write_run_page  # noqa: PLC0415
-    from chaosctl.search.compare import Comparison, as_document, keep_examples, variants  # noqa: PLC0415
+    from chaosctl.search.compare import Comparison, keep_examples  # noqa: PLC0415
+    from chaosctl.search.compare_document import as_document  # noqa: PLC0415
+    from chaosctl.search.variants import variants  # noqa: PLC0415
 
     if as_json and as_markdown:
         raise BadInput("choose --json or --markdown, not both.")
@@ -281,7 +284,7 @@ def compare(
 
 def _judge_commands(document: dict[str, Any]) -> None:
     """Say on stderr what is worse in a later command than in the first, and let that decide the exit code."""
-    from chaosctl.search.compare import exit_code, what_got_worse  # noqa: PLC0415
+    from chaosctl.search.compare_document import exit_code, what_got_worse  # noqa: PLC0415
 
     worse = what_got_worse(document)
     for sentence in worse:
@@ -292,7 +295,7 @@ def _judge_commands(document: dict[str, Any]) -> None:
 def _tell_github(document: dict[str, Any], experiment: Path, metrics: Sequence[str]) -> None:
     """Show a comparison in a GitHub workflow: a summary, and an annotation where it is not as expected."""
     from chaosctl.reports import compare_text, github  # noqa: PLC0415
-    from chaosctl.reports.words import UNICODE  # noqa: PLC0415
+    from chaosctl.reports.symbols import UNICODE  # noqa: PLC0415
 
     annotations = []
     if document["exit_code"]:
@@ -361,7 +364,7 @@ def _show(document: dict[str, Any], folder: Path, metrics: Sequence[str], form: 
     """Keep the document and the table in the folder, and print one of them."""
     from chaosctl.history.folder import write_json  # noqa: PLC0415
     from chaosctl.reports.compare_text import render, render_markdown  # noqa: PLC0415
-    from chaosctl.reports.words import UNICODE, symbols_for  # noqa: PLC0415
+    from chaosctl.reports.symbols import UNICODE, symbols_for  # noqa: PLC0415
 
     write_json(folder / "compare.json", document)
     table = render(document, UNICODE, TABLE_WIDTH, metrics, details=True)
@@ -412,7 +415,7 @@ def explore(
     """
     from chaosctl.cli.common import load_plans  # noqa: PLC0415
     from chaosctl.reports import explore_text  # noqa: PLC0415
-    from chaosctl.reports.words import symbols_for  # noqa: PLC0415
+    from chaosctl.reports.symbols import symbols_for  # noqa: PLC0415
     from chaosctl.search.explore import Breadth, as_document, local_workers, write_files  # noqa: PLC0415  # noqa: PLC0415
     from chaosctl.search.explore import explore as explore_all  # noqa: PLC0415
     from chaosctl.search.pool import cores  # noqa: PLC0415

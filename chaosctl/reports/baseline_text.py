@@ -5,7 +5,9 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from chaosctl.history.findings import BaselineComparison, Change
-from chaosctl.reports.words import PHASES, SLICES, Symbols, amount, plain
+from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.words import PHASES, SLICES, amount
+from chaosctl.text import printable
 
 SHOWN = 10
 """Metrics that are shown; --json has them all."""
@@ -39,7 +41,7 @@ def render(found: BaselineComparison, symbols: Symbols, *, quiet: bool = False) 
 
 def title(found: BaselineComparison) -> str:
     """Return the result in a sentence without its full stop."""
-    return f"{plain(found.experiment)} is {'worse' if found.worse else 'not worse'} than its baseline"
+    return f"{printable(found.experiment)} is {'worse' if found.worse else 'not worse'} than its baseline"
 
 
 def what_got_worse(found: BaselineComparison, *, briefly: bool = False) -> str:
@@ -69,7 +71,7 @@ def not_shown(found: BaselineComparison) -> list[str]:
     said = [f"{more} more metric{'s' * (more > 1)} got worse: --json shows all."] if more > 0 else []
     if found.not_compared:
         keys = ", ".join([*found.not_compared[:MOST_KEYS], *(["..."] if len(found.not_compared) > MOST_KEYS else [])])
-        said.append(f"The file has changed since the baseline was saved: {plain(keys)}.")
+        said.append(f"The file has changed since the baseline was saved: {printable(keys)}.")
         said.append("These changes were not compared. Today's code ran the experiment as it was saved.")
     if any(key.startswith("expect") for key in found.not_compared):
         said.append("Verdicts were not compared, because [expect] has changed.")
@@ -78,7 +80,7 @@ def not_shown(found: BaselineComparison) -> list[str]:
 
 def next_steps(found: BaselineComparison) -> list[Step]:
     """Return the commands that help to understand the change, or to accept it."""
-    file, change = shlex.quote(plain(found.file)), _most_telling(found)
+    file, change = shlex.quote(printable(found.file)), _most_telling(found)
     return [
         Step(_aim(change), f"chaosctl run --simulate --seed {change.seed} {file}"),
         Step(
@@ -113,10 +115,10 @@ def _by_metric(found: BaselineComparison) -> list[Change]:
 
 def _sentence(change: Change) -> str:
     if change.what == "verdict":
-        return f"The verdict of seed {change.seed} {plain(change.why)}."
+        return f"The verdict of seed {change.seed} {printable(change.why)}."
     name = _name(change).capitalize()
     if change.before is None or change.now is None:
-        return f"{name}: {plain(change.why)}."
+        return f"{name}: {printable(change.why)}."
     verb = "fell" if change.now < change.before else "rose"
     return f"{name} {verb} from {_amount(change.before, change.unit)} to {_amount(change.now, change.unit)}."
 
@@ -130,12 +132,12 @@ def _name(change: Change) -> str:
     metric, *sides = change.what.split()
     phase = [] if change.phase == "all" else [PHASES.get(change.phase, change.phase)]
     where = ", ".join([*phase, *(SLICES.get(side, side) for side in sides)])
-    return plain(f"{metric} ({where})" if where else metric)
+    return printable(f"{metric} ({where})" if where else metric)
 
 
 def _difference(change: Change) -> str:
     if change.before is None or change.now is None:
-        return plain(change.why)
+        return printable(change.why)
     if change.unit == "share":
         return f"{100 * (change.now - change.before):+.3g} points"
     return f"{100 * (change.now - change.before) / abs(change.before):+.3g} %" if change.before else "was 0"
@@ -154,7 +156,8 @@ def _tolerated(found: BaselineComparison) -> Iterator[str]:
         yield "  These metrics changed, but within the tolerance or for the better:"
     for change in found.changes[:SHOWN]:
         said = (
-            plain(change.why) or f"{_amount(change.before, change.unit)} before, {_amount(change.now, change.unit)} now"
+            printable(change.why)
+            or f"{_amount(change.before, change.unit)} before, {_amount(change.now, change.unit)} now"
         )
         if change.spread:
             low, high = (_amount(end, change.unit) for end in change.spread)

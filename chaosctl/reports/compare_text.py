@@ -12,7 +12,9 @@ from typing import Any
 
 from chaosctl.errors import ExitCode
 from chaosctl.reports.markdown import escape
-from chaosctl.reports.words import PHASES, SLICES, UNICODE, Symbols, amount, plain, with_deadline
+from chaosctl.reports.symbols import UNICODE, Symbols
+from chaosctl.reports.words import PHASES, SLICES, amount, with_deadline
+from chaosctl.text import printable
 
 COMMON = (
     "availability",
@@ -108,7 +110,7 @@ def render(
 
 def render_markdown(document: Mapping[str, Any], metrics: Collection[str] = (), *, details: bool = False) -> str:
     """Return the same as Markdown, all columns in one table."""
-    heads = [escape(" ".join(map(plain, column["label"]))) for column in document["columns"]]
+    heads = [escape(" ".join(map(printable, column["label"]))) for column in document["columns"]]
     table = list(rows(document, UNICODE, metrics) if details else short_rows(document, metrics))
     lines = [f"**{escape(headline(document, UNICODE))}**", ""]
     lines += [f"| | {' | '.join(heads)} |", "|---|" + "---:|" * len(heads)]
@@ -137,8 +139,8 @@ def short_rows(document: Mapping[str, Any], metrics: Collection[str]) -> Iterato
             yield Row(title)
         for measured in there:
             deadlines = {column["deadline"] for column in columns if not measured["slice"]}
-            name = with_deadline(plain(measured["metric"]), deadlines)
-            label = ", ".join([name, *(SLICES.get(part, plain(part)) for part in measured["slice"])])
+            name = with_deadline(printable(measured["metric"]), deadlines)
+            label = ", ".join([name, *(SLICES.get(part, printable(part)) for part in measured["slice"])])
             cells = (cell(value, measured["unit"], document["seeds"]).value for value in measured["values"])
             yield Row(label, tuple(map(Cell, cells)), title)
 
@@ -169,28 +171,28 @@ def is_worth_showing(measured: Mapping[str, Any]) -> bool:
 def headline(document: Mapping[str, Any], symbols: Symbols) -> str:
     """Return whether all is as expected, and what was compared, on one line."""
     sign, word = WORDS[ExitCode(document["exit_code"])]
-    names = list(dict.fromkeys(plain(column["experiment"]) for column in document["columns"]))
+    names = list(dict.fromkeys(printable(column["experiment"]) for column in document["columns"]))
     count = len(document["columns"])
     what = f"{count} variants of {names[0]}" if len(names) == 1 and count > 1 else ", ".join(names)
     if len(names) > MAX_NAMES:
         what = f"{len(names)} experiments"
     seeds = "1 seed" if document["seeds"] == 1 else f"{document['seeds']} seeds each"
     slower = f", all {document['slowdown']:g} times slower than real time" if document["slowdown"] > 1 else ""
-    return f"{symbols.verdicts[sign]} {word}  {what}; {seeds}, {plain(document['runtime'])}{slower}"
+    return f"{symbols.verdicts[sign]} {word}  {what}; {seeds}, {printable(document['runtime'])}{slower}"
 
 
 def whys(document: Mapping[str, Any]) -> Iterator[str]:
     """Yield why a column's verdicts are not pass, one seed for each verdict, and whether its runs were disturbed."""
     for column in document["columns"]:
-        label = plain(" ".join(column["label"]))
+        label = printable(" ".join(column["label"]))
         for word, found in column["why"].items():
             if word != "pass":
-                yield f"{label}: {word}, seed {found['seed']}: {plain(found['why'])}"
+                yield f"{label}: {word}, seed {found['seed']}: {printable(found['why'])}"
         if count := column["disturbed"]:
             yield f"{label}: a busy machine disturbed the metrics in {count} of {document['seeds']} runs."
         if died := column["died"]:
             seed, how = next(iter(died.items()))
-            yield f"{label}: {len(died)} seeds ended their worker process, first seed {seed}: {plain(how)}"
+            yield f"{label}: {len(died)} seeds ended their worker process, first seed {seed}: {printable(how)}"
 
 
 def rows(document: Mapping[str, Any], symbols: Symbols, metrics: Collection[str]) -> Iterator[Row]:
@@ -206,14 +208,14 @@ def rows(document: Mapping[str, Any], symbols: Symbols, metrics: Collection[str]
         yield Row("failed checks (seeds)")
     for check in violated:
         counts = [str(column["violated"].get(check, 0)) if check in column["checked"] else "-" for column in columns]
-        yield Row(plain(check), tuple(Cell(count) for count in counts), "failed checks (seeds)")
+        yield Row(printable(check), tuple(Cell(count) for count in counts), "failed checks (seeds)")
     signs = [symbols.verdicts[WORDS[ExitCode(column["exit_code"])][0]] for column in columns]
     yield Row(
         "expected", tuple(Cell(f"{column['expected']} {sign}") for column, sign in zip(columns, signs, strict=True))
     )
     measurements = list(shown(document["metrics"], metrics))
     for metric in dict.fromkeys(measured["metric"] for measured in measurements):
-        label = with_deadline(plain(metric), {column["deadline"] for column in columns})
+        label = with_deadline(printable(metric), {column["deadline"] for column in columns})
         yield from _metric_rows(
             [measured for measured in measurements if measured["metric"] == metric], label, document["seeds"]
         )
@@ -251,7 +253,7 @@ def _metric_rows(measurements: Sequence[Mapping[str, Any]], metric: str, seeds: 
             else metric
         )
         cells = tuple(cell(value, measured["unit"], seeds) for value in measured["values"])
-        yield Row(plain(label), cells, metric if len(measurements) > 1 else "")
+        yield Row(printable(label), cells, metric if len(measurements) > 1 else "")
 
 
 def cell(value: Mapping[str, Any] | None, unit: str, seeds: int) -> Cell:
@@ -306,7 +308,7 @@ def _short(value: float, unit: str) -> str:
 
 def _heads(columns: Sequence[Mapping[str, Any]]) -> tuple[list[str], list[list[str]]]:
     """Return the lines above the table: a key that all columns vary, and its value for each column."""
-    heads = [[plain(part) for part in column["label"]] for column in columns]
+    heads = [[printable(part) for part in column["label"]] for column in columns]
     keys = []
     for line in range(max(map(len, heads))):
         found = {head[line].partition("=")[0] if "=" in "".join(head[line : line + 1]) else "" for head in heads}

@@ -11,7 +11,7 @@ from chaosctl.history.calls import calls_of
 from chaosctl.history.findings import Cycle, CycleStep
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
-from chaosctl.reports.words import plain
+from chaosctl.text import printable
 
 MOST_DRAWN = 12
 """Steps of one picture; a longer cycle is cut after them, and says so."""
@@ -90,4 +90,4 @@ def _arrow(path: str, x: int, y: int, kind: str, *, is_down: bool) -> list[str]:
 
 def _text(x: int, y: int, text: str, *, colour: str = "#1a1a1a", weight: str = "normal") -> str:
     bold = f' font-weight="{weight}"' if weight != "normal" else ""
-    return f'<text x="{x}" y="{y}" fill="{colour}"{bold}>{escape(plain(text, MOST_LETTERS))}</text>'
+    return f'<text x="{x}" y="{y}" fill="{colour}"{bold}>{escape(printable(text, MOST_LETTERS))}</text>'

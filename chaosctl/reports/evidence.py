@@ -20,7 +20,9 @@ from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.reports.fault_text import fault_line
 from chaosctl.reports.lost_messages import lost_message, lost_messages
 from chaosctl.reports.story import run_argument
-from chaosctl.reports.words import Symbols, plain, time_text, value_text
+from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.words import time_text
+from chaosctl.text import printable, value_text
 from chaosctl.verdict.result import in_report_order
 
 MOST_STEPS = 7
@@ -89,9 +91,9 @@ def _of_check(run: StoredRun, name: str, check: CheckResult, archive: "_Archive"
     lost = archive.lost(found) if check.valid == "fail" else None
     last_ns = _decisive_ns(run, found)
     return Explanation(
-        name=plain(name),
+        name=printable(name),
         valid=check.valid,
-        why=plain(check.why),
+        why=printable(check.why),
         expected=_expected(name, check) if check.valid == "fail" else "",
         steps=[archive.step(finding) for finding in shown],
         lost=archive.lost_text(*lost) if lost else "",
@@ -107,7 +109,7 @@ def _of_check(run: StoredRun, name: str, check: CheckResult, archive: "_Archive"
 def _expected(name: str, check: CheckResult) -> str:
     """Return the answers that would have been right, or else the first sentence that `chaosctl list` has of a check."""
     if check.contradiction and (instead := check.contradiction.instead):
-        return plain(" or ".join(instead[:MOST_EXPECTED]) + (" or ..." if len(instead) > MOST_EXPECTED else ""))
+        return printable(" or ".join(instead[:MOST_EXPECTED]) + (" or ..." if len(instead) > MOST_EXPECTED else ""))
     text = inspect.getdoc(type(load(name))) if name in CHECKS else ""
     return " ".join((text or "").split("\n\n")[0].split())
 
@@ -182,7 +184,7 @@ class _Archive:
         faults = self._faults.get(occurrence)
         fault = f'{faults[0].kind} "{faults[0].name}"' if faults else "a fault"
         told = f'"{row.type}" message from {row.process} to {row.dest} at {time_text(row.time)}'
-        return plain(f"{told}, dropped by {fault}")
+        return printable(f"{told}, dropped by {fault}")
 
     def step(self, finding: Evidence) -> Step:
         """Return a finding with its rows; its time stands before it, not in it."""
@@ -195,7 +197,7 @@ class _Archive:
             *_first(self._message_text(self._messages[i]) for i in finding.messages if i in self._messages),
             *_first(_fault_text(self._faults[i]) for i in finding.faults if i in self._faults),
         ]
-        text = plain(finding.text)
+        text = printable(finding.text)
         return Step(when, text.replace(f" at {when}", "", 1).rstrip(",") if when else text, rows)
 
     def _message_text(self, fates: list[MessageRow]) -> str:
@@ -203,9 +205,9 @@ class _Archive:
         route = ""
         if sent is not None:
             body = bytes(sent.body).decode("utf-8", "replace")
-            route = plain(f" {sent.process} {self._symbols.arrow} {sent.dest} {body}", 160)
+            route = printable(f" {sent.process} {self._symbols.arrow} {sent.dest} {body}", 160)
         steps = [f"{row.fate} {time_text(row.time)}" + (f" ({row.why})" if row.why else "") for row in fates[:6]]
-        return plain(f"message {fates[0].id}:{route} {', '.join(steps)}")
+        return printable(f"message {fates[0].id}:{route} {', '.join(steps)}")
 
 
 def _is_update(invoked: Operation) -> bool:
@@ -232,22 +234,24 @@ def _operation_text(call: tuple[Operation, Operation | None], symbols: Symbols) 
     begin = f"operation {invoked.index}: {time_text(invoked.time)} {invoked.client} at {invoked.node}: {invoked.f}"
     argument = "" if invoked.value is None else f" {value_text(invoked.value)}"
     if completed is None:
-        return plain(f"{begin}{argument} {symbols.arrow} no answer")
+        return printable(f"{begin}{argument} {symbols.arrow} no answer")
     result = "" if completed.value is None or completed.type != "ok" else f" {value_text(completed.value)}"
     error = f" {value_text(completed.error)}" if completed.error else ""
-    return plain(f"{begin}{argument} {symbols.arrow} {completed.type}{result}{error} at {time_text(completed.time)}")
+    return printable(
+        f"{begin}{argument} {symbols.arrow} {completed.type}{result}{error} at {time_text(completed.time)}"
+    )
 
 
 def _event_text(event: Event) -> str:
     fields = ", ".join(f"{key} {value_text(value)}" for key, value in event.fields.items())
-    return plain(f"event {event.id}: {time_text(event.time)} {event.node} {event.event} {fields}")
+    return printable(f"event {event.id}: {time_text(event.time)} {event.node} {event.event} {fields}")
 
 
 def _fault_text(rows: list[FaultRow]) -> str:
     first = rows[0]
     where = " | ".join(",".join(group) for group in first.groups) or ",".join(first.targets)
     steps = ", ".join(f"{row.phase} {time_text(row.time)}" for row in rows)
-    return plain(f"fault {first.name} ({first.kind}) {where}: {steps}")
+    return printable(f"fault {first.name} ({first.kind}) {where}: {steps}")
 
 
 def _first(lines: Iterable[str]) -> list[str]:
@@ -281,17 +285,17 @@ def text_of(judged: Judged) -> Iterator[str]:
     """Yield the lines, the verdicts first."""
     about = f"{judged.model}, {len(judged.recording.operations)} rows of {judged.format}"
     for name, check in judged.checks.items():
-        yield plain(f"{check.valid.upper():8}{name}: {check.why}")
-    yield plain(f"        {judged.path} ({about})")
-    yield from (plain(f"        {note}") for note in judged.notes)
+        yield printable(f"{check.valid.upper():8}{name}: {check.why}")
+    yield printable(f"        {judged.path} ({about})")
+    yield from (printable(f"        {note}") for note in judged.notes)
     if not judged.has_times and any(check.evidence for check in judged.checks.values()):
         yield "        The rows have no times. chaosctl counts one millisecond per row."
     for name, check in judged.checks.items():
         if check.valid == "pass" or not check.evidence:
             continue
         yield ""
-        yield plain(f"{name}: {check.why}")
-        yield from (plain(f"  {finding.text}") for finding in check.evidence)
+        yield printable(f"{name}: {check.why}")
+        yield from (printable(f"  {finding.text}") for finding in check.evidence)
         if check.contradiction is not None:
             yield from _order(judged.recording, check.contradiction)
 
@@ -308,4 +312,4 @@ def _order(recording: Recording, contradiction: Contradiction) -> Iterator[str]:
         row = rows[effect.operation]
         asked = "" if row.value is None else f" {value_text(row.value, 40)}"
         who = row.client or f"process {row.process}"
-        yield plain(f"    {who:<12} {row.f + asked:<24} leaves {effect.state}")
+        yield printable(f"    {who:<12} {row.f + asked:<24} leaves {effect.state}")

@@ -7,7 +7,9 @@ from collections.abc import Iterator, Mapping
 from textwrap import fill
 from typing import Any
 
-from chaosctl.reports.words import Symbols, as_expected, plain
+from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.words import as_expected
+from chaosctl.text import printable
 
 CONVICTIONS_SHOWN, SITES_SHOWN, REASONS_SHOWN = 5, 10, 5
 
@@ -33,9 +35,9 @@ def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
     word = _word(document)
     expected = as_expected(word) if document["exit_code"] == 0 else f"expected {document['expected']}"
     shown = "RUN ERROR" if word == "broken" else word.upper()
-    yield f"{symbols.verdicts.get(word, '!')} {shown}  {plain(document['experiment'])}  ({expected})"
+    yield f"{symbols.verdicts.get(word, '!')} {shown}  {printable(document['experiment'])}  ({expected})"
     if without["verdict"] != "pass":
-        yield f"  Without any fault, the verdict is {without['verdict']}: {plain(without['why'])}"
+        yield f"  Without any fault, the verdict is {without['verdict']}: {printable(without['why'])}"
         return
     counts = {
         "failed": failed,
@@ -47,7 +49,7 @@ def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
     yield f"  chaosctl tried {coverage(document)}: {outcomes}."
     if document["is_interrupted"]:
         yield "  Interrupted."
-    yield f"  Tested: {plain(document['system'])}, simulation, seed {document['seed']}, {document['wall_s']:.1f} s"
+    yield f"  Tested: {printable(document['system'])}, simulation, seed {document['seed']}, {document['wall_s']:.1f} s"
 
 
 def _word(document: Mapping[str, Any]) -> str:
@@ -61,11 +63,11 @@ def _word(document: Mapping[str, Any]) -> str:
 def _convictions(document: Mapping[str, Any], width: int) -> Iterator[str]:
     found = document["convictions"]
     for each in found[:CONVICTIONS_SHOWN]:
-        yield from ("", plain(each["faults"]))
-        yield f"  {plain(each['why'], width - 2)}"
+        yield from ("", printable(each["faults"]))
+        yield f"  {printable(each['why'], width - 2)}"
         yield f"  failed  {', '.join(each['violates'])}"
         if each["file"]:
-            yield f"  next    chaosctl run --simulate {plain(each['file'])}"
+            yield f"  next    chaosctl run --simulate {printable(each['file'])}"
     if len(found) > CONVICTIONS_SHOWN:
         yield from ("", f"{len(found) - CONVICTIONS_SHOWN:,} more failures: --json")
 
@@ -74,10 +76,12 @@ def _rest(document: Mapping[str, Any], width: int) -> Iterator[str]:
     if document["unknown"]:
         yield from ("", "no verdict")
     for reason in document["unknown"][:REASONS_SHOWN]:
-        yield fill(plain(reason["why"]), width, initial_indent=f"  {reason['count']:>7,}  ", subsequent_indent=11 * " ")
+        yield fill(
+            printable(reason["why"]), width, initial_indent=f"  {reason['count']:>7,}  ", subsequent_indent=11 * " "
+        )
     if document["died"]:
         yield from ("", f"schedules that ended their worker process: {len(document['died']):,}")
-        yield from (f"  {plain(each, width - 2)}" for each in document["died"][:REASONS_SHOWN])
+        yield from (f"  {printable(each, width - 2)}" for each in document["died"][:REASONS_SHOWN])
 
 
 def _sites(document: Mapping[str, Any]) -> Iterator[str]:
@@ -88,6 +92,6 @@ def _sites(document: Mapping[str, Any]) -> Iterator[str]:
     width = max(18, *(len(site["site"]) for site in sites[:SITES_SHOWN]))
     yield from ("", f"{'place of the fault':<{width}}{'tried':>9}{'failed':>9}")
     for site in sites[:SITES_SHOWN]:
-        yield f"{plain(site['site']):<{width}}{site['schedules']:>9,}{site['convictions']:>9,}"
+        yield f"{printable(site['site']):<{width}}{site['schedules']:>9,}{site['convictions']:>9,}"
     if len(sites) > SITES_SHOWN:
         yield f"{len(sites) - SITES_SHOWN:,} more places: --json"

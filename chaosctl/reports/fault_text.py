@@ -8,7 +8,8 @@ from typing import Any
 
 from chaosctl.history.phases import Occurrence
 from chaosctl.history.records import FaultRow
-from chaosctl.reports.words import plain, spaced, time_text
+from chaosctl.reports.words import spaced, time_text
+from chaosctl.text import printable
 
 MOST_NAMES = 5
 """Nodes that a sentence names; of more it says how many there are."""
@@ -31,7 +32,7 @@ COUNTED = {
 def counted(kind: str, count: int) -> str:
     """Return "1 crash", "8 crashes"."""
     one, several = COUNTED.get(kind, (kind, f"{kind}s"))
-    return plain(f"{count} {one if count == 1 else several}")
+    return printable(f"{count} {one if count == 1 else several}")
 
 
 def names(nodes: Sequence[str], leader: str | None = None) -> str:
@@ -39,8 +40,8 @@ def names(nodes: Sequence[str], leader: str | None = None) -> str:
     if len(nodes) > MOST_NAMES:
         return f"{len(nodes)} nodes"
     if len(nodes) == 1 and nodes[0] == leader:
-        return plain(f"{nodes[0]}, the leader,")
-    return plain(" and ".join(nodes) if len(nodes) == 2 else ", ".join(nodes))
+        return printable(f"{nodes[0]}, the leader,")
+    return printable(" and ".join(nodes) if len(nodes) == 2 else ", ".join(nodes))
 
 
 def sentence(occurrence: Occurrence, nodes: Sequence[str], end_ns: int, leader: str | None = None) -> str:
@@ -85,7 +86,7 @@ def deed(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> str:
             told = f"Connections{_between(row, nodes, leader)} were reset"
         case _:
             told = f'The fault "{row.name or row.kind}" was active'
-    return plain(told)
+    return printable(told)
 
 
 AFTER_CRASH = {
@@ -151,7 +152,7 @@ def _messages(row: FaultRow, nodes: Sequence[str], leader: str | None) -> str:
     match: dict[str, Any] = details.get("match") or {}
     kind, count, share = details.get("message") or match.get("message"), match.get("count"), details.get("probability")
     several = count != 1
-    what = f"{plain(kind)!r} message".replace("'", '"') if kind else "message"
+    what = f"{printable(kind)!r} message".replace("'", '"') if kind else "message"
     what = f"{f'{count} ' if several and count else '' if several else 'one '}{what}{'s' if several else ''}"
     what = f"{share * 100:g} % of the {what}" if isinstance(share, float) and share < 1 else what
     told = f"{what}{_between(row, nodes, leader)} {'were' if several else 'was'} {_effect(row)}"
@@ -205,7 +206,7 @@ def _end(end: object, nodes: Sequence[str]) -> str:
     """Return a sender or receiver; one that the file calls by its role may be another node each time."""
     if isinstance(end, list):
         return names([str(each) for each in end])
-    return plain(f"the {end}" if end == "leader" else str(end) if end in nodes else f"{end} nodes")
+    return printable(f"the {end}" if end == "leader" else str(end) if end in nodes else f"{end} nodes")
 
 
 def _sorted(found: Iterable[str], nodes: Sequence[str]) -> list[str]:
@@ -226,7 +227,7 @@ def _labelled(one: Occurrence, nodes: Sequence[str], end_ns: int) -> str:
     if row.kind == "crash":
         restarted = f", restarted at {time_text(one.end_ns)}" if one.end_ns < end_ns else ""
         return f"crash of {names(row.targets)} at {time_text(one.start_ns)}{restarted}"
-    name = plain(f' "{row.name}"') if row.name not in ("", row.kind) else ""
+    name = printable(f' "{row.name}"') if row.name not in ("", row.kind) else ""
     if row.kind == "partition":
         return told.removeprefix("A ").replace("partition", f"partition{name}", 1)
     return f"{row.kind}{name}: {told if told.startswith(tuple(row.targets)) else told[:1].lower() + told[1:]}"

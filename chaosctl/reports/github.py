@@ -11,7 +11,7 @@ from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.folder import StoredRun
 from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.story import story_of
-from chaosctl.reports.words import plain
+from chaosctl.text import printable
 
 
 def annotations(run: StoredRun, file: str, text: str) -> Iterator[str]:
@@ -35,7 +35,7 @@ def annotations(run: StoredRun, file: str, text: str) -> Iterator[str]:
             said += 1
     for name, check in run.verdict.checks.items():
         if check.valid != "pass":
-            yield command(check.valid, file, expect, plain(name), plain(check.why))
+            yield command(check.valid, file, expect, printable(name), printable(check.why))
             said += 1
     if not said:
         yield command("fail", file, expect, story_of(run).name, story_of(run).expectation)

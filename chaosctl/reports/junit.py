@@ -14,7 +14,8 @@ from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.evidence import evidence
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import Statement
-from chaosctl.reports.words import UNICODE, plain
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.text import printable
 
 OUTCOMES = {"failure": "failures", "error": "errors", "skipped": "skipped"}
 """What a case may hold, and the suite's attribute that counts it."""
@@ -47,8 +48,10 @@ def render_errors(errors: Mapping[str, str]) -> str:
     suites = Element("testsuites", counts, name="chaosctl")
     suite = SubElement(suites, "testsuite", counts, name="not-run")
     for name, why in errors.items():
-        case = SubElement(suite, "testcase", classname=plain(name), name="verdict")
-        _say(SubElement(case, "error", message="not run", type="verdict"), [plain(line) for line in why.splitlines()])
+        case = SubElement(suite, "testcase", classname=printable(name), name="verdict")
+        _say(
+            SubElement(case, "error", message="not run", type="verdict"), [printable(line) for line in why.splitlines()]
+        )
     return _document(suites)
 
 

@@ -16,7 +16,8 @@ from chaosctl.history.calls import calls_of
 from chaosctl.history.findings import Contradiction
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
-from chaosctl.reports.words import plain, time_text, value_text
+from chaosctl.reports.words import time_text
+from chaosctl.text import printable, value_text
 
 MOST_DRAWN = 60
 """Operations in one picture: those involved, and the last of all others that were under way."""
@@ -194,8 +195,8 @@ def _axis(picture: Picture, places: list[int], bottom: int) -> Iterator[str]:
 
 def _label(x: int, y: int, text: str, *, limit: int, colour: str = "#1a1a1a", weight: str = "normal") -> str:
     bold = f' font-weight="{weight}"' if weight != "normal" else ""
-    return f'<text x="{x}" y="{y}" fill="{colour}"{bold}>{escape(plain(text, limit))}</text>'
+    return f'<text x="{x}" y="{y}" fill="{colour}"{bold}>{escape(printable(text, limit))}</text>'
 
 
 def _tip(text: str) -> str:
-    return f"<title>{escape(plain(text))}</title>"
+    return f"<title>{escape(printable(text))}</title>"

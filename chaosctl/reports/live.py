@@ -13,6 +13,7 @@ from rich.markup import escape
 from rich.text import Text
 
 from chaosctl.runner.conductor import Conductor
+from chaosctl.text import escape_controls
 
 FRAME_SECONDS = 0.1
 STRIP = 60
@@ -189,9 +190,4 @@ class _Log:
         whole = new if len(new) == MOST_BYTES and b"\n" not in new else new[: new.rfind(b"\n") + 1]
         self._shown += len(whole)
         for line in whole.decode("utf-8", "replace").splitlines():
-            print(f"{self._node}: {printable(line)}", file=sys.stderr)
-
-
-def printable(line: str) -> str:
-    """Return a node's line as a terminal can show it without obeying it."""
-    return "".join(sign if sign.isprintable() or sign == "\t" else repr(sign)[1:-1] for sign in line)
+            print(f"{self._node}:", escape_controls(line, keep="\t"), file=sys.stderr)

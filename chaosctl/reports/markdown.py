@@ -8,8 +8,8 @@ from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.evidence import evidence
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import Statement
+from chaosctl.reports.symbols import UNICODE
 from chaosctl.reports.terminal import legend, timeline
-from chaosctl.reports.words import UNICODE
 
 WIDTH = 100
 """Columns of the timeline: what a page shows without scrolling."""

@@ -12,7 +12,8 @@ from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import LeaderTerm, known_until_ns, leader_at, terms_of
 from chaosctl.history.phases import FAULTS, MAJORITY, Occurrence, Phases
 from chaosctl.reports.fault_text import counted, deed, names, sentence
-from chaosctl.reports.words import plain, span_text, time_text
+from chaosctl.reports.words import span_text, time_text
+from chaosctl.text import printable
 
 MOST_TOLD = 3
 """So many faults are told one by one; of more, each kind is counted."""
@@ -89,7 +90,7 @@ def _faults(run: StoredRun, phases: Phases) -> Iterator[Told]:
     idle = {row.occurrence for row in run.recording.faults if row.phase == "healed" and not row.touched}
     for one in phases.occurrences:
         if one.row.occurrence in idle:
-            yield one.start_ns, plain(f'Fault "{one.row.name}" had no effect.')
+            yield one.start_ns, printable(f'Fault "{one.row.name}" had no effect.')
             continue
         led = leader_at(terms, one.start_ns)
         told = sentence(one, run.recording.declared.nodes, phases.end_ns, led.node if led else None)
@@ -133,25 +134,28 @@ def _after(
     terms = terms_of(run.recording)
     is_partition, kept = fault.row.kind == "partition", _led_until(led, terms) >= fault.end_ns
     if is_partition and not kept and _stepped_down(run, led):
-        yield led.end_ns, plain(f"{led.node} stepped down {when(led.end_ns)}.")
+        yield led.end_ns, printable(f"{led.node} stepped down {when(led.end_ns)}.")
     if is_open:
         yield fault.start_ns, "No node became leader after that."
         return
     new = min((other for other in terms if other.start_ns > fault.start_ns), key=lambda other: other.start_ns)
     if new.node == led.node:
-        yield begin_ns, plain(f"{new.node} became leader again {when(begin_ns)}.")
+        yield begin_ns, printable(f"{new.node} became leader again {when(begin_ns)}.")
     elif is_partition and kept and known_until_ns(run.recording, led) < min(led.end_ns, fault.end_ns):
-        yield begin_ns, plain(f"{new.node} took over {when(begin_ns)}. {led.node} could not be asked whether it led.")
+        yield (
+            begin_ns,
+            printable(f"{new.node} took over {when(begin_ns)}. {led.node} could not be asked whether it led."),
+        )
     elif is_partition and kept and begin_ns < fault.end_ns:
         is_other_side = any((led.node in group) != (new.node in group) for group in fault.row.groups)
-        yield begin_ns, plain(f"{led.node} kept leading{' its side' if is_other_side else ''}.")
+        yield begin_ns, printable(f"{led.node} kept leading{' its side' if is_other_side else ''}.")
         took_over = "took over the other side" if is_other_side else "also became leader"
-        yield begin_ns, plain(f"{new.node} {took_over} {when(begin_ns)}.")
+        yield begin_ns, printable(f"{new.node} {took_over} {when(begin_ns)}.")
     else:
-        yield begin_ns, plain(f"{new.node} took over {when(begin_ns)}.")
+        yield begin_ns, printable(f"{new.node} took over {when(begin_ns)}.")
     later = [one for one in terms if new.end_ns <= one.start_ns < fault.end_ns and one.node not in (led.node, new.node)]
     if later:
-        yield later[-1].start_ns, plain(f"{later[-1].node} replaced {new.node} at {time_text(later[-1].start_ns)}.")
+        yield later[-1].start_ns, printable(f"{later[-1].node} replaced {new.node} at {time_text(later[-1].start_ns)}.")
 
 
 def _led_until(led: LeaderTerm, terms: list[LeaderTerm]) -> int:
@@ -200,7 +204,7 @@ def _worst_operation(run: StoredRun) -> str:
     values = run.metrics["longest-unavailability"].values if run.metrics else []
     by_f = {one.f: one.value or 0 for one in values if one.f and (one.phase, one.side, one.node) == ("all", "", "")}
     worst = [f for f, seconds in by_f.items() if 2 * seconds >= max(by_f.values())]
-    return plain(f" to {' or '.join(sorted(worst))}") if len(worst) < len(by_f) else ""
+    return printable(f" to {' or '.join(sorted(worst))}") if len(worst) < len(by_f) else ""
 
 
 def _outage(run: StoredRun, phase: str, side: str = "") -> float:

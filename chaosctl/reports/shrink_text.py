@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from chaosctl.reports.words import plain
+from chaosctl.text import printable
 
 ENTRIES_SHOWN = 6
 
@@ -17,8 +17,8 @@ def _lines(document: Mapping[str, Any]) -> Iterator[str]:
     violated = ", ".join(document["violates"])
     confirmed = document["confirmed"]
     fails = "still fails" if confirmed is None or confirmed["failed"] else "seldom fails"
-    yield f"{plain(document['experiment'])}, seed {document['seed']}: {fails} {violated}"
-    yield f"  {plain(document['why'])}"
+    yield f"{printable(document['experiment'])}, seed {document['seed']}: {fails} {violated}"
+    yield f"  {printable(document['why'])}"
     cut = ", stopped early: a smaller experiment may exist" if document["is_cut_short"] else ""
     yield f"  {document['runs']:,} runs, {document['wall_s']:.1f} s{cut}"
     if confirmed:
@@ -27,10 +27,10 @@ def _lines(document: Mapping[str, Any]) -> Iterator[str]:
         yield ""
     for what, entries in document["removed"].items():
         yield f"  {what}: {len(entries):,} removed"
-        yield from (f"      {plain(entry)}" for entry in entries[:ENTRIES_SHOWN])
+        yield from (f"      {printable(entry)}" for entry in entries[:ENTRIES_SHOWN])
         if len(entries) > ENTRIES_SHOWN:
             yield f"      and {len(entries) - ENTRIES_SHOWN:,} more"
     for place, values in document["lowered"].items():
-        yield f"  {place}: {plain(values['before'])} -> {plain(values['after'])}"
+        yield f"  {place}: {printable(values['before'])} -> {printable(values['after'])}"
     option = "" if confirmed else "--simulate "
-    yield f"\n  chaosctl run {option}{plain(document['file'])}"
+    yield f"\n  chaosctl run {option}{printable(document['file'])}"

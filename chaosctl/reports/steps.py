@@ -8,7 +8,7 @@ from chaosctl.history.calls import Call
 from chaosctl.history.events import runner_events
 from chaosctl.history.recording import Recording
 from chaosctl.metrics.demand import demand_of
-from chaosctl.reports.words import plain
+from chaosctl.text import printable
 
 
 class StepRow(NamedTuple):
@@ -37,7 +37,7 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
         ]
         recovery = "recovered within" if end.fields.get("has_recovered") else "not recovered after"
         yield StepRow(
-            plain(fault.row.name),
+            printable(fault.row.name),
             f"{fault.start_ns / 1e9:.1f} s",
             ", ".join(saw) or "no operation",
             f"{recovery} {(end.time - fault.end_ns) / 1e9:.1f} s",
@@ -52,10 +52,10 @@ def not_tried(recording: Recording) -> Iterator[str]:
     for name in _idle(recording):
         names["chaosctl saw no traffic between these nodes"].append(name)
     for why, faults in names.items():
-        yield plain(f"Not tried: {', '.join(faults)} ({why.removesuffix('.')}).")
+        yield printable(f"Not tried: {', '.join(faults)} ({why.removesuffix('.')}).")
     for event in runner_events(recording, "step_ended")[:1]:
         for f in event.fields.get("held_back", ()):
-            yield plain(f"Not tried: {f} during faults. Availability there is that of the other operations.")
+            yield printable(f"Not tried: {f} during faults. Availability there is that of the other operations.")
 
 
 def _idle(recording: Recording) -> list[str]:

@@ -20,7 +20,8 @@ from chaosctl.metrics.demand import demand_of
 from chaosctl.reports.causes import causes
 from chaosctl.reports.run_summary import happened, value_of
 from chaosctl.reports.steps import HEADINGS, StepRow, not_tried, step_rows
-from chaosctl.reports.words import as_expected, bounds, brief, plain, time_text
+from chaosctl.reports.words import as_expected, bounds, brief, time_text
+from chaosctl.text import printable
 from chaosctl.verdict.machine import slowdown_advised
 from chaosctl.verdict.result import in_report_order
 
@@ -66,7 +67,7 @@ class Story(msgspec.Struct, frozen=True):
     @property
     def label(self) -> str:
         """Return the verdict as headings show it."""
-        return "NO VERDICT" if self.word == "broken" else plain(self.word.upper())
+        return "NO VERDICT" if self.word == "broken" else printable(self.word.upper())
 
 
 def story_of(run: StoredRun, view: str = "--html") -> Story:
@@ -74,7 +75,7 @@ def story_of(run: StoredRun, view: str = "--html") -> Story:
     found, steps = run.verdict, tuple(step_rows(run.recording))
     return Story(
         word=found.verdict if found is not None else "broken",
-        name=plain(run.recording.declared.experiment),
+        name=printable(run.recording.declared.experiment),
         expectation=_expectation(found),
         is_expected=found is not None and found.as_expected,
         reasons=tuple(_reasons(run)),
@@ -94,34 +95,34 @@ def _expectation(found: Findings | None) -> str:
         return "not finished"
     if found.as_expected:
         return as_expected(found.verdict)
-    return "not as expected" if found.verdict == found.expected else f"expected {plain(found.expected)}"
+    return "not as expected" if found.verdict == found.expected else f"expected {printable(found.expected)}"
 
 
 def _reasons(run: StoredRun) -> Iterator[str]:
     """Yield why the verdict is what it is: the one thing to know first, and on a second line what else there is."""
     found = run.verdict
     if found is None:
-        yield from map(plain, run.recording.notes)
+        yield from map(printable, run.recording.notes)
         return
     failed = {name: check for name, check in found.checks.items() if check.valid == "fail"}
     unmet = [name for name in run.experiment.expect.violates if name not in failed]
     missed = [name for name in unmet if found.checks[name].valid == "pass"]
     if found.expected == "fail" and (missed or found.verdict == "pass"):
-        yield plain(f"{', '.join(missed) or 'A check'} should have failed, but did not.")
+        yield printable(f"{', '.join(missed) or 'A check'} should have failed, but did not.")
     elif found.verdict == "fail" and unmet:
-        yield plain(f"{unmet[0]} should have failed too: {found.checks[unmet[0]].why}")
+        yield printable(f"{unmet[0]} should have failed too: {found.checks[unmet[0]].why}")
     match found.verdict:
         case "fail":
             yield from _failures(run, in_report_order(failed, run.experiment.expect.violates))
         case "unknown":
-            yield from map(plain, found.reasons[:MOST_REASONS] or [found.why])
+            yield from map(printable, found.reasons[:MOST_REASONS] or [found.why])
             if (more := len(found.reasons) - MOST_REASONS) > 0:
                 yield f"{more} more reason{'s' if more > 1 else ''}: chaosctl report --json {run_argument(run)}"
         case _:
             yield _passed(found)
-    yield from map(plain, causes(run))
+    yield from map(printable, causes(run))
     if not any(found.disturbance in reason for reason in (found.why, *found.reasons[:MOST_REASONS])):
-        yield plain(f"Metrics are disturbed: they describe this machine. {found.disturbance}")
+        yield printable(f"Metrics are disturbed: they describe this machine. {found.disturbance}")
 
 
 def _failures(run: StoredRun, failed: list[str]) -> Iterator[str]:
@@ -129,15 +130,17 @@ def _failures(run: StoredRun, failed: list[str]) -> Iterator[str]:
     unmet = [limit for limit in run.verdict.thresholds if limit.valid == "fail"]
     others = [*failed[1:], *(f"threshold {limit.metric}" for limit in (unmet if failed else unmet[1:]))]
     if failed:
-        yield plain(f"{failed[0]}: {run.verdict.checks[failed[0]].why}")
+        yield printable(f"{failed[0]}: {run.verdict.checks[failed[0]].why}")
     elif unmet:
         unit = _unit(run, unmet[0].metric)
         value = "no value" if unmet[0].value is None else brief(unmet[0].value, unit)
-        yield plain(f"{unmet[0].metric} was {value}, but the threshold is {bounds(unmet[0].min, unmet[0].max, unit)}.")
+        yield printable(
+            f"{unmet[0].metric} was {value}, but the threshold is {bounds(unmet[0].min, unmet[0].max, unit)}."
+        )
     else:
-        yield plain(run.verdict.why)
+        yield printable(run.verdict.why)
     if others:
-        yield plain(f"Also failed: {', '.join(dict.fromkeys(others))}")
+        yield printable(f"Also failed: {', '.join(dict.fromkeys(others))}")
 
 
 def _passed(found: Findings) -> str:
@@ -163,13 +166,15 @@ def _tested(run: StoredRun) -> str:
         runtime = f"{runtime} over {mechanism}"
     slowdown = float(run.about.get("slowdown") or 1)
     slower = f"{slowdown:g} times slower than real time" if slowdown > 1 else ""
-    return plain(", ".join(part for part in (tested, runtime, slower, f"seed {run.about.get('seed', '?')}") if part))
+    return printable(
+        ", ".join(part for part in (tested, runtime, slower, f"seed {run.about.get('seed', '?')}") if part)
+    )
 
 
 def _description(text: str) -> str:
     """Return the first sentences of a description; those that say where to look are followed, not shown."""
     sentences = [one for one in _sentences(text) if not one.startswith(("Look at", "Compare"))]
-    return plain(" ".join(sentences[:MOST_SENTENCES]))
+    return printable(" ".join(sentences[:MOST_SENTENCES]))
 
 
 def _sentences(text: str) -> list[str]:
@@ -204,7 +209,7 @@ def _highlight(run: StoredRun, name: str, limit: ThresholdResult | None) -> High
         notes.append("of 1 operation" if is_one else _by_phase(run) or _start(run))
     if run.verdict is not None and run.verdict.disturbance and depends_on_time(name):
         notes = [f"disturbed{',' if any(notes) else ''}", *notes]
-    return Highlight(plain(name), (">= " if is_open else "") + brief(number, unit), plain(" ".join(notes)))
+    return Highlight(printable(name), (">= " if is_open else "") + brief(number, unit), printable(" ".join(notes)))
 
 
 def _not_sent(run: StoredRun) -> Highlight | None:
@@ -212,7 +217,9 @@ def _not_sent(run: StoredRun) -> Highlight | None:
     reasons = Counter(str(row.error[-1]) for row in run.recording.operations if row.error and row.error[0] == NOT_SENT)
     if not reasons:
         return None
-    return Highlight("not sent", str(reasons.total()), plain(f"counted as unavailable: {reasons.most_common(1)[0][0]}"))
+    return Highlight(
+        "not sent", str(reasons.total()), printable(f"counted as unavailable: {reasons.most_common(1)[0][0]}")
+    )
 
 
 def _stable_latency(run: StoredRun) -> Highlight | None:
@@ -284,7 +291,7 @@ def _unit(run: StoredRun, metric: str) -> str:
 def _next(run: StoredRun, view: str) -> str:
     """Return what to do next: a command, or where to look."""
     if run.verdict is not None and run.verdict.verdict == "unknown" and (factor := slowdown_advised(run.recording)):
-        return f"chaosctl run --slowdown {factor:g} {plain(shlex.quote(str(run.folder / EXPERIMENT)))}"
+        return f"chaosctl run --slowdown {factor:g} {printable(shlex.quote(str(run.folder / EXPERIMENT)))}"
     command = f"chaosctl report {view} {run_argument(run)}"
     return f"the evidence below, or {command}" if run.verdict is not None and run.verdict.verdict == "fail" else command
 
@@ -293,5 +300,5 @@ def run_argument(run: StoredRun) -> str:
     """Return what `chaosctl report` calls this run: its experiment, or its folder where a newer run exists."""
     experiment = run.folder.parent
     if (experiment / LATEST).resolve() != run.folder.resolve():
-        return plain(shlex.quote(str(run.folder)))
-    return plain(experiment.name if experiment.parent == Path("results") else shlex.quote(str(experiment)))
+        return printable(shlex.quote(str(run.folder)))
+    return printable(experiment.name if experiment.parent == Path("results") else shlex.quote(str(experiment)))

@@ -8,7 +8,8 @@ from chaosctl.history.findings import Measured, MeasuredValue, ThresholdResult
 from chaosctl.history.folder import StoredRun
 from chaosctl.metrics import METRICS
 from chaosctl.reports.story import described_metrics
-from chaosctl.reports.words import SLICES, amount, bounds, plain, time_text, with_deadline
+from chaosctl.reports.words import SLICES, amount, bounds, time_text, with_deadline
+from chaosctl.text import printable
 
 PHASES = ("before", "faults", "after", "all")
 
@@ -37,7 +38,7 @@ class MetricRow(msgspec.Struct, frozen=True):
 def checks(run: StoredRun) -> list[Statement]:
     """Return what each check said, the worst first."""
     found = run.verdict.checks if run.verdict is not None else {}
-    statements = [Statement(check.valid, plain(name), plain(check.why)) for name, check in found.items()]
+    statements = [Statement(check.valid, printable(name), printable(check.why)) for name, check in found.items()]
     return sorted(statements, key=lambda statement: _badness(statement.valid))
 
 
@@ -103,17 +104,17 @@ def thresholds_beside(run: StoredRun) -> dict[tuple[str, str], list[Statement]]:
 def _row_name(run: StoredRun, metric: str, *slices: str | None) -> str:
     """Return "operations, indeterminate" or "availability in 0.5 s, minority side"."""
     named = with_deadline(metric, {run.recording.declared.timeout})
-    return plain(", ".join([named, *(SLICES.get(part, part) for part in slices if part)]))
+    return printable(", ".join([named, *(SLICES.get(part, part) for part in slices if part)]))
 
 
 def problems(run: StoredRun) -> list[str]:
     """Return what makes the run less than whole: broken off, faults that never were, nodes that misbehaved."""
-    found = [plain(note) for note in run.recording.notes]
+    found = [printable(note) for note in run.recording.notes]
     for fault in run.recording.faults:
         if fault.phase == "never":
-            found.append(plain(f'Fault "{fault.name}" did not start: {fault.why}.'))
+            found.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
         elif fault.phase == "healed" and not fault.touched and not run.recording.declared.is_stepwise:
-            found.append(plain(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
+            found.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
     counted = run.about.get("problems") or {}
     if isinstance(counted, dict):
         for node, kinds in counted.items():
@@ -124,8 +125,8 @@ def problems(run: StoredRun) -> list[str]:
                 if isinstance(kinds, dict)
                 else kinds
             )
-            found.append(plain(f"{node}: {shown}"))
-    return found + [plain(text) for text in _first_of_each_problem(run)]
+            found.append(printable(f"{node}: {shown}"))
+    return found + [printable(text) for text in _first_of_each_problem(run)]
 
 
 def _first_of_each_problem(run: StoredRun) -> list[str]:
@@ -159,7 +160,7 @@ def _cell(figure: Measured, value: MeasuredValue | None) -> str:
 def _threshold_name(one: ThresholdResult) -> str:
     slices = [one.phase if one.phase != "all" else "", one.side or "", one.f or ""]
     inside, named = ", ".join(part for part in slices if part), f"{one.metric} {one.type or ''}".strip()
-    return plain(f"{named} ({inside})" if inside else named)
+    return printable(f"{named} ({inside})" if inside else named)
 
 
 def _threshold_text(run: StoredRun, one: ThresholdResult) -> str:
@@ -167,7 +168,7 @@ def _threshold_text(run: StoredRun, one: ThresholdResult) -> str:
     unit = _unit(run, one)
     asked = f"threshold: {bounds(one.min, one.max, unit)}"
     if one.value is None:
-        return plain(f"not measured, {asked}" + (f": {one.why}" if one.why else ""))
+        return printable(f"not measured, {asked}" + (f": {one.why}" if one.why else ""))
     samples = "1 sample" if one.samples == 1 else f"{one.samples} samples"
     return f"{'>= ' * one.is_lower_bound}{amount(one.value, unit)}, {asked} ({samples})"
 

@@ -9,7 +9,9 @@ from typing import Any
 
 from chaosctl.experiment.values import toml_text
 from chaosctl.reports.compare_text import COMMON, SPECIFIC
-from chaosctl.reports.words import Symbols, amount, as_expected, plain
+from chaosctl.reports.symbols import Symbols
+from chaosctl.reports.words import amount, as_expected
+from chaosctl.text import printable
 
 SHARES, SHARES_NARROW = ("min", "p5", "median", "p95", "max"), ("min", "median", "max")
 REASONS_SHOWN = 8
@@ -33,14 +35,14 @@ def render(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> s
 
 def determinism(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> str:
     """Return what a check of determinism found: how many seeds gave the same, and where the first did not."""
-    differ, name = document["differ"], plain(document["experiment"])
+    differ, name = document["differ"], printable(document["experiment"])
     word = "fail" if differ else "pass" if document["seeds"] else "unknown"
     same = f"{document['seeds'] - len(differ):,} of {document['seeds']:,} seeds gave the same result twice"
     lines = [f"{symbols.verdicts[word]} {word.upper()}  {name}: {same}"]
     if differ:
         first = differ[0]
-        lines.append(f"  seed {first['seed']} first differs in {plain(first['place'])}")
-        lines += [f"    {title:<7} {plain(first[title], width - 12)}" for title in ("before", "first", "second")]
+        lines.append(f"  seed {first['seed']} first differs in {printable(first['place'])}")
+        lines += [f"    {title:<7} {printable(first[title], width - 12)}" for title in ("before", "first", "second")]
         lines.append(f"  seeds that differ: {', '.join(str(each['seed']) for each in differ[:SEEDS_SHOWN])}")
     return "\n".join(lines)
 
@@ -56,7 +58,7 @@ def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
     word, seeds = _word(document), document["seeds"]
     expected = as_expected(word) if document["as_expected"] else f"expected {document['expected']}"
     sign, shown = symbols.verdicts.get(word, "!"), LABELS.get(word, word.upper())
-    yield f"{sign} {shown}  {plain(document['experiment'])}  ({expected})"
+    yield f"{sign} {shown}  {printable(document['experiment'])}  ({expected})"
     below = document["rate_below"]
     bound = "" if below is None else f" The failure rate is below {_percent(below)} (95 % confidence)."
     if document["rate_between"]:
@@ -64,19 +66,19 @@ def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
         bound = f" The failure rate is between {low} and {high} (95 % confidence)."
     yield f"  {document['failed']:,} of {seeds:,} seeds failed.{bound}"
     for doubt in document["doubts"]:
-        yield f"  No verdict: {plain(doubt)}."
+        yield f"  No verdict: {printable(doubt)}."
     if document["is_interrupted"]:
         yield "  Interrupted. To resume, run the same command again."
     faults = " with random faults" if document["swarm"] else ""
     earlier = f", {document['earlier']:,} of them earlier" if document["earlier"] else ""
     speed = f", {document['seeds_per_s']:,.1f} seeds per second" if (document["seeds_per_s"] or 0) >= 0.1 else ""
     first = document["first_seed"]
-    yield f"  Tested: {plain(document['system'])}, {document['runtime']}, seeds from {first}{faults}{earlier}{speed}"
+    yield f"  Tested: {printable(document['system'])}, {document['runtime']}, seeds from {first}{faults}{earlier}{speed}"
     if document["choices"] and document["swarm"]:
         chosen = "; ".join(
             f"{key} = {' or '.join(map(toml_text, values))}" for key, values in document["choices"].items()
         )
-        yield f"  Each seed chose: {plain(chosen)}"
+        yield f"  Each seed chose: {printable(chosen)}"
     elif document["choices"]:
         yield "  The table [swarm] of the file had no effect. It needs --swarm."
     yield from _happened(document)
@@ -93,18 +95,18 @@ def _word(document: Mapping[str, Any]) -> str:
 def _groups(document: Mapping[str, Any], width: int) -> Iterator[str]:
     for group in document["groups"]:
         seeds = ", ".join(map(str, group["seeds"][:SEEDS_SHOWN])) + (", ..." if group["count"] > SEEDS_SHOWN else "")
-        yield from ("", f"{plain(group['violates'])}: {group['count']:,} seeds failed")
-        yield f"  {plain(group['why'], width - 2)}"
+        yield from ("", f"{printable(group['violates'])}: {group['count']:,} seeds failed")
+        yield f"  {printable(group['why'], width - 2)}"
         yield f"  seeds  {seeds}"
         if group["run"]:
-            yield f"  next   chaosctl report {plain(group['run'])}"
+            yield f"  next   chaosctl report {printable(group['run'])}"
 
 
 def _reasons(title: str, reasons: list[Mapping[str, Any]], width: int) -> Iterator[str]:
     if reasons:
         yield from ("", f"{title}: {sum(reason['count'] for reason in reasons):,}")
     for reason in reasons[:REASONS_SHOWN]:
-        text = f"{plain(reason['why'])}  (seed {reason['seeds'][0]})"  # Not shortened: it ends with advice.
+        text = f"{printable(reason['why'])}  (seed {reason['seeds'][0]})"  # Not shortened: it ends with advice.
         yield fill(text, width, initial_indent=f"  {reason['count']:>6,}  ", subsequent_indent=10 * " ")
     if len(reasons) > REASONS_SHOWN:
         yield f"          and {len(reasons) - REASONS_SHOWN} more reasons: --json has them all"
@@ -114,7 +116,7 @@ def _died(died: Mapping[str, str], width: int) -> Iterator[str]:
     if died:
         yield from ("", f"seeds that ended their worker process: {len(died):,}")
     for seed, why in list(died.items())[:SEEDS_SHOWN]:
-        yield f"  seed {seed}: {plain(why, width - 10)}"
+        yield f"  seed {seed}: {printable(why, width - 10)}"
 
 
 def _happened(document: Mapping[str, Any]) -> Iterator[str]:
@@ -126,7 +128,7 @@ def _happened(document: Mapping[str, Any]) -> Iterator[str]:
     told = [(medians[name], text) for name, text in names.items() if medians[name]]
     counts = (f"{count:g} {text}{'' if count == 1 else 's'}" for count, text in told)
     yield f"  Median run: {', '.join(counts) or 'no fault'}"
-    never = [plain(name) for name, rare in document["sometimes"].items() if document["swarm"] and not rare["seeds"]]
+    never = [printable(name) for name, rare in document["sometimes"].items() if document["swarm"] and not rare["seeds"]]
     if never:
         yield f"  Never happened: {', '.join(never)}"
 

@@ -24,7 +24,9 @@ from chaosctl.reports import summary
 from chaosctl.reports.evidence import Explanation, evidence
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import Story, run_argument, story_of
-from chaosctl.reports.words import Symbols, number, plain, symbols_for
+from chaosctl.reports.symbols import Symbols, symbols_for
+from chaosctl.reports.words import number
+from chaosctl.text import printable
 
 # The run as rows over one time axis: availability, the faults as bars under it, and who led.
 #
@@ -100,7 +102,7 @@ def _by_kind(occurrences: tuple[Occurrence, ...]) -> list[tuple[str, list[Occurr
 
 def _label(kind: str, names: set[str]) -> str:
     name = names.pop() if len(names) == 1 else kind
-    return plain(name if kind in name else f"{name} ({kind})")
+    return printable(name if kind in name else f"{name} ({kind})")
 
 
 def _bar(occurrences: list[Occurrence], axis: Axis, symbols: Symbols) -> str:
@@ -125,7 +127,7 @@ def _leaders(terms: list[LeaderTerm], axis: Axis, symbols: Symbols) -> str:
         if leader is None:
             named = ""
         elif leader.node != named:
-            shown = plain(leader.node)[: axis.columns - column]
+            shown = printable(leader.node)[: axis.columns - column]
             signs[column : column + len(shown)] = shown
             free_from, named = column + len(shown), leader.node
         else:
@@ -184,7 +186,7 @@ def render(run: StoredRun, console: Console, *, is_whole: bool = False) -> None:
     if run.metrics:
         console.print(_metrics(run, console.width, is_whole=is_whole), crop=False)
     console.print(_problems(run))
-    console.print(Text(plain(str(run.folder)), style="dim", overflow="fold"))
+    console.print(Text(printable(str(run.folder)), style="dim", overflow="fold"))
 
 
 def render_headline(run: StoredRun, console: Console) -> None:

@@ -23,7 +23,7 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.story import story_of
-from chaosctl.reports.words import plain, value_text
+from chaosctl.text import printable, value_text
 
 Row = Operation | Event | MessageRow | FaultRow
 
@@ -52,7 +52,7 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
             yield from told
     if run.verdict is not None:
         yield from wrap(
-            f"# {run.verdict.verdict}: {plain(run.verdict.why)}", MAX_VERDICT_COLUMNS, subsequent_indent="# "
+            f"# {run.verdict.verdict}: {printable(run.verdict.why)}", MAX_VERDICT_COLUMNS, subsequent_indent="# "
         )
 
 
@@ -122,7 +122,7 @@ class _Teller:
             case Event():
                 parts = row.node, "emitted", row.event + _spaced(_fields(row.fields))
         actor, verb, what = parts
-        return f"{row.time / 1e9:10.6f}  {plain(actor):<4}  {plain(verb):<9}  {plain(what)}".rstrip()
+        return f"{row.time / 1e9:10.6f}  {printable(actor):<4}  {printable(verb):<9}  {printable(what)}".rstrip()
 
     def _called(self, row: MessageRow) -> str:
         link = row.type, row.process, row.dest
@@ -143,7 +143,7 @@ def _body(row: MessageRow) -> str:
 
 
 def _fields(fields: Mapping[str, Any]) -> str:
-    return plain(", ".join(f"{key} {value_text(value)}" for key, value in fields.items()), LONGEST)
+    return printable(", ".join(f"{key} {value_text(value)}" for key, value in fields.items()), LONGEST)
 
 
 def _value(value: Any) -> str:

@@ -6,10 +6,6 @@ What nodes and users wrote is shown by `plain` only: a terminal must not obey an
 import math
 import re
 from collections.abc import Collection
-from dataclasses import dataclass
-from typing import Any
-
-import msgspec
 
 SLICES = {"majority": "majority side", "minority": "minority side", "fail": "failed", "info": "indeterminate"}
 """How tables name the slices of a metric, where it is not by the name in the document."""
@@ -21,19 +17,6 @@ PHASES = {"before": "before faults", "faults": "during faults", "after": "after 
 def as_expected(verdict: str) -> str:
     """Return what stands beside a verdict that was expected. A failure says its exit code, which might surprise."""
     return "as expected, exit code 0" if verdict == "fail" else "as expected"
-
-
-def plain(text: str, limit: int = 400) -> str:
-    """Return foreign text on one line, what can't be printed as an escape, shortened to a limit."""
-    shown = "".join(
-        sign if sign.isprintable() else sign.encode("unicode_escape").decode() for sign in text[: limit + 1]
-    )
-    return shown if len(shown) <= limit else shown[: limit - 3] + "..."
-
-
-def value_text(value: Any, limit: int = 80) -> str:
-    """Return a value of an operation or an event as compact JSON."""
-    return plain(msgspec.json.encode(value).decode(), limit)
 
 
 def with_deadline(metric: str, deadlines: Collection[float]) -> str:
@@ -101,64 +84,3 @@ def _three(value: float) -> str:
     if value == int(value):
         return str(int(value))
     return f"{value:.{max(0, 2 - math.floor(math.log10(abs(value))))}f}"
-
-
-# The signs that reports draw with; no meaning rests on colour alone. ASCII only where the terminal can't show more.
-
-
-@dataclass(frozen=True)
-class Symbols:
-    """One set of signs. `levels` are shares from just above none to all."""
-
-    verdicts: dict[str, str]
-    levels: str
-    none: str
-    nothing: str
-    held: str
-    leads: str
-    several_lead: str
-    rule: str
-    arrow: str
-
-    def level(self, share: float | None) -> str:
-        """Return the sign for an availability; the highest level means all and nothing less."""
-        if share is None:
-            return self.nothing
-        if share <= 0:
-            return self.none
-        return self.levels[-1] if share >= 1 else self.levels[int(share * (len(self.levels) - 1))]
-
-
-UNICODE = Symbols(
-    verdicts={"pass": "✓", "fail": "✗", "unknown": "?"},
-    levels="▁▂▃▄▅▆▇█",
-    none="_",
-    nothing="·",
-    held="█",
-    leads="─",
-    several_lead="═",
-    rule="─",
-    arrow="→",
-)
-
-ASCII = Symbols(
-    verdicts={"pass": "+", "fail": "x", "unknown": "?"},
-    levels="123456789#",
-    none="0",
-    nothing=".",
-    held="#",
-    leads="-",
-    several_lead="=",
-    rule="-",
-    arrow="->",
-)
-
-
-def symbols_for(encoding: str) -> Symbols:
-    """Return the richest set that an encoding can show."""
-    signs = "".join(str(part) for part in vars(UNICODE).values())
-    try:
-        signs.encode(encoding)
-    except (UnicodeEncodeError, LookupError):
-        return ASCII
-    return UNICODE

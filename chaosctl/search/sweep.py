@@ -11,64 +11,13 @@ from pathlib import Path
 from statistics import median
 from typing import Any, Protocol
 
-import msgspec
-
-from chaosctl.errors import ExitCode, RunError, cannot_write
+from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml import dump
-from chaosctl.history.folder import below, safe_name
 from chaosctl.metrics import METRICS, load
-from chaosctl.runner.run import source_digest
 from chaosctl.search.pool import Died
+from chaosctl.search.seeds_log import SeedsLog
 from chaosctl.search.trial import BROKEN, Result, Trial, keep_trial
-
-# seeds.jsonl: what each seed of a sweep gave, on disk as it comes, so that the same sweep goes on where it stopped.
-#
-# The first line says what was swept: the experiment's text, the code, and whether each seed drew its own faults. Where
-# any of these is another, nothing of the file holds, and it is begun afresh.
-
-
-SEEDS = "seeds.jsonl"
-
-
-class SeedsLog:
-    """The results of one sweep below `results`, read at first and then added to; raises RunError where it can't be."""
-
-    def __init__(self, results: Path, experiment: str, text: str, *, swarm: bool) -> None:
-        self.folder = below(results, safe_name(experiment), "sweep")
-        self._path = below(self.folder, SEEDS)
-        self._head = {"format": 1, "source": source_digest(), "swarm": swarm, "experiment": text}
-
-    def read(self) -> list[Result]:
-        """Return the results of earlier sittings; a last line that was cut short is forgotten, its seed runs again."""
-        try:
-            lines = self._path.read_bytes().split(b"\n")[:-1]
-        except FileNotFoundError:
-            lines = []
-        if not lines or _decoded(lines[0]) != self._head:
-            lines = [msgspec.json.encode(self._head)]
-        try:
-            self.folder.mkdir(parents=True, exist_ok=True)
-            self._path.write_bytes(b"".join(line + b"\n" for line in lines))
-        except OSError as error:
-            raise cannot_write(self._path, error) from error
-        return [msgspec.json.decode(line, type=Result) for line in lines[1:]]
-
-    def append(self, result: Result) -> None:
-        """Write one result."""
-        try:
-            with self._path.open("ab") as file:
-                file.write(msgspec.json.encode(result) + b"\n")
-        except OSError as error:
-            raise cannot_write(self._path, error) from error
-
-
-def _decoded(line: bytes) -> Any:
-    try:
-        return msgspec.json.decode(line)
-    except msgspec.DecodeError:
-        return None
-
 
 UNKNOWN_AT_MOST = 0.05
 """A sweep of which a larger share of seeds is unknown proves nothing."""
@@ -296,9 +245,6 @@ def _take(done: Sweep, log: SeedsLog, trial: Trial, result: Result | Died) -> No
     if len(done.died) >= max(DEATHS_AT_MOST, len(done.results)):
         ended = f"{len(done.died)} seeds ended their worker process, such as seed {trial.seed}"
         raise RunError(f"{done.experiment.name}: {ended}: {result.how}")
-
-
-# A sweep as one JSON document: counts, groups of failures, and how every figure is distributed over the seeds.
 
 
 SCHEMA = 1

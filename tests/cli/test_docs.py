@@ -15,7 +15,7 @@ from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load, load_file
-from chaosctl.search.compare import variants
+from chaosctl.search.variants import variants
 from tests.cli.doc_commands import NOT_RUN, commands, expanded, inline, shorter, yaml_blocks
 from tests.conftest import IS_FULL
 

@@ -13,8 +13,8 @@ from pathlib import Path
 from chaosctl.catalogue import catalogue
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.toml import dump
-from chaosctl.search.explore import Attempt, Outcome, PlacedFault, harms_at, prepared, try_schedule
 from chaosctl.search.pool import Died, Pool
+from chaosctl.search.schedules import Attempt, Outcome, PlacedFault, faults_at, prepared, try_schedule
 from tests.conftest import EXPERIMENTS
 from tests.mutants.hunt import Subject, subjects
 
@@ -100,7 +100,7 @@ def _attempts(text: str) -> Iterator[tuple[PlacedFault | None, Outcome]]:
     bare = try_schedule(Attempt(text, seed, (), told=3))
     yield None, bare
     for _, place in bare.places if bare.verdict == "pass" else ():
-        for harm in harms_at(place):
+        for harm in faults_at(place):
             yield harm, try_schedule(Attempt(text, seed, (harm,)))
 
 

@@ -5,7 +5,7 @@ from functools import cache
 
 import pytest
 
-from chaosctl.search.explore import PlacedFault, prepared
+from chaosctl.search.schedules import PlacedFault, prepared
 from tests.conftest import every_third, text_of
 from tests.mutants.single_faults import (
     HEADING,

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.search.explore import AT_POINT, TO_MESSAGE, Attempt, Place, PlacedFault, try_schedule
+from chaosctl.search.schedules import AT_POINT, TO_MESSAGE, Attempt, Place, PlacedFault, try_schedule
 from tests.conftest import text_of
 
 PAGE = Path(__file__).with_name("fault-matrix.md")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.search.explore import Attempt, Place, PlacedFault, try_schedule
+from chaosctl.search.schedules import Attempt, Place, PlacedFault, try_schedule
 from tests.conftest import text_of
 
 

@@ -10,8 +10,8 @@ from rich.console import Console
 from chaosctl.reports import terminal
 from chaosctl.reports.evidence import evidence
 from chaosctl.reports.story import story_of
+from chaosctl.reports.symbols import UNICODE
 from chaosctl.reports.terminal import timeline
-from chaosctl.reports.words import UNICODE
 from tests.metrics.written import Written
 
 PASS = {"verdict": "pass", "expected": "pass", "as_expected": True, "exit_code": 0}

@@ -3,7 +3,7 @@
 import pytest
 
 from chaosctl.reports import sweep_text
-from chaosctl.reports.words import ASCII
+from chaosctl.reports.symbols import ASCII
 
 DOCUMENT = {
     "experiment": "split",

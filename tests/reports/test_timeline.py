@@ -1,7 +1,7 @@
 import pytest
 
+from chaosctl.reports.symbols import ASCII, UNICODE, symbols_for
 from chaosctl.reports.terminal import timeline
-from chaosctl.reports.words import ASCII, UNICODE, symbols_for
 from tests.metrics.written import Written
 
 

@@ -6,7 +6,7 @@ from chaosctl.node.pattern import Pattern
 from chaosctl.node.role import Role
 from chaosctl.patterns import PATTERNS
 from chaosctl.patterns.leadership import WhoLeads, WhoLeadsOk
-from chaosctl.search.replay import traced
+from chaosctl.search.determinism import traced
 from chaosctl.search.trial import Trial
 
 _RUNS = count()

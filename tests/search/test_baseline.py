@@ -16,7 +16,7 @@ from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load_file
 from chaosctl.history.findings import BaselineComparison
 from chaosctl.reports.baseline_text import render
-from chaosctl.reports.words import symbols_for
+from chaosctl.reports.symbols import symbols_for
 from chaosctl.search.baseline import Baseline, Seed, changes, compared, path_of, read
 from chaosctl.search.pool import cores
 from tests.conftest import ASK, EXPERIMENTS

@@ -10,10 +10,12 @@ from chaosctl.cli.app import app
 from chaosctl.errors import BadInput, ExitCode, RunError
 from chaosctl.metrics.demand import Window
 from chaosctl.reports.compare_text import render, render_markdown
-from chaosctl.reports.words import ASCII, UNICODE
+from chaosctl.reports.symbols import ASCII, UNICODE
 from chaosctl.runner.run import run_in_simulation
-from chaosctl.search.compare import Column, Comparison, Job, Outcome, as_document, compare, on_processes, variants
+from chaosctl.search.compare import Column, Comparison, Job, Outcome, compare, on_processes
+from chaosctl.search.compare_document import as_document
 from chaosctl.search.pool import Died
+from chaosctl.search.variants import variants
 from tests.conftest import ASK, plan_of
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.search.replay import check_determinism
+from chaosctl.search.determinism import check_determinism
 from chaosctl.search.trial import Trial
 from tests.conftest import EXPERIMENTS, IS_FULL, text_of
 from tests.search.leaky import traced_leaky

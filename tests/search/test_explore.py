@@ -14,24 +14,19 @@ from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load, load_file
 from chaosctl.patterns.two_phase_commit import TWO_PHASE_COMMIT
 from chaosctl.reports import explore_text
-from chaosctl.reports.words import ASCII
+from chaosctl.reports.symbols import ASCII
 from chaosctl.runner.run import judge_in_simulation
 from chaosctl.search.explore import (
-    Attempt,
     Breadth,
     Counterexample,
     Exploration,
-    Outcome,
-    Place,
-    PlacedFault,
     as_document,
     explore,
     local_workers,
-    plan_of,
-    try_schedule,
     write_files,
 )
 from chaosctl.search.pool import Died
+from chaosctl.search.schedules import Attempt, Outcome, Place, PlacedFault, plan_of, try_schedule
 from tests.conftest import EXPERIMENTS
 from tests.mutants.mutant import installed
 from tests.mutants.table import MUTANTS

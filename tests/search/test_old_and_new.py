@@ -7,7 +7,8 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
-from chaosctl.search.compare import exit_code, variants, what_got_worse
+from chaosctl.search.compare_document import exit_code, what_got_worse
+from chaosctl.search.variants import variants
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 

@@ -6,7 +6,8 @@ from chaosctl.catalogue import catalogue
 from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.load import load
 from chaosctl.search.pool import Died
-from chaosctl.search.sweep import SEEDS, Search, Sweep, as_document, keep_failures, sweep
+from chaosctl.search.seeds_log import SEEDS
+from chaosctl.search.sweep import Search, Sweep, as_document, keep_failures, sweep
 from chaosctl.search.trial import BROKEN, Result, run_trial
 from tests.conftest import text_of
 

@@ -11,7 +11,8 @@ from chaosctl.experiment.validation import durations
 from chaosctl.history.records import Event
 from chaosctl.runner.run import judge_in_simulation
 from chaosctl.search import baseline
-from chaosctl.search.explore import Exploration, Outcome, Patience
+from chaosctl.search.explore import Exploration
+from chaosctl.search.schedules import FaultDurations, Outcome
 from chaosctl.search.sweep import Search, Sweep
 from chaosctl.search.trial import Result, Trial, run_trial
 from chaosctl.verdict.decide import judge
@@ -106,7 +107,7 @@ def test_searches_and_baselines_tolerate_an_untested_seed_but_no_suspected_one(i
     assert Sweep(experiment, Search(), results).exit_code == (ExitCode.UNKNOWN if is_suspected else ExitCode.PASSED)
     changes = baseline.changes(baseline.summary("", passed), baseline.summary("", results), None)
     assert [change.is_worse for change in changes] == [is_suspected]
-    explored = Exploration(experiment, 0, "", Patience.of(experiment, None), Outcome("pass", ""))
+    explored = Exploration(experiment, 0, "", FaultDurations.of(experiment, None), Outcome("pass", ""))
     for result in results:
         explored.take((), Outcome(result.verdict, "", is_suspected=result.is_suspected))
     assert explored.exit_code == (ExitCode.UNKNOWN if is_suspected else ExitCode.PASSED)

@@ -18,7 +18,8 @@ from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Phases
 from chaosctl.history.records import MessageRow, Operation
 from chaosctl.reports.html.timeline import Band, Scale, bands, operation_text, outcome_of
-from chaosctl.reports.words import plain, time_text
+from chaosctl.reports.words import time_text
+from chaosctl.text import printable
 
 # Where the words beside arrows stand: a third of the way on, and none over another one.
 #
@@ -156,7 +157,7 @@ def _picture(run: StoredRun, named: _Named, moments: list[int], phases: Phases) 
     lanes = _lanes(run, inside, calls)
     picture = Lamport(
         TOP + LANE * len(lanes) + 10,
-        [(plain(name, 14), y) for name, y in lanes.items()],
+        [(printable(name, 14), y) for name, y in lanes.items()],
         bands(phases, scale),
         list(scale.ticks()),
     )
@@ -269,7 +270,7 @@ def _arrows(
             left, right = scale.x(sent.time), scale.x(x2)
             if fate == "lost":  # Where the loss is at the send, the arrow still needs a length to be seen.
                 right = max(right, left + 14)
-            yield Arrow(left, y1, right, y, fate, is_named, plain(sent.type, 16), plain(f"{route}, {end}"))
+            yield Arrow(left, y1, right, y, fate, is_named, printable(sent.type, 16), printable(f"{route}, {end}"))
 
 
 def _operations(
@@ -293,5 +294,5 @@ def _events(run: StoredRun, lanes: dict[str, float], scale: Scale, named: _Named
     for event in inside[:MOST_EVENTS]:
         fields = ", ".join(f"{key} {value}" for key, value in event.fields.items())
         kind = "event named" if event.id in named.events else "event"
-        text = plain(f"{event.node} {event.event} {fields} at {time_text(event.time)}")
+        text = printable(f"{event.node} {event.event} {fields} at {time_text(event.time)}")
         yield Spot(scale.x(event.time), lanes[event.node], 0, kind, text)

@@ -17,7 +17,8 @@ from chaosctl.reports.html.messages import lamports
 from chaosctl.reports.html.timeline import MAX_BANDS, Scale, bands
 from chaosctl.reports.lanes import MOST_DRAWN
 from chaosctl.reports.story import story_of
-from chaosctl.reports.words import UNICODE, plain
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.text import printable
 
 HERE = Path(__file__).parent
 
@@ -48,7 +49,7 @@ def render(run: StoredRun) -> str:
         availability=plots.availability_rows(run.recording, scale),
         nodes=timeline.nodes(run, phases, scale),
         evidence=_evidence(run, phases),
-        folder=plain(str(run.folder)),
+        folder=printable(str(run.folder)),
     )
 
 

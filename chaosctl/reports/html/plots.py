@@ -14,7 +14,8 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import NOT_SENT
 from chaosctl.metrics.demand import Window, availability_windows
 from chaosctl.reports.html.timeline import MAX_LANES, Scale, operation_text
-from chaosctl.reports.words import amount, plain, time_text
+from chaosctl.reports.words import amount, time_text
+from chaosctl.text import printable
 
 RESULTS = {
     "ok": "ok",
@@ -107,7 +108,7 @@ def availability_rows(recording: Recording, scale: Scale) -> list[tuple[str, lis
     lengths_ns = (size * 10**power for power in range(12) for size in (10, 25, 50))
     counts = (max(1, round(scale.end_ns / length_ns)) for length_ns in lengths_ns)
     count = min((each for each in counts if each <= MAX_WINDOWS), key=lambda each: abs(each - wanted), default=1)
-    rows = [(plain(node), _steps(availability_windows(recording, count, node=node), scale)) for node in nodes]
+    rows = [(printable(node), _steps(availability_windows(recording, count, node=node), scale)) for node in nodes]
     if len(rows) > MAX_LANES:
         rows.sort(key=lambda row: sum((step.share - 1) * step.width for step in row[1]))
     whole = [("all nodes", _steps(availability_windows(recording, count), scale))] if len(rows) != 1 else []

@@ -17,7 +17,9 @@ from chaosctl.reports import compare_text, explore_text, sweep_text
 from chaosctl.reports.html.page import fill, render
 from chaosctl.reports.html.plots import BOTTOM_Y
 from chaosctl.reports.html.timeline import Band, Scale, bands
-from chaosctl.reports.words import PHASES, SLICES, UNICODE, amount, plain
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.words import PHASES, SLICES, amount
+from chaosctl.text import printable
 
 MAX_ROWS = 300
 """Rows of one table or picture; the document has all, and the page says how many there are."""
@@ -125,21 +127,21 @@ def sweep_page(document: Mapping[str, Any], runs: Mapping[str, RunLink]) -> str:
     """Return the page of a sweep. `runs` has one run per kind of failure, or the worst run if none failed."""
     failures = [
         (
-            plain(each["violates"]),
+            printable(each["violates"]),
             f"{each['count']:,}",
             _seeds(each["seeds"]),
             runs[each["violates"]],
-            plain(each["why"]),
+            printable(each["why"]),
         )
         for each in document["groups"]
     ]
-    commands = [f"chaosctl report {plain(each['run'])}" if each["run"] else "" for each in document["groups"]]
+    commands = [f"chaosctl report {printable(each['run'])}" if each["run"] else "" for each in document["groups"]]
     reasons = [
-        (f"{each['count']:,}", _seeds(each["seeds"]), plain(each["why"]))
+        (f"{each['count']:,}", _seeds(each["seeds"]), printable(each["why"]))
         for kind in ("broken", "unknown")
         for each in document[kind]
     ]
-    rare = [_bar(plain(name), each["seeds"], document["seeds"]) for name, each in document["sometimes"].items()]
+    rare = [_bar(printable(name), each["seeds"], document["seeds"]) for name, each in document["sometimes"].items()]
     measurements = {name: each for name, each in document["metrics"].items() if sweep_text.is_shown(name)}
     main = sweep_text.main_metrics(measurements)
     spreads = [
@@ -174,11 +176,14 @@ def explore_page(document: Mapping[str, Any]) -> str:
     sites = sorted(document["sites"], key=lambda each: -each["convictions"])[:MAX_ROWS]
     most = max((each["schedules"] for each in sites), default=1)
     found = document["convictions"][:MAX_ROWS]
-    failures = [(plain(each["faults"]), ", ".join(map(plain, each["violates"])), plain(each["why"])) for each in found]
-    commands = [f"chaosctl run --simulate {plain(each['file'])}" if each["file"] else "" for each in found]
-    tried = [Bar(plain(each["site"]), each["schedules"], most, f"{each['schedules']:,}") for each in sites]
+    failures = [
+        (printable(each["faults"]), ", ".join(map(printable, each["violates"])), printable(each["why"]))
+        for each in found
+    ]
+    commands = [f"chaosctl run --simulate {printable(each['file'])}" if each["file"] else "" for each in found]
+    tried = [Bar(printable(each["site"]), each["schedules"], most, f"{each['schedules']:,}") for each in sites]
     bad = [
-        _bar(plain(each["site"]), each["convictions"], each["schedules"], is_bad=True)
+        _bar(printable(each["site"]), each["convictions"], each["schedules"], is_bad=True)
         for each in sites
         if each["convictions"]
     ]
@@ -235,7 +240,7 @@ def _has_failed(column: Mapping[str, Any]) -> bool:
 
 def _variant_label(column: Mapping[str, Any]) -> str:
     """Return a variant's name, marked unless it passed: a system that loses data often has the best numbers."""
-    label = plain(" ".join(column["label"]))
+    label = printable(" ".join(column["label"]))
     if _has_failed(column):
         return f"{label} {UNICODE.verdicts['fail']}\N{NO-BREAK SPACE}failed"
     return f"{label} (unknown)" if "unknown" in column["verdicts"] else label
@@ -310,7 +315,7 @@ def _distribution(name: str, measured: Mapping[str, Any]) -> Spread:
     low, text, high = (amount(measured[share], unit) for share in ("min", "median", "max"))
     text += f" ({low} to {high})" if low != high else ""
     end = _axis_end(max(places), unit)
-    return Spread(plain(sweep_text.label(name)), *_shares(places, end), text, _axis(end, unit))
+    return Spread(printable(sweep_text.label(name)), *_shares(places, end), text, _axis(end, unit))
 
 
 def _axis_end(highest: float, unit: str) -> float:
@@ -330,7 +335,7 @@ def _beside(measured: Mapping[str, Any], heads: Sequence[str], note: str) -> Pic
     values = [value for value in measured["values"] if value is not None]
     most = _axis_end(max(value["max"] for value in values), measured["unit"])
     slices = (SLICES.get(part, part) for part in measured["slice"])
-    title = plain(", ".join([measured["metric"], *slices, PHASES.get(measured["phase"], measured["phase"])]))
+    title = printable(", ".join([measured["metric"], *slices, PHASES.get(measured["phase"], measured["phase"])]))
     return Picture(title, list(_spreads(measured, heads, most)), "spreads", note)
 
 

@@ -12,7 +12,8 @@ from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import terms_of
 from chaosctl.history.phases import Phases
 from chaosctl.history.records import NOT_SENT, Operation
-from chaosctl.reports.words import number, plain, time_text, value_text
+from chaosctl.reports.words import number, time_text
+from chaosctl.text import printable, value_text
 
 LABEL, WIDTH = 110, 1000
 """In units of the picture: where time begins, and how wide the picture is."""
@@ -91,7 +92,7 @@ class Lanes:
 def nodes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
     """Return one lane per node: its terms, its decisions, and when it was down."""
     names = run.recording.declared.nodes
-    lanes = {name: Lane(plain(name)) for name in names[:MAX_LANES]}
+    lanes = {name: Lane(printable(name)) for name in names[:MAX_LANES]}
     for node, start_ns, end_ns in _downtimes(run, phases.end_ns):
         if node in lanes:
             text = f"{node} down {time_text(start_ns)} to {time_text(end_ns)}"
@@ -119,13 +120,13 @@ def operation_text(invoked: Operation, completed: Operation | None) -> str:
     """Return an operation as a sentence: what was asked, of whom, and what came of it."""
     asked = "" if invoked.value is None else f" {value_text(invoked.value)}"
     if completed is None:
-        return plain(f"{invoked.client} sent {invoked.f}{asked} to {invoked.node}: no answer")
+        return printable(f"{invoked.client} sent {invoked.f}{asked} to {invoked.node}: no answer")
     if completed.error and completed.error[0] == NOT_SENT:
-        return plain(f"{invoked.f}{asked} for {invoked.node} was not sent, {time_text(invoked.time)}")
+        return printable(f"{invoked.f}{asked} for {invoked.node} was not sent, {time_text(invoked.time)}")
     answer = completed.error if completed.error else completed.value
     said = "" if answer is None else f" {value_text(answer)}"
     took = f"{time_text(invoked.time)} to {time_text(completed.time)}"
-    return plain(f"{invoked.client} sent {invoked.f}{asked} to {invoked.node}: {completed.type}{said}, {took}")
+    return printable(f"{invoked.client} sent {invoked.f}{asked} to {invoked.node}: {completed.type}{said}, {took}")
 
 
 def _downtimes(run: StoredRun, end_ns: int) -> list[tuple[str, int, int]]:
@@ -137,7 +138,7 @@ def _downtimes(run: StoredRun, end_ns: int) -> list[tuple[str, int, int]]:
 def _mark(scale: Scale, start_ns: int, end_ns: int, kind: str, text: str, label: str = "") -> Mark:
     left, right = scale.x(start_ns), scale.x(end_ns)
     width = round(max(1.5, right - left), 2)
-    return Mark(left, width, kind, plain(text), label if width > 12 else "")
+    return Mark(left, width, kind, printable(text), label if width > 12 else "")
 
 
 def _left_out(what: str, count: int) -> list[str]:
@@ -153,6 +154,12 @@ def bands(phases: Phases, scale: Scale) -> list[Band]:
         name = one.row.name if one.row.kind in one.row.name else f"{one.row.name} ({one.row.kind})"
         where = " | ".join(",".join(group) for group in one.row.groups) or ",".join(one.row.targets)
         found.append(
-            Band(plain(f"{name} {where}"), left, round(max(2.0, right - left), 2), plain(one.row.kind), plain(where))
+            Band(
+                printable(f"{name} {where}"),
+                left,
+                round(max(2.0, right - left), 2),
+                printable(one.row.kind),
+                printable(where),
+            )
         )
     return found[:MAX_BANDS]

@@ -1,0 +1,35 @@
+"""Text formatting that several packages share: shortening, escaping and aligning.
+
+Anything that a node or a user wrote goes through `printable` before it is shown. Otherwise an escape sequence in a
+node's output could control the terminal.
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+
+
+def printable(text: str, limit: int = 400) -> str:
+    """Return untrusted text as one line of at most `limit` characters, with control characters escaped."""
+    return shorten(escape_controls(text[: limit + 1]), limit)
+
+
+def value_text(value: object, limit: int = 80) -> str:
+    """Return a value as compact, printable JSON of at most `limit` characters."""
+    return printable(msgspec.json.encode(value).decode(), limit)
+
+
+def escape_controls(text: str, *, keep: str = "") -> str:
+    """Replace each unprintable character, except those in `keep`, with its Python escape sequence."""
+    return "".join(char if char.isprintable() or char in keep else repr(char)[1:-1] for char in text)
+
+
+def shorten(text: str, limit: int) -> str:
+    """Cut text to `limit` characters, including the "..." that marks the cut."""
+    return text if len(text) <= limit else text[: limit - 3] + "..."
+
+
+def align_table(rows: Sequence[Sequence[str]]) -> list[str]:
+    """Return one line per row, with the first column aligned left and the others right."""
+    label_width, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))
+    return ["  ".join([label.ljust(label_width), *map(str.rjust, cells, widths)]).rstrip() for label, *cells in rows]
