@@ -127,7 +127,7 @@ def ignored_requests(recording: Recording) -> list[Request]:
     timeout_ns = round(recording.declared.timeout * 1e9)
     requests = [each for each in requests_of(recording) if each.read_ns < each.sent_ns + timeout_ns]
     # The node may wait for others as long as the client waits for it, or until its own long timeouts are over.
-    allowed_ns = 2 * timeout_ns + round(recording.declared.longer * 1e9)
+    allowed_ns = 2 * timeout_ns + round(recording.declared.extra_recovery_s * 1e9)
     return _most_in_vain(requests, allowed_ns, recording.declared.end_ns, disturbed)
 
 

@@ -532,7 +532,6 @@ def declare(path: Path, operations: list[Operation]) -> RunInfo:
         quorum=None,
         leader_event=None,
         stepped_down_event=None,
-        progress=False,
         timeout=0.0,
         grace=0.0,
         load_end_ns=end_ns,

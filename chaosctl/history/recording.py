@@ -39,7 +39,6 @@ class RunInfo(msgspec.Struct, frozen=True):
     quorum: int | None
     leader_event: str | None
     stepped_down_event: str | None
-    progress: bool
     timeout: float
     grace: float
     load_end_ns: int
@@ -57,8 +56,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     settle_needed_ns: int = 0
     """How long the last write may need to reach all copies; 0 if that is not known."""
     recovery: float = 0.0
-    longer: float = 0.0
-    answer: float = 0.0
+    extra_recovery_s: float = 0.0
+    round_trip_s: float = 0.0
     short_timeouts: tuple[str, ...] = ()
     timeout_advice: str = ""
     """Which timeouts of the file are too short for its network, with values that work; empty if none is."""

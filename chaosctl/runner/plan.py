@@ -245,7 +245,6 @@ class Plan:
             quorum=decide,
             leader_event=self.leader_events[0],
             stepped_down_event=self.leader_events[1],
-            progress=pattern is not None,
             timeout=workload.timeout,
             grace=self.grace,
             settle_needed_ns=round((pattern.settle + self.longer) * 1e9) if pattern and pattern.settle else 0,
@@ -264,10 +263,10 @@ class Plan:
             states=dict(pattern.states) if pattern else {},
             is_simulated=is_simulated,
             recovery=self.recovery,
-            longer=self.longer,
+            extra_recovery_s=self.longer,
             short_timeouts=self.timeouts.too_short,
             timeout_advice=self.timeouts.advice,
-            answer=self.timeouts.round_trip_s,
+            round_trip_s=self.timeouts.round_trip_s,
         )
 
     def _quorums(self) -> tuple[int | None, int | None]:

@@ -41,7 +41,6 @@ def declare(nodes: int = 3, **others) -> RunInfo:
         "quorum": nodes // 2 + 1,
         "leader_event": None,
         "stepped_down_event": None,
-        "progress": True,
         "timeout": 1.0,
         "grace": 2.0,
         "recovery": others.get("grace", 2.0),

@@ -19,7 +19,6 @@ def declare(nodes: int = 3, *, end_ms: int = 10_000, timeout: float = 1.0, **oth
         "quorum": nodes // 2 + 1,
         "leader_event": "became_leader",
         "stepped_down_event": "stepped_down",
-        "progress": True,
         "grace": 2.0,
         "load_end_ns": (end_ms - 2000) * MS,
     }
