@@ -11,8 +11,8 @@ from pathlib import Path
 from statistics import mean
 
 from chaosctl.catalogue import catalogue
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
-from chaosctl.experiment.toml import dump
 from chaosctl.search.trial import Trial, run_trial
 
 ROOT = Path(__file__).parent.parent

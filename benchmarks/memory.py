@@ -15,7 +15,7 @@ import trio
 from measuring import Row, conclude, options
 from processes_start import NODES, PATTERN, init
 
-from chaosctl.cli.common import load_plan
+from chaosctl.cli.plans import load_plan
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.run import run_on_processes
 

@@ -12,9 +12,9 @@ from typing import Any
 from measuring import Row, conclude, options
 
 from chaosctl.catalogue import catalogue
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load_file
-from chaosctl.experiment.toml import dump
 from chaosctl.history.recorder import Recorder
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern

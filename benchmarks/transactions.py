@@ -15,8 +15,8 @@ from pathlib import Path
 from statistics import median
 
 from chaosctl.catalogue import catalogue
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
-from chaosctl.experiment.toml import dump
 from chaosctl.search.trial import Trial, run_trial
 
 FILE = Path(__file__).parent.parent / "experiments" / "transfers" / "claim.toml"

@@ -17,7 +17,7 @@ def main() -> None:
     except (MemoryError, OSError, ImportError) as error:  # There is too little of something even to explain the error.
         what = "There is not enough memory" if isinstance(error, MemoryError) else repr(error)
         sys.stderr.write(f"chaosctl had to stop: {what}.\n")
-        sys.exit(3)  # As errors.ExitCode.RUN_BROKE, which may be what cannot be imported.
+        sys.exit(3)  # As errors.ExitCode.RUN_ERROR, which may be what cannot be imported.
     finally:
         gc.freeze()  # Else Python would look at every object once more before it ends: a sixth of a short command.
 

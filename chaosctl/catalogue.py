@@ -19,7 +19,8 @@ from chaosctl.workloads import WORKLOADS
 
 if TYPE_CHECKING:
     from chaosctl.checkers.check import Check
-    from chaosctl.experiment.model import Catalogue, FaultTable
+    from chaosctl.experiment.catalogue import Catalogue
+    from chaosctl.experiment.model import FaultTable
     from chaosctl.metrics.metric import Metric
     from chaosctl.node.pattern import Pattern
     from chaosctl.workloads.workload import Workload
@@ -45,7 +46,7 @@ def patterns_by_group() -> dict[str, list[str]]:
 @cache
 def catalogue() -> "Catalogue":
     """Return what experiments may name."""
-    from chaosctl.experiment.model import Catalogue  # noqa: PLC0415 - what is loaded by name needs no pydantic.
+    from chaosctl.experiment.catalogue import Catalogue  # noqa: PLC0415 - what is loaded by name needs no pydantic.
 
     return Catalogue(
         systems=tuple(SYSTEMS),

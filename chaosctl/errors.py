@@ -28,14 +28,14 @@ class ExitCode(IntEnum):
     PASSED = 0
     REGRESSED = 1
     BAD_INPUT = 2
-    RUN_BROKE = 3
+    RUN_ERROR = 3
     UNKNOWN = 4
     INTERRUPTED = 130
 
     @classmethod
     def worst(cls, codes: Sequence["ExitCode"]) -> "ExitCode":
         """Return the code that outranks the others; PASSED where there is none."""
-        ranking = (cls.INTERRUPTED, cls.RUN_BROKE, cls.BAD_INPUT, cls.REGRESSED, cls.UNKNOWN, cls.PASSED)
+        ranking = (cls.INTERRUPTED, cls.RUN_ERROR, cls.BAD_INPUT, cls.REGRESSED, cls.UNKNOWN, cls.PASSED)
         return min(codes, key=ranking.index, default=cls.PASSED)
 
 
@@ -69,7 +69,7 @@ class Diagnostic:
 class ChaosctlError(Exception):
     """Anything that chaosctl tells a person instead of showing a traceback."""
 
-    exit_code = ExitCode.RUN_BROKE
+    exit_code = ExitCode.RUN_ERROR
 
 
 class BadInput(ChaosctlError):

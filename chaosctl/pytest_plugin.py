@@ -57,7 +57,7 @@ class ExperimentFile(pytest.File):
     def collect(self) -> "Iterator[pytest.Item]":
         """Yield an item a seed; raises where the file is wrong, with every mistake in it."""
         from chaosctl.catalogue import catalogue  # noqa: PLC0415
-        from chaosctl.cli.common import load_plan  # noqa: PLC0415
+        from chaosctl.cli.plans import load_plan  # noqa: PLC0415
         from chaosctl.errors import BadInput  # noqa: PLC0415
         from chaosctl.experiment.load import load_file  # noqa: PLC0415
 
@@ -85,7 +85,7 @@ class SeedItem(pytest.Item):
 
     def runtest(self) -> None:
         """Run the seed; raises NotAsExpected where it is not as the file expects, or cannot run."""
-        from chaosctl.cli.common import load_plan  # noqa: PLC0415
+        from chaosctl.cli.plans import load_plan  # noqa: PLC0415
         from chaosctl.errors import ChaosctlError, ExitCode  # noqa: PLC0415
         from chaosctl.runner.run import run_in_simulation, run_slow_enough  # noqa: PLC0415
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from rich.console import Console
 
-from chaosctl.cli.common import load_plan
+from chaosctl.cli.plans import load_plan
 from chaosctl.experiment import library
 from chaosctl.history.folder import StoredRun, find_runs, read_run
 from chaosctl.reports import terminal

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
-from chaosctl.cli.common import run_one
+from chaosctl.cli.plans import run_one
 from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS
 from chaosctl.runner.plan import Plan, make_plan

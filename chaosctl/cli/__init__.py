@@ -35,7 +35,7 @@ def main() -> None:
 
 def _tell_github(error: ChaosctlError) -> None:
     """Show an error in the summary of the job too, and at its line of the file."""
-    from chaosctl.cli.output import tell_github  # noqa: PLC0415 - only needed here.
+    from chaosctl.cli.github import tell_github  # noqa: PLC0415 - only needed here.
     from chaosctl.reports.github import errors  # noqa: PLC0415
 
     with suppress(OSError):

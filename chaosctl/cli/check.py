@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from chaosctl.cli.help import Recorded
 from chaosctl.cli.histories import Asked, judge_history, show_history
+from chaosctl.cli.options import Recorded
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput, Diagnostic, ExitCode, cannot_write
 from chaosctl.history.findings import CheckResult

@@ -17,9 +17,9 @@ from chaosctl.catalogue import (
 )
 from chaosctl.checkers import CHECKS
 from chaosctl.experiment import library
-from chaosctl.experiment.diagnostics import is_duration
 from chaosctl.experiment.meanings import meanings, option_meanings
 from chaosctl.experiment.model import FaultTable
+from chaosctl.experiment.type_hints import is_duration
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.metrics import METRICS
 from chaosctl.node.pattern import Pattern

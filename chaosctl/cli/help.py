@@ -1,7 +1,6 @@
 """All commands, and how `--help` looks: groups, one short line per option, and the exit codes."""
 
-from pathlib import Path
-from typing import Annotated, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import typer
 from typer.core import TyperCommand, TyperGroup
@@ -20,21 +19,21 @@ class Listed(NamedTuple):
 
 GROUPS = {
     "Start": {
-        "new": Listed("experiments:new", "Write a commented experiment file."),
-        "validate": Listed("experiments:validate", "Check experiment files and show when each fault happens."),
+        "new": Listed("new:new", "Write a commented experiment file."),
+        "validate": Listed("validate:validate", "Check experiment files and show when each fault happens."),
         "run": Listed("run:run", "Run experiments. The exit code reports the verdict."),
         "report": Listed("report:report", "Show a run: what happened, metrics and evidence."),
         "list": Listed("listing:list_", "Show experiments, patterns, faults, checks and metrics."),
     },
     "Your own program": {
-        "test": Listed("run:try_node", "Test a program that speaks the Maelstrom protocol."),
+        "test": Listed("test:try_node", "Test a program that speaks the Maelstrom protocol."),
     },
     "Search for failures": {
-        "sweep": Listed("search:sweep", "Simulate many seeds. Show failures and the spread of each metric."),
-        "explore": Listed("search:explore", "Try every single fault at every point and message."),
-        "shrink": Listed("search:shrink", "Find the smallest experiment that still fails."),
-        "compare": Listed("search:compare", "Run variants side by side with the same seeds."),
-        "replay": Listed("run:replay", "Repeat a recorded simulation and compare the results."),
+        "sweep": Listed("sweep:sweep", "Simulate many seeds. Show failures and the spread of each metric."),
+        "explore": Listed("explore:explore", "Try every single fault at every point and message."),
+        "shrink": Listed("shrink:shrink", "Find the smallest experiment that still fails."),
+        "compare": Listed("compare:compare", "Run variants side by side with the same seeds."),
+        "replay": Listed("replay:replay", "Repeat a recorded simulation and compare the results."),
         "check": Listed("check:check", "Check a recorded run or history again."),
     },
 }
@@ -42,7 +41,7 @@ GROUPS = {
 
 COMMANDS = {
     **{name: listed for commands in GROUPS.values() for name, listed in commands.items()},
-    "node": Listed("run:node", "Run one node of a pattern on stdin and stdout."),
+    "node": Listed("node:node", "Run one node of a pattern on stdin and stdout."),
 }
 
 EXIT_CODES = """\
@@ -54,29 +53,6 @@ SHOWN = {"--help": "Show this help.", "--install-completion": "Install completio
 """Our words for options that Typer adds."""
 
 HIDDEN = "--show-completion"
-
-
-def _complete(incomplete: str) -> list[str]:
-    from chaosctl.experiment import library  # noqa: PLC0415 - only a shell asks.
-
-    return [name for name in library.names() if name.startswith(incomplete)]
-
-
-Experiments = Annotated[list[str], typer.Argument(autocompletion=_complete)]
-ExperimentName = Annotated[str, typer.Argument(autocompletion=_complete)]
-Overrides = Annotated[
-    list[str] | None,
-    typer.Option("--set", metavar="KEY=VALUE", help="Override a key of the file: workload.clients=16."),
-]
-Results = Annotated[Path, typer.Option(metavar="FOLDER", help="Write results to this folder. Default: results")]
-Recorded = Annotated[Path, typer.Option(metavar="FOLDER", help="Look for runs in this folder. Default: results")]
-WithBaseline = Annotated[
-    bool, typer.Option("--baseline", help="Compare with the saved baseline. Exit with 1 if worse.")
-]
-Workers = Annotated[
-    int | None, typer.Option(min=1, metavar="NUMBER", help="Number of processes. Default: one per core.")
-]
-"""Arguments and options that several commands have."""
 
 
 class Command(TyperCommand):

@@ -28,7 +28,7 @@ from chaosctl.checkers.objects import accepts, has_keys, is_keyed, is_named, rec
 from chaosctl.checkers.preloaded import there_before
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput
-from chaosctl.experiment.diagnostics import unknown
+from chaosctl.experiment.suggestions import unknown
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.importing import Imported, import_history
 from chaosctl.history.recording import Recording, RunInfo

@@ -15,7 +15,7 @@ from chaosctl.checkers import CHECKS
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput
 from chaosctl.experiment import library
-from chaosctl.experiment.diagnostics import unknown
+from chaosctl.experiment.suggestions import unknown
 from chaosctl.faults import FAULTS
 from chaosctl.metrics import METRICS
 from chaosctl.systems import SYSTEMS

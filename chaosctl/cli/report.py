@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from chaosctl.cli.help import Recorded
+from chaosctl.cli.options import Recorded
 from chaosctl.cli.output import print_comparison, seconds_of
 from chaosctl.errors import BadInput
 
@@ -50,7 +50,7 @@ def report(
     if save_baseline and not runs:
         raise BadInput("--save-baseline: name at least one experiment.")
     if save_baseline:
-        from chaosctl.cli.common import save_baselines  # noqa: PLC0415 - the other reports simulate nothing.
+        from chaosctl.cli.baselines import save_baselines  # noqa: PLC0415 - the other reports simulate nothing.
 
         save_baselines(runs or [])
         return

@@ -7,9 +7,9 @@ waits for something that only the run will show. Below each bar stands the fault
 from dataclasses import dataclass
 from textwrap import wrap
 
+from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.fault_validation import begins
 from chaosctl.experiment.model import Experiment, FaultTable
-from chaosctl.experiment.toml import as_written
 from chaosctl.experiment.values import Range, duration_text, toml_key, toml_text
 
 MOST_DRAWN = 500

@@ -6,13 +6,14 @@ A fault that never happens makes the verdict `unknown`, so one that never can is
 import re
 from collections.abc import Iterator
 
-from chaosctl.experiment.diagnostics import KeyPath, unknown
 from chaosctl.experiment.model import FaultTable, Match, Table, When, means_clients
-from chaosctl.experiment.validation import LEADERS, SERVICES, Known
+from chaosctl.experiment.scope import LEADERS, SERVICES, Known
+from chaosctl.experiment.suggestions import unknown
+from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.experiment.values import Range, duration_text
 from chaosctl.node.pattern import MESSAGE_BROKER
 
-MOST_OCCURRENCES = 10_000
+MAX_OCCURRENCES = 10_000
 """A bound on how often one fault may repeat in a run."""
 
 POWER_CUT = "lose-unsynced"
@@ -225,8 +226,8 @@ def _check_repetition(known: Known, fault: FaultTable, path: KeyPath) -> None:
         return
     if fault.every.low == 0:
         known.diagnostics.add((*path, "every"), "must be more than 0.")
-    elif end and min(fault.count or MOST_OCCURRENCES + 1, end / fault.every.low) > MOST_OCCURRENCES:
-        known.diagnostics.add((*path, "every"), f"would start the fault more than {MOST_OCCURRENCES} times.")
+    elif end and min(fault.count or MAX_OCCURRENCES + 1, end / fault.every.low) > MAX_OCCURRENCES:
+        known.diagnostics.add((*path, "every"), f"would start the fault more than {MAX_OCCURRENCES} times.")
 
 
 def _check_order(known: Known) -> None:

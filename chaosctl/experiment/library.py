@@ -7,7 +7,7 @@ begins with the line `# Start here.`. `replaced.txt` says what to use in place o
 from pathlib import Path
 
 from chaosctl.errors import BadInput
-from chaosctl.experiment.diagnostics import nearest
+from chaosctl.experiment.suggestions import nearest
 
 START = "# Start here."
 _PACKAGE = Path(__file__).resolve().parent.parent

@@ -12,8 +12,8 @@ from math import ceil
 from typing import Any
 
 from chaosctl.errors import BadInput
-from chaosctl.experiment.diagnostics import unknown
 from chaosctl.experiment.service import CHECKS
+from chaosctl.experiment.suggestions import unknown
 from chaosctl.experiment.values import duration_text, parse_duration, toml_key, toml_text
 
 Tables = dict[str, Any]

@@ -6,12 +6,12 @@ A metric lists its `needs`: "workload:NAME", "event:NAME" or a key of `MISSING`.
 from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING
 
-from chaosctl.experiment.diagnostics import listing, unknown
 from chaosctl.experiment.model import FaultTable, Threshold
+from chaosctl.experiment.suggestions import listing, unknown
 from chaosctl.node.vocabulary import event_names
 
 if TYPE_CHECKING:
-    from chaosctl.experiment.validation import Known
+    from chaosctl.experiment.scope import Known
 
 SIDES = ("majority", "minority")
 

@@ -6,14 +6,12 @@ the file, are load.py's and diagnostics.py's.
 """
 
 import math
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
-from chaosctl.experiment.values import Duration, Moment, Range, duration_text, service_text, system_text
-from chaosctl.node.pattern import Pattern
+from chaosctl.experiment.subject import service_text, system_text
+from chaosctl.experiment.values import Duration, Moment, Range, duration_text
 
 
 class Table(BaseModel):
@@ -395,7 +393,6 @@ class Step(Table):
 
 MIN_DEFAULT_CLIENTS = 5
 
-
 CLIENT_TIMEOUT_S = 1.0
 """The default timeout of clients on a local network."""
 
@@ -595,33 +592,3 @@ class Experiment(Table):
     """The expected result."""
     swarm: dict[str, Annotated[list[Any], Field(min_length=1)]] = {}
     """Keys with lists of values, such as `"system.nodes" = [3, 5]`. Each seed of `sweep --swarm` picks one of each."""
-
-
-# What an experiment may name: the loader gets this from above and imports none of it.
-
-
-@dataclass(frozen=True)
-class Catalogue:
-    """Names that a file may use, and how to load what stands behind one (only when a file uses it).
-
-    `system` loads a description (systems/system.py) by its name, or from a file of the user. `workload_options`:
-    workload name to its options struct; `workload_operations`: to its operation names (f);
-    `metrics`: metric name to the dimensions that it has (phase, side, f); `metric_unit`: to its unit.
-    """
-
-    systems: tuple[str, ...]
-    system: Callable[[str], Any]
-    patterns: tuple[str, ...]
-    pattern: Callable[[str], Pattern]
-    faults: tuple[str, ...]
-    fault: Callable[[str], type[FaultTable]]
-    workloads: tuple[str, ...]
-    workload_options: Callable[[str], type[Any]]
-    workload_operations: Callable[[str], tuple[str, ...]]
-    checks: tuple[str, ...]
-    metrics: Callable[[], Mapping[str, tuple[str, ...]]]
-    metric_unit: Callable[[str], str]
-    metric_needs: Callable[[str], tuple[str, ...]]
-    metric_types: Callable[[str], tuple[str, ...]]
-    workload_sends: Callable[[str, Mapping[str, Any], str], bool]
-    """Whether a workload with these options has an operation in its load."""

@@ -9,10 +9,10 @@ from typing import Any, cast
 from pydantic import BaseModel, TypeAdapter
 from pydantic.json_schema import models_json_schema
 
+from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.meanings import meanings
 from chaosctl.experiment.model import (
     DISTRIBUTIONS,
-    Catalogue,
     Disk,
     Expect,
     Experiment,

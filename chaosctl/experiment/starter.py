@@ -4,8 +4,8 @@ from typing import Any, get_type_hints
 
 import msgspec
 
-from chaosctl.experiment.diagnostics import describe, element, is_duration
 from chaosctl.experiment.meanings import option_meanings
+from chaosctl.experiment.type_hints import describe, element, is_duration
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.node.pattern import Pattern
 

@@ -3,11 +3,12 @@
 import re
 from typing import TYPE_CHECKING, Any
 
-from chaosctl.experiment.diagnostics import Diagnostics, KeyPath
+from chaosctl.experiment.diagnostics import Diagnostics
+from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.experiment.values import parse_duration, toml_value
 
 if TYPE_CHECKING:
-    from chaosctl.experiment.model import Catalogue
+    from chaosctl.experiment.catalogue import Catalogue
 
 PER_SECOND = {"s": 1, "ms": 1000}
 _PERCENT = re.compile(r"\s*([0-9]+(?:\.[0-9]+)?)\s*%\s*")

@@ -10,7 +10,7 @@ from typing import Any, get_type_hints
 
 from chaosctl.experiment.latency import MIN_LATENCY_S, round_trip_s, timeout_factor
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S, Experiment
-from chaosctl.experiment.validation import durations
+from chaosctl.experiment.options import durations
 from chaosctl.experiment.values import duration_text
 from chaosctl.node.pattern import Interval, Options, Pattern, Pause, Timeout
 

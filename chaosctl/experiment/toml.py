@@ -5,16 +5,15 @@ What is not TOML has exactly one mistake: a parser can't go on. So that one is e
 
 import re
 import stat
-from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import tomli
 
 from chaosctl.errors import BadInput, Diagnostic, cannot_read
-from chaosctl.experiment.diagnostics import Diagnostics, KeyPath, Span, nearest, path_text
-from chaosctl.experiment.model import Configured, Experiment, Table
-from chaosctl.experiment.values import toml_key, toml_text
+from chaosctl.experiment.diagnostics import Diagnostics
+from chaosctl.experiment.suggestions import nearest
+from chaosctl.experiment.toml_positions import Span
 
 LARGEST = 1_000_000
 """Bytes; a real experiment has a few thousand."""
@@ -23,10 +22,12 @@ DEEPEST = 32
 """Levels of tables and lists inside each other; the model has six."""
 
 _PLACE = re.compile(r" \(at (?:line (\d+), column (\d+)|end of document)\)$")
+
 _TUPLE = re.compile(r"\('(.*?)',?\)")
 """How tomli names a table: ('faults',) or ('system', 'roles')."""
 
 _QUOTED_DOT = "', '"
+
 _HEADER = re.compile(r"\s*\[\[?([^\[\]]*)\]\]?")
 
 _SLIPS = (
@@ -150,135 +151,3 @@ def _depth(data: dict[str, Any]) -> int:
         inside = [value for each in level for value in (each.values() if isinstance(each, dict) else each)]
         level = [value for value in inside if isinstance(value, dict | list)]
     return depth
-
-
-# From an Experiment back to TOML: the run folder's copy, with overrides and the drawn seed, and what shrink writes.
-#
-# `load(dump(x)) == x`. Defaults are left out. Written as far as the model needs: a table under its [header], lists of
-# tables under [[headers]], and whatever stands inside those (triggers, latencies, ranges) inline.
-
-
-_DISPATCHED = ("kind", "distribution")
-"""Keys that name a table's model: written even where they are the model's default."""
-
-
-def dump(experiment: Experiment) -> str:
-    """Return the experiment as TOML that loads as an equal one (options: as far as `load` has seen them)."""
-    gets_default_plan = experiment.system.service is not None and not experiment.faults  # Without this line.
-    lines = ["faults = []"] if gets_default_plan else []
-    _write(as_written(experiment), (), lines)
-    return "\n".join(lines).lstrip("\n") + "\n"
-
-
-def as_written(table: Table) -> dict[str, Any]:
-    """Return a table as a file says it: TOML's values under TOML's keys, without what is the default."""
-    inside = {name for name in type(table).model_fields if _holds_tables(getattr(table, name))}
-    written = table.model_dump(by_alias=True, exclude_defaults=True, exclude_none=True, exclude=inside)
-    plain: dict[str, Any] = {}
-    for name, field in type(table).model_fields.items():
-        key, value = field.alias or name, getattr(table, name)
-        if name in _DISPATCHED and value is not None:
-            plain[key] = value
-        elif name in inside and value != field.get_default():
-            plain[key] = as_written(value) if isinstance(value, Table) else [as_written(each) for each in value]
-        elif name == "options" and isinstance(table, Configured) and value:
-            plain[key] = table.written_options()
-        elif key in written:
-            plain[key] = written[key]
-    return plain
-
-
-def _holds_tables(value: Any) -> bool:
-    return isinstance(value, Table) or (isinstance(value, list) and any(isinstance(each, Table) for each in value))
-
-
-def _write(table: dict[str, Any], path: tuple[str, ...], lines: list[str]) -> None:
-    """Write a table's own keys first: after a [header] everything would belong to that."""
-    inside = {key: value for key, value in table.items() if _has_header(value, path)}
-    lines += [f"{toml_key(key)} = {toml_text(value)}" for key, value in table.items() if key not in inside]
-    for key, value in inside.items():
-        here = (*path, key)
-        name = ".".join(toml_key(part) for part in here)
-        for each in value if isinstance(value, list) else [value]:
-            if isinstance(value, list):
-                lines += ["", f"[[{name}]]"]
-            elif not each or not all(_has_header(inner, here) for inner in each.values()):
-                lines += ["", f"[{name}]"]
-            _write(each, here, lines)
-
-
-def _has_header(value: Any, path: tuple[str, ...]) -> bool:
-    """Return whether a value gets a header: the file's main tables and lists of tables, not what stands in a fault."""
-    if path and path[0] == "faults":
-        return False
-    is_list = isinstance(value, list) and bool(value) and all(isinstance(each, dict) for each in value)
-    return (isinstance(value, dict) and len(path) < 2) or (is_list and len(path) < 2)
-
-
-# `--set workload.clients=16`: keys of the file replaced from the command line, before anything is checked.
-#
-# The value is TOML where it parses as TOML (16, true, ["n1"], { random = ["1s", "2s"] }), else text: 50ms needs no
-# quotes.
-
-
-_PART = re.compile(r'(?:^|\.)(?:([A-Za-z0-9_-]+)|"([^"]+)")|\[([0-9]+)\]')
-
-
-def apply_overrides(data: dict[str, Any], overrides: Sequence[str]) -> tuple[dict[KeyPath, str], list[Diagnostic]]:
-    """Change the data in place; return which paths were set by which text, and what is wrong with the texts."""
-    applied: dict[KeyPath, str] = {}
-    diagnostics: list[Diagnostic] = []
-    for override in overrides:
-        key, equals, text = override.partition("=")
-        path = _parse_path(key.strip())
-        if not equals or path is None:
-            wrong = "must look like workload.clients=16 or faults[0].at=5s."
-        else:
-            wrong = _assign(data, path, _parse_value(text.strip()))
-            applied[path] = override
-        if wrong:
-            diagnostics.append(Diagnostic(f"--set {override}", 0, 0, "", wrong))
-    return applied, diagnostics
-
-
-def _parse_path(text: str) -> KeyPath | None:
-    """Return `faults[0].at` as ("faults", 0, "at"); None where it is no path."""
-    parts: list[str | int] = []
-    at = 0
-    while at < len(text):
-        match = _PART.match(text, at)
-        if match is None:
-            return None
-        parts.append(int(match[3]) if match[3] else match[1] or match[2])
-        at = match.end()
-    return tuple(parts) if parts and isinstance(parts[0], str) else None
-
-
-def _parse_value(text: str) -> Any:
-    try:
-        parsed: Mapping[str, Any] = tomli.loads(f"value = {text}")
-    except (ValueError, RecursionError):
-        return text
-    return parsed["value"] if len(parsed) == 1 else text
-
-
-def _assign(data: dict[str, Any], path: KeyPath, value: Any) -> str:
-    """Set the value at the path, making tables on the way; return what is in the way, or nothing."""
-    here: Any = data
-    for number, step in enumerate(path):
-        way = path_text(path[:number])
-        if isinstance(step, int) and not isinstance(here, list):
-            return f"{way} is not a list, so it has no [{step}]."
-        if isinstance(step, int) and step >= len(here):
-            return f"{way} has {len(here)} entries, so [{step}] does not exist. The first one is [0]."
-        if isinstance(step, str) and not isinstance(here, dict):
-            rest = path_text(path[number + step.isdecimal() :])  # `faults.0.at` means `faults[0].at`.
-            hint = f" Choose an entry, such as {way}[0].{rest}." if isinstance(here, list) and rest else ""
-            return f"{way} is not a table, so it has no key {step}.{hint}"
-        if number == len(path) - 1:
-            here[step] = value
-        elif isinstance(step, str):
-            here = here.setdefault(step, {})
-        else:
-            here = here[step]
-    return ""

@@ -3,10 +3,8 @@
 Also how a value is written in TOML: for messages (shortened) and for `dump` (whole).
 """
 
-import itertools
 import json
 import re
-from collections.abc import Mapping, Sequence
 from datetime import time
 from decimal import Decimal
 from random import Random
@@ -18,12 +16,16 @@ UNITS = {
     unit: Decimal(size)
     for unit, size in (("ns", "1e-9"), ("us", "1e-6"), ("ms", "1e-3"), ("s", 1), ("m", 60), ("h", 3600))
 }
+
 LONGEST = 1000 * 3600.0
 """No duration is longer, in seconds: it would not end, and its nanoseconds would leave 64 bits."""
 
 _DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*(ns|us|ms|s|m|h)")
+
 _EXPECTED = 'must be a duration with a unit, such as "250ms", "5s" or "2m"'
+
 _EXPECTED_RANGE = 'must be a duration or a range such as { random = ["2s", "5s"] }.'
+
 _UNSEEN = re.compile("[\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]")
 """What no terminal should get from a file: control characters, and marks that turn the writing round."""
 
@@ -123,32 +125,6 @@ def toml_text(value: Any) -> str:
 
 def _escaped(match: re.Match[str]) -> str:
     return f"\\U{ord(match[0]):08x}"
-
-
-def system_text(system: str, broken: str | None, options: Mapping[str, Any], nodes: int) -> str:
-    """Return what is tested, with what the file sets: "split-brain (rule none), 5 nodes"."""
-    settings = [f"broken variant {broken}"] if broken else []
-    settings += [f"{name} {value if isinstance(value, str) else toml_text(value)}" for name, value in options.items()]
-    named = f"{system} ({', '.join(settings)})" if settings else system
-    return f"{named}, {nodes} node{'' if nodes == 1 else 's'}"
-
-
-def program_text(command: Sequence[str]) -> str:
-    """Return a program without its folders and options: "python3 kvd.py"."""
-    words = itertools.takewhile(lambda word: not word.startswith("-"), command)
-    return " ".join(word.rpartition("/")[2] for word in words)
-
-
-def service_text(start: Sequence[str] | None, endpoints: Sequence[str] | None, kind: str | None) -> str:
-    """Return a service in a few words: by its name, by its program, or by where it runs."""
-    if kind:
-        return system_name(kind)
-    return f"your service {program_text(start)}" if start else f"your service at {', '.join(endpoints or ())}"
-
-
-def system_name(kind: str) -> str:
-    """Return the name of a described system, which may be a file of the user: "etcd", or "zookeeper"."""
-    return kind.rpartition("/")[2].removesuffix(".py")
 
 
 def toml_key(key: str) -> str:

@@ -4,9 +4,9 @@ from typing import Any, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
+from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.latency import sampler
 from chaosctl.experiment.model import Latency, Match, When
-from chaosctl.experiment.toml import as_written
 from chaosctl.experiment.values import Duration, Moment, Range
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault, Occurrence

@@ -6,7 +6,7 @@ from typing import Any, Literal, Self
 
 from pydantic import ConfigDict, Field, model_validator
 
-from chaosctl.experiment.validation import SERVICES
+from chaosctl.experiment.scope import SERVICES
 from chaosctl.faults.control import Control
 from chaosctl.faults.fault import Fault, Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve, resolve_groups

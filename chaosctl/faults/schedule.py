@@ -11,7 +11,7 @@ from functools import partial
 from random import Random
 from typing import Any, cast
 
-from chaosctl.experiment.fault_validation import MOST_OCCURRENCES
+from chaosctl.experiment.fault_validation import MAX_OCCURRENCES
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.values import Range
 from chaosctl.faults.control import Control
@@ -50,7 +50,7 @@ def _plan(fault: Fault, name: str, random: Random, load_ns: int) -> PlannedFault
     delay_ns = _nanoseconds(fault.at, random) or 0
     start_ns = 0 if fault.when is not None else delay_ns
     windows = [_window(fault, start_ns, random)]
-    most = min(fault.count or (MOST_OCCURRENCES if fault.every is not None else 1), MOST_OCCURRENCES)
+    most = min(fault.count or (MAX_OCCURRENCES if fault.every is not None else 1), MAX_OCCURRENCES)
     while len(windows) < most and start_ns < load_ns:
         start_ns += _nanoseconds(fault.every, random) or 0
         windows.append(_window(fault, start_ns, random))

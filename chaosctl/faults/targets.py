@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 
 from chaosctl.errors import BadInput
 from chaosctl.experiment.model import is_client
-from chaosctl.experiment.validation import CHOICES, LEADERS, SERVICES
+from chaosctl.experiment.scope import CHOICES, LEADERS, SERVICES
 from chaosctl.faults.control import Control
 
 WORDS = (*LEADERS, *CHOICES, "rest")

@@ -17,7 +17,7 @@ import msgspec
 import tomli
 
 from chaosctl.errors import BadInput, Diagnostic, cannot_read, cannot_write
-from chaosctl.experiment.values import service_text
+from chaosctl.experiment.subject import service_text
 from chaosctl.history.findings import BaselineComparison, Findings, Measured
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import FaultRow, MessageRow, Operation, is_torn, read_events, read_rows

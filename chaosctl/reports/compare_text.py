@@ -45,7 +45,7 @@ DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
 WORDS = {
     ExitCode.PASSED: ("pass", "AS EXPECTED"),
     ExitCode.UNKNOWN: ("unknown", "UNKNOWN"),
-    ExitCode.RUN_BROKE: ("fail", "RUN ERROR"),
+    ExitCode.RUN_ERROR: ("fail", "RUN ERROR"),
     ExitCode.INTERRUPTED: ("fail", "INTERRUPTED"),
     ExitCode.REGRESSED: ("fail", "NOT AS EXPECTED"),
 }

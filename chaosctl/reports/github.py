@@ -6,7 +6,7 @@ Workflow commands as GitHub documents them ("Workflow commands for GitHub Action
 from collections.abc import Iterator
 
 from chaosctl.errors import BadInput, ChaosctlError, Diagnostic
-from chaosctl.experiment.diagnostics import locate
+from chaosctl.experiment.toml_positions import locate
 from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.folder import StoredRun
 from chaosctl.reports import baseline_text, summary

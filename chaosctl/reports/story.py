@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from chaosctl.experiment.values import system_text
+from chaosctl.experiment.subject import system_text
 from chaosctl.history.findings import Findings, Measured, ThresholdResult
 from chaosctl.history.folder import EXPERIMENT, LATEST, StoredRun
 from chaosctl.history.records import NOT_SENT

@@ -20,8 +20,8 @@ import trio
 from chaosctl import __version__
 from chaosctl.backends.launch import load_server
 from chaosctl.errors import BadInput, ExitCode, Missing, RunError, cannot_write, explained
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.service import mechanism
-from chaosctl.experiment.toml import dump
 from chaosctl.history import folder
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.recording import Recording, RunInfo

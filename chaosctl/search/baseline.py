@@ -18,9 +18,9 @@ import msgspec
 from msgspec.structs import replace
 
 from chaosctl.errors import BadInput, cannot_read
-from chaosctl.experiment.diagnostics import KeyPath, path_text
+from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.toml import as_written
+from chaosctl.experiment.toml_positions import KeyPath, path_text
 from chaosctl.history.findings import BaselineComparison, Change
 from chaosctl.history.folder import write_text
 from chaosctl.metrics import METRICS, load

@@ -17,8 +17,8 @@ from statistics import median
 from typing import Any
 
 from chaosctl.errors import ExitCode, RunError
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.toml import dump
 from chaosctl.history.folder import create, safe_name
 from chaosctl.metrics.demand import Window, availability_windows
 from chaosctl.node.seeds import stream

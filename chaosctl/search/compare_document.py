@@ -184,7 +184,7 @@ def exit_code(document: dict[str, Any], worse: list[str]) -> ExitCode:
     if document["is_interrupted"]:
         return ExitCode.INTERRUPTED
     if any("broken" in column["verdicts"] or column["died"] for column in document["columns"]):
-        return ExitCode.RUN_BROKE
+        return ExitCode.RUN_ERROR
     if worse:
         return ExitCode.REGRESSED
     return ExitCode.UNKNOWN if any("unknown" in column["verdicts"] for column in new) else ExitCode.PASSED

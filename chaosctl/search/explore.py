@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from chaosctl.errors import ExitCode
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.toml import dump
 from chaosctl.history.folder import below, safe_name, write_text
 from chaosctl.node.seeds import stream
 from chaosctl.search.pool import Died, Pool
@@ -100,7 +100,7 @@ class Exploration:
         if self.is_interrupted:
             return ExitCode.INTERRUPTED
         if self.died:
-            return ExitCode.RUN_BROKE
+            return ExitCode.RUN_ERROR
         found = [each.violated for each in self.convictions]
         found += [self.baseline.violated] if self.baseline.violated else []
         expect = self.experiment.expect

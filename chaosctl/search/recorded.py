@@ -6,8 +6,8 @@ from typing import ClassVar
 from chaosctl.catalogue import catalogue
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.scope import is_own_file
 from chaosctl.experiment.service import USES
-from chaosctl.experiment.validation import is_own_file
 from chaosctl.history.folder import EXPERIMENT, StoredRun
 from chaosctl.systems.system import System
 

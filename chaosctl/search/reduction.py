@@ -8,8 +8,8 @@ may fail in some runs only, so that most attempts of a step must fail, and what 
 from collections.abc import Callable
 from typing import Any
 
+from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.model import Experiment, Step, Table
-from chaosctl.experiment.toml import as_written
 from chaosctl.experiment.values import Range, duration_text, toml_value
 from chaosctl.faults.schedule import fault_names
 

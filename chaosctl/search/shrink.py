@@ -14,9 +14,9 @@ from typing import Any
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.errors import BadInput, RunError
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, Step
-from chaosctl.experiment.toml import dump
 from chaosctl.history.folder import below, safe_name, write_text
 from chaosctl.history.records import Operation
 from chaosctl.runner.plan import Plan, make_plan

@@ -15,9 +15,9 @@ from typing import Any
 
 from chaosctl.catalogue import catalogue, load_pattern
 from chaosctl.errors import BadInput
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, FaultTable, When, means_clients
-from chaosctl.experiment.toml import dump
 from chaosctl.experiment.values import Range, toml_text
 from chaosctl.faults.link_faults import Delay, LinkFault
 from chaosctl.faults.node_faults import Operator

@@ -12,8 +12,8 @@ from statistics import median
 from typing import Any, Protocol
 
 from chaosctl.errors import ExitCode, RunError
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.toml import dump
 from chaosctl.metrics import METRICS, load
 from chaosctl.search.pool import Died
 from chaosctl.search.seeds_log import SeedsLog
@@ -137,7 +137,7 @@ class Sweep:
         if self.is_interrupted:
             return ExitCode.INTERRUPTED
         if self.died or self.having(BROKEN):
-            return ExitCode.RUN_BROKE
+            return ExitCode.RUN_ERROR
         if self.experiment.expect.verdict == "fail":
             if any(result.as_expected for result in self.results):
                 return ExitCode.PASSED

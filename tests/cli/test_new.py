@@ -5,7 +5,7 @@ import typer
 from typer.testing import CliRunner
 
 from chaosctl.catalogue import catalogue
-from chaosctl.cli.experiments import new
+from chaosctl.cli.new import new
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load_file
 

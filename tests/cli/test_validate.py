@@ -8,7 +8,7 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
-from chaosctl.cli.experiments import validate
+from chaosctl.cli.validate import validate
 
 GOOD = """\
 name = "good"

@@ -5,7 +5,8 @@ from typing import Literal
 import pytest
 from pydantic import Field
 
-from chaosctl.experiment.model import Catalogue, FaultTable, Latency, Match
+from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.model import FaultTable, Latency, Match
 from chaosctl.experiment.values import Duration, Range
 from chaosctl.node.messages import Message
 from chaosctl.node.pattern import Duration as Seconds

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
-from chaosctl.experiment.toml import dump
 from chaosctl.experiment.values import duration_text, parse_duration, toml_text
 
 DURATIONS = st.sampled_from(["1ns", "35ms", "0.1ms", "1.5s", "7s", "2m", "1h"])

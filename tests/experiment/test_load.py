@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 
 from chaosctl.catalogue import catalogue
 from chaosctl.errors import BadInput
-from chaosctl.experiment.diagnostics import locate
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml import LARGEST
+from chaosctl.experiment.toml_positions import locate
 
 HEAD = 'name = "x"\nduration = "10s"\n[system]\npattern = "toy-election"\n'
 

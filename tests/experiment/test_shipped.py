@@ -5,8 +5,8 @@ import pytest
 from chaosctl.catalogue import catalogue
 from chaosctl.errors import BadInput
 from chaosctl.experiment import library
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
-from chaosctl.experiment.toml import dump
 from chaosctl.experiment.validation import REPLACED_PATTERNS
 
 

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from functools import cache, cached_property
 
 from chaosctl.catalogue import catalogue, load_pattern
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
-from chaosctl.experiment.toml import dump
 from chaosctl.patterns import PATTERNS
 from chaosctl.search.trial import Trial, run_trial
 from tests.conftest import EXPERIMENTS

@@ -14,9 +14,9 @@ from random import Random
 
 from chaosctl.catalogue import catalogue, load_pattern
 from chaosctl.errors import RunError
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
-from chaosctl.experiment.toml import dump
 from chaosctl.patterns import PATTERNS
 from chaosctl.runner.run import judge_in_simulation
 from chaosctl.search import baseline, explore

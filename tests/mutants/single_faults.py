@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from chaosctl.catalogue import catalogue
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load_file
-from chaosctl.experiment.toml import dump
 from chaosctl.search.pool import Died, Pool
 from chaosctl.search.schedules import Attempt, Outcome, PlacedFault, faults_at, prepared, try_schedule
 from tests.conftest import EXPERIMENTS

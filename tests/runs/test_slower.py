@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaosctl.cli import common
+from chaosctl.cli import plans
 from chaosctl.errors import ExitCode
 from chaosctl.runner import run as running_plans
 from chaosctl.runner.plan import Plan
@@ -67,7 +67,7 @@ def test_a_run_is_slower_by_as_much_as_its_timeouts_and_links_need_on_this_machi
     factors = []
     run = SimpleNamespace(exit_code=ExitCode.PASSED)
     monkeypatch.setattr(running_plans, "run_on_processes", lambda *given: factors.append(given[-1]) or run)
-    assert common.run_one(plan_of(EXPERIMENT, overrides=overrides), tmp_path, simulate=False) is run
+    assert plans.run_one(plan_of(EXPERIMENT, overrides=overrides), tmp_path, simulate=False) is run
     assert capsys.readouterr().err == said
     assert len(factors) == 1
     assert f"{factors[0]:g}" in (said or "1")
@@ -86,7 +86,7 @@ def test_a_run_that_met_longer_delays_than_a_timeout_is_repeated_slower_unless_i
     monkeypatch.setattr(delays, "probe", lambda: delays.Stalls(0.0, 0.0))
     monkeypatch.setattr(Plan, "shortest_timeout", (1e-6, "timeout"))  # Any machine is too busy for this.
     nothing_proven = ["expect.thresholds=[{metric = 'elections', min = 1e6}]"]
-    finished = common.run_one(plan_of(EXPERIMENT, overrides=nothing_proven), tmp_path, simulate=False)
+    finished = plans.run_one(plan_of(EXPERIMENT, overrides=nothing_proven), tmp_path, simulate=False)
     assert "repeating it 20 times slower" in capsys.readouterr().err
     assert finished.verdict.why.endswith("Stop other programs and repeat.")
     assert len(list(tmp_path.glob("*/2*/run.json"))) == 2

@@ -7,7 +7,7 @@ from typer.testing import CliRunner
 
 from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
-from chaosctl.experiment.toml import dump
+from chaosctl.experiment.dump import dump
 from tests.conftest import plan_of
 
 

@@ -184,7 +184,7 @@ def test_a_column_that_is_not_as_expected_says_so_first_and_why():
         (["pass", "pass"], ExitCode.PASSED),
         (["pass", "unknown"], ExitCode.UNKNOWN),
         (["unknown", "fail"], ExitCode.REGRESSED),
-        (["fail", "broken"], ExitCode.RUN_BROKE),
+        (["fail", "broken"], ExitCode.RUN_ERROR),
     ],
 )
 def test_the_worst_column_decides_the_exit_code(outcomes, code):
@@ -194,7 +194,7 @@ def test_the_worst_column_decides_the_exit_code(outcomes, code):
 def test_a_seed_that_kills_its_worker_is_told_and_no_verdict():
     comparison = Comparison([Column(("a",), (), experiment())], range(1), "simulation")
     compare(comparison, lambda jobs: ((job, Died("no memory left")) for job in jobs), lambda _: None)
-    assert comparison.exit_code is ExitCode.RUN_BROKE
+    assert comparison.exit_code is ExitCode.RUN_ERROR
     assert "no memory left" in render(as_document(comparison), ASCII, 80)
 
 

@@ -10,8 +10,8 @@ import pytest
 
 from chaosctl.catalogue import catalogue, load_pattern
 from chaosctl.errors import ExitCode
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load_file
-from chaosctl.experiment.toml import dump
 from chaosctl.search.pool import Pool
 from chaosctl.search.sweep import Search, as_document, sweep
 from chaosctl.search.trial import Trial, run_trial

@@ -8,8 +8,8 @@ import pytest
 
 from chaosctl.catalogue import catalogue
 from chaosctl.errors import BadInput
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
-from chaosctl.experiment.toml import dump
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.swarm import swarmed
 from chaosctl.search.trial import Trial, plan_of, run_trial

@@ -115,7 +115,7 @@ def test_a_seed_that_kills_its_worker_is_named_and_outranks_a_failure(correct, t
     seen = {1: failed(1, "agreement"), 2: Died("its worker was ended by SIGSEGV")}
     done = swept(correct, Search(count=4), Here(lambda seed: seen.get(seed) or passed(seed)), tmp_path)
     assert done.died == {2: "its worker was ended by SIGSEGV"}
-    assert done.exit_code is ExitCode.RUN_BROKE
+    assert done.exit_code is ExitCode.RUN_ERROR
     assert sorted(result.seed for result in done.results) == [0, 1, 3]
 
 
@@ -142,7 +142,7 @@ def test_failures_are_grouped_by_what_they_violate_and_the_first_of_each_is_kept
         ([passed(0), unknown(1)], ExitCode.UNKNOWN),  # Half of the seeds prove nothing.
         ([*map(passed, range(99)), unknown(99)], ExitCode.PASSED),
         ([unknown(0), failed(1, "x")], ExitCode.REGRESSED),  # A conviction outranks what is unknown.
-        ([failed(0, "x"), Result(seed=1, verdict=BROKEN, as_expected=False, why="")], ExitCode.RUN_BROKE),
+        ([failed(0, "x"), Result(seed=1, verdict=BROKEN, as_expected=False, why="")], ExitCode.RUN_ERROR),
         ([], ExitCode.UNKNOWN),
     ],
 )

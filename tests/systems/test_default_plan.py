@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.cli.common import load_plan, run_one
+from chaosctl.cli.plans import load_plan, run_one
 from chaosctl.history.calls import load_of
 from chaosctl.reports.steps import not_tried, step_rows
 

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
-from chaosctl.cli.common import load_plan, run_one
+from chaosctl.cli.plans import load_plan, run_one
 from chaosctl.errors import BadInput, Missing
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load
@@ -102,7 +102,7 @@ def test_a_description_of_the_user_finds_what_redis_forgets(run_file):
 
 
 def test_where_linux_forbids_packets_only_what_needs_them_is_refused(monkeypatch):
-    monkeypatch.setattr("chaosctl.cli.common.why_not", lambda: "Linux forbids it. Run: sudo sysctl")
+    monkeypatch.setattr("chaosctl.cli.programs.why_not", lambda: "Linux forbids it. Run: sudo sysctl")
     store, loss = Path(__file__).parents[2] / "examples/kvd/majority.toml", 'faults=[{ kind = "loss" }]'
     assert mechanism(load_plan(store, seed=1, overrides=(), simulate=False).experiment) == "streams"
     with pytest.raises(BadInput, match=r"faults\[0\]\.kind: .* Run: sudo sysctl"):

@@ -4,8 +4,8 @@ import pytest
 
 from chaosctl.catalogue import catalogue
 from chaosctl.errors import BadInput
+from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
-from chaosctl.experiment.toml import dump
 
 READ = 'read = { get = "/kv/{key}", missing = 404 }'
 WRITE = 'write = { put = "/kv/{key}", body = "{value}" }'

@@ -15,7 +15,7 @@ from subprocess import PIPE
 
 import pytest
 
-from chaosctl.cli.common import load_plan, run_one
+from chaosctl.cli.plans import load_plan, run_one
 from chaosctl.experiment.model import Network
 from chaosctl.linux.namespaces import why_not
 from chaosctl.linux.packets import Packets

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.cli.common import load_plan, run_one
+from chaosctl.cli.plans import load_plan, run_one
 from chaosctl.errors import RunError
 from tests.conftest import IS_FULL
 from tests.runtimes.leftovers import MARK, left_after

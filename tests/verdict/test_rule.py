@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from chaosctl.errors import ExitCode
-from chaosctl.experiment.validation import durations
+from chaosctl.experiment.options import durations
 from chaosctl.history.records import Event
 from chaosctl.runner.run import judge_in_simulation
 from chaosctl.search import baseline

@@ -1,110 +1,28 @@
 """What `run` and its kin share: from names on the command line to plans, and from a plan to a finished run."""
 
 import os
-import secrets
 import shutil
-import sys
 from collections.abc import Sequence
-from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import typer
 
-from chaosctl.catalogue import catalogue, load_pattern, load_workload
-from chaosctl.errors import BadInput, Diagnostic
+from chaosctl.errors import BadInput
 from chaosctl.experiment.credentials import tables_with_secrets
-from chaosctl.experiment.diagnostics import nearest, path_text
-from chaosctl.experiment.library import find
-from chaosctl.experiment.load import load_file
+from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.model import Experiment, FaultTable, Service
 from chaosctl.experiment.service import mechanism, needing_packets
-from chaosctl.experiment.toml import as_written
+from chaosctl.experiment.suggestions import nearest
+from chaosctl.experiment.toml_positions import path_text
 from chaosctl.linux.namespaces import why_not
 from chaosctl.masking import references
-from chaosctl.runner.plan import Plan, make_plan
-from chaosctl.runner.run import RunResult, Watcher, run_in_simulation, run_on_processes, run_slow_enough
 from chaosctl.systems.system import load_system
-
-if TYPE_CHECKING:
-    from chaosctl.history.findings import BaselineComparison
-    from chaosctl.search.baseline import Baseline
-
 
 INTERPRETERS = {".py": "python3", ".js": "node", ".rb": "ruby", ".pl": "perl", ".sh": "sh"}
 """The usual interpreter of a script, by the end of its name."""
 
 
-def load_plans(
-    names: Sequence[str], *, seed: int | None, overrides: Sequence[str], simulate: bool | None
-) -> list[Plan]:
-    """Return a plan for each file, or raise BadInput with the diagnostics of all of them. `simulate` is as for plan_of."""
-    plans: list[Plan] = []
-    diagnostics: list[Diagnostic] = []
-    for name in names:
-        try:
-            plans.append(load_plan(find(name), seed=seed, overrides=overrides, simulate=simulate))
-        except BadInput as error:
-            diagnostics.extend(error.diagnostics)
-    if diagnostics:
-        raise BadInput(diagnostics)
-    return plans
-
-
-def load_plan(path: Path, *, seed: int | None, overrides: Sequence[str], simulate: bool | None) -> Plan:
-    """Return the plan of one file; raises BadInput."""
-    return plan_of(load_file(path, catalogue(), overrides), path, seed=seed, simulate=simulate)
-
-
-def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: bool | None) -> Plan:
-    """Return the plan of an experiment that stands, or would stand, at `path`; raises BadInput.
-
-    With `simulate` None, programs of the user run for real, and built-in patterns in simulation.
-    """
-    simulate = not experiment.system.is_yours if simulate is None else simulate
-    runtime = "simulation" if simulate else "processes"
-    if runtime not in experiment.expect.runtimes:
-        place, other = ("in simulation", "without --simulate") if simulate else ("on processes", "with --simulate")
-        raise BadInput(f"{path}: cannot run {place}: {experiment.expect.why}. Run it {other}.")
-    if experiment.system.is_yours:
-        experiment = _with_programs(experiment, path, simulate=simulate)
-    pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
-    drawn = seed if seed is not None else experiment.seed
-    drawn = drawn if drawn is not None else secrets.randbelow(2**32)
-    plan = make_plan(experiment, drawn, pattern, load_workload)
-    if simulate and plan.server_kinds:
-        option = "backend" if plan.servers else "broker"
-        kinds = " and ".join(plan.server_kinds)
-        raise BadInput(
-            f"{path}: system.options.{option}: {kinds} cannot be simulated. Run without --simulate, "
-            'and set runtimes = ["processes"] and why in [expect].'
-        )
-    return plan
-
-
-def run_one(
-    plan: Plan, results: Path, *, simulate: bool, verbose: bool = False, slowdown: float | None = None
-) -> RunResult:
-    """Run a plan, with a live display where a person looks on; or (`verbose`) with what nodes write to stderr."""
-    if simulate:
-        return run_in_simulation(plan, results)
-    watcher = _watcher(verbose=verbose)
-    if slowdown is not None:
-        return run_on_processes(plan, results, watcher, slowdown)
-    return run_slow_enough(plan, results, watcher, tell=partial(typer.echo, err=True))
-
-
-def _watcher(*, verbose: bool) -> Watcher | None:
-    if verbose:
-        from chaosctl.reports.live import follow  # noqa: PLC0415 - seldom asked for.
-
-        return follow
-    from chaosctl.reports.live import tell_waiting, watch  # noqa: PLC0415 - simulation runs without it.
-
-    return watch if sys.stderr.isatty() else tell_waiting
-
-
-def _with_programs(experiment: Experiment, path: Path, *, simulate: bool) -> Experiment:
+def resolve_programs(experiment: Experiment, path: Path, *, simulate: bool) -> Experiment:
     """Return an experiment with the user's programs as they are found from the file; raises BadInput."""
     system = experiment.system
     key, what = ("service", "service") if system.service else ("command", "node")
@@ -211,47 +129,3 @@ def _with_found_files(command: Sequence[str], folders: Sequence[Path]) -> list[s
             files = [folder / word for folder in folders if os.path.isfile(folder / word)]
             found[number] = str(files[0].absolute()) if files else word
     return found
-
-
-# What `run`, `sweep` and `report` share of baselines: save one, and hold today's code against it.
-
-
-def save_baselines(names: Sequence[str]) -> None:
-    """Simulate each experiment over the baseline's seeds, and write what it gave beside it; raises BadInput."""
-    from chaosctl.experiment.library import find  # noqa: PLC0415
-    from chaosctl.experiment.toml import dump  # noqa: PLC0415
-    from chaosctl.search import baseline  # noqa: PLC0415
-    from chaosctl.search.pool import cores  # noqa: PLC0415
-
-    files = [find(name) for name in names]
-    plans = [load_plan(file, seed=0, overrides=(), simulate=True) for file in files]
-    for file, plan in zip(files, plans, strict=True):
-        experiment = plan.experiment.model_copy(update={"description": "", "seed": None})
-        baseline.save(baseline.measured(dump(experiment), cores()), baseline.path_of(file))
-        typer.echo(str(baseline.path_of(file)))
-
-
-def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> "list[tuple[Experiment, Baseline]]":
-    """Return each experiment with its baseline, before anything runs; raises BadInput with all that is wrong."""
-    from chaosctl.errors import BadInput, Diagnostic  # noqa: PLC0415
-    from chaosctl.experiment.library import find  # noqa: PLC0415
-    from chaosctl.search import baseline  # noqa: PLC0415
-
-    found, diagnostics = [], list[Diagnostic]()
-    for name in names:
-        try:
-            experiment = load_plan(find(name), seed=0, overrides=overrides, simulate=True).experiment
-            found.append((experiment, baseline.read(baseline.path_of(find(name)))))
-        except BadInput as error:
-            diagnostics += error.diagnostics
-    if diagnostics:
-        raise BadInput(diagnostics)
-    return found
-
-
-def compare_with_baseline(experiment: "Experiment", before: "Baseline", name: str) -> "BaselineComparison":
-    """Simulate a baseline's experiment with today's code, and return what changed; `name` is the user's word for it."""
-    from chaosctl.search import baseline  # noqa: PLC0415
-    from chaosctl.search.pool import cores  # noqa: PLC0415
-
-    return baseline.compared(before, experiment, name, cores())

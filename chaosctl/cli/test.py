@@ -1,0 +1,165 @@
+"""`chaosctl run`: run experiments, show progress, write results, exit by verdict."""
+
+import re
+import shlex
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from chaosctl.cli.options import Results
+from chaosctl.cli.run import recorded_command, show
+from chaosctl.errors import BadInput, ExitCode
+
+if TYPE_CHECKING:
+    from chaosctl.history.folder import CommandRuns
+
+
+def _option(metavar: str, text: str, *names: str, **more: Any) -> Any:
+    return typer.Option(*names, metavar=metavar, help=text, **more)
+
+
+LogNet = Annotated[
+    bool,
+    typer.Option("--log-net-send", "--log-net-recv", hidden=True, help="No effect: messages are always recorded."),
+]
+"""Options of Maelstrom that chaosctl does not need."""
+
+
+def try_node(
+    bin_: Annotated[str, _option("PROGRAM", "Your program. More arguments follow after --.", "--bin")],
+    arguments: Annotated[list[str] | None, typer.Argument()] = None,
+    *,
+    workload: Annotated[str, _option("NAME", "Such as echo or g-set. Default: lin-kv", "--workload", "-w")] = "lin-kv",
+    node_count: Annotated[
+        int | None, _option("NUMBER", "Number of nodes, n0, n1, ... Default: n1 to n5", min=1)
+    ] = None,
+    nodes: Annotated[str | None, _option("NAMES", "Names of the nodes: a,b,c.")] = None,
+    concurrency: Annotated[str, _option("NUMBER", "Number of clients. 2n means two per node. Default: 2n")] = "2n",
+    time_limit: Annotated[str, _option("SECONDS", "How long the workload runs. Default: 60")] = "60",
+    rate: Annotated[float | None, _option("NUMBER", "Operations per second. Default: 10 per node", min=0)] = None,
+    latency: Annotated[str, _option("MILLISECONDS", "Delay of messages between nodes. Default: 5")] = "5",
+    latency_dist: Annotated[
+        str, _option("NAME", "constant, uniform or exponential. Default: exponential")
+    ] = "exponential",
+    nemesis: Annotated[str, _option("FAULTS", "Faults to apply: partition,kill,pause.")] = "",
+    nemesis_interval: Annotated[
+        str | None, _option("SECONDS", "Length of each fault, and time between faults.")
+    ] = None,
+    topology: Annotated[str | None, _option("NAME", "For broadcast: line, grid, tree2, tree3, tree4 or total.")] = None,
+    availability: Annotated[str | None, _option("SHARE", "Required availability: 0.95 or total.")] = None,
+    consistency_models: Annotated[
+        str, _option("NAMES", "For txn workloads. Default: strict-serializable")
+    ] = "strict-serializable",
+    key_count: Annotated[int | None, _option("NUMBER", "Number of keys in use at the same time.", min=1)] = None,
+    max_txn_length: Annotated[int | None, _option("NUMBER", "For txn workloads: longest transaction.", min=1)] = None,
+    max_writes_per_key: Annotated[int | None, _option("NUMBER", "For txn and kafka: writes per key.", min=1)] = None,
+    without: Annotated[
+        str, _option("OPERATIONS", "Operations that your program lacks: cas for lin-kv, commit_offsets for kafka.")
+    ] = "",
+    balance: Annotated[int | None, _option("NUMBER", "For bank: initial balance of each account.")] = None,
+    settle: Annotated[
+        str | None,
+        _option("SECONDS", "Pause before final reads. Default: broadcast/g-set/counters 10, kafka/bank 1, others 0"),
+    ] = None,
+    recovery_timeout: Annotated[
+        str | None, _option("SECONDS", "Longest wait for nodes to serve again. Default: 30 or more")
+    ] = None,
+    seed: Annotated[int | None, _option("NUMBER", "Seed of all random choices. Default: random", min=0)] = None,
+    test_count: Annotated[
+        int, _option("NUMBER", "Repeat the test this many times. Stop at the first failure.", min=1)
+    ] = 1,
+    log_net: LogNet = False,
+    print_: Annotated[bool, typer.Option("--print", help="Print these options as an experiment file.")] = False,
+    results: Results = Path("results"),
+    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
+    verbose: Annotated[
+        bool, typer.Option("--verbose", "-v", "--log-stderr", help="Show what nodes write to stderr.")
+    ] = False,
+) -> None:
+    """Test a program that speaks the Maelstrom protocol. The exit code reports the verdict.
+
+    The options are those of Maelstrom. ARGUMENTS are passed to your program.
+
+    Example: chaosctl test -w broadcast --bin ./node.py --node-count 5 --time-limit 20 --nemesis partition,kill
+    """
+    from chaosctl.experiment.maelstrom import Options, experiment_text, seconds  # noqa: PLC0415
+
+    names = _names(node_count, nodes)
+    of_workload: dict[str, Any] = {"topology": topology, "keys": key_count, "longest": max_txn_length}
+    of_workload |= {
+        "balance": balance,
+        "writes_per_key": max_writes_per_key,
+        "cas": 0.2 if workload == "lin-kv" else None,
+    }
+    text = experiment_text(
+        Options(
+            workload=workload,
+            command=[*_program(bin_), *(arguments or [])],
+            nodes=names,
+            time_limit=seconds("--time-limit", time_limit, "s"),
+            rate=rate,
+            latency=seconds("--latency", latency, "ms"),
+            distribution=latency_dist,
+            nemeses=_words(nemesis),
+            interval=seconds("--nemesis-interval", nemesis_interval, "s") if nemesis_interval else None,
+            clients=_clients(concurrency, len(names)),
+            availability=availability,
+            settle=seconds("--settle", settle, "s") if settle else None,
+            recovery_timeout=seconds("--recovery-timeout", recovery_timeout, "s") if recovery_timeout else None,
+            models=[word.strip() for word in consistency_models.split(",")],
+            workload_options={key: value for key, value in of_workload.items() if value is not None},
+            without=_words(without),
+        )
+    )
+    if print_:
+        typer.echo(text, nl=False)
+        return
+    if log_net:
+        typer.echo("chaosctl always records messages. After the run, use: chaosctl report --transcript", err=True)
+    seeds = [None if seed is None else seed + number for number in range(test_count)]
+    with recorded_command(results, f"test-{workload}") as command:
+        codes = (_run(text, results, command, seed=each, as_json=as_json, verbose=verbose) for each in seeds)
+        code = next((code for code in codes if code != ExitCode.PASSED), ExitCode.PASSED)
+    raise typer.Exit(code)
+
+
+def _run(text: str, results: Path, command: "CommandRuns", *, seed: int | None, **shown: bool) -> ExitCode:
+    from chaosctl.catalogue import catalogue  # noqa: PLC0415
+    from chaosctl.cli.plans import plan_of, run_one  # noqa: PLC0415
+    from chaosctl.experiment.load import load  # noqa: PLC0415
+
+    where = Path("chaosctl-test")
+    plan = plan_of(load(text, catalogue(), file=str(where)), where, seed=seed, simulate=False)
+    finished = run_one(plan, results, simulate=False, verbose=shown["verbose"])
+    assert finished.folder is not None, "a run that is kept has a folder"
+    command.add(finished.folder)
+    show(finished, as_json=shown["as_json"])
+    return finished.exit_code
+
+
+def _program(text: str) -> list[str]:
+    """Return the words of --bin: a file, or a program with its first arguments, such as "python3 node.py"."""
+    if not Path(text).is_file():
+        return shlex.split(text) or [text]
+    return [text if "/" in text else f"./{text}"]
+
+
+def _names(count: int | None, names: str | None) -> list[str]:
+    if count is not None and names is not None:
+        raise BadInput("choose --node-count or --nodes, not both.")
+    if names is not None:
+        return [name.strip() for name in names.split(",")]
+    return [f"n{i}" for i in range(count)] if count is not None else [f"n{i}" for i in range(1, 6)]
+
+
+def _words(text: str) -> list[str]:
+    return [word.strip() for word in text.split(",") if word.strip()]
+
+
+def _clients(concurrency: str, nodes: int) -> int:
+    if not (match := re.fullmatch(r"([1-9][0-9]{0,4})(n?)", concurrency)):
+        raise BadInput(
+            f"--concurrency: must be a number such as 10, or 2n for two clients per node, not {concurrency}."
+        )
+    return int(match[1]) * (nodes if match[2] else 1)

@@ -1,0 +1,66 @@
+"""`chaosctl new`: write an experiment file to start from."""
+
+import shutil
+import sys
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from chaosctl.catalogue import catalogue, load_pattern
+from chaosctl.cli.options import Experiments, Overrides
+from chaosctl.cli.output import print_json
+from chaosctl.errors import BadInput, ExitCode
+
+if TYPE_CHECKING:
+    from chaosctl.experiment.model import Experiment
+
+
+def validate(
+    experiments: Experiments,
+    *,
+    overrides: Overrides = None,
+    as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per experiment.")] = False,
+) -> None:
+    """Check experiment files and show when each fault happens.
+
+    EXPERIMENTS are files or names of built-in experiments. Nothing is run.
+
+    Example: chaosctl validate my-split.toml --set duration=30s
+    """
+    from chaosctl.experiment.library import find  # noqa: PLC0415
+    from chaosctl.experiment.load import load_file  # noqa: PLC0415
+
+    code = ExitCode.PASSED
+    for name in experiments:
+        try:
+            _show(name, load_file(find(name), catalogue(), overrides or []), as_json=as_json)
+        except BadInput as error:
+            code = error.exit_code
+            _complain(name, error, as_json=as_json)
+    raise typer.Exit(code)
+
+
+def _show(name: str, experiment: "Experiment", *, as_json: bool) -> None:
+    from chaosctl.experiment.drawing import draw_schedule, glyphs_for  # noqa: PLC0415
+    from chaosctl.experiment.timeouts import Timeouts  # noqa: PLC0415
+
+    pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
+    notes = list(Timeouts(experiment, pattern).notes())
+    if as_json:
+        print_json({"file": name, "valid": True, "name": experiment.name, "diagnostics": [], "notes": notes})
+        return
+    glyphs = glyphs_for(sys.stdout.encoding or "ascii")
+    typer.echo(f"{name}: valid")
+    for note in notes:
+        typer.echo(note)
+    typer.echo(draw_schedule(experiment, width=shutil.get_terminal_size().columns, glyphs=glyphs) + "\n")
+
+
+def _complain(name: str, error: BadInput, *, as_json: bool) -> None:
+    if not as_json:
+        count = len(error.diagnostics)
+        typer.echo(f"{error}\n{name}: {count} error{'s' * (count != 1)}\n", err=True)
+        return
+    keys = ("file", "line", "column", "path", "what")
+    diagnostics: list[dict[str, Any]] = [{key: getattr(each, key) for key in keys} for each in error.diagnostics]
+    print_json({"file": name, "valid": False, "diagnostics": diagnostics})

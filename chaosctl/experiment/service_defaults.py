@@ -1,0 +1,119 @@
+"""What `[system.service]` means together with the rest of its file, and what the file need not say.
+
+The operations decide the workload, and the workload the checks. Without `[[faults]]`, the default plan runs.
+"""
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.default_plan import DEFAULT_RATE, default_plan
+from chaosctl.experiment.diagnostics import Diagnostics
+from chaosctl.experiment.model import (
+    CLIENT_TIMEOUT_S,
+)
+from chaosctl.experiment.promises import promised_checks
+from chaosctl.experiment.scope import described_system, is_own_file
+from chaosctl.experiment.service import CHECKS, USES
+from chaosctl.experiment.validation import MAX_NODES
+from chaosctl.experiment.values import duration_text, parse_duration
+
+CAS_SHARE, DEQUEUE_SHARE = 0.2, 0.3
+"""Shares of the load of an HTTP service. With fewer dequeues than enqueues, a fault meets a backlog."""
+
+
+def add_defaults(data: dict[str, Any], catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+    """Add what follows from the rest: the checks of a program, and the workload, checks and faults of a service."""
+    system = data.get("system")
+    service = system.get("service") if isinstance(system, dict) else None
+    if not isinstance(system, dict) or not (isinstance(service, dict) or "command" in system):
+        return
+    workload, expect = data.setdefault("workload", {}), data.setdefault("expect", {})
+    if not isinstance(workload, dict) or not isinstance(expect, dict) or isinstance(workload.get("kind"), list | dict):
+        return
+    if not isinstance(service, dict):
+        expect.setdefault("checks", list(CHECKS.get(str(workload.get("kind")), ())))
+        return
+    workload.setdefault("hang_up", True)
+    endpoints = service.get("endpoints")
+    if isinstance(endpoints, list) and endpoints:
+        system.setdefault("nodes", len(endpoints))
+        data.setdefault("faults", [])  # chaosctl cannot isolate programs that it did not start.
+    if is_own_file(service.get("kind")):
+        beside = Path(diagnostics.file).parent / service["kind"]
+        service["kind"] = str((beside if beside.is_file() else Path(service["kind"])).absolute())
+    system_class, operations = described_system(service.get("kind"), catalogue), service.get("operations")
+    if system_class:
+        service |= system_class.defaults | service
+        if not system_class.is_cluster:
+            system.setdefault("nodes", 1)
+    usual = system_class.workloads[0] if system_class else _use_of(operations if isinstance(operations, dict) else {})
+    kind = workload.get("kind") or usual
+    promise = expect.get("promise", [])
+    promises = [str(name) for name in (promise if isinstance(promise, list) else [promise])]
+    has_plan = "faults" not in data and "script" not in workload and not {"command", "pattern"} & set(system)
+    if kind in USES:
+        workload["kind"] = kind
+        promised = promised_checks(kind, promises) if promises or (has_plan and not system_class) else ()
+        checks = promised or CHECKS.get(kind, ())
+        expect.setdefault("checks", [*checks, *_isolation_level(kind, service, system_class)])
+        if isinstance(operations, dict):
+            _add_shares(workload, operations, is_stepwise=bool(data.get("stepwise", has_plan)))
+    if "eventual" in promises:
+        data.setdefault("settle", "10s")
+    if has_plan:
+        _add_default_plan(data, promises, diagnostics)
+    data.setdefault("duration", "30s")
+
+
+def _isolation_level(workload: str, service: Mapping[str, Any], system: Any) -> Iterator[str]:
+    """Yield the check of the isolation level that a system promises, where clients use transactions."""
+    if system and workload.startswith("txn-"):
+        with suppress(msgspec.ValidationError):  # Said elsewhere.
+            if level := system.isolation_level(msgspec.convert(service.get("options", {}), system.Options)):
+                yield level
+
+
+def _use_of(operations: Mapping[str, Any]) -> str | None:
+    """Return the workload that needs no other operations than these."""
+    for kind, use in USES.items():
+        if set(operations) <= set(use.fields) and set(use.fields) - set(use.optional) <= set(operations):
+            return kind
+    return None
+
+
+def _add_shares(workload: dict[str, Any], operations: Mapping[str, Any], *, is_stepwise: bool) -> None:
+    """Make clients send every operation of the file, and keep a backlog in a queue. Stepwise runs build their own."""
+    options = workload.setdefault("options", {})
+    if isinstance(options, dict) and workload["kind"] == "key-value" and "cas" in operations:
+        options.setdefault("cas", CAS_SHARE)
+    if isinstance(options, dict) and workload["kind"] == "queue" and not is_stepwise:
+        options.setdefault("dequeues", DEQUEUE_SHARE)
+
+
+def _add_default_plan(data: dict[str, Any], promises: list[str], diagnostics: Diagnostics) -> None:
+    """Add the default faults with their times and their rate. Wrong values in the file are reported later."""
+    workload, nodes = data["workload"], data["system"].get("nodes", 3)
+    names = [f"n{number + 1}" for number in range(min(nodes, MAX_NODES))] if isinstance(nodes, int) else nodes
+    are_valid = isinstance(names, list) and names and all(isinstance(name, str) for name in names)
+    timeout_s = _seconds(workload.get("timeout")) or CLIENT_TIMEOUT_S
+    plan = default_plan(names if are_valid else ["n1"], timeout_s, promises, _seconds(data.get("duration")))
+    if not plan.faults:
+        diagnostics.add(("duration",), "is too short for any default fault. Remove it, or write faults = [].")
+    data["faults"] = plan.faults if are_valid else []
+    data.setdefault("duration", duration_text(plan.duration_s))
+    workload.setdefault("rate", DEFAULT_RATE)
+    if data.setdefault("stepwise", True):
+        data.setdefault("grace", "0s")  # The last step has waited for the recovery.
+    if workload.get("kind") == "g-counter" and "counter-current" in str(data["expect"].get("checks")):
+        data.setdefault("settle", "0s")
+
+
+def _seconds(value: Any) -> float | None:
+    with suppress(ValueError):
+        return parse_duration(value)
+    return None
