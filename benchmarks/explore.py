@@ -57,16 +57,16 @@ class Here:
 
 def kind_of(job: Attempt) -> str:
     """Return what an attempt is for: its verdict, with one fault or two, or its trace."""
-    if job.told:
+    if job.occurrences:
         return "traces"
-    return "singles" if len(job.harms) == 1 else "pairs"
+    return "singles" if len(job.schedule) == 1 else "pairs"
 
 
 def explored(name: str, here: Here, limit: int | None, overrides: Sequence[str] = (), seed: int = 1) -> Exploration:
     """Explore a shipped experiment, by so many schedules at most; nothing may be convicted."""
     done = explore(load_file(find(name), catalogue(), overrides), seed, Breadth(pairs=True, limit=limit), here)
     assert done.baseline.verdict == "pass", done.baseline.why
-    assert not done.convictions, done.convictions[0]
+    assert not done.counterexamples, done.counterexamples[0]
     return done
 
 

@@ -72,12 +72,12 @@ class Cell:
     value: str = ""
     difference: str = ""
     interval: str = ""
-    judged: str = ""
+    rating: str = ""
 
     @property
     def parts(self) -> tuple[str, str, str, str]:
         """The four in order."""
-        return self.value, self.difference, self.interval, self.judged
+        return self.value, self.difference, self.interval, self.rating
 
 
 @dataclass(frozen=True)
@@ -265,7 +265,7 @@ def cell(value: Mapping[str, Any] | None, unit: str, seeds: int) -> Cell:
         text += f" [{value['seeds']}]"
     if "difference" not in value:
         return Cell(text)
-    return Cell(text, _difference(value, unit), _interval(value, unit), value["judged"])
+    return Cell(text, _difference(value, unit), _interval(value, unit), value["rating"])
 
 
 def _interval(value: Mapping[str, Any], unit: str) -> str:
@@ -364,8 +364,8 @@ def _part_widths(rows: Sequence[Row], column: int) -> list[int]:
 
 
 def _aligned(cell: Cell, widths: Sequence[int]) -> str:
-    value, difference, interval, judged = cell.parts
-    parts = (f"{value:>{widths[0]}}", f"{difference:>{widths[1]}}", f"{interval:<{widths[2]}}", judged)
+    value, difference, interval, rating = cell.parts
+    parts = (f"{value:>{widths[0]}}", f"{difference:>{widths[1]}}", f"{interval:<{widths[2]}}", rating)
     return " ".join(part for part, width in zip(parts, widths, strict=True) if width).rstrip()
 
 

@@ -31,7 +31,7 @@ def coverage(document: Mapping[str, Any]) -> str:
 
 def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
     """Yield the lines that come first: the verdict, what was tried, and what came of it."""
-    without, failed = document["without_faults"], len(document["convictions"])
+    without, failed = document["without_faults"], len(document["counterexamples"])
     word = _word(document)
     expected = as_expected(word) if document["exit_code"] == 0 else f"expected {document['expected']}"
     shown = "RUN ERROR" if word == "broken" else word.upper()
@@ -41,7 +41,7 @@ def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
         return
     counts = {
         "failed": failed,
-        "passed": document["held"],
+        "passed": document["passed"],
         "did not start": document["missed"],
         "have no verdict": sum(reason["count"] for reason in document["unknown"]),
     }
@@ -55,13 +55,13 @@ def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
 def _word(document: Mapping[str, Any]) -> str:
     if document["died"]:
         return "broken"
-    if document["convictions"] or document["without_faults"]["verdict"] == "fail":
+    if document["counterexamples"] or document["without_faults"]["verdict"] == "fail":
         return "fail"
-    return "pass" if document["held"] and document["exit_code"] != 4 else "unknown"
+    return "pass" if document["passed"] and document["exit_code"] != 4 else "unknown"
 
 
 def _convictions(document: Mapping[str, Any], width: int) -> Iterator[str]:
-    found = document["convictions"]
+    found = document["counterexamples"]
     for each in found[:CONVICTIONS_SHOWN]:
         yield from ("", printable(each["faults"]))
         yield f"  {printable(each['why'], width - 2)}"
@@ -86,12 +86,14 @@ def _rest(document: Mapping[str, Any], width: int) -> Iterator[str]:
 
 def _sites(document: Mapping[str, Any]) -> Iterator[str]:
     """Yield a row for each place where a fault made the system fail, the worst first; the document has all places."""
-    sites = sorted((site for site in document["sites"] if site["convictions"]), key=lambda site: -site["convictions"])
+    sites = sorted(
+        (site for site in document["sites"] if site["counterexamples"]), key=lambda site: -site["counterexamples"]
+    )
     if not sites:
         return
     width = max(18, *(len(site["site"]) for site in sites[:SITES_SHOWN]))
     yield from ("", f"{'place of the fault':<{width}}{'tried':>9}{'failed':>9}")
     for site in sites[:SITES_SHOWN]:
-        yield f"{printable(site['site']):<{width}}{site['schedules']:>9,}{site['convictions']:>9,}"
+        yield f"{printable(site['site']):<{width}}{site['schedules']:>9,}{site['counterexamples']:>9,}"
     if len(sites) > SITES_SHOWN:
         yield f"{len(sites) - SITES_SHOWN:,} more places: --json"

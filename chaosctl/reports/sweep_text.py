@@ -65,7 +65,7 @@ def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
         low, high = map(_percent, document["rate_between"])
         bound = f" The failure rate is between {low} and {high} (95 % confidence)."
     yield f"  {document['failed']:,} of {seeds:,} seeds failed.{bound}"
-    for doubt in document["doubts"]:
+    for doubt in document["unknown_reasons"]:
         yield f"  No verdict: {printable(doubt)}."
     if document["is_interrupted"]:
         yield "  Interrupted. To resume, run the same command again."
@@ -89,7 +89,7 @@ def _word(document: Mapping[str, Any]) -> str:
         return "broken"
     if document["failed"]:
         return "fail"
-    return "unknown" if document["doubts"] or not document["passed"] else "pass"
+    return "unknown" if document["unknown_reasons"] or not document["passed"] else "pass"
 
 
 def _groups(document: Mapping[str, Any], width: int) -> Iterator[str]:

@@ -1,5 +1,5 @@
-"""Many runs: sweeps over seeds, schedules explored one by one, failures replayed and made small.
+"""Commands that run an experiment many times: sweep, explore, compare, shrink, replay and baselines.
 
-A run is a Trial (trial.py), a job that a Pool's workers take. Imports run downwards: what searches -> pool, trial ->
-runtimes. Nothing here prints.
+Each run is a small job, such as a `Trial`, that a `Pool` sends to a worker process. This package prints nothing. It
+returns documents, which `chaosctl.reports` renders.
 """

@@ -1,15 +1,15 @@
-"""A baseline: what an experiment gave on a fixed set of seeds, simulated, to hold later code against.
+"""Baselines: save an experiment's simulated results for fixed seeds, and detect regressions against them.
 
-It keeps the experiment too, and later code runs that one: a change of the file is never taken for one of the code.
-The seeds are the same, yet code that draws one number more than before draws all others anew. So a metric is worse only
-where chance does not explain it.
+A baseline includes its experiment, and comparisons run that copy. An edit of the experiment file therefore never looks
+like a change in the code.
+
+Equal seeds do not guarantee equal runs: code that draws one more random number shifts all later draws. So a metric
+counts as worse only if the difference is statistically significant.
 """
 
 import json
 import math
-from bisect import bisect_left, bisect_right
-from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -25,24 +25,27 @@ from chaosctl.history.findings import BaselineComparison, Change
 from chaosctl.history.folder import write_text
 from chaosctl.metrics import METRICS, load
 from chaosctl.search.pool import Died, Pool
+from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
 from chaosctl.search.trial import BROKEN, Result, Trial, plan_of, run_trial
 
 FORMAT = 2
 
-SEEDS, FIRST = range(20), range(5)
-"""The seeds of every baseline, and those that run first: the others follow only where something looks worse."""
+SEEDS = range(20)
+
+FIRST = range(5)
+"""The seeds that a comparison runs first. The others follow only if something looks worse."""
 
 SIDES = {"majority", "minority"}
 
-TOLERANCE = 0.05
-"""Where the experiment names none."""
+DEFAULT_TOLERANCE = 0.05
+"""How much worse a median may get: in absolute terms for shares, otherwise relative to the baseline."""
 
-LEVEL = 0.05
-"""With this probability, chance alone makes any metric of an experiment worse."""
+IGNORED_KEYS = ("name", "description", "seed", "swarm")
+"""Keys of an experiment that do not affect a baseline's runs."""
 
 
-class Seed(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """What one seed said. `violated` are the checks that failed, without thresholds."""
+class SeedVerdict(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """The verdict of one seed. `violated` names the failed checks, without thresholds."""
 
     verdict: str
     as_expected: bool
@@ -52,31 +55,31 @@ class Seed(msgspec.Struct, kw_only=True, omit_defaults=True):
 
 
 class Baseline(msgspec.Struct, kw_only=True):
-    """The whole of x.baseline.json: the experiment as TOML, its seeds, and a value per seed of each metric."""
+    """The contents of NAME.baseline.json: the experiment as TOML, and each seed's verdict and metrics."""
 
     format: int
     experiment: str
-    seeds: list[Seed]
+    seeds: list[SeedVerdict]
     metrics: dict[str, list[float | None]]
 
 
 def path_of(experiment: Path) -> Path:
-    """Return where an experiment's baseline is: beside it."""
+    """Return the path of the baseline, which is next to the experiment file."""
     return experiment.with_suffix(".baseline.json")
 
 
 def measured(experiment: str, workers: int, seeds: range = SEEDS) -> Baseline:
-    """Return what an experiment, as TOML, gives now."""
-    found = dict(Pool(run_trial, workers=workers).run(Trial(experiment, seed) for seed in seeds))
-    return summary(experiment, [result for _, result in sorted(found.items(), key=lambda pair: pair[0].seed)])
+    """Simulate an experiment, given as TOML, and return its results as a baseline."""
+    results = dict(Pool(run_trial, workers=workers).run(Trial(experiment, seed) for seed in seeds))
+    return summary(experiment, [result for _, result in sorted(results.items(), key=lambda pair: pair[0].seed)])
 
 
 def summary(experiment: str, results: Sequence[Result | Died]) -> Baseline:
-    """Return what a baseline keeps of the results of its seeds."""
+    """Build a baseline from results that are ordered by seed."""
     metrics = [{} if isinstance(result, Died) else result.metrics for result in results]
-    names = [name for name in dict.fromkeys(name for values in metrics for name in values) if _is_kept(name)]
+    names = [name for name in dict.fromkeys(name for values in metrics for name in values) if _is_tracked(name)]
     values = {name: [_rounded(of_seed.get(name)) for of_seed in metrics] for name in names}
-    return Baseline(format=FORMAT, experiment=experiment, seeds=[*map(_seed, results)], metrics=values)
+    return Baseline(format=FORMAT, experiment=experiment, seeds=[*map(_seed_verdict, results)], metrics=values)
 
 
 def save(baseline: Baseline, path: Path) -> None:
@@ -96,12 +99,12 @@ def save(baseline: Baseline, path: Path) -> None:
 
 
 def read(path: Path) -> Baseline:
-    """Return an experiment's baseline; raises BadInput where there is none, or it holds no experiment for this code."""
+    """Read a baseline. Raises BadInput if it is missing or malformed, or if its experiment no longer loads."""
     try:
-        found = msgspec.json.decode(path.read_bytes())
-        if not isinstance(found, dict) or found.get("format") != FORMAT:
+        content = msgspec.json.decode(path.read_bytes())
+        if not isinstance(content, dict) or content.get("format") != FORMAT:
             raise BadInput(f"{path}: this baseline is from another version of chaosctl. Save a new one.")
-        baseline = msgspec.convert(found, Baseline)
+        baseline = msgspec.convert(content, Baseline)
     except FileNotFoundError:
         raise BadInput(f"{path}: no baseline. To save one, run `chaosctl report --save-baseline EXPERIMENT`.") from None
     except OSError as error:
@@ -111,103 +114,88 @@ def read(path: Path) -> Baseline:
     try:
         plan_of(Trial(baseline.experiment, 0))
     except BadInput as error:
-        why = error.diagnostics[0]
-        raise BadInput(f"{path}: its experiment no longer works: {why.path}: {why.what} Save a new one.") from error
+        diagnostic = error.diagnostics[0]
+        raise BadInput(
+            f"{path}: its experiment no longer works: {diagnostic.path}: {diagnostic.what} Save a new one."
+        ) from error
     # Someone may have removed a metric since the baseline was saved.
     baseline.metrics = {name: values for name, values in baseline.metrics.items() if name.partition("/")[0] in METRICS}
     return baseline
 
 
 def compared(before: Baseline, now: Experiment, file: str, workers: int) -> BaselineComparison:
-    """Run a baseline's experiment with today's code, and return what changed.
+    """Run a baseline's experiment with the current code, and report the changes.
 
-    `now` is the experiment as it is today, `file` what the user calls it. All seeds run only if the first ones give a
-    reason.
+    `now` is the current experiment, which supplies the tolerance. `file` is its name on the command line.
     """
     saved = plan_of(Trial(before.experiment, 0)).experiment
-    changed = [path for path in _changed(as_written(saved), as_written(now), ()) if path[0] not in UNCHANGING]
+    changed = [path for path in _changed_keys(as_written(saved), as_written(now), ()) if path[0] not in IGNORED_KEYS]
     after, tolerance = measured(before.experiment, workers, FIRST), now.expect.tolerance
     if any(change.is_worse for change in changes(before, after, tolerance, is_chance_allowed=False)):
-        after = _joined(after, measured(before.experiment, workers, SEEDS[len(FIRST) : len(before.seeds)]))
-    found = changes(before, after, tolerance)
+        after = _concatenate(after, measured(before.experiment, workers, SEEDS[len(FIRST) : len(before.seeds)]))
+    differences = changes(before, after, tolerance)
     if any(path[0] == "expect" for path in changed):
-        found = [change for change in found if change.what != "verdict"]
-    worse = len({change.what.split()[0] for change in found if change.is_worse})
+        differences = [change for change in differences if change.what != "verdict"]
+    worse = len({change.what.split()[0] for change in differences if change.is_worse})
     paths = [path_text(path) for path in changed]
-    return BaselineComparison(experiment=now.name, file=file, worse=worse, changes=found, not_compared=paths)
+    return BaselineComparison(experiment=now.name, file=file, worse=worse, changes=differences, not_compared=paths)
 
 
-UNCHANGING = ("name", "description", "seed", "swarm")
-"""Keys that change nothing in a baseline's runs."""
+def changes(
+    before: Baseline, now: Baseline, tolerance: float | None, *, is_chance_allowed: bool = True
+) -> list[Change]:
+    """Compare two baselines over the seeds of `now`. Regressions come first, ordered by size.
+
+    A metric is worse if its median moves beyond the tolerance and the difference is significant. A baseline has dozens
+    of metrics, so the significance level is divided by their number (Bonferroni). `is_chance_allowed=False` skips the
+    significance tests, to screen the first few seeds.
+    """
+    names = dict.fromkeys([*before.metrics, *now.metrics])
+    alpha = ALPHA / max(1, len(names)) if is_chance_allowed else 1.0
+    differences = [*_verdict_changes(before, now, ALPHA if is_chance_allowed else 1.0)]
+    allowed = DEFAULT_TOLERANCE if tolerance is None else tolerance
+    differences += [
+        change for name in names if (change := _metric_change(name, before, now, allowed, alpha)) is not None
+    ]
+    return sorted(differences, key=lambda change: (not change.is_worse, -_relative_size(change)))
 
 
-def _changed(before: Any, now: Any, path: KeyPath) -> Iterator[KeyPath]:
+def _changed_keys(before: Any, now: Any, path: KeyPath) -> Iterator[KeyPath]:
     """Yield the keys whose values differ."""
     if path == ("expect", "tolerance"):
         return
     if isinstance(before, dict) or isinstance(now, dict):
         old, new = before or {}, now or {}
         for key in dict.fromkeys([*old, *new]):
-            yield from _changed(old.get(key), new.get(key), (*path, key))
+            yield from _changed_keys(old.get(key), new.get(key), (*path, key))
     elif isinstance(before, list) and isinstance(now, list) and len(before) == len(now):
         for number, (old, new) in enumerate(zip(before, now, strict=True)):
-            yield from _changed(old, new, (*path, number))
+            yield from _changed_keys(old, new, (*path, number))
     elif before != now:
         yield path
 
 
-def changes(
-    before: Baseline, now: Baseline, tolerance: float | None, *, is_chance_allowed: bool = True
-) -> list[Change]:
-    """Return what changed, first what got worse, the largest change first; over the seeds of `now`.
-
-    A metric is worse if its median is, by more than the tolerance, and chance does not explain it. A baseline has
-    dozens of metrics, so each must be that much less likely to be chance (Bonferroni).
-    """
-    names = dict.fromkeys([*before.metrics, *now.metrics])
-    level = LEVEL / max(1, len(names)) if is_chance_allowed else 1.0
-    found = [*_verdicts(before, now, LEVEL if is_chance_allowed else 1.0)]
-    allowed = TOLERANCE if tolerance is None else tolerance
-    found += [change for name in names if (change := _metric_change(name, before, now, allowed, level)) is not None]
-    return sorted(found, key=lambda change: (not change.is_worse, -_size(change)))
-
-
-def chance(changes_for_worse: Iterable[float]) -> float:
-    """Return how likely chance alone makes pairs of values at least so much worse; changes for the better are below 0.
-
-    Frank Wilcoxon, "Individual Comparisons by Ranking Methods" (1945): the signed-rank test, one-sided and exact.
-    """
-    found = [change for change in changes_for_worse if change]
-    sizes = sorted(map(abs, found))
-    ranks = {size: bisect_left(sizes, size) + bisect_right(sizes, size) + 1 for size in sizes}  # Twice the mean rank.
-    ways = Counter({0: 1})
-    for size in sizes:
-        ways += Counter({total + ranks[size]: count for total, count in ways.items()})
-    seen = sum(ranks[change] for change in found if change > 0)
-    return sum(count for total, count in ways.items() if total >= seen) / 2.0 ** len(found)
-
-
-def _size(change: Change) -> float:
-    """Return how large a change is beside what was there before: without end for a verdict, and from or to nothing."""
+def _relative_size(change: Change) -> float:
+    """Return a change relative to the baseline's value, or infinity if there is no such ratio."""
     if not change.before or change.now is None:
         return math.inf
     return abs(change.now - change.before) / abs(change.before)
 
 
-def _joined(first: Baseline, more: Baseline) -> Baseline:
-    """Return one baseline of the seeds of two."""
+def _concatenate(first: Baseline, more: Baseline) -> Baseline:
+    """Append the seeds of `more` to those of `first`."""
     counts = len(first.seeds), len(more.seeds)
-    nothing: list[list[float | None]] = [[None] * count for count in counts]
+    padding: list[list[float | None]] = [[None] * count for count in counts]
     names = dict.fromkeys([*first.metrics, *more.metrics])
-    metrics = {name: first.metrics.get(name, nothing[0]) + more.metrics.get(name, nothing[1]) for name in names}
+    metrics = {name: first.metrics.get(name, padding[0]) + more.metrics.get(name, padding[1]) for name in names}
     return replace(first, seeds=first.seeds + more.seeds, metrics=metrics)
 
 
-def _seed(result: Result | Died) -> Seed:
+def _seed_verdict(result: Result | Died) -> SeedVerdict:
     if isinstance(result, Died):
-        return Seed(verdict=BROKEN, as_expected=False, why=f"its worker process ended: {result.how}")
+        return SeedVerdict(verdict=BROKEN, as_expected=False, why=f"its worker process ended: {result.how}")
     violated = [name for name in result.violated if name not in METRICS]
-    return Seed(
+    return SeedVerdict(
         verdict=result.verdict,
         as_expected=result.as_expected,
         why=result.why,
@@ -220,33 +208,35 @@ def _rounded(value: float | None) -> float | None:
     return None if value is None or not math.isfinite(value) else float(f"{value:.6g}")
 
 
-def _is_kept(name: str) -> bool:
-    """Return whether a metric is one to be held to: it has a better direction, and is of a phase or a side."""
+def _is_tracked(name: str) -> bool:
+    """Return whether baselines keep this metric: it has a better direction, and covers a phase or a side."""
     metric, _phase, *slices = name.split("/")
     return set(slices) <= SIDES and load(metric).better != ""
 
 
-def _verdicts(before: Baseline, now: Baseline, level: float) -> Iterator[Change]:
-    """Yield the seeds with another verdict.
+def _verdict_changes(before: Baseline, now: Baseline, alpha: float) -> Iterator[Change]:
+    """Yield the seeds whose verdict changed.
 
-    A check that fails now and did not fail before is worse. A seed that misses a threshold, or proves nothing, may do
-    so by chance. A suspected seed is always worse.
+    A newly failing check, a run error and a suspected run are always regressions. A missed threshold or an unknown
+    verdict may be chance, so it counts only if significantly more seeds have one.
     """
     pairs = list(zip(before.seeds, now.seeds, strict=False))
-    is_chance = chance(old.as_expected - new.as_expected for old, new in pairs) > level
+    is_chance = signed_rank_p_value(old.as_expected - new.as_expected for old, new in pairs) > alpha
     for number, (old, new) in enumerate(pairs):
         if new.is_suspected or (old.verdict, old.as_expected) != (new.verdict, new.as_expected):
-            is_proven = new.verdict == BROKEN or not set(new.violated) <= set(old.violated)
-            is_worse = new.is_suspected or (old.as_expected and not new.as_expected and (is_proven or not is_chance))
+            is_new_failure = new.verdict == BROKEN or not set(new.violated) <= set(old.violated)
+            is_worse = new.is_suspected or (
+                old.as_expected and not new.as_expected and (is_new_failure or not is_chance)
+            )
             why = f"was {old.verdict}, now {new.verdict}: {new.why.removesuffix('.')}"
             yield Change(what="verdict", phase="all", is_worse=is_worse, seed=number, why=why)
 
 
-def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, level: float) -> Change | None:
-    """Return how a metric changed; None where it did not."""
+def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, alpha: float) -> Change | None:
+    """Return how a metric changed, or None if every seed has the same value as before."""
     metric, phase, *slices = name.split("/")
     definition = load(metric)
-    old, new = (_values(name, side, len(now.seeds)) for side in (before, now))
+    old, new = (_sample(name, side, len(now.seeds)) for side in (before, now))
     if old == new:
         return None
     change = Change(
@@ -258,24 +248,24 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
         now=median(new.values()) if new else None,
         unit=definition.unit,
     )
-    gone, came = [seed for seed in old if seed not in new], [seed for seed in new if seed not in old]
-    if not old or 2 * len(gone) > len(old):
-        why = f"{len(gone)} of {len(old)} seeds no longer have a value" if old else "had no value before"
-        is_worse = bool(old) and chance([1] * len(gone) + [-1] * len(came)) <= level
-        return replace(change, seed=(gone or came)[0], why=why, is_worse=is_worse)
+    lost, gained = [seed for seed in old if seed not in new], [seed for seed in new if seed not in old]
+    if not old or 2 * len(lost) > len(old):
+        why = f"{len(lost)} of {len(old)} seeds no longer have a value" if old else "had no value before"
+        is_worse = bool(old) and signed_rank_p_value([1] * len(lost) + [-1] * len(gained)) <= alpha
+        return replace(change, seed=(lost or gained)[0], why=why, is_worse=is_worse)
     sign = -1 if definition.better == "higher" else 1
     worse_by = {seed: sign * (new[seed] - old[seed]) for seed in old if seed in new}
     worst = max(worse_by, key=worse_by.__getitem__)
     change = replace(change, seed=worst, seed_before=old[worst], seed_now=new[worst])
-    first, last = median(old.values()), median(new.values())
-    allowed = (tolerance if definition.unit == "share" else tolerance * abs(first)) + 1e-9
-    if sign * (last - first) <= allowed:
+    old_median, new_median = median(old.values()), median(new.values())
+    allowed = (tolerance if definition.unit == "share" else tolerance * abs(old_median)) + 1e-9
+    if sign * (new_median - old_median) <= allowed:
         return change
-    if chance(worse_by.values()) > level:
+    if not is_significantly_higher(*((new, old) if sign > 0 else (old, new)), alpha):
         return replace(change, spread=(min(old.values()), max(old.values())))
     return replace(change, is_worse=True)
 
 
-def _values(name: str, side: Baseline, count: int) -> Mapping[int, float]:
-    values = side.metrics.get(name, [])[:count]
+def _sample(name: str, baseline: Baseline, count: int) -> Sample:
+    values = baseline.metrics.get(name, [])[:count]
     return {seed: value for seed, value in enumerate(values) if value is not None}

@@ -1,19 +1,14 @@
-"""Run variants of an experiment with the same seeds, and put their verdicts and metrics side by side.
+"""Run variants of an experiment with the same seeds, and collect their verdicts and metrics in columns.
 
-`variants` turns the command line into columns, `compare` runs them, and `as_document` summarises the seeds. All numbers
-come from the metrics of the single runs.
-
-Simulations use all cores. On processes, the variants take turns (A B A B) with one slowdown, so that a busy machine
-affects all of them alike.
+Simulations use all cores. On real processes the variants take turns (A B A B) with the same slowdown, so a busy machine
+affects them all alike. `variants.py` defines the columns, and `compare_document.py` summarises the results.
 """
 
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import lru_cache
 from pathlib import Path
-from statistics import median
 from typing import Any
 
 from chaosctl.errors import ExitCode, RunError
@@ -21,7 +16,6 @@ from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.folder import create, safe_name
 from chaosctl.metrics.demand import Window, availability_windows
-from chaosctl.node.seeds import stream
 from chaosctl.runner.run import RunResult, run_on_processes, simulate_to_verdict
 from chaosctl.runtimes.delays import MAX_AUTO_SLOWDOWN, choose_slowdown
 from chaosctl.search.pool import Died, Pool
@@ -35,7 +29,7 @@ WINDOWS = 80
 
 @dataclass(frozen=True)
 class Job:
-    """One seed of one column, the experiment as TOML."""
+    """One seed of one column. `text` is the experiment as TOML."""
 
     column: int
     text: str
@@ -59,7 +53,7 @@ Outcomes = Generator[tuple[Job, Outcome | Died]]
 
 
 class Column:
-    """An experiment, what tells it from the others, and what its seeds have given so far."""
+    """One variant of a comparison, with its outcomes and worker failures by seed."""
 
     def __init__(self, label: tuple[str, ...], overrides: tuple[str, ...], experiment: Experiment) -> None:
         self.label = label
@@ -69,21 +63,21 @@ class Column:
         self.died: dict[int, str] = {}
 
     @property
-    def loss(self) -> tuple[str, str | None] | None:
-        """What the column is to show, as experiment and broken variant; None if a pass is expected."""
+    def expected_failure(self) -> tuple[str, str | None] | None:
+        """The experiment's name and broken variant if this column must fail, otherwise None."""
         expected = self.experiment.expect.verdict
         return (self.experiment.name, self.experiment.system.broken) if expected == "fail" else None
 
     @property
-    def seen(self) -> Sweep:
-        """What a sweep would have to say of it: groups of failures, the exit code."""
+    def sweep(self) -> Sweep:
+        """The results as a sweep, which groups the failures and decides the exit code."""
         results: list[Result] = [self.outcomes[seed] for seed in sorted(self.outcomes)]
         return Sweep(self.experiment, Search(count=len(results)), results, self.died)
 
 
 @dataclass
 class Comparison:
-    """The columns and the seeds that each goes through; the first column is what the others are measured by."""
+    """The state of a comparison. Every column runs the same seeds, and the first column is the reference."""
 
     columns: list[Column]
     seeds: range
@@ -98,27 +92,23 @@ class Comparison:
 
     @property
     def exit_code(self) -> ExitCode:
-        """What the process says: the worst of the columns.
+        """The worst exit code of the columns.
 
-        If a file shows a loss, its other columns may show what prevents it.
+        Once a column reproduces an expected failure, other columns of that experiment may pass: they show the remedy.
         """
         if self.is_interrupted:
             return ExitCode.INTERRUPTED
-        codes = [(column.loss, column.seen.exit_code) for column in self.columns]
-        shown = {loss for loss, code in codes if loss is not None and code == ExitCode.PASSED}
-        return ExitCode.worst([code for loss, code in codes if loss not in shown or code != ExitCode.REGRESSED])
-
-
-def new_folder(comparison: Comparison, results: Path) -> Path:
-    """Make a folder for what is found, below `results`; raises RunError where that can't be done."""
-    started = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    return create(results, "compare", comparison.seeds.start, started)
+        codes = [(column.expected_failure, column.sweep.exit_code) for column in self.columns]
+        reproduced = {failure for failure, code in codes if failure is not None and code == ExitCode.PASSED}
+        return ExitCode.worst(
+            [code for failure, code in codes if failure not in reproduced or code != ExitCode.REGRESSED]
+        )
 
 
 def compare(
     comparison: Comparison, run: Callable[[Iterable[Job]], Outcomes], progress: Callable[[Comparison], None]
 ) -> None:
-    """Fill the columns. Ctrl-C (KeyboardInterrupt) ends it in order, with what was seen so far."""
+    """Run all jobs and fill the columns. Ctrl-C stops the comparison and keeps the results so far."""
     try:
         with closing(run(_jobs(comparison))) as outcomes:
             for job, outcome in outcomes:
@@ -133,7 +123,7 @@ def compare(
 
 
 def simulated(workers: int) -> Callable[[Iterable[Job]], Outcomes]:
-    """Return what runs jobs in simulation, in so many processes, in memory."""
+    """Return a function that simulates jobs in `workers` processes, without writing files."""
     return Pool(run_job, workers=workers).run
 
 
@@ -155,49 +145,53 @@ def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job
         for job in jobs:
             results = _column_folder(comparison, job.column, folder)
             try:
-                finished = run_on_processes(plan_of(Trial(job.text, job.seed)), results, slowdown=comparison.slowdown)
+                result = run_on_processes(plan_of(Trial(job.text, job.seed)), results, slowdown=comparison.slowdown)
             except RunError as error:
-                yield job, _broken(job, error)
+                yield job, _run_error(job, error)
                 continue
-            if finished.interrupted:
+            if result.interrupted:
                 raise KeyboardInterrupt
             needed = (
-                min(MAX_AUTO_SLOWDOWN, slowdown_needed(finished.recording))
-                if finished.exit_code == ExitCode.UNKNOWN
-                else 0
+                min(MAX_AUTO_SLOWDOWN, slowdown_needed(result.recording)) if result.exit_code == ExitCode.UNKNOWN else 0
             )
             # A failure or a suspected finding may not happen again, so it is never discarded.
-            has_finding = has_finding or finished.verdict.verdict == "fail" or finished.verdict.has_suspected_check
+            has_finding = has_finding or result.verdict.verdict == "fail" or result.verdict.has_suspected_check
             if may_restart and needed > comparison.slowdown and not has_finding:
                 comparison.slowdown = needed
                 for column in comparison.columns:
                     column.outcomes.clear()
                 yield from run(jobs, may_restart=False)
                 return
-            yield job, _outcome(job, finished)
+            yield job, _outcome(job, result)
 
     return run
 
 
+def run_job(job: Job) -> Outcome:
+    """Simulate one job. A run error gives the verdict BROKEN."""
+    try:
+        return _outcome(job, simulate_to_verdict(plan_of(Trial(job.text, job.seed)), None))
+    except RunError as error:
+        return _run_error(job, error)
+
+
+def new_folder(comparison: Comparison, results: Path) -> Path:
+    """Create the comparison's folder below `results`, or raise RunError."""
+    started = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    return create(results, "compare", comparison.seeds.start, started)
+
+
 def keep_examples(comparison: Comparison, folder: Path) -> dict[int, Path]:
     """Return the folder of each column's worst run, by column number. Simulations are repeated into `folder`."""
-    kept = {}
+    folders = {}
     for number, column in enumerate(comparison.columns):
-        if run := keep_worst(column.seen, _column_folder(comparison, number, folder)):
-            kept[number] = run
-    return kept
+        if run := keep_worst(column.sweep, _column_folder(comparison, number, folder)):
+            folders[number] = run
+    return folders
 
 
 def _column_folder(comparison: Comparison, number: int, folder: Path) -> Path:
     return folder / f"{number + 1}-{safe_name('-'.join(comparison.columns[number].label))}"
-
-
-def run_job(job: Job) -> Outcome:
-    """Run one job in simulation; one that could not be carried out has the verdict BROKEN."""
-    try:
-        return _outcome(job, simulate_to_verdict(plan_of(Trial(job.text, job.seed)), None))
-    except RunError as error:
-        return _broken(job, error)
 
 
 def _jobs(comparison: Comparison) -> Iterator[Job]:
@@ -207,8 +201,8 @@ def _jobs(comparison: Comparison) -> Iterator[Job]:
             yield Job(number, text, seed)
 
 
-def _outcome(job: Job, finished: RunResult) -> Outcome:
-    verdict, metrics = finished.verdict, finished.metrics
+def _outcome(job: Job, result: RunResult) -> Outcome:
+    verdict, metrics = result.verdict, result.metrics
     return Outcome(
         seed=job.seed,
         verdict=verdict.verdict,
@@ -216,52 +210,23 @@ def _outcome(job: Job, finished: RunResult) -> Outcome:
         why=verdict.why,
         is_suspected=verdict.is_suspected,
         violated=[name for name, check in verdict.checks.items() if check.valid == "fail"]
-        + [limit.metric for limit in verdict.thresholds if limit.valid == "fail"],
+        + [threshold.metric for threshold in verdict.thresholds if threshold.valid == "fail"],
         checked=(
             *(name for name, check in verdict.checks.items() if check.valid != "unknown"),
-            *(limit.metric for limit in verdict.thresholds if limit.valid != "unknown"),
+            *(threshold.metric for threshold in verdict.thresholds if threshold.valid != "unknown"),
         ),
         metrics=flat(metrics),
-        at_least=tuple(name for name, measured in metrics.items() if _never_ended(measured)),
-        is_disturbed=is_disturbed(finished.recording),
-        windows=tuple(availability_windows(finished.recording, WINDOWS)),
-        run=str(finished.folder or ""),
+        at_least=tuple(name for name, measured in metrics.items() if _is_lower_bound(measured)),
+        is_disturbed=is_disturbed(result.recording),
+        windows=tuple(availability_windows(result.recording, WINDOWS)),
+        run=str(result.folder or ""),
     )
 
 
-def _never_ended(measured: dict[str, Any]) -> bool:
-    """Return whether a metric is the time up to the run's end, because what it waits for never came."""
+def _is_lower_bound(measured: dict[str, Any]) -> bool:
+    """Return whether the run ended before the event that this metric waits for."""
     return any(value.get("extra", {}).get("at_least", False) for value in measured["values"])
 
 
-def _broken(job: Job, error: RunError) -> Outcome:
+def _run_error(job: Job, error: RunError) -> Outcome:
     return Outcome(seed=job.seed, verdict=BROKEN, as_expected=False, why=str(error))
-
-
-MIN_SEEDS, RESAMPLES = 5, 400
-"""Fewer seeds say nothing of their spread; so many draws place the ends of an interval well enough for a table."""
-
-SEED = 0
-"""All intervals draw from this: the same values give the same interval, in any process."""
-
-
-def interval(first: Mapping[int, float], other: Mapping[int, float]) -> tuple[float, float] | None:
-    """Return between what the difference of the medians (other less first) lies; None where seeds are too few."""
-    pairs = [(first[seed], other[seed]) for seed in sorted(other) if seed in first]
-    if len(pairs) < MIN_SEEDS:
-        return None
-    if len(set(pairs)) == 1:
-        return (pairs[0][1] - pairs[0][0],) * 2
-    differences = sorted(
-        median([pairs[place][1] for place in draw]) - median([pairs[place][0] for place in draw])
-        for draw in _draws(len(pairs))
-    )
-    cut = RESAMPLES // 40
-    return differences[cut], differences[-1 - cut]
-
-
-@lru_cache(maxsize=64)
-def _draws(count: int) -> tuple[tuple[int, ...], ...]:
-    """Return places drawn with replacement, so many each time."""
-    random = stream(SEED, f"bootstrap/{count}")
-    return tuple(tuple(random.choices(range(count), k=count)) for _ in range(RESAMPLES))

@@ -1,15 +1,14 @@
-"""Run variants of an experiment with the same seeds, and put their verdicts and metrics side by side.
+"""Summarise a comparison as a JSON document, and decide whether a new program is worse than the old one.
 
-`variants` turns the command line into columns, `compare` runs them, and `as_document` summarises the seeds. All numbers
-come from the metrics of the single runs.
+The document has each column's verdicts and each metric's median over the seeds. A value is marked better or worse than
+the first column's if the difference is significant in a two-sided test.
 
-Simulations use all cores. On processes, the variants take turns (A B A B) with one slowdown, so that a busy machine
-affects all of them alike.
+For `compare --command`, only failed checks, missed thresholds and availability decide the exit code. Among dozens of
+other metrics, some always differ by chance.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from math import comb
+from collections.abc import Iterable, Mapping, Sequence
 from statistics import fmean, median, median_high
 from typing import Any
 
@@ -21,17 +20,17 @@ from chaosctl.search.compare import (
     Column,
     Comparison,
     Outcome,
-    interval,
 )
+from chaosctl.search.statistics import ALPHA, Sample, bootstrap_interval, is_significantly_higher
 
 SCHEMA = 1
 
-PAIRS, VALUES = 6, 4
-"""The fewest seeds that the sign test can tell anything of, and the fewest that can stand apart by no chance."""
+DECIDING_METRIC: tuple[str, str, list[str]] = ("availability", "all", [])
+"""Name, phase and slice of the only metric that can fail `compare --command`."""
 
 
 def as_document(comparison: Comparison) -> dict[str, Any]:
-    """Return the document."""
+    """Return the document that `compare --json` prints."""
     return {
         "schema": SCHEMA,
         "runtime": comparison.runtime,
@@ -45,23 +44,54 @@ def as_document(comparison: Comparison) -> dict[str, Any]:
     }
 
 
+def what_got_worse(document: dict[str, Any]) -> list[str]:
+    """Return a sentence for each regression of a later column against the first."""
+    old, *new = document["columns"]
+    regressions = []
+    for number, column in enumerate(new, start=1):
+        name = " ".join(column["label"])
+        for check, times in column["violated"].items():
+            if check not in old["violated"]:
+                regressions.append(f"{name}: {check} failed in {times} of {document['seeds']} seeds, and never before")
+        for measured in document["metrics"]:
+            value = measured["values"][number]
+            decides = (measured["metric"], measured["phase"], measured["slice"]) == DECIDING_METRIC
+            if decides and value and value.get("rating") == "worse":
+                regressions.append(f"{name}: availability fell by {-value['difference']:.2%}")
+    return regressions
+
+
+def exit_code(document: dict[str, Any], worse: list[str]) -> ExitCode:
+    """Return the exit code of `compare --command`, given the regressions from `what_got_worse`."""
+    _old, *new = document["columns"]
+    if document["is_interrupted"]:
+        return ExitCode.INTERRUPTED
+    if any("broken" in column["verdicts"] or column["died"] for column in document["columns"]):
+        return ExitCode.RUN_ERROR
+    if worse:
+        return ExitCode.REGRESSED
+    return ExitCode.UNKNOWN if any("unknown" in column["verdicts"] for column in new) else ExitCode.PASSED
+
+
 def _column(column: Column) -> dict[str, Any]:
-    seen = column.seen
-    verdicts = {word: found for word in ("pass", "fail", "unknown", "broken") if (found := seen.having(word))}
-    violated = dict.fromkeys(check for result in seen.results for check in result.violated)
+    sweep = column.sweep
+    verdicts = {
+        verdict: results for verdict in ("pass", "fail", "unknown", "broken") if (results := sweep.having(verdict))
+    }
+    violated = dict.fromkeys(check for result in sweep.results for check in result.violated)
     return {
         "label": list(column.label),
         "experiment": column.experiment.name,
         "set": list(column.overrides),
         "expected": column.experiment.expect.verdict,
         "deadline": column.experiment.workload.timeout,
-        "exit_code": int(seen.exit_code),
-        "verdicts": {word: len(found) for word, found in verdicts.items()},
-        "violated": {check: sum(check in result.violated for result in seen.results) for check in violated},
+        "exit_code": int(sweep.exit_code),
+        "verdicts": {verdict: len(results) for verdict, results in verdicts.items()},
+        "violated": {check: sum(check in result.violated for result in sweep.results) for check in violated},
         "checked": sorted({check for outcome in column.outcomes.values() for check in outcome.checked}),
         "disturbed": sum(outcome.is_disturbed for outcome in column.outcomes.values()),
         "availability_over_time": _mean_availability(column.outcomes.values()),
-        "why": {word: {"seed": found[0].seed, "why": found[0].why} for word, found in verdicts.items()},
+        "why": {verdict: {"seed": results[0].seed, "why": results[0].why} for verdict, results in verdicts.items()},
         "died": {str(seed): how for seed, how in column.died.items()},
         "runs": [outcome.run for outcome in column.outcomes.values() if outcome.run],
     }
@@ -89,102 +119,53 @@ def _order(name: str) -> tuple[int, int, str]:
 
 
 def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> dict[str, Any]:
-    metric, phase, *rest = name.split("/")
+    metric, phase, *slices = name.split("/")
     definition = load(metric)
     samples = [
         {seed: outcome.metrics[name] for seed, outcome in outcomes.items() if name in outcome.metrics}
         for outcomes in columns
     ]
-    values = [_value(metric, found, outcomes) for found, outcomes in zip(samples, columns, strict=True)]
-    for found, value in zip(samples[1:], values[1:], strict=True):
+    values = [_value(metric, sample, outcomes) for sample, outcomes in zip(samples, columns, strict=True)]
+    for sample, value in zip(samples[1:], values[1:], strict=True):
         if value is not None and samples[0]:
-            value.update(_against(samples[0], found, definition.better))
+            value.update(_difference(samples[0], sample, definition.better))
     return {
         "metric": metric,
         "phase": phase,
-        "slice": rest,
+        "slice": slices,
         "unit": definition.unit,
         "better": definition.better,
         "values": values,
     }
 
 
-def _value(metric: str, found: Mapping[int, float], outcomes: Mapping[int, Outcome]) -> dict[str, Any] | None:
-    """Return a column's value; None where no seed has any."""
-    if not found:
+def _value(metric: str, sample: Sample, outcomes: Mapping[int, Outcome]) -> dict[str, Any] | None:
+    """Summarise one column's sample of a metric. Return None if no seed has a value."""
+    if not sample:
         return None
-    unended = [value for seed, value in found.items() if metric in outcomes[seed].at_least]
+    lower_bounds = [value for seed, value in sample.items() if metric in outcomes[seed].at_least]
     return {
-        "median": median(found.values()),
-        "min": min(found.values()),
-        "max": max(found.values()),
-        "seeds": len(found),
-        "at_least": any(value <= median_high(found.values()) for value in unended),
+        "median": median(sample.values()),
+        "min": min(sample.values()),
+        "max": max(sample.values()),
+        "seeds": len(sample),
+        "at_least": any(value <= median_high(sample.values()) for value in lower_bounds),
     }
 
 
-def _against(first: Mapping[int, float], other: Mapping[int, float], better: str) -> dict[str, Any]:
-    """Return how a column differs from the first, and in how many of the seeds that both have a value for."""
-    difference = median(other.values()) - median(first.values())
-    changes = [other[seed] - first[seed] for seed in other if seed in first]
-    higher, lower = sum(change > 0 for change in changes), sum(change < 0 for change in changes)
-    judged = ""
-    if (
-        better
-        and difference
-        and _is_significant(first.values(), other.values(), (higher, lower), is_higher=difference > 0)
-    ):
-        judged = "better" if (difference > 0) == (better == "higher") else "worse"
+def _difference(reference: Sample, sample: Sample, better: str) -> dict[str, Any]:
+    """Compare a column with the first one. `better` is "higher", "lower", or "" for a neutral metric."""
+    difference = median(sample.values()) - median(reference.values())
+    changes = [sample[seed] - reference[seed] for seed in sample if seed in reference]
+    higher, lower = (sample, reference) if difference > 0 else (reference, sample)
+    rating = ""
+    if better and difference and is_significantly_higher(higher, lower, ALPHA / 2):
+        rating = "better" if (difference > 0) == (better == "higher") else "worse"
     return {
         "difference": difference,
-        "interval": interval(first, other),
-        "higher_in": higher,
-        "lower_in": lower,
+        "interval": bootstrap_interval(reference, sample),
+        "higher_in": sum(change > 0 for change in changes),
+        "lower_in": sum(change < 0 for change in changes),
         "of": len(changes),
-        "judged": judged,
+        "rating": rating,
     }
-
-
-def _is_significant(
-    first: Collection[float], other: Collection[float], changed: tuple[int, int], *, is_higher: bool
-) -> bool:
-    """Return whether the medians differ, this way, by more than chance; `changed` counts seeds that rose and fell."""
-    above, below = (other, first) if is_higher else (first, other)
-    if min(len(first), len(other)) < PAIRS:
-        return min(len(first), len(other)) >= VALUES and min(above) > max(below)
-    rose, fell = changed if is_higher else changed[::-1]
-    tail = sum(comb(rose + fell, against) for against in range(fell + 1)) / 2 ** (rose + fell)
-    return rose > fell and 2 * tail <= 0.05
-
-
-DECIDES: tuple[str, str, list[str]] = ("availability", "all", [])
-"""The metric that decides, its phase and slice."""
-
-
-def what_got_worse(document: dict[str, Any]) -> list[str]:
-    """Return what is worse in any column than in the first, each in a sentence; of a comparison's document."""
-    old, *new = document["columns"]
-    found = []
-    for number, column in enumerate(new, start=1):
-        name = " ".join(column["label"])
-        for check, times in column["violated"].items():
-            if check not in old["violated"]:
-                found.append(f"{name}: {check} failed in {times} of {document['seeds']} seeds, and never before")
-        for measured in document["metrics"]:
-            value = measured["values"][number]
-            decides = (measured["metric"], measured["phase"], measured["slice"]) == DECIDES
-            if decides and value and value.get("judged") == "worse":
-                found.append(f"{name}: availability fell by {-value['difference']:.2%}")
-    return found
-
-
-def exit_code(document: dict[str, Any], worse: list[str]) -> ExitCode:
-    """Return 1 where something is worse; else 3 where a run broke, 4 where some run of the new ones proved nothing."""
-    _old, *new = document["columns"]
-    if document["is_interrupted"]:
-        return ExitCode.INTERRUPTED
-    if any("broken" in column["verdicts"] or column["died"] for column in document["columns"]):
-        return ExitCode.RUN_ERROR
-    if worse:
-        return ExitCode.REGRESSED
-    return ExitCode.UNKNOWN if any("unknown" in column["verdicts"] for column in new) else ExitCode.PASSED

@@ -1,6 +1,8 @@
-"""The same run again: the seed and the experiment of a recorded simulation must give its files byte for byte.
+"""Check that a simulation depends only on its seed, by running each seed in two processes.
 
-Where they do not, either the code has changed since, which run.json tells, or a run is no function of its seed.
+The processes differ in PYTHONHASHSEED, in object addresses, and in the seed that they ran before, so a dependency on
+any of these shows up. Each run yields a trace with one line per random draw and per recorded row. The first line that
+differs points to the cause. madsim checks determinism in a similar way.
 """
 
 import zlib
@@ -27,7 +29,7 @@ HASH_SEEDS = ("1", "2")
 
 @dataclass(frozen=True)
 class Difference:
-    """Where two runs of a seed first differ: `place` in words, what either had there, and the line before it."""
+    """The first difference between two traces: its `place`, the line in each trace, and the line `before` it."""
 
     seed: int
     place: str
@@ -39,26 +41,26 @@ class Difference:
 def check_determinism(
     trials: Iterable[Trial], workers: int, trace: "Callable[[Trial], bytes] | None" = None
 ) -> Generator[tuple[int, Difference | None]]:
-    """Yield each seed with its first difference, None where there is none. `trace` must be importable by name."""
-    work, each = trace or traced, max(1, workers // 2)
-    one, other = tee(trials)
-    pools = [Pool(work, workers=each, environment={"PYTHONHASHSEED": number}) for number in HASH_SEEDS]
-    waiting: dict[int, bytes | Died] = {}
-    with closing(pools[0].run(one)) as first, closing(pools[1].run(_swapped(other))) as second:
+    """Yield each seed with its first difference, or None. `trace` replaces `traced`, and must be importable."""
+    work, pool_size = trace or traced, max(1, workers // 2)
+    first_trials, second_trials = tee(trials)
+    pools = [Pool(work, workers=pool_size, environment={"PYTHONHASHSEED": hash_seed}) for hash_seed in HASH_SEEDS]
+    unpaired: dict[int, bytes | Died] = {}
+    with closing(pools[0].run(first_trials)) as first, closing(pools[1].run(_swapped(second_trials))) as second:
         for pair in zip(first, second, strict=True):
             for trial, result in pair:
-                if trial.seed in waiting:
-                    yield trial.seed, _compare_traces(trial.seed, waiting.pop(trial.seed), result)
+                if trial.seed in unpaired:
+                    yield trial.seed, _compare_traces(trial.seed, unpaired.pop(trial.seed), result)
                 else:
-                    waiting[trial.seed] = result
+                    unpaired[trial.seed] = result
 
 
 def traced(trial: Trial) -> bytes:
-    """Run a trial and return its trace: lines of what it is, a tab, and the content; compressed."""
+    """Run a trial and return its compressed trace. Each line has a kind, a tab, and the content."""
     lines: list[str] = []
     try:
-        with _told_draws(lines):
-            finished = run_in_simulation(plan_of(trial), None, recorder=_Telling(lines))
+        with _trace_draws(lines):
+            finished = run_in_simulation(plan_of(trial), None, recorder=_TracingRecorder(lines))
     except RunError as error:
         lines.append(f"its end\t{error}")
     else:
@@ -69,21 +71,23 @@ def traced(trial: Trial) -> bytes:
     return zlib.compress("\n".join(lines).encode(), 1)
 
 
-def _compare_traces(seed: int, one: bytes | Died, other: bytes | Died) -> Difference | None:
-    if isinstance(one, Died) or isinstance(other, Died):
-        return Difference(seed, "a worker", *("" if isinstance(each, bytes) else each.how for each in (one, other)))
-    if one == other:
+def _compare_traces(seed: int, left: bytes | Died, right: bytes | Died) -> Difference | None:
+    if isinstance(left, Died) or isinstance(right, Died):
+        return Difference(
+            seed, "a worker", *("" if isinstance(result, bytes) else result.how for result in (left, right))
+        )
+    if left == right:
         return None
-    first, second = (zlib.decompress(trace).decode().split("\n") for trace in (one, other))
+    first, second = (zlib.decompress(trace).decode().split("\n") for trace in (left, right))
     index = next((i for i, pair in enumerate(zip(first, second, strict=False)) if len({*pair}) > 1), None)
     index = min(len(first), len(second)) if index is None else index
     places = dict.fromkeys(_place(lines, index) for lines in (first, second))
-    ends = [lines[index] if index < len(lines) else "nothing more" for lines in (first, second)]
-    return Difference(seed, " against ".join(places), ends[0], ends[1], first[index - 1] if index else "")
+    differing = [lines[index] if index < len(lines) else "nothing more" for lines in (first, second)]
+    return Difference(seed, " against ".join(places), differing[0], differing[1], first[index - 1] if index else "")
 
 
 def _place(lines: list[str], index: int) -> str:
-    """Return what a line is and which one of its kind."""
+    """Name a line of a trace by its kind and its number among lines of that kind."""
     if index == len(lines):
         return "the end"
     kinds = [line.partition("\t")[0] for line in lines[: index + 1]]
@@ -91,7 +95,7 @@ def _place(lines: list[str], index: int) -> str:
 
 
 def _swapped(trials: Iterable[Trial]) -> Iterator[Trial]:
-    """Yield each two trials in the other order, so that none follows the same one as it does elsewhere."""
+    """Swap neighbouring trials, so that each has a different predecessor than in the other pool."""
     waiting: list[Trial] = []
     for trial in trials:
         if waiting:
@@ -103,12 +107,12 @@ def _swapped(trials: Iterable[Trial]) -> Iterator[Trial]:
 
 
 @contextmanager
-def _told_draws(lines: list[str]) -> Iterator[None]:
-    """Have every generator that is made meanwhile write down its draws."""
+def _trace_draws(lines: list[str]) -> Iterator[None]:
+    """Make random generators that are created in this context append their draws to `lines`."""
 
     def make(purpose: str, number: int) -> Random:
-        generator = _TellingRandom(number)
-        generator.tell = lambda value: lines.append(f"draw of {purpose}\t{value!r}")
+        generator = _TracingRandom(number)
+        generator.on_draw = lambda value: lines.append(f"draw of {purpose}\t{value!r}")
         return generator
 
     seeds.make = make
@@ -118,50 +122,44 @@ def _told_draws(lines: list[str]) -> Iterator[None]:
         seeds.make = seeds.plain
 
 
-class _TellingRandom(Random):
-    """Tells of every draw: all of Random's methods come down to these two."""
+class _TracingRandom(Random):
+    """Reports every draw. All other methods of `Random` call one of these two."""
 
-    tell: Callable[[Any], None]
+    on_draw: Callable[[Any], None]
 
     def random(self) -> float:
-        """Return a number from [0, 1)."""
         value = super().random()
-        self.tell(value)
+        self.on_draw(value)
         return value
 
     def getrandbits(self, k: int, /) -> int:
-        """Return k bits."""
         value = super().getrandbits(k)
-        self.tell(value)
+        self.on_draw(value)
         return value
 
 
-class _Telling(Recorder):
-    """Records a run in memory and writes down every row as it comes."""
+class _TracingRecorder(Recorder):
+    """An in-memory recorder that also appends each row to a trace."""
 
     def __init__(self, lines: list[str]) -> None:
         super().__init__(None, messages_wanted=True)
         self._lines, self._encode = lines, msgspec.json.Encoder().encode
 
     def operation(self, row: Operation) -> None:
-        """Record an invocation or a completion."""
-        self._tell(HISTORY, row)
+        self._trace(HISTORY, row)
         super().operation(row)
 
     def event(self, row: Event) -> None:
-        """Record an event."""
-        self._tell(EVENTS, row)
+        self._trace(EVENTS, row)
         super().event(row)
 
     def message(self, row: MessageRow) -> None:
-        """Record a step in a message's fate."""
-        self._tell(MESSAGES, row)
+        self._trace(MESSAGES, row)
         super().message(row)
 
     def fault(self, row: FaultRow) -> None:
-        """Record a fault."""
-        self._tell(FAULTS, row)
+        self._trace(FAULTS, row)
         super().fault(row)
 
-    def _tell(self, file: str, row: object) -> None:
+    def _trace(self, file: str, row: object) -> None:
         self._lines.append(f"{file}\t{self._encode(row).decode()}")

@@ -1,9 +1,8 @@
-"""Many jobs on all cores, surviving a worker that dies: nothing is lost, nothing comes twice, and the killer is named.
+"""A process pool that survives worker crashes and identifies the job that caused them.
 
-A worker takes a batch of jobs at a time and answers with all their results. Where it dies instead, the batch is under
-suspicion and its jobs are run again, one at a time: whichever has thrice been under a worker that died is reported as
-Died. So a worker that somebody else killed accuses nobody. Batches grow until they take BATCH_S, so that short jobs
-pay little for their way; and an end (Ctrl-C, the first failure) never waits: workers are then killed.
+Workers take jobs in batches. If a worker crashes, each job of its batch is retried alone, and is reported as `Died`
+only after MAX_CRASHES_PER_JOB crashes. So a worker that was killed from outside costs no result, and every job is
+reported exactly once. `concurrent.futures` would fail all pending jobs instead.
 """
 
 import math
@@ -22,19 +21,114 @@ from typing import Any, Generic, TypeVar, cast
 from chaosctl.errors import ChaosctlError, RunError, explained
 
 J = TypeVar("J")
+
 R = TypeVar("R")
 
-BATCH_S, BATCH_MAX = 0.1, 64
-"""A batch takes about so long, and has no more jobs than that."""
+TARGET_BATCH_S = 0.1
+"""Batches grow until they take this long, which keeps the overhead of short jobs low."""
 
-LAST_WORDS_S = 5.0
-"""A worker that closed its pipe has so long to end."""
+MAX_BATCH_JOBS = 64
 
-DEATHS = 3
-"""A job has killed when so many workers have died on it, all but the first on it alone."""
+MAX_CRASHES_PER_JOB = 3
 
-PRELOADED = ["chaosctl.search.warm"]
-"""What the process that workers are forked from has imported already."""
+EXIT_TIMEOUT_S = 5.0
+"""How long a worker may take to exit after it has closed its pipe."""
+
+PRELOADED = ["chaosctl.search.preload"]
+"""Modules that the fork server imports before it forks workers."""
+
+
+@dataclass(frozen=True)
+class Died:
+    """Takes the place of a result if the job raised an exception or kept crashing its worker."""
+
+    how: str
+
+    @classmethod
+    def of_status(cls, status: int | None) -> "Died":
+        """Describe a worker's exit status. A negative status is a signal number."""
+        if status is not None and status < 0:
+            return cls(f"its worker was ended by {signal.Signals(-status).name}")
+        return cls(f"its worker ended with status {status}")
+
+
+class Pool(Generic[J, R]):
+    """Runs `work` on jobs in `workers` processes. `work` must be importable, and jobs and results picklable.
+
+    With `environment`, workers are spawned instead of forked, so that variables such as PYTHONHASHSEED take effect.
+    """
+
+    def __init__(self, work: Callable[[J], R], *, workers: int, environment: Mapping[str, str] | None = None) -> None:
+        assert workers >= 1, "a pool needs at least one worker"
+        self._work, self._worker_count, self._environment = work, workers, environment or {}
+        self._workers: list[_Worker[J]] = []
+        self._batch_size = 1
+
+    def run(self, jobs: Iterable[J], seconds: float | None = None) -> Generator[tuple[J, R | Died]]:
+        """Yield each job with its result in order of completion, for at most `seconds`.
+
+        When the time is up or the generator is closed, the workers are killed and unfinished jobs are dropped.
+        """
+        deadline = math.inf if seconds is None else time.monotonic() + seconds
+        waiting, retries = iter(jobs), deque[tuple[J, int]]()
+        try:
+            while self._dispatch(waiting, retries):
+                remaining_s = None if seconds is None else max(0.0, deadline - time.monotonic())
+                ready = wait([worker.connection for worker in self._workers if worker.batch], remaining_s)
+                if not ready:
+                    return
+                for worker in [worker for worker in self._workers if worker.connection in ready]:
+                    yield from self._collect(worker, retries)
+        finally:
+            for worker in self._workers:
+                worker.kill()
+            self._workers.clear()
+
+    def _dispatch(self, waiting: Iterator[J], retries: deque[tuple[J, int]]) -> bool:
+        """Give each idle worker a single retry or a new batch. Return whether any worker is busy."""
+        for _ in range(self._worker_count - len(self._workers)):
+            self._workers.append(self._start())
+        for worker in self._workers:
+            if not worker.batch:
+                retry, worker.crashes = retries.popleft() if retries else (None, 0)
+                worker.batch = list(islice(waiting, self._batch_size)) if retry is None else [retry]
+                if worker.batch:
+                    worker.send_batch()
+        return any(worker.batch for worker in self._workers)
+
+    def _collect(self, worker: "_Worker[J]", retries: deque[tuple[J, int]]) -> Iterator[tuple[J, R | Died]]:
+        """Yield the results of a worker's batch. If it crashed, queue the jobs with their crash count for a retry."""
+        batch, worker.batch = worker.batch, []
+        try:
+            results, elapsed_s = worker.connection.recv()
+        except (EOFError, OSError):
+            self._workers.remove(worker)
+            status = worker.reap()
+            if worker.crashes + 1 < MAX_CRASHES_PER_JOB:
+                retries.extend((job, worker.crashes + 1) for job in batch)
+            else:
+                yield batch[0], Died.of_status(status)
+        else:
+            self._batch_size = max(
+                1, min(MAX_BATCH_JOBS, 2 * self._batch_size, int(TARGET_BATCH_S * len(batch) / (elapsed_s + 1e-9)))
+            )
+            yield from zip(batch, results, strict=True)
+
+    def _start(self) -> "_Worker[J]":
+        context = multiprocessing.get_context("spawn" if self._environment else "forkserver")
+        if not self._environment:
+            context.set_forkserver_preload(PRELOADED)
+        parent_end, child_end = context.Pipe()
+        process = context.Process(target=_serve, args=(self._work, child_end), daemon=True)  # type: ignore[attr-defined]
+        try:
+            with explained(), _environment(self._environment):
+                process.start()
+        except RunError as error:
+            if isinstance(error.__cause__, EOFError | ConnectionError):  # The fork server has exited.
+                raise RunError("No worker could be started. Raise the limits (`ulimit -a`), or free memory.") from error
+            raise
+        child_end.close()  # Otherwise we would not see EOF when the worker exits.
+        return _Worker(process, parent_end)
 
 
 def cores() -> int:
@@ -42,141 +136,49 @@ def cores() -> int:
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
-@dataclass(frozen=True)
-class Died:
-    """A job without a result: it raised (a bug of ours), or the process that ran it died of it each time."""
-
-    how: str
-
-    @classmethod
-    def of_status(cls, status: int | None) -> "Died":
-        """Say how for an exit status, negative where a signal ended the process."""
-        if status is not None and status < 0:
-            return cls(f"its worker was ended by {signal.Signals(-status).name}")
-        return cls(f"its worker ended with status {status}")
-
-
-class Pool(Generic[J, R]):
-    """Runs `work` on jobs in `workers` processes. `work` must be importable by name; jobs and results are pickled.
-
-    With `environment` the workers are not forked but started anew, with these variables (PYTHONHASHSEED is read then).
-    """
-
-    def __init__(self, work: Callable[[J], R], *, workers: int, environment: Mapping[str, str] | None = None) -> None:
-        assert workers >= 1, "somebody has to work"
-        self._work, self._count, self._environment = work, workers, environment or {}
-        self._workers: list[_Worker[J]] = []
-        self._size = 1
-
-    def run(self, jobs: Iterable[J], seconds: float | None = None) -> Generator[tuple[J, R | Died]]:
-        """Yield each job with its result, as they come; leaving early kills the workers, whatever they do.
-
-        So does the end of the time that is given, if any: what is under way then has no result.
-        """
-        end = math.inf if seconds is None else time.monotonic() + seconds
-        waiting, suspects = iter(jobs), deque[tuple[J, int]]()
-        try:
-            while self._hand_out(waiting, suspects):
-                left = None if seconds is None else max(0.0, end - time.monotonic())
-                ready = wait([worker.connection for worker in self._workers if worker.batch], left)
-                if not ready:
-                    return
-                for worker in [worker for worker in self._workers if worker.connection in ready]:
-                    yield from self._collect(worker, suspects)
-        finally:
-            for worker in self._workers:
-                worker.kill()
-            self._workers.clear()
-
-    def _hand_out(self, waiting: Iterator[J], suspects: deque[tuple[J, int]]) -> bool:
-        """Give every idle worker a batch, or one suspect alone; return whether anybody works."""
-        for _ in range(self._count - len(self._workers)):
-            self._workers.append(self._start())
-        for worker in self._workers:
-            if not worker.batch:
-                suspect, worker.deaths = suspects.popleft() if suspects else (None, 0)
-                worker.batch = list(islice(waiting, self._size)) if suspect is None else [suspect]
-                if worker.batch:
-                    worker.give()
-        return any(worker.batch for worker in self._workers)
-
-    def _collect(self, worker: "_Worker[J]", suspects: deque[tuple[J, int]]) -> Iterator[tuple[J, R | Died]]:
-        """Yield a batch's results; what a dead worker had is tried again, each alone, or given up."""
-        batch, worker.batch = worker.batch, []
-        try:
-            results, took_s = worker.connection.recv()
-        except (EOFError, OSError):
-            self._workers.remove(worker)
-            status = worker.bury()
-            if worker.deaths + 1 < DEATHS:
-                suspects.extend((job, worker.deaths + 1) for job in batch)
-            else:
-                yield batch[0], Died.of_status(status)
-        else:
-            self._size = max(1, min(BATCH_MAX, 2 * self._size, int(BATCH_S * len(batch) / (took_s + 1e-9))))
-            yield from zip(batch, results, strict=True)
-
-    def _start(self) -> "_Worker[J]":
-        context = multiprocessing.get_context("spawn" if self._environment else "forkserver")
-        if not self._environment:
-            context.set_forkserver_preload(PRELOADED)
-        ours, theirs = context.Pipe()
-        process = context.Process(target=_serve, args=(self._work, theirs), daemon=True)  # type: ignore[attr-defined]
-        try:
-            with explained(), _environment(self._environment):
-                process.start()
-        except RunError as error:
-            if isinstance(error.__cause__, EOFError | ConnectionError):  # The process that forks them has ended.
-                raise RunError("No worker could be started. Raise the limits (`ulimit -a`), or free memory.") from error
-            raise
-        theirs.close()  # So that the end of the worker is the end of the pipe.
-        return _Worker(process, ours)
-
-
 @dataclass
 class _Worker(Generic[J]):
-    """A process, the pipe to it, and what it works on; of a suspect, how many workers have died on it so far."""
+    """A worker process and its current batch. `crashes` counts the workers that this batch has already crashed."""
 
     process: Any
     connection: "Connection[Any, Any]"
     batch: list[J] = field(default_factory=list)
-    deaths: int = 0
+    crashes: int = 0
 
-    def give(self) -> None:
-        """Send the batch; that nobody is there to take it will be seen when its results are read."""
+    def send_batch(self) -> None:
+        """Send the batch. If the worker has exited, the pool notices when it reads the results."""
         try:
             self.connection.send(self.batch)
         except OSError:
             return
 
-    def bury(self) -> int | None:
-        """Return the exit status of a process that is about to end, its last words said."""
-        self.process.join(LAST_WORDS_S)
+    def reap(self) -> int | None:
+        """Wait for a worker that has closed its pipe, and return its exit status."""
+        self.process.join(EXIT_TIMEOUT_S)
         self.kill()
         return cast("int | None", self.process.exitcode)
 
     def kill(self) -> None:
-        """End the process, in whatever state it is."""
         self.process.kill()
         self.process.join()
         self.connection.close()
 
 
 def _serve(work: Callable[[Any], Any], connection: "Connection[Any, Any]") -> None:
-    """Be a worker: until the pipe ends. Ctrl-C is the parent's affair, whose end takes the workers with it."""
+    """Run batches until the pipe closes. The parent handles Ctrl-C and kills its workers."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     while True:
         try:
             batch = connection.recv()
         except EOFError:
             return
-        begun = time.perf_counter()
+        started = time.perf_counter()
         results = [_result(work, job) for job in batch]
-        connection.send((results, time.perf_counter() - begun))
+        connection.send((results, time.perf_counter() - started))
 
 
 def _result(work: Callable[[J], R], job: J) -> R | Died:
-    """Return what a job gives; Died, with the reason in words, where it raises."""
+    """Run a job, and turn an exception into `Died`."""
     try:
         with explained():
             return work(job)

@@ -1,4 +1,4 @@
-"""Loads the experiment in a run's folder. The folder may be somebody else's, so nothing that it names is executed."""
+"""Load the experiment from a run's folder. The folder is untrusted, so no file that it names is executed."""
 
 from dataclasses import replace
 from typing import ClassVar
@@ -13,7 +13,10 @@ from chaosctl.systems.system import System
 
 
 def recorded_experiment(run: StoredRun) -> Experiment:
-    """Return the experiment of a run; raises BadInput. With a user's system description, it can only be checked."""
+    """Return the experiment of a run, or raise BadInput.
+
+    A user's system description is replaced by a placeholder. Such an experiment can be checked, but not run.
+    """
     known, service = catalogue(), run.experiment.system.service
     overrides = []
     if service and is_own_file(service.kind):
@@ -27,7 +30,7 @@ def recorded_experiment(run: StoredRun) -> Experiment:
 
 
 class _AnySystem(System):
-    """Stands for a user's description, and permits what any may. The run's file has all that followed from it."""
+    """A placeholder that supports every workload. The recorded file already has the real system's defaults."""
 
     workloads: ClassVar[tuple[str, ...]] = tuple(USES)
 

@@ -1,8 +1,8 @@
-"""From a run that fails to the smallest experiment that still fails in the same way, by trying what can go.
+"""The steps that make an experiment smaller: remove list entries, restore defaults, and lower numbers.
 
-Every step is run again: all that was violated at first must be violated again. What the loader refuses (a fault that
-follows one that is gone, a target that no node is left for) is no step. Built-in patterns are simulated. A real system
-may fail in some runs only, so that most attempts of a step must fail, and what is left is run some more at the end.
+Lists are reduced by removing chunks of halving size, as in A. Zeller, R. Hildebrandt, "Simplifying and Isolating
+Failure-Inducing Input" (2002). Numbers are bisected, assuming that a failure at one value also occurs at all larger
+ones. If that is wrong, the result is not minimal, but it still fails.
 """
 
 from collections.abc import Callable
@@ -33,27 +33,28 @@ NUMBERS: dict[KeyPath, float] = {
     ("workload", "rate"): 1.0,
     ("workload", "clients"): 1,
 }
-"""What is lowered, and its least value."""
+"""The numbers to lower, each with its minimum."""
 
 TIMES: tuple[KeyPath, ...] = (("duration",), ("grace",), ("disk", "sync"))
-"""Durations that the model has as bare seconds."""
+"""Durations that the model stores as plain seconds."""
 
 FAULT_COUNTS: tuple[KeyPath, ...] = (("when", "nth"), ("match", "nth"), ("match", "count"), ("count",))
 
 FAULT_TIMES: tuple[KeyPath, ...] = (("at",), ("duration",), ("restart_after",), ("amount",))
-"""What is lowered in each fault that has it, to 1 and to no time at least; `every` and its `count` go first."""
+"""Keys of a fault. Counts are lowered towards 1, and times towards 0."""
 
-FIRST_COUNTS = 4
-"""So many low values of a count are tried one by one: the nth of something is often of a kind that not all are."""
+MAX_LINEAR_TRIES = 4
+"""Small counts are tried one by one before bisecting, because failures are rarely monotonic in `nth`."""
 
-CLOSE_ENOUGH = 1.25
-"""Bisecting ends where what fails is at most so many times what does not."""
+BISECTION_RATIO = 1.25
+"""Bisection stops once the failing value is within this factor of the passing one."""
 
 
 class Reduction:
-    """Makes `best` smaller as long as `fails` says of what is left that it still fails.
+    """Shrinks the experiment `best` for as long as the predicate `fails` stays true.
 
-    `removed`: list to the entries that were taken out of it; `lowered`: place to its value at first and now, as text.
+    For the report, `removed` has the removed entries of each list, and `lowered` the original and current value of each
+    changed key.
     """
 
     def __init__(self, experiment: Experiment, fails: Callable[[Experiment], bool]) -> None:
@@ -63,111 +64,114 @@ class Reduction:
         self._fails = fails
 
     def once(self) -> bool:
-        """Try every reduction once, each on what the one before has left; return whether there was any."""
+        """Try each reduction once, and return whether the experiment got smaller."""
         before = self.best
         for path in LISTS:
             if isinstance(value_at(self.best, path), list):
-                self._cut(path)
+                self._remove_chunks(path)
         for path in DEFAULTS:
-            self._change(path, type(value_at(self.best, path[:-1])).model_fields[str(path[-1])].get_default())
+            self._try_value(path, type(value_at(self.best, path[:-1])).model_fields[str(path[-1])].get_default())
         for number in range(len(self.best.faults)):
-            self._change(("faults", number, "every"), None)
-            self._change(("faults", number, "count"), None)
+            self._try_value(("faults", number, "every"), None)
+            self._try_value(("faults", number, "count"), None)
             for path in FAULT_COUNTS:
                 self._lower(("faults", number, *path), 1)
-        for path, least in NUMBERS.items():
-            self._lower(path, least)
+        for path, minimum in NUMBERS.items():
+            self._lower(path, minimum)
         for number in range(len(self.best.faults)):
             for path in FAULT_TIMES:
                 self._lower(("faults", number, *path), 0.0)
         return self.best is not before
 
-    def _cut(self, path: KeyPath) -> None:
+    def _remove_chunks(self, path: KeyPath) -> None:
         size = len(value_at(self.best, path))
         while size:
             begin = 0
             while begin < len(entries := value_at(self.best, path)):
-                gone = entries[begin : begin + size]
-                left = entries[:begin] + entries[begin + size :]
-                smaller = changed(self.best, path, left)
-                if (left or path != SCRIPT) and self._fails(smaller):  # Without any step the generator would begin.
+                chunk = entries[begin : begin + size]
+                remaining = entries[:begin] + entries[begin + size :]
+                smaller = with_value(self.best, path, remaining)
+                if (remaining or path != SCRIPT) and self._fails(
+                    smaller
+                ):  # An empty script means a generated workload.
                     self.best = smaller
-                    self.removed.setdefault(str(path[-1]), []).extend(map(_text, gone))
+                    self.removed.setdefault(str(path[-1]), []).extend(map(_text, chunk))
                 else:
                     begin += size
             size //= 2
 
-    def _lower(self, path: KeyPath, least: float) -> None:
-        """Try the least value (of counts the first few), then bisect between what fails and what does not."""
+    def _lower(self, path: KeyPath, minimum: float) -> None:
+        """Try the smallest values first, then bisect between a passing and a failing value."""
         value = value_at(self.best, path)
-        if isinstance(value, list | None) or _size(value) <= least:
+        if isinstance(value, list | None) or _size(value) <= minimum:
             return
-        fails, holds = _size(value), least
-        for trial in range(int(least), int(least) + FIRST_COUNTS) if isinstance(value, int) else (least,):
-            if trial < fails and self._change(path, _like(value, trial)):
+        failing, passing = _size(value), minimum
+        for candidate in range(int(minimum), int(minimum) + MAX_LINEAR_TRIES) if isinstance(value, int) else (minimum,):
+            if candidate < failing and self._try_value(path, _as_type_of(value, candidate)):
                 return
-            holds = trial
-        while (middle := _between(holds, fails, value)) is not None:
-            if self._change(path, _like(value, middle)):
-                fails = middle
+            passing = candidate
+        while (middle := _midpoint(passing, failing, value)) is not None:
+            if self._try_value(path, _as_type_of(value, middle)):
+                failing = middle
             else:
-                holds = middle
+                passing = middle
 
     def script(self, steps: list[Step]) -> None:
-        """Have the operations of a run in place of the generator that invoked them, so that each can be taken out."""
+        """Replace the generated workload with a script, so that single operations can be removed."""
         scripted = self.best.workload.model_copy(update={"script": steps, "rate": None})
         smaller = self.best.model_copy(update={"workload": scripted})
         if self._fails(smaller):
             self.lowered["workload.rate"] = _text(self.best.workload.rate), "a script"
             self.best = smaller
 
-    def _change(self, path: KeyPath, value: Any) -> bool:
+    def _try_value(self, path: KeyPath, value: Any) -> bool:
+        """Set a key if the experiment still fails with the new value, and return whether it did."""
         before = value_at(self.best, path)
-        if before in (None, value) or not self._fails(smaller := changed(self.best, path, value)):
+        if before in (None, value) or not self._fails(smaller := with_value(self.best, path, value)):
             return False
-        place, is_time = _place(path, self.best), path in TIMES
-        first, _ = self.lowered.get(place, (_text(before, is_time=is_time), ""))
-        self.lowered[place] = first, _text(value, is_time=is_time)
+        key, is_time = _key_text(path, self.best), path in TIMES
+        first, _ = self.lowered.get(key, (_text(before, is_time=is_time), ""))
+        self.lowered[key] = first, _text(value, is_time=is_time)
         self.best = smaller
         return True
 
 
 def value_at(table: Any, path: KeyPath) -> Any:
-    """Return what stands at a path; None where a table has no such key."""
+    """Return the value at a path, or None if a table lacks the key."""
     for step in path:
         table = table[step] if isinstance(step, int) else getattr(table, step, None)
     return table
 
 
-def changed(table: Any, path: KeyPath, value: Any) -> Any:
-    """Return a table, or a list, with another value at a path."""
+def with_value(table: Any, path: KeyPath, value: Any) -> Any:
+    """Return a copy of a table or list with the value at `path` replaced."""
     if not path:
         return value
     step, rest = path[0], path[1:]
     if isinstance(step, int):
-        return [changed(each, rest, value) if number == step else each for number, each in enumerate(table)]
-    return table.model_copy(update={step: changed(getattr(table, step), rest, value)})
+        return [with_value(entry, rest, value) if number == step else entry for number, entry in enumerate(table)]
+    return table.model_copy(update={step: with_value(getattr(table, step), rest, value)})
 
 
 def _size(value: Any) -> float:
     return value.high if isinstance(value, Range) else float(value)
 
 
-def _like(value: Any, size: float) -> Any:
+def _as_type_of(value: Any, size: float) -> Any:
     return Range(size, size) if isinstance(value, Range) else type(value)(size)
 
 
-def _between(holds: float, fails: float, value: Any) -> float | None:
-    """Return the value to try next; None where the two are close enough."""
+def _midpoint(passing: float, failing: float, value: Any) -> float | None:
+    """Return the next value to try, or None if bisection is finished."""
     if isinstance(value, int):
-        middle = (holds + fails) // 2
-        return middle if holds < middle < fails else None
-    middle = round((holds + fails) / 2, 3)
-    return middle if holds < middle < fails and fails > CLOSE_ENOUGH * holds else None
+        middle = (passing + failing) // 2
+        return middle if passing < middle < failing else None
+    middle = round((passing + failing) / 2, 3)
+    return middle if passing < middle < failing and failing > BISECTION_RATIO * passing else None
 
 
-def _place(path: KeyPath, experiment: Experiment) -> str:
-    """Return a path in words, a fault by its name."""
+def _key_text(path: KeyPath, experiment: Experiment) -> str:
+    """Return a dotted key, with a fault's name in place of its index."""
     if path[0] == "faults":
         path = (fault_names(experiment.faults)[int(path[1])], *path[2:])
     return ".".join(map(str, path))

@@ -1,6 +1,6 @@
-"""The same run again: the seed and the experiment of a recorded simulation must give its files byte for byte.
+"""Repeat a recorded simulation, and compare its files byte for byte.
 
-Where they do not, either the code has changed since, which run.json tells, or a run is no function of its seed.
+A difference means that the code has changed, which run.json shows, or that the run is not deterministic.
 """
 
 import json
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import zip_longest
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, BinaryIO
 
 from chaosctl.catalogue import load_pattern, load_workload
 from chaosctl.errors import BadInput, cannot_read
@@ -17,13 +17,13 @@ from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.recorded import recorded_experiment
 
-COMPARED = (FAULTS, EVENTS, MESSAGES, HISTORY, METRICS)
+COMPARED_FILES = (FAULTS, EVENTS, MESSAGES, HISTORY, METRICS)
 """These files are a function of experiment, seed and code."""
 
 
 @dataclass(frozen=True)
 class Divergence:
-    """Where a replay first differs from the recorded run: a file's line, from 1, as recorded and as it came now."""
+    """The first line of a file, counted from 1, that differs between the recorded run and its replay."""
 
     file: str
     line: int
@@ -32,20 +32,20 @@ class Divergence:
 
     @property
     def time_ns(self) -> float:
-        """The run time of the earlier of both rows; figures come after all of them."""
+        """The time of the earlier of the two rows. Lines without a time, such as metrics, sort last."""
         return min(_time_of(text) for text in (self.recorded, self.replayed))
 
 
 @dataclass(frozen=True)
 class Replay:
-    """What a replay gave: no divergence, or the first one in the run's time, and what may have brought it about."""
+    """The result of a replay: the earliest divergence, if any, and its possible causes."""
 
     divergence: Divergence | None
     reasons: list[str]
 
 
 def replay(folder: Path) -> Replay:
-    """Run a recorded simulation again and compare; raises BadInput where the folder holds no run of the simulation."""
+    """Replay the run in `folder`. Raises BadInput unless it is a simulation."""
     run = read_run(folder)
     about = run.about
     if about.get("runtime") != "simulation":
@@ -55,25 +55,27 @@ def replay(folder: Path) -> Replay:
         raise BadInput(f"{folder}: tested a program. Only simulations can be repeated.")
     plan = make_plan(experiment, int(about["seed"]), load_pattern(experiment.system.pattern), load_workload)
     with TemporaryDirectory(prefix="chaosctl-replay-") as results:
-        again = run_in_simulation(plan, Path(results)).folder
-        assert again is not None, "a run into a folder has one"
-        divergences = [found for name in COMPARED if (found := _compare(name, folder, again)) is not None]
+        replayed = run_in_simulation(plan, Path(results)).folder
+        assert replayed is not None, "a run into a folder has one"
+        divergences = [
+            found for name in COMPARED_FILES if (found := _first_divergence(name, folder, replayed)) is not None
+        ]
         if not divergences:
             return Replay(None, [])
         first = min(divergences, key=lambda divergence: divergence.time_ns)
-        return Replay(first, _reasons(about, json.loads((again / RUN).read_bytes())))
+        return Replay(first, _reasons(about, json.loads((replayed / RUN).read_bytes())))
 
 
-def _compare(name: str, recorded: Path, replayed: Path) -> Divergence | None:
-    with _opened(recorded / name) as one, _opened(replayed / name) as other:
-        for number, (line, again) in enumerate(zip_longest(one, other, fillvalue=b""), 1):
-            if line != again:
-                return Divergence(name, number, *(_text(each) for each in (line, again)))
+def _first_divergence(name: str, recorded: Path, replayed: Path) -> Divergence | None:
+    with _open(recorded / name) as old_file, _open(replayed / name) as new_file:
+        for number, (old, new) in enumerate(zip_longest(old_file, new_file, fillvalue=b""), 1):
+            if old != new:
+                return Divergence(name, number, _text(old), _text(new))
     return None
 
 
-def _opened(path: Path) -> Any:
-    """Return a file; raises BadInput where the run has lost it."""
+def _open(path: Path) -> BinaryIO:
+    """Open a file of a run, or raise BadInput."""
     try:
         return path.open("rb")
     except OSError as error:
@@ -92,7 +94,7 @@ def _time_of(text: str) -> float:
 
 
 def _reasons(recorded: dict[str, Any], now: dict[str, Any]) -> list[str]:
-    """Return what has changed between two runs, in words."""
+    """List the possible causes of a divergence, given the run.json of both runs."""
     reasons = [
         f"{name}: was {before}, is now {after}"
         for part in ("versions", "machine")

@@ -1,10 +1,8 @@
-"""Every single fault at every place that a run passes, and (pairs) every second fault after a first.
+"""Fault schedules for `explore`: where a fault can be placed, and how a worker runs one schedule.
 
-The experiment runs once without faults, all points told. Each place of that run, with each thing that may happen there,
-is a schedule; the second fault of a pair is drawn from the run with the first, so that recovery is tried too. A pair is
-tried once, in whichever order, and only where neither fault convicts alone. A schedule is an experiment of its own: its
-file runs again to the same verdict. An operator's orders are kept, thresholds left out: a figure of one schedule means
-nothing.
+A place is one occurrence of a message, or of a named point in a node's code, like a failpoint in FreeBSD's fail(9) or
+etcd's gofail. At a point, the node can crash and restart quickly, crash and restart late, or stall. A message can be
+dropped, duplicated, delayed, or duplicated with a late copy. "Late" means after every timeout of the system.
 """
 
 import time
@@ -33,12 +31,15 @@ AT_POINT = ("crash", "crash-late", "stall")
 
 TO_MESSAGE = ("drop", "duplicate", "delay", "duplicate-late")
 
-LATER_THAN, SOONER_THAN = 1.5, 0.2
-"""What is late, as a multiple of the longest timeout; what is fast, of the shortest."""
+LATE_FACTOR = 1.5
+"""A late restart, stall or delay, as a multiple of the system's longest timeout."""
+
+FAST_FACTOR = 0.2
+"""A fast restart, as a multiple of the system's shortest timeout."""
 
 
 class Place(NamedTuple):
-    """A named point that `node` reaches, or (with a `dest`) a message of a type that it sends, for the nth time."""
+    """The `nth` time that `node` reaches the point `name`, or sends a message of that type to `dest`."""
 
     node: str
     name: str
@@ -47,16 +48,16 @@ class Place(NamedTuple):
 
     @property
     def site(self) -> str:
-        """The place, whichever time it is: what a table has a row of."""
+        """The place without its occurrence number. Reports have one row per site."""
         return f"{self.name} {self.node}->{self.dest}" if self.dest else f"{self.node}/{self.name}"
 
     def __str__(self) -> str:
-        """Return the place as reports have it: `n1/voter.vote:pre#1`, or `prepare n1->n2#1`."""
+        """Return `n1/voter.vote:pre#1` or `prepare n1->n2#1`."""
         return f"{self.site}#{self.nth}"
 
 
 class PlacedFault(NamedTuple):
-    """One fault at one place: what a schedule is made of, small enough to be sent to workers by the thousand."""
+    """One fault at one place. `what` is from AT_POINT or TO_MESSAGE. Kept small: workers receive thousands."""
 
     place: Place
     what: str
@@ -66,18 +67,90 @@ class PlacedFault(NamedTuple):
         return f"{self.what} at {self.place}" if not self.place.dest else f"{self.what} {self.place}"
 
 
+Schedule = tuple[PlacedFault, ...]
+
+
 class FaultDurations(NamedTuple):
-    """Seconds: `fast` is sooner than every timeout of the system, `late` later."""
+    """Durations in seconds: `fast` is shorter than every timeout of the system, and `late` is longer."""
 
     fast: float
     late: float
 
     @classmethod
     def of(cls, experiment: Experiment, pattern: Pattern | None) -> "FaultDurations":
-        """Return what the pattern's options say; a pattern without any has the clients' timeout."""
+        """Derive the durations from the pattern's timeouts, or from the client timeout if it has none."""
         lengths = Timeouts(experiment, pattern).lengths.values()
-        timeouts = [each for each in lengths if each > 0] or [experiment.workload.timeout]
-        return cls(round(SOONER_THAN * min(timeouts), 6), round(LATER_THAN * max(timeouts), 6))
+        timeouts = [length for length in lengths if length > 0] or [experiment.workload.timeout]
+        return cls(round(FAST_FACTOR * min(timeouts), 6), round(LATE_FACTOR * max(timeouts), 6))
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """A worker's job: one schedule for the experiment `text`, which is TOML without faults."""
+
+    text: str
+    seed: int
+    schedule: tuple[PlacedFault, ...]
+    occurrences: int = 0
+    """How many occurrences of each site to report in `Outcome.places`."""
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """The result of an attempt."""
+
+    verdict: str
+    why: str
+    violated: tuple[str, ...] = ()
+    """The names of the failed checks."""
+    missed: bool = False
+    """Whether one of the faults never started or had no effect."""
+    places: tuple[tuple[int, Place], ...] = ()
+    """The places that the run reached, each with its time in nanoseconds."""
+    cpu_s: float = 0.0
+    is_suspected: bool = False
+    extended: Experiment | None = None
+    """The experiment that gave the verdict, if it needed more time than the file allows."""
+
+
+def try_schedule(attempt: Attempt) -> Outcome:
+    """Simulate an attempt in memory. Only the verdict matters, so no metrics are computed."""
+    started = time.process_time()
+    experiment, pattern, durations = prepared(attempt.text)
+    faulty = scheduled(experiment, attempt.schedule, durations)
+    plan = plan_of(faulty, attempt.seed, pattern)
+    needs_messages = bool(attempt.occurrences) or any("messages" in load_check(name).needs for name in plan.check_names)
+    try:
+        recording, verdict = judge_in_simulation(
+            plan, messages_wanted=needs_messages, points_told=bool(attempt.occurrences)
+        )
+        for _ in range(MAX_EXTENSIONS):
+            if longer := extended(plan, verdict):
+                plan, verdict = longer, judge_in_simulation(longer, messages_wanted=needs_messages)[1]
+    except RunError as error:
+        return Outcome("unknown", str(error))
+    return Outcome(
+        verdict=verdict.verdict,
+        why=verdict.why,
+        is_suspected=verdict.is_suspected,
+        extended=None if plan.experiment is faulty else plan.experiment,
+        violated=tuple(name for name, check in verdict.checks.items() if check.valid == "fail"),
+        missed=_count_effective_faults(recording) < len(faulty.faults) - len(operator_commands(faulty)),
+        places=tuple(places_of(recording, attempt.occurrences)) if attempt.occurrences else (),
+        cpu_s=time.process_time() - started,
+    )
+
+
+def plan_of(experiment: Experiment, seed: int, pattern: Pattern | None) -> Plan:
+    return make_plan(experiment, seed, pattern, load_workload)
+
+
+@lru_cache(maxsize=8)
+def prepared(text: str) -> tuple[Experiment, Pattern | None, FaultDurations]:
+    """Parse an experiment once per worker, and return it with its pattern and fault durations."""
+    experiment = load(text, catalogue())
+    pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
+    return experiment, pattern, FaultDurations.of(experiment, pattern)
 
 
 def faults_at(place: Place) -> list[PlacedFault]:
@@ -86,54 +159,54 @@ def faults_at(place: Place) -> list[PlacedFault]:
 
 
 def places_of(recording: Recording, occurrences: int) -> list[tuple[int, Place]]:
-    """Return the places that a told run passed under load, with their times, in order; of each the first occurrences.
+    """Return (time in ns, place) for the first `occurrences` of each site, in time order.
 
-    What the nodes passed before time 0 no fault can reach, and what comes after the load is healed.
+    Only places during the workload count, because no fault is active before or after it.
     """
     end_ns = recording.declared.load_end_ns
-    passed: dict[Place, int] = {}
+    reached_ns: dict[Place, int] = {}
     for time_ns, place in (*_points(recording.events), *_messages(recording.messages())):
-        passed.setdefault(place, time_ns)  # A point that stalls is told twice.
-    kept: Counter[str] = Counter()
+        reached_ns.setdefault(place, time_ns)  # A point that stalls is recorded twice.
+    counts: Counter[str] = Counter()
     places = []
-    for place, time_ns in sorted(passed.items(), key=lambda entry: entry[1]):
-        if 0 <= time_ns < end_ns and kept[place.site] < occurrences:
-            kept[place.site] += 1
+    for place, time_ns in sorted(reached_ns.items(), key=lambda entry: entry[1]):
+        if 0 <= time_ns < end_ns and counts[place.site] < occurrences:
+            counts[place.site] += 1
             places.append((time_ns, place))
     return places
 
 
-@lru_cache(maxsize=4096)  # Each is tried with every other.
-def faults_of(harm: PlacedFault, patience: FaultDurations) -> tuple[FaultTable, ...]:
-    """Return a harm as faults of the experiment's file: one; but a copy that comes late is a delay, then a copy."""
-    place = harm.place
+@lru_cache(maxsize=4096)  # Each fault recurs in many pairs.
+def faults_of(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultTable, ...]:
+    """Translate a placed fault into `[[faults]]` tables. A late duplicate needs two: a delay and a duplicate."""
+    place = fault.place
     if place.dest:
         match = Match(message=place.name, source=place.node, dest=place.dest, nth=place.nth)
-        delay, duplicate = Delay(match=match, amount=_fixed(patience.late)), Duplicate(match=match)
-        alone: dict[str, FaultTable] = {"drop": Loss(match=match), "duplicate": duplicate, "delay": delay}
-        return (alone[harm.what],) if harm.what in alone else (delay, duplicate)
+        delay, duplicate = Delay(match=match, amount=_fixed(durations.late)), Duplicate(match=match)
+        tables: dict[str, FaultTable] = {"drop": Loss(match=match), "duplicate": duplicate, "delay": delay}
+        return (tables[fault.what],) if fault.what in tables else (delay, duplicate)
     when = When(point=f"{place.node}/{place.name}", nth=place.nth)
-    if harm.what == "stall":
-        return (Stall(when=when, duration=_fixed(patience.late)),)
-    return (Crash(when=when, restart_after=_fixed(patience.fast if harm.what == "crash" else patience.late)),)
+    if fault.what == "stall":
+        return (Stall(when=when, duration=_fixed(durations.late)),)
+    return (Crash(when=when, restart_after=_fixed(durations.fast if fault.what == "crash" else durations.late)),)
 
 
-def scheduled(experiment: Experiment, harms: Sequence[PlacedFault], patience: FaultDurations) -> Experiment:
-    """Return the experiment with its operator's orders, these faults, and no others."""
-    aimed = [fault for harm in harms for fault in faults_of(harm, patience)]
-    return experiment.model_copy(update={"faults": [*orders_of(experiment), *aimed]})
+def scheduled(experiment: Experiment, schedule: Sequence[PlacedFault], durations: FaultDurations) -> Experiment:
+    """Return the experiment with its faults replaced by a schedule. Operator commands stay."""
+    tables = [table for fault in schedule for table in faults_of(fault, durations)]
+    return experiment.model_copy(update={"faults": [*operator_commands(experiment), *tables]})
 
 
-def orders_of(experiment: Experiment) -> list[FaultTable]:
-    """Return what an operator does in the experiment: that is asked of the system, as the load is, and harms nobody."""
+def operator_commands(experiment: Experiment) -> list[FaultTable]:
+    """Return the operator commands. Although listed as faults, they are requests, like the workload."""
     return [fault for fault in experiment.faults if isinstance(fault, Operator)]
 
 
-def words_of(harms: Sequence[PlacedFault], patience: FaultDurations) -> str:
-    """Return a schedule in words, with the times that are meant."""
-    times = {"crash": f" (back after {duration_text(patience.fast)})"}
-    times |= dict.fromkeys(("crash-late", "stall", "delay", "duplicate-late"), f" ({duration_text(patience.late)})")
-    return ", then ".join(f"{harm}{times.get(harm.what, '')}" for harm in harms) or "no fault at all"
+def describe_schedule(schedule: Sequence[PlacedFault], durations: FaultDurations) -> str:
+    """Describe a schedule, including its durations."""
+    times = {"crash": f" (back after {duration_text(durations.fast)})"}
+    times |= dict.fromkeys(("crash-late", "stall", "delay", "duplicate-late"), f" ({duration_text(durations.late)})")
+    return ", then ".join(f"{fault}{times.get(fault.what, '')}" for fault in schedule) or "no fault at all"
 
 
 def _fixed(seconds: float) -> Range:
@@ -142,8 +215,8 @@ def _fixed(seconds: float) -> Range:
 
 def _points(events: Sequence[Event]) -> Iterator[tuple[int, Place]]:
     """Yield the points that were reached after every node had been ready for the first time."""
-    began = max((i for i, event in enumerate(events) if _is_first_start(event)), default=-1)
-    for event in events[began + 1 :]:
+    last_start = max((i for i, event in enumerate(events) if _is_first_start(event)), default=-1)
+    for event in events[last_start + 1 :]:
         if event.event == "point_reached" and event.role == RUNNER:
             yield event.time, Place(event.node, event.fields["point"], "", event.fields["nth"])
 
@@ -153,7 +226,7 @@ def _is_first_start(event: Event) -> bool:
 
 
 def _messages(rows: Iterator[MessageRow]) -> Iterator[tuple[int, Place]]:
-    """Yield the messages that were sent from time 0 on; one to the node itself passes no link."""
+    """Yield the messages sent from time 0 on. A node's messages to itself cross no link, and are skipped."""
     counts: Counter[tuple[str, str, str]] = Counter()
     for row in rows:
         if row.fate == "sent" and row.time >= 0 and row.process != row.dest:
@@ -162,79 +235,6 @@ def _messages(rows: Iterator[MessageRow]) -> Iterator[tuple[int, Place]]:
             yield row.time, Place(row.process, row.type, row.dest, nth)
 
 
-@dataclass(frozen=True)
-class Attempt:
-    """A job: the experiment without faults as TOML, its seed, and the faults to aim.
-
-    `told`: return the places that the run passes, of each the first `told` occurrences; 0: none.
-    """
-
-    text: str
-    seed: int
-    harms: tuple[PlacedFault, ...]
-    told: int = 0
-
-
-@dataclass(frozen=True)
-class Outcome:
-    """What became of an attempt. `missed`: one of its faults never happened, or had nothing left to hurt.
-
-    `cpu_s` is the CPU time that it took its worker, from the job to this.
-    """
-
-    verdict: str
-    why: str
-    violated: tuple[str, ...] = ()
-    missed: bool = False
-    places: tuple[tuple[int, Place], ...] = ()
-    cpu_s: float = 0.0
-    is_suspected: bool = False
-    extended: Experiment | None = None
-    """The experiment that gave the verdict, if it needed more time than the file allows."""
-
-
-def try_schedule(attempt: Attempt) -> Outcome:
-    """Run an attempt in memory and return what became of it."""
-    begun = time.process_time()
-    experiment, pattern, patience = prepared(attempt.text)
-    faulty = scheduled(experiment, attempt.harms, patience)
-    plan = plan_of(faulty, attempt.seed, pattern)
-    wanted = bool(attempt.told) or any("messages" in load_check(name).needs for name in plan.check_names)
-    try:
-        recording, verdict = judge_in_simulation(plan, messages_wanted=wanted, points_told=bool(attempt.told))
-        for _ in range(MAX_EXTENSIONS):
-            if longer := extended(plan, verdict):
-                plan, verdict = longer, judge_in_simulation(longer, messages_wanted=wanted)[1]
-    except RunError as error:
-        return Outcome("unknown", str(error))
-    return Outcome(
-        verdict=verdict.verdict,
-        why=verdict.why,
-        is_suspected=verdict.is_suspected,
-        extended=None if plan.experiment is faulty else plan.experiment,
-        violated=tuple(name for name, check in verdict.checks.items() if check.valid == "fail"),
-        missed=_happened(recording) < len(faulty.faults) - len(orders_of(faulty)),
-        places=tuple(places_of(recording, attempt.told)) if attempt.told else (),
-        cpu_s=time.process_time() - begun,
-    )
-
-
-def plan_of(experiment: Experiment, seed: int, pattern: Pattern | None) -> Plan:
-    """Return the plan of one schedule."""
-    return make_plan(experiment, seed, pattern, load_workload)
-
-
-@lru_cache(maxsize=8)
-def prepared(text: str) -> tuple[Experiment, Pattern | None, FaultDurations]:
-    """Return the experiment of a text, its pattern, and how long is late for it."""
-    experiment = load(text, catalogue())
-    pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
-    return experiment, pattern, FaultDurations.of(experiment, pattern)
-
-
-def _happened(recording: Recording) -> int:
-    """Return how many faults really hurt somebody: each is aimed at one place, and has one occurrence."""
+def _count_effective_faults(recording: Recording) -> int:
+    """Count the placed faults that had an effect. Each occurs at most once."""
     return sum(1 for row in recording.faults if row.phase == "healed" and row.touched and row.kind != "operator")
-
-
-Harms = tuple[PlacedFault, ...]

@@ -1,4 +1,8 @@
-"""Many seeds of one experiment: what fails, how often, and what the absence of failures proves."""
+"""seeds.jsonl: the result of each seed of a sweep, appended as it arrives so that the sweep can be resumed.
+
+The first line identifies the sweep by its experiment, a digest of the code, and the swarm flag. If any of them has
+changed, the old results are discarded.
+"""
 
 from pathlib import Path
 from typing import Any
@@ -14,21 +18,21 @@ SEEDS = "seeds.jsonl"
 
 
 class SeedsLog:
-    """The results of one sweep below `results`, read at first and then added to; raises RunError where it can't be."""
+    """The log of one sweep below `results`. Call `read` before `append`. Both raise RunError if writing fails."""
 
     def __init__(self, results: Path, experiment: str, text: str, *, swarm: bool) -> None:
         self.folder = below(results, safe_name(experiment), "sweep")
         self._path = below(self.folder, SEEDS)
-        self._head = {"format": 1, "source": source_digest(), "swarm": swarm, "experiment": text}
+        self._header = {"format": 1, "source": source_digest(), "swarm": swarm, "experiment": text}
 
     def read(self) -> list[Result]:
-        """Return the results of earlier sittings; a last line that was cut short is forgotten, its seed runs again."""
+        """Return earlier results and prepare the file for appending. An incomplete last line is dropped."""
         try:
             lines = self._path.read_bytes().split(b"\n")[:-1]
         except FileNotFoundError:
             lines = []
-        if not lines or _decoded(lines[0]) != self._head:
-            lines = [msgspec.json.encode(self._head)]
+        if not lines or _decode_or_none(lines[0]) != self._header:
+            lines = [msgspec.json.encode(self._header)]
         try:
             self.folder.mkdir(parents=True, exist_ok=True)
             self._path.write_bytes(b"".join(line + b"\n" for line in lines))
@@ -37,7 +41,6 @@ class SeedsLog:
         return [msgspec.json.decode(line, type=Result) for line in lines[1:]]
 
     def append(self, result: Result) -> None:
-        """Write one result."""
         try:
             with self._path.open("ab") as file:
                 file.write(msgspec.json.encode(result) + b"\n")
@@ -45,7 +48,7 @@ class SeedsLog:
             raise cannot_write(self._path, error) from error
 
 
-def _decoded(line: bytes) -> Any:
+def _decode_or_none(line: bytes) -> Any:
     try:
         return msgspec.json.decode(line)
     except msgspec.DecodeError:

@@ -1,8 +1,8 @@
-"""From a run that fails to the smallest experiment that still fails in the same way, by trying what can go.
+"""Reduce a failing experiment to a small one that still fails in the same way.
 
-Every step is run again: all that was violated at first must be violated again. What the loader refuses (a fault that
-follows one that is gone, a target that no node is left for) is no step. Built-in patterns are simulated. A real system
-may fail in some runs only, so that most attempts of a step must fail, and what is left is run some more at the end.
+`Reduction` proposes smaller experiments. A proposal is accepted if it is valid and fails all the checks and thresholds
+that the original failed. Built-in patterns are simulated once per proposal. A real system may fail only sometimes, so a
+majority of several runs must fail, and further runs confirm the final result.
 """
 
 import time
@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, NamedTuple
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.errors import BadInput, RunError
@@ -26,28 +26,28 @@ from chaosctl.search.reduction import (
 )
 from chaosctl.verdict.decide import RunVerdict
 
+ATTEMPTS = 3
+"""Runs of a real system per proposal."""
+
+CONFIRMATIONS = 5
+"""Runs of a real system for the final experiment."""
+
 
 @dataclass(frozen=True)
 class Budget:
-    """How long to go on: so many runs, so many seconds."""
+    """Shrinking stops when either bound is reached."""
 
     runs: int = 1000
     seconds: float = 300.0
 
 
-ATTEMPTS, CONFIRMATIONS = 3, 5
-"""Runs of a real system: of each step, most of which must fail, and of what is left."""
-
-
 @dataclass
 class Shrunk:
-    """What is left, and what went. `violated`: the checks and metrics that the first run violated, and each since.
-
-    `confirmed`: how many of CONFIRMATIONS runs of what is left failed in the same way; None in simulation.
-    """
+    """The smallest failing experiment so far. `removed` and `lowered` are as in `Reduction`."""
 
     experiment: Experiment
     violated: frozenset[str]
+    """The checks and metrics that the original run failed."""
     why: str
     runs: int = 1
     wall_s: float = 0.0
@@ -55,24 +55,21 @@ class Shrunk:
     lowered: dict[str, tuple[str, str]] = field(default_factory=dict)
     is_cut_short: bool = False
     confirmed: int | None = None
+    """How many of the confirmation runs failed in the same way. None in simulation."""
 
     @property
     def progress(self) -> str:
-        """How far it has come, on one line."""
+        """One line for the progress display."""
         return f"{self.experiment.name}: {self.runs:,} runs, {self.wall_s:.0f} s"
-
-
-class _BudgetSpentError(Exception):
-    """No run is left to try anything."""
 
 
 def shrink(
     experiment: Experiment, seed: int, budget: Budget, progress: Callable[[Shrunk], None] = lambda _: None
 ) -> Shrunk:
-    """Return the smallest experiment found; raises BadInput where this one does not fail with this seed."""
-    begun = time.perf_counter()
+    """Return the smallest failing experiment found. Raises BadInput if the original does not fail with `seed`."""
+    started = time.perf_counter()
     is_real = experiment.system.is_yours
-    run, attempts = (_run_for_real, ATTEMPTS) if is_real else (_run, 1)
+    run, attempts = (_run_on_processes, ATTEMPTS) if is_real else (_simulate, 1)
     plan = _plan(experiment.model_copy(update={"seed": seed}))
     if not is_real:
         plan = simulate_to_verdict(plan, None).plan
@@ -83,43 +80,43 @@ def shrink(
     else:
         where = f"in {attempts} runs" if is_real else "in simulation"
         raise BadInput(f"{experiment.name}: no check fails {where} with seed {seed}: {why}")
-    found = Shrunk(_relevant(plan, violated), violated, why)
+    shrunk = Shrunk(_starting_point(plan, violated), violated, why)
 
     def fails(smaller: Experiment) -> bool:
         try:
             plan = _plan(load(dump(smaller), catalogue()))
         except BadInput:
             return False
-        most, seen = attempts // 2 + 1, [0, 0]  # One failure may be chance, and over many steps it will be.
-        while max(seen) < most:
-            seen[found.violated <= counted(plan)[0]] += 1
-        return seen[True] == most
+        majority, votes = attempts // 2 + 1, {True: 0, False: 0}  # A single failure may be chance.
+        while max(votes.values()) < majority:
+            votes[shrunk.violated <= run_within_budget(plan).violated] += 1
+        return votes[True] == majority
 
-    def counted(plan: Plan) -> Seen:
-        found.wall_s = time.perf_counter() - begun
-        if found.runs >= budget.runs or found.wall_s > budget.seconds:
+    def run_within_budget(plan: Plan) -> _Outcome:
+        shrunk.wall_s = time.perf_counter() - started
+        if shrunk.runs >= budget.runs or shrunk.wall_s > budget.seconds:
             raise _BudgetSpentError
-        found.runs += 1
-        progress(found)
+        shrunk.runs += 1
+        progress(shrunk)
         return run(plan)
 
-    reduction = Reduction(found.experiment, fails)
+    reduction = Reduction(shrunk.experiment, fails)
     try:
         while reduction.once():
             if not is_real and not reduction.best.workload.script:
-                reduction.script(_run(_plan(reduction.best))[2])
+                reduction.script(_simulate(_plan(reduction.best)).steps)
     except (_BudgetSpentError, KeyboardInterrupt):
-        found.is_cut_short = True
-    found.experiment, found.removed, found.lowered = reduction.best, reduction.removed, reduction.lowered
-    last = [run(_plan(found.experiment)) for _ in range(CONFIRMATIONS if is_real else 1)]
-    again = [why for violated, why, _ in last if found.violated <= violated]
-    found.why = (again or [found.why])[0]
-    found.confirmed = len(again) if is_real else None
-    return found
+        shrunk.is_cut_short = True
+    shrunk.experiment, shrunk.removed, shrunk.lowered = reduction.best, reduction.removed, reduction.lowered
+    confirmations = [run(_plan(shrunk.experiment)) for _ in range(CONFIRMATIONS if is_real else 1)]
+    reasons = [why for violated, why, _ in confirmations if shrunk.violated <= violated]
+    shrunk.why = (reasons or [shrunk.why])[0]
+    shrunk.confirmed = len(reasons) if is_real else None
+    return shrunk
 
 
 def write_file(shrunk: Shrunk, results: Path) -> Path:
-    """Write what is left as an experiment below `results`; its path tells experiment and seed."""
+    """Write the shrunk experiment below `results`, and return its path."""
     experiment = shrunk.experiment
     folder = below(results, safe_name(experiment.name), "shrink")
     folder.mkdir(parents=True, exist_ok=True)
@@ -132,7 +129,7 @@ def write_file(shrunk: Shrunk, results: Path) -> Path:
 
 
 def as_document(shrunk: Shrunk, path: Path) -> dict[str, Any]:
-    """Return what was found as JSON can hold it: what reports and other programs read."""
+    """Return the document that `shrink --json` prints."""
     return {
         "experiment": shrunk.experiment.name,
         "seed": shrunk.experiment.seed,
@@ -148,8 +145,20 @@ def as_document(shrunk: Shrunk, path: Path) -> dict[str, Any]:
     }
 
 
-def _relevant(plan: Plan, violated: frozenset[str]) -> Experiment:
-    """Return the experiment with its grace said, and without the thresholds that held."""
+class _BudgetSpentError(Exception):
+    """Stops the reduction when the budget is used up."""
+
+
+class _Outcome(NamedTuple):
+    """One run: the failed checks and metrics, the verdict's reason, and the workload as script steps."""
+
+    violated: frozenset[str]
+    why: str
+    steps: list[Step]
+
+
+def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
+    """Make the grace period explicit so that it can shrink, and drop the thresholds that were met."""
     expect = plan.experiment.expect
     thresholds = [threshold for threshold in expect.thresholds if threshold.metric in violated]
     kept = expect.model_copy(update={"thresholds": thresholds})
@@ -161,32 +170,27 @@ def _plan(experiment: Experiment) -> Plan:
     return make_plan(experiment, experiment.seed or 0, pattern, load_workload)
 
 
-Seen = tuple[frozenset[str], str, list[Step]]
-"""Of a run: the checks and metrics that fail, the verdict's reason, and the workload's operations as steps."""
-
-
-def _run(plan: Plan) -> Seen:
-    """Simulate a plan."""
+def _simulate(plan: Plan) -> _Outcome:
     try:
         recording, verdict = judge_in_simulation(plan, messages_wanted=True)
     except RunError as error:
-        return frozenset(), str(error), []
-    load = [row for row in recording.operations if row.type == "invoke" and not row.final]
+        return _Outcome(frozenset(), str(error), [])
+    invocations = [row for row in recording.operations if row.type == "invoke" and not row.final]
     end_ns = recording.declared.load_end_ns
-    steps = [_step(row) for row in load if row.time < end_ns]
-    return _violated(verdict), verdict.why, steps
+    steps = [_step(row) for row in invocations if row.time < end_ns]
+    return _Outcome(_violated(verdict), verdict.why, steps)
 
 
-def _run_for_real(plan: Plan) -> Seen:
-    """Run a plan on processes, and keep nothing. Another run would have other operations, so there are no steps."""
+def _run_on_processes(plan: Plan) -> _Outcome:
+    """Run a plan on processes in a temporary folder. Its operations are not repeatable, so it gives no steps."""
     with TemporaryDirectory() as folder:
         try:
             finished = run_slow_enough(plan, Path(folder))
         except RunError as error:
-            return frozenset(), str(error), []
+            return _Outcome(frozenset(), str(error), [])
     if finished.interrupted:
         raise KeyboardInterrupt
-    return _violated(finished.verdict), finished.verdict.why, []
+    return _Outcome(_violated(finished.verdict), finished.verdict.why, [])
 
 
 def _violated(verdict: RunVerdict) -> frozenset[str]:

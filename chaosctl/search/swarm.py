@@ -1,7 +1,7 @@
 """Swarm testing: each seed draws its own faults from those of an experiment, and a value of each key in `[swarm]`.
 
 Groce et al., "Swarm Testing" (ISSTA 2012): runs that leave some features out find what runs with all of them hide. Most
-mistakes need few faults, but these must fit together. So a seed may keep two faults or half of them. They may begin one
+bugs need few faults, but these must fit together. So a seed may keep two faults or half of them. They may begin one
 soon after another and hit the same node. A repeated fault may begin again only after the system has recovered. A crash
 or a stall may come between two steps of a node, and a fault of messages may affect one type of message, or one node,
 completely.
@@ -25,72 +25,81 @@ from chaosctl.node.points import EVERY_POINT
 from chaosctl.node.seeds import stream
 from chaosctl.node.vocabulary import message_types
 
-KEPT = (0.15, 0.3, 0.5)
-"""A seed keeps a fault with one of these probabilities, and at least one fault. Faults from the start always stay."""
+KEEP_PROBABILITIES = (0.15, 0.3, 0.5)
+"""Each seed picks one of these as its probability of keeping a fault. Faults without a start time always stay."""
 
-ORDERED = 0.75
-"""With this probability it keeps an operator's command: that is asked of the system, and harms nobody."""
+P_KEEP_OPERATOR = 0.75
+"""Operator commands are kept more often, because they are requests to the system."""
 
-LATEST = 0.8
-"""A fault begins after this share of the workload at the latest, and no earlier than the file's first."""
+MAX_START_SHARE = 0.8
+"""Faults start between the file's first fault and this share of the workload's duration."""
 
-TOGETHER, APART = 0.5, 0.05
-"""With this probability a fault begins soon after the seed's first moment: so many seconds later on average."""
+P_CLUSTERED, MEAN_CLUSTER_OFFSET_S = 0.5, 0.05
+"""A fault may start shortly after a moment that all faults of the seed share."""
 
-SAME_NODE = 0.5
-"""With this probability all faults of a seed that hit a random node hit the same one."""
+P_SAME_NODE = 0.5
+"""All faults with a random target may hit the same node."""
 
-IN_TURN, RECOVERED = 0.5, 0.1
-"""With this probability a repeated fault begins again after it has ended: so many seconds later on average."""
+P_REPEAT_AFTER_END, MEAN_REPEAT_GAP_S = 0.5, 0.1
+"""A repeated fault may start again shortly after its previous occurrence ends."""
 
-NEAR, WITHIN = 0.5, 20
-"""With this probability a crash waits for one of the next so many points of its node: between a sync and an answer."""
+P_CRASH_AT_POINT, MAX_POINTS_AHEAD = 0.5, 20
+"""A crash may wait for one of its node's next points, such as the one between a sync and a reply."""
 
-NARROWED = 0.5
-"""With this probability a fault of messages affects all of fewer messages."""
+P_NARROW = 0.5
+"""A link fault may affect every message of one type or node, instead of a share of all messages."""
 
-LATE = Range(0.01, 0.6)
-"""So many seconds the latest of such messages are late: a few round trips, or more than most timeouts."""
+NARROW_DELAY_S = Range(0.01, 0.6)
+"""The longest delay of a narrowed fault: from a few round trips to more than most timeouts."""
 
-STRETCHED = 4.0
-"""Times are from 1/4 to 4 times as long: shorter and longer than the timeouts of the system."""
+MAX_TIME_FACTOR = 4.0
+"""Durations are scaled up or down by at most this factor, to fall on both sides of the system's timeouts."""
 
-WEAKENED = 2.0
-"""Other numbers are from 1/2 of what the file says to all of it, so that they hold."""
+MAX_WEAKENING_FACTOR = 2.0
+"""Other numbers, such as probabilities, are only scaled down, so that they stay valid."""
 
 
 def swarmed(experiment: Experiment, seed: int) -> Experiment:
-    """Return the experiment with the faults that this seed draws, without limits, which are for the file's own."""
-    experiment = _chosen(experiment, seed) if experiment.swarm else experiment
+    """Return the experiment with this seed's faults. Thresholds are dropped: they describe the original faults."""
+    experiment = _choose_values(experiment, seed) if experiment.swarm else experiment
     random = stream(seed, "swarm")
-    kept = _kept(experiment.faults, random)
+    kept = _choose_faults(experiment.faults, random)
     names = {fault.name or fault.kind for fault in kept}
-    times = _Times(experiment, random)
+    times = _StartTimes(experiment, random)
     nodes = experiment.system.node_names()
-    node = random.choice(nodes) if random.random() < SAME_NODE else "random"
+    node = random.choice(nodes) if random.random() < P_SAME_NODE else "random"
     types = _message_types(experiment)
     drawn = []
     for fault in kept:
         changes = _strength(fault, random)
         if fault.target == "random":
             changes["target"] = node
-        if isinstance(fault, LinkFault) and not _is_setting(fault) and random.random() < NARROWED:
+        if isinstance(fault, LinkFault) and not _is_active_from_start(fault) and random.random() < P_NARROW:
             changes |= _narrowed(fault, node, types, random)
         if fault.after is not None and fault.after not in names:
-            changes |= {"after": None, "at": fault.at or Range(0.0, 0.0)}  # What it would follow is left out.
+            changes |= {"after": None, "at": fault.at or Range(0.0, 0.0)}  # Its predecessor was dropped.
         if changes.get("after", fault.after) is None and (fault.at or "at" in changes):
             if fault.when is None:
                 changes["at"] = times.draw()
-                if fault.kind == "crash" and not experiment.system.is_yours and random.random() < NEAR:
-                    changes["when"] = When(point=EVERY_POINT, nth=random.randint(1, WITHIN))
+                if fault.kind == "crash" and not experiment.system.is_yours and random.random() < P_CRASH_AT_POINT:
+                    changes["when"] = When(point=EVERY_POINT, nth=random.randint(1, MAX_POINTS_AHEAD))
             elif fault.when.point == EVERY_POINT:
-                changes |= {"at": times.draw(), "when": When(point=EVERY_POINT, nth=random.randint(1, WITHIN))}
+                changes |= {
+                    "at": times.draw(),
+                    "when": When(point=EVERY_POINT, nth=random.randint(1, MAX_POINTS_AHEAD)),
+                }
         drawn.append(fault.model_copy(update=changes))
     expect = experiment.expect.model_copy(update={"thresholds": []})
     return experiment.model_copy(update={"faults": drawn, "expect": expect, "stepwise": False})
 
 
-def _chosen(experiment: Experiment, seed: int) -> Experiment:
+@lru_cache(maxsize=64)
+def loaded(text: str, overrides: tuple[str, ...] = ()) -> Experiment:
+    """Return an experiment from its text. A search needs the same ones again for each seed."""
+    return load(text, catalogue(), overrides=overrides)
+
+
+def _choose_values(experiment: Experiment, seed: int) -> Experiment:
     """Return the experiment with one value for each key that [swarm] lists.
 
     Each value works alone, but perhaps not with those before it. Then its key keeps the value of the file.
@@ -108,90 +117,83 @@ def _chosen(experiment: Experiment, seed: int) -> Experiment:
     return loaded(text, kept)
 
 
-@lru_cache(maxsize=64)
-def loaded(text: str, overrides: tuple[str, ...] = ()) -> Experiment:
-    """Return an experiment from its text. A search needs the same ones again for each seed."""
-    return load(text, catalogue(), overrides=overrides)
-
-
-def _is_setting(fault: FaultTable) -> bool:
-    """Return whether a fault holds from the start."""
+def _is_active_from_start(fault: FaultTable) -> bool:
     return fault.at is None and fault.after is None and fault.when is None
 
 
-def _kept(faults: Sequence[FaultTable], random: Random) -> list[FaultTable]:
+def _choose_faults(faults: Sequence[FaultTable], random: Random) -> list[FaultTable]:
     """Return the faults that a seed keeps, in the order of the file."""
-    share = random.choice(KEPT)
-    others = [fault for fault in faults if not _is_setting(fault)]
-    drawn = [fault for fault in others if random.random() < (ORDERED if isinstance(fault, Operator) else share)]
+    share = random.choice(KEEP_PROBABILITIES)
+    others = [fault for fault in faults if not _is_active_from_start(fault)]
+    drawn = [fault for fault in others if random.random() < (P_KEEP_OPERATOR if isinstance(fault, Operator) else share)]
     if others and not drawn:
         drawn = [random.choice(others)]
-    return [fault for fault in faults if _is_setting(fault) or fault in drawn]
+    return [fault for fault in faults if _is_active_from_start(fault) or fault in drawn]
 
 
-class _Times:
+class _StartTimes:
     """When the faults of one seed begin."""
 
     def __init__(self, experiment: Experiment, random: Random) -> None:
-        own = (fault.at.low for fault in experiment.faults if fault.at and fault.after is None)
-        first = min(own, default=0.0)
-        self._begins = Range(first, max(first, LATEST * experiment.duration))
+        starts = (fault.at.low for fault in experiment.faults if fault.at and fault.after is None)
+        first = min(starts, default=0.0)
+        self._window = Range(first, max(first, MAX_START_SHARE * experiment.duration))
         self._random = random
-        self._moment = self._begins.draw(random)
+        self._moment = self._window.draw(random)
 
     def draw(self) -> Range:
-        """Return a time: soon after the seed's moment, or any."""
-        at = self._begins.draw(self._random)
-        soon = self._moment + self._random.expovariate(1 / APART)
-        if self._random.random() < TOGETHER and soon <= self._begins.high:
+        """Draw a start time, either shortly after the shared moment or anywhere in the window."""
+        at = self._window.draw(self._random)
+        soon = self._moment + self._random.expovariate(1 / MEAN_CLUSTER_OFFSET_S)
+        if self._random.random() < P_CLUSTERED and soon <= self._window.high:
             at = soon
         return Range(at, at)
 
 
 def _strength(fault: FaultTable, random: Random) -> dict[str, Any]:
-    """Return a fault's times and numbers, drawn anew."""
+    """Return random new values for a fault's durations and other numbers, by field name."""
     changes: dict[str, Any] = {}
     for name in type(fault).model_fields:
         value = getattr(fault, name)
         if isinstance(value, Range) and name != "at":
-            length = value.draw(random) * STRETCHED ** random.uniform(-1, 1)
+            length = value.draw(random) * MAX_TIME_FACTOR ** random.uniform(-1, 1)
             changes[name] = Range(length, length)
         elif isinstance(value, float):
-            changes[name] = value * WEAKENED ** random.uniform(-1, 0)
+            changes[name] = value * MAX_WEAKENING_FACTOR ** random.uniform(-1, 0)
     length = fault.model_copy(update=changes).length()
-    if fault.every is not None and length is not None and random.random() < IN_TURN:
-        every = length.low + random.expovariate(1 / RECOVERED)
+    if fault.every is not None and length is not None and random.random() < P_REPEAT_AFTER_END:
+        every = length.low + random.expovariate(1 / MEAN_REPEAT_GAP_S)
         changes["every"] = Range(every, every)
     return changes
 
 
 def _narrowed(fault: LinkFault, node: str, types: Sequence[str], random: Random) -> dict[str, Any]:
-    """Return what makes a fault affect all messages of one type, all from or to one node, or both."""
+    """Return the field changes that aim a fault at one message type, one node, or both."""
     if fault.match is not None or fault.message is not None or fault.target is not None:
         return {}
     changes: dict[str, Any] = {}
-    of_clients = any(means_clients(word) for word in (fault.source, fault.dest) if isinstance(word, str))
+    affects_clients = any(means_clients(word) for word in (fault.source, fault.dest) if isinstance(word, str))
     by_type, by_node = random.choice(((True, False), (False, True), (True, True)))
-    if by_type and types and not of_clients:
+    if by_type and types and not affects_clients:
         changes["message"] = random.choice(types)
-    free = [end for end in ("dest", "source") if getattr(fault, end) in (None, "all")]  # The others the file names.
+    free = [end for end in ("dest", "source") if getattr(fault, end) in (None, "all")]
     if by_node and free:
         changes[free[0] if len(free) == 1 or random.random() < 0.5 else free[1]] = node
     if hasattr(fault, "probability"):
         changes["probability"] = 1.0
     is_timed = isinstance(fault, Delay) and (fault.latency is not None or fault.amount is not None)
-    if is_timed and not of_clients:  # A client gives up after its timeout, and nodes may ignore what comes later.
-        late = LATE.low * (LATE.high / LATE.low) ** random.random()
+    if is_timed and not affects_clients:  # A client gives up after its timeout, and nodes may ignore what comes later.
+        late = NARROW_DELAY_S.low * (NARROW_DELAY_S.high / NARROW_DELAY_S.low) ** random.random()
         changes |= {"latency": None, "amount": Range(0.0, late)}
     return changes
 
 
 def _message_types(experiment: Experiment) -> list[str]:
-    """Return the types of messages that only nodes send; none where the nodes are the user's."""
+    """Return the message types that a pattern's nodes exchange. They are unknown for a user's program."""
     if experiment.system.pattern is None:
         return []
     pattern = load_pattern(experiment.system.pattern)
     operations = [name for kind in pattern.workloads for name in catalogue().workload_operations(kind)]
     requests = {name.replace("-", "_") for name in operations}
-    of_clients = {"error", *requests, *(f"{name}_ok" for name in requests)}
-    return [name for name in message_types(tuple(pattern.roles.values())) if name not in of_clients]
+    client_types = {"error", *requests, *(f"{name}_ok" for name in requests)}
+    return [name for name in message_types(tuple(pattern.roles.values())) if name not in client_types]

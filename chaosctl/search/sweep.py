@@ -1,4 +1,8 @@
-"""Many seeds of one experiment: what fails, how often, and what the absence of failures proves."""
+"""Run one experiment with many seeds, group the failures, and estimate the failure rate.
+
+Results are logged as they arrive, so an interrupted sweep can be resumed. Simulations write no files. Runs that are
+worth a report are repeated into a folder afterwards.
+"""
 
 import math
 import re
@@ -17,18 +21,24 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.metrics import METRICS, load
 from chaosctl.search.pool import Died
 from chaosctl.search.seeds_log import SeedsLog
+from chaosctl.search.statistics import failure_rate_bound, failure_rate_interval
 from chaosctl.search.trial import BROKEN, Result, Trial, keep_trial
 
-UNKNOWN_AT_MOST = 0.05
-"""A sweep of which a larger share of seeds is unknown proves nothing."""
+SCHEMA = 1
 
-DEATHS_AT_MOST = 3
-"""So many seeds that kill their worker, more than give a result, and the sweep is given up."""
+QUANTILES = {"min": 0.0, "p5": 0.05, "median": 0.5, "p95": 0.95, "max": 1.0}
+"""The quantiles that the document gives for each metric."""
+
+MAX_UNKNOWN_SHARE = 0.05
+"""If a larger share of the seeds is unknown, the sweep is unknown too."""
+
+MAX_WORKER_CRASHES = 3
+"""A sweep is aborted once this many seeds, and at least half of all, have crashed their worker."""
 
 
 @dataclass(frozen=True)
 class Search:
-    """How far a sweep goes: seeds from `first` on, `count` of them (None: without end), for `seconds` at most."""
+    """The bounds of a sweep: `count` seeds starting at `first`, for at most `seconds`. None means no bound."""
 
     first: int = 0
     count: int | None = 100
@@ -37,33 +47,30 @@ class Search:
     swarm: bool = False
 
     def seeds(self) -> Iterable[int]:
-        """Return the seeds in order."""
         return count(self.first) if self.count is None else range(self.first, self.first + self.count)
 
     def has(self, seed: int) -> bool:
-        """Return whether a seed is one of these."""
         return self.first <= seed and (self.count is None or seed < self.first + self.count)
 
 
 class Workers(Protocol):
-    """Who runs trials: a Pool on this machine, or a cluster."""
+    """Runs trials: a local `Pool`, a `DaskPool`, or `RealRuns`."""
 
     def run(self, jobs: Iterable[Trial], seconds: float | None = None) -> Generator[tuple[Trial, Result | Died]]:
-        """Yield each job with its result, as they come, for so many seconds; closing it ends what is under way."""
+        """Yield each job with its result for at most `seconds`. Closing the generator cancels unfinished jobs."""
 
 
 @dataclass
 class Sweep:
-    """What a sweep has seen so far; `died` says how a seed's worker died.
-
-    The first `earlier` results are of other sittings; `failed` seeds, `simulated_s` and `wall_s` are of this one alone.
-    """
+    """The results of a sweep so far."""
 
     experiment: Experiment
     search: Search
     results: list[Result] = field(default_factory=list)
     died: dict[int, str] = field(default_factory=dict)
+    """For each seed that crashed its worker, how the worker ended."""
     earlier: int = 0
+    """The number of results resumed from the log. `failed`, `simulated_s` and `wall_s` exclude them."""
     failed: int = 0
     simulated_s: float = 0.0
     wall_s: float = 0.0
@@ -71,11 +78,11 @@ class Sweep:
 
     def having(self, *verdicts: str) -> list[Result]:
         """Return the results with one of these verdicts, by seed."""
-        return sorted((result for result in self.results if result.verdict in verdicts), key=lambda each: each.seed)
+        return sorted((result for result in self.results if result.verdict in verdicts), key=lambda result: result.seed)
 
     @property
     def has_failed(self) -> bool:
-        """Return whether any seed failed, broke or killed its worker."""
+        """Whether any seed failed, had a run error, or crashed its worker."""
         return bool(self.died) or any(map(is_bad, self.results))
 
     @property
@@ -84,47 +91,40 @@ class Sweep:
         return [result.seed for result in self.results if result.is_suspected]
 
     def groups(self) -> dict[str, list[Result]]:
-        """Return failures by what they violate, the most frequent first."""
+        """Group the failures by the checks that they violate, the largest group first."""
         grouped: dict[str, list[Result]] = {}
         for result in self.having("fail"):
             grouped.setdefault(", ".join(result.violated), []).append(result)
         return dict(sorted(grouped.items(), key=lambda item: (-len(item[1]), item[0])))
 
     def rate_bound(self) -> float | None:
-        """Return the failure rate that the sweep excludes with 95 % confidence; None where something failed.
-
-        The rule of three, exactly: no failure in n seeds excludes rates above 1 - 0.05 ** (1 / n).
-        """
-        proven = len(self.having("pass"))
-        return None if self.has_failed or self.suspected or not proven else -math.expm1(math.log(0.05) / proven)
+        """Return the 95 % upper bound of the failure rate, or None if a seed failed or is suspected."""
+        passes = len(self.having("pass"))
+        return None if self.has_failed or self.suspected or not passes else failure_rate_bound(passes)
 
     def rate_between(self) -> tuple[float, float] | None:
-        """Return the bounds of a real system's failure rate, with 95 % confidence; None without a failure.
+        """Return the 95 % confidence interval of a real system's failure rate, or None if no seed failed.
 
-        C. J. Clopper, E. S. Pearson, "The Use of Confidence or Fiducial Limits" (1934). In simulation nobody needs the
-        rate: a seed that fails always fails.
+        Simulations need no rate, because a failing seed fails every time.
         """
-        failed, runs = len(self.having("fail")), len(self.having("pass", "fail"))
-        if not failed or not self.experiment.system.is_yours:
-            return None
-        low = _solved(lambda rate: 1 - _at_most(failed - 1, runs, rate) > TAIL)
-        return low, 1.0 if failed == runs else _solved(lambda rate: _at_most(failed, runs, rate) < TAIL)
+        failures, runs = len(self.having("fail")), len(self.having("pass", "fail"))
+        return failure_rate_interval(failures, runs) if failures and self.experiment.system.is_yours else None
 
-    def doubts(self) -> list[str]:
-        """Return why the sweep proves nothing, where it does not."""
-        unknown, done = len(self.having("unknown")), len(self.results)
-        doubts = []
-        if not done:
+    def unknown_reasons(self) -> list[str]:
+        """Return the reasons why the sweep cannot pass even if no seed failed."""
+        unknown, total = len(self.having("unknown")), len(self.results)
+        reasons = []
+        if not total:
             limit = "" if self.search.seconds is None else f" within {self.search.seconds:g} s"
-            doubts.append(f"No seed finished{limit}")
+            reasons.append(f"No seed finished{limit}")
         elif suspected := self.suspected:
-            doubts.append(f"{len(suspected):,} of {done:,} seeds may have found a bug, first seed {min(suspected)}")
-        elif unknown > UNKNOWN_AT_MOST * done and self.experiment.expect.verdict != "unknown":
-            doubts.append(f"{unknown:,} of {done:,} seeds are unknown, more than the allowed {UNKNOWN_AT_MOST:.0%}")
-        if self.search.swarm and done:
+            reasons.append(f"{len(suspected):,} of {total:,} seeds may have found a bug, first seed {min(suspected)}")
+        elif unknown > MAX_UNKNOWN_SHARE * total and self.experiment.expect.verdict != "unknown":
+            reasons.append(f"{unknown:,} of {total:,} seeds are unknown, more than the allowed {MAX_UNKNOWN_SHARE:.0%}")
+        if self.search.swarm and total:
             rare = [name for name, times in self.rare_events().items() if not any(times)]
-            doubts += [f'the event "{name}" never happened, but it must happen with some seeds' for name in rare]
-        return doubts
+            reasons += [f'the event "{name}" never happened, but it must happen with some seeds' for name in rare]
+        return reasons
 
     def rare_events(self) -> dict[str, list[int]]:
         """Return how often each of the pattern's rare events happened, in each seed."""
@@ -133,7 +133,7 @@ class Sweep:
 
     @property
     def exit_code(self) -> ExitCode:
-        """What the process says: one unexpected seed regresses; a demonstration needs one that is as expected."""
+        """One unexpected verdict is a regression. An expected failure needs only one seed that reproduces it."""
         if self.is_interrupted:
             return ExitCode.INTERRUPTED
         if self.died or self.having(BROKEN):
@@ -144,153 +144,132 @@ class Sweep:
             return ExitCode.REGRESSED if self.having("pass", "fail") and not self.suspected else ExitCode.UNKNOWN
         if any(not result.as_expected for result in self.having("pass", "fail")):
             return ExitCode.REGRESSED
-        return ExitCode.UNKNOWN if self.doubts() else ExitCode.PASSED
-
-
-TAIL = 0.025
-"""How improbable the result may be at either end of a confidence interval of 95 %."""
-
-
-def _at_most(failed: int, runs: int, rate: float) -> float:
-    """Return how probable it is that so many runs fail at most."""
-    return sum(math.comb(runs, k) * rate**k * (1 - rate) ** (runs - k) for k in range(failed + 1))
-
-
-def _solved(is_above: Callable[[float], bool]) -> float:
-    """Return the rate from which on this is true."""
-    low, high = 0.0, 1.0
-    for _ in range(30):
-        middle = (low + high) / 2
-        low, high = (low, middle) if is_above(middle) else (middle, high)
-    return high
+        return ExitCode.UNKNOWN if self.unknown_reasons() else ExitCode.PASSED
 
 
 def sweep(
     experiment: Experiment, search: Search, workers: Workers, results: Path, progress: Callable[[Sweep], None]
 ) -> Sweep:
-    """Run the seeds and return what was seen; what an earlier sitting left below `results` is not run again.
+    """Run the seeds that the log below `results` does not have yet.
 
-    Ctrl-C (KeyboardInterrupt) ends it in order. Raises RunError where nearly every seed kills its worker.
+    Ctrl-C stops the sweep and keeps the results so far. Raises RunError if most seeds crash their worker.
     """
     log = SeedsLog(results, experiment.name, dump(experiment), swarm=search.swarm)
-    done = Sweep(experiment, search, [result for result in log.read() if search.has(result.seed)])
-    done.earlier = len(done.results)
-    if search.until_fail and done.has_failed:
-        return done
-    begun = time.perf_counter()
-    waiting = trials(experiment, search, {result.seed for result in done.results})
+    state = Sweep(experiment, search, [result for result in log.read() if search.has(result.seed)])
+    state.earlier = len(state.results)
+    if search.until_fail and state.has_failed:
+        return state
+    started = time.perf_counter()
+    waiting = trials(experiment, search, {result.seed for result in state.results})
     try:
         with closing(workers.run(waiting, search.seconds)) as outcomes:
             for trial, result in outcomes:
-                done.wall_s = time.perf_counter() - begun
-                _take(done, log, trial, result)
-                progress(done)
+                state.wall_s = time.perf_counter() - started
+                _record(state, log, trial, result)
+                progress(state)
                 if search.until_fail and is_bad(result):
                     break
     except KeyboardInterrupt:
-        done.is_interrupted = True
-    return done
+        state.is_interrupted = True
+    return state
 
 
-def keep_failures(done: Sweep, results: Path) -> dict[str, Path]:
-    """Return the folder of each group's first seed, which is run again into one below `results` if it has none."""
-    text, kept = dump(done.experiment), {}
-    for name, group in done.groups().items():
+def keep_failures(state: Sweep, results: Path) -> dict[str, Path]:
+    """Return a run folder for the first seed of each failure group. Simulations are repeated below `results`."""
+    text, kept = dump(state.experiment), {}
+    for name, group in state.groups().items():
         if group[0].run:
             kept[name] = Path(group[0].run)
             continue
-        finished = keep_trial(Trial(text, group[0].seed, done.search.swarm), results)
+        finished = keep_trial(Trial(text, group[0].seed, state.search.swarm), results)
         assert finished.folder is not None, "kept runs have folders"
         kept[name] = finished.folder
     return kept
 
 
-def keep_worst(done: Sweep, results: Path) -> Path | None:
+def keep_worst(state: Sweep, results: Path) -> Path | None:
     """Return the folder of the run with the worst verdict, and among those the lowest availability.
 
     A simulation is repeated into a folder below `results`, unless the user has interrupted the sweep.
     """
-    candidates = done.having("fail") or done.having("unknown") or done.having("pass")
-    if not candidates or done.is_interrupted:
+    candidates = state.having("fail") or state.having("unknown") or state.having("pass")
+    if not candidates or state.is_interrupted:
         return None
     worst = min(candidates, key=lambda result: (result.metrics.get("availability/all", 1.0), result.seed))
     if worst.run:
         return Path(worst.run)
-    return keep_trial(Trial(dump(done.experiment), worst.seed, done.search.swarm), results).folder
+    return keep_trial(Trial(dump(state.experiment), worst.seed, state.search.swarm), results).folder
 
 
 def is_bad(result: Result | Died) -> bool:
-    """Return whether this is what a sweep looks for."""
+    """Return whether a seed failed, had a run error, or crashed its worker."""
     return isinstance(result, Died) or result.verdict in ("fail", BROKEN)
 
 
 def trials(experiment: Experiment, search: Search, known: Set[int] = frozenset()) -> Iterator[Trial]:
-    """Yield the trials of a search, but those of known seeds, until its time is over."""
-    text, begun = dump(experiment), time.perf_counter()
+    """Yield a trial for each seed that is not in `known`, until the search's time is up."""
+    text, started = dump(experiment), time.perf_counter()
     for seed in search.seeds():
-        if search.seconds is not None and time.perf_counter() - begun > search.seconds:
+        if search.seconds is not None and time.perf_counter() - started > search.seconds:
             return
         if seed not in known:
             yield Trial(text, seed, search.swarm)
 
 
-def _take(done: Sweep, log: SeedsLog, trial: Trial, result: Result | Died) -> None:
-    done.failed += is_bad(result)
-    if isinstance(result, Result):
-        done.simulated_s += result.simulated_s
-        done.results.append(result)  # First: Ctrl-C between the two may not hide what was measured.
-        log.append(result)
-        return
-    done.died[trial.seed] = result.how
-    if len(done.died) >= max(DEATHS_AT_MOST, len(done.results)):
-        ended = f"{len(done.died)} seeds ended their worker process, such as seed {trial.seed}"
-        raise RunError(f"{done.experiment.name}: {ended}: {result.how}")
-
-
-SCHEMA = 1
-
-SHARES = {"min": 0.0, "p5": 0.05, "median": 0.5, "p95": 0.95, "max": 1.0}
-"""Of a figure's distribution these are shown: so large a share of the seeds has a value that is no larger."""
-
-
-def as_document(done: Sweep, kept: Mapping[str, Path]) -> dict[str, Any]:
-    """Return the document; `kept` are the folders of failures by group. Times are in seconds."""
-    code, here = done.exit_code, len(done.results) - done.earlier
+def as_document(state: Sweep, kept: Mapping[str, Path]) -> dict[str, Any]:
+    """Return the document that `sweep --json` prints. `kept` comes from `keep_failures`."""
+    code, new_seeds = state.exit_code, len(state.results) - state.earlier
     return {
         "schema": SCHEMA,
-        "experiment": done.experiment.name,
-        "system": done.experiment.system.text(),
-        "runtime": "processes" if done.experiment.system.is_yours else "simulation",
-        "expected": done.experiment.expect.verdict,
+        "experiment": state.experiment.name,
+        "system": state.experiment.system.text(),
+        "runtime": "processes" if state.experiment.system.is_yours else "simulation",
+        "expected": state.experiment.expect.verdict,
         "as_expected": code == 0,
         "exit_code": int(code),
-        "is_interrupted": done.is_interrupted,
-        "first_seed": done.search.first,
-        "swarm": done.search.swarm,
-        "choices": done.experiment.swarm,
-        "seeds": len(done.results) + len(done.died),
-        "earlier": done.earlier,
-        "passed": len(done.having("pass")),
-        "failed": len(done.having("fail")),
-        "rate_below": done.rate_bound(),
-        "rate_between": done.rate_between(),
-        "doubts": done.doubts(),
+        "is_interrupted": state.is_interrupted,
+        "first_seed": state.search.first,
+        "swarm": state.search.swarm,
+        "choices": state.experiment.swarm,
+        "seeds": len(state.results) + len(state.died),
+        "earlier": state.earlier,
+        "passed": len(state.having("pass")),
+        "failed": len(state.having("fail")),
+        "rate_below": state.rate_bound(),
+        "rate_between": state.rate_between(),
+        "unknown_reasons": state.unknown_reasons(),
         "groups": [
-            {"violates": name, "run": str(kept.get(name, "")), **_group(group)} for name, group in done.groups().items()
+            {"violates": name, "run": str(kept.get(name, "")), **_group(group)}
+            for name, group in state.groups().items()
         ],
-        "unknown": _reasons(done.having("unknown")),
-        "broken": _reasons(done.having(BROKEN)),
-        "died": {str(seed): why for seed, why in sorted(done.died.items())},
-        "medians": {name: _median(getattr(each, name) for each in done.results) for name in ("hit", "lost", "leaders")},
+        "unknown": _reasons(state.having("unknown")),
+        "broken": _reasons(state.having(BROKEN)),
+        "died": {str(seed): why for seed, why in sorted(state.died.items())},
+        "medians": {
+            name: _median(getattr(result, name) for result in state.results) for name in ("hit", "lost", "leaders")
+        },
         "sometimes": {
             name: {"seeds": sum(map(bool, times)), "median": _median(times)}
-            for name, times in done.rare_events().items()
+            for name, times in state.rare_events().items()
         },
-        "metrics": _figures(done.results),
-        "wall_s": done.wall_s,
-        "seeds_per_s": here / done.wall_s if done.wall_s else None,
-        "simulated_s_per_s": done.simulated_s / done.wall_s if done.wall_s else None,
+        "metrics": _metrics(state.results),
+        "wall_s": state.wall_s,
+        "seeds_per_s": new_seeds / state.wall_s if state.wall_s else None,
+        "simulated_s_per_s": state.simulated_s / state.wall_s if state.wall_s else None,
     }
+
+
+def _record(state: Sweep, log: SeedsLog, trial: Trial, result: Result | Died) -> None:
+    state.failed += is_bad(result)
+    if isinstance(result, Result):
+        state.simulated_s += result.simulated_s
+        state.results.append(result)  # Before logging, so that Ctrl-C cannot hide a logged result.
+        log.append(result)
+        return
+    state.died[trial.seed] = result.how
+    if len(state.died) >= max(MAX_WORKER_CRASHES, len(state.results)):
+        ended = f"{len(state.died)} seeds ended their worker process, such as seed {trial.seed}"
+        raise RunError(f"{state.experiment.name}: {ended}: {result.how}")
 
 
 def _group(group: list[Result]) -> dict[str, Any]:
@@ -298,27 +277,27 @@ def _group(group: list[Result]) -> dict[str, Any]:
 
 
 def _reasons(results: list[Result]) -> list[dict[str, Any]]:
-    """Return results by why, whatever the numbers in it, the most frequent first."""
+    """Group results by their reason, ignoring the numbers in it. The largest group comes first."""
     grouped: dict[str, list[Result]] = {}
     for result in results:
         grouped.setdefault(re.sub(r"[0-9][0-9.,]*", "0", result.why), []).append(result)
     return sorted(map(_group, grouped.values()), key=lambda group: -group["count"])
 
 
-def _figures(results: list[Result]) -> dict[str, Any]:
+def _metrics(results: list[Result]) -> dict[str, Any]:
     columns: dict[str, list[float]] = {}
     for result in results:
         for name, value in result.metrics.items():
             columns.setdefault(name, []).append(value)
-    order = {metric: place for place, metric in enumerate(METRICS)}
+    order = {metric: index for index, metric in enumerate(METRICS)}
     names = sorted(columns, key=lambda name: order[name.partition("/")[0]])
     return {name: {"unit": load(name.partition("/")[0]).unit, **_distribution(columns[name])} for name in names}
 
 
 def _distribution(values: list[float]) -> dict[str, float]:
-    """Return where the values lie, percentiles by nearest rank: each is a value that some seed had."""
+    """Return the quantiles by nearest rank, so that each is the value of an actual seed."""
     values = sorted(values)
-    ranks = {name: max(1, math.ceil(share * len(values) - 1e-9)) for name, share in SHARES.items()}
+    ranks = {name: max(1, math.ceil(share * len(values) - 1e-9)) for name, share in QUANTILES.items()}
     return {"seeds": len(values)} | {name: values[rank - 1] for name, rank in ranks.items()}
 
 

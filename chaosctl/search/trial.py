@@ -1,7 +1,7 @@
-"""One run as a job: an experiment's text and a seed in, a small result out.
+"""One run as a job for a worker: an experiment and a seed go in, and a small result comes out.
 
-Simulated runs write nothing: what fails is run again into a folder, which the seed makes the same run. Runs of real
-systems are kept at once, for no seed repeats them.
+Simulations write no files, because their seed can reproduce them later. Runs of real systems cannot be reproduced, so
+they are always kept.
 """
 
 import time
@@ -22,14 +22,15 @@ from chaosctl.search.swarm import loaded, swarmed
 from chaosctl.verdict.decide import judge
 
 BROKEN = "broken"
-"""The verdict of a seed whose run could not be carried out."""
+"""The verdict of a seed that ended with a run error."""
 
 
 @dataclass(frozen=True)
 class Trial:
-    """A job: the experiment as TOML, its seed; `swarm` lets the seed draw a subset and strength of the faults.
+    """One seed of the experiment `text`, which is TOML.
 
-    A fault that a swarm's seed has drawn and that hit nothing counts as not drawn: the seed is not unknown for that.
+    With `swarm`, the seed picks a random subset and strength of the faults. One of them having no effect does not make
+    the verdict unknown.
     """
 
     text: str
@@ -39,39 +40,42 @@ class Trial:
 
 
 class Result(msgspec.Struct, kw_only=True):
-    """What one seed gave. `verdict` is pass, fail, unknown or BROKEN; `metrics` as `flat` names them.
-
-    `violated` are the checks and thresholds that failed; `sometimes` counts the pattern's rare events; `hit` are the
-    occurrences of faults that touched something; `lost` messages dropped; `leaders` changes of leader. `run` is the
-    run's folder, if it has one.
-    """
+    """The summary of one run."""
 
     seed: int
     verdict: str
+    """One of pass, fail, unknown and BROKEN."""
     as_expected: bool
     why: str
     is_suspected: bool = False
     violated: list[str] = []
+    """The names of the failed checks and thresholds."""
     metrics: dict[str, float] = {}
+    """Values by the keys that `flat` gives them."""
     sometimes: dict[str, int] = {}
+    """How often each of the pattern's rare events happened."""
     hit: int = 0
+    """The number of fault occurrences that had an effect."""
     lost: int = 0
+    """The number of dropped messages."""
     leaders: int = 0
+    """How often a node became leader."""
     simulated_s: float = 0.0
     wall_s: float = 0.0
     run: str = ""
+    """The run's folder, if it has one."""
 
 
 def run_trial(trial: Trial) -> Result:
-    """Run one seed in memory and return what it gave; one that could not be carried out has the verdict BROKEN."""
-    begun = time.perf_counter()
+    """Simulate a trial in memory. A run error gives the verdict BROKEN."""
+    started = time.perf_counter()
     try:
-        finished = simulate_to_verdict(plan_of(trial), None, messages_wanted=trial.messages_wanted)
+        run = simulate_to_verdict(plan_of(trial), None, messages_wanted=trial.messages_wanted)
     except RunError as error:
         return Result(seed=trial.seed, verdict=BROKEN, as_expected=False, why=str(error))
-    if trial.swarm and finished.verdict.verdict == "unknown":
-        finished = _as_if_not_drawn(finished)
-    return _result(trial, finished, time.perf_counter() - begun)
+    if trial.swarm and run.verdict.verdict == "unknown":
+        run = _ignore_ineffective_faults(run)
+    return _result(trial, run, time.perf_counter() - started)
 
 
 @dataclass(frozen=True)
@@ -81,26 +85,26 @@ class RealRuns:
     results: Path
 
     def run(self, jobs: Iterable[Trial], _seconds: float | None = None) -> Generator[tuple[Trial, Result | Died]]:
-        """Yield each trial with its result. When the time is over, there are no more trials."""
+        """Yield each trial with its result. A run is never cut short, so `jobs` must end when the time is up."""
         for trial in jobs:
-            begun = time.perf_counter()
+            started = time.perf_counter()
             try:
-                finished = run_slow_enough(plan_of(trial), self.results)
+                run = run_slow_enough(plan_of(trial), self.results)
             except RunError as error:
                 yield trial, Result(seed=trial.seed, verdict=BROKEN, as_expected=False, why=str(error))
                 continue
-            if finished.interrupted:
+            if run.interrupted:
                 raise KeyboardInterrupt
-            yield trial, _result(trial, finished, time.perf_counter() - begun)
+            yield trial, _result(trial, run, time.perf_counter() - started)
 
 
 def keep_trial(trial: Trial, results: Path) -> RunResult:
-    """Run the same again, into a folder below `results`."""
+    """Simulate a trial into a new folder below `results`."""
     return simulate_to_verdict(plan_of(trial), results)
 
 
 def plan_of(trial: Trial) -> Plan:
-    """Return the plan of a trial; raises BadInput where its text is wrong."""
+    """Return the plan of a trial. Raises BadInput if its experiment is invalid."""
     experiment = loaded(trial.text)
     if trial.swarm:
         experiment = swarmed(experiment, trial.seed)
@@ -108,20 +112,34 @@ def plan_of(trial: Trial) -> Plan:
     return make_plan(experiment, trial.seed, load_pattern(name) if name else None, load_workload)
 
 
-def _as_if_not_drawn(finished: RunResult) -> RunResult:
-    """Return a swarm's run judged as if the faults that hit nothing had not been drawn; as it is where none hit."""
-    recording, plan = finished.recording, finished.plan
-    hitting = {row.name for row in recording.faults if row.phase == "healed" and row.touched}
-    if not hitting:
-        return finished
-    recording = replace(recording, faults=[row for row in recording.faults if row.name in hitting])
-    verdict = judge(recording, plan.experiment.expect, plan.check_names, finished.metrics)
-    return msgspec.structs.replace(finished, recording=recording, verdict=verdict)
+def flat(metrics: dict[str, dict[str, Any]]) -> dict[str, float]:
+    """Flatten metrics.json to keys such as "availability/faults/majority". Missing and per-node values are omitted.
+
+    A key has the metric's name, followed by whichever of phase, side, operation and outcome apply.
+    """
+    values: dict[str, float] = {}
+    for metric, measured in metrics.items():
+        for value in measured["values"]:
+            if value["value"] is not None and not value["node"]:
+                slices = (value["phase"], value["side"], value["f"], value.get("extra", {}).get("type"))
+                values[intern("/".join([metric, *filter(None, slices)]))] = float(value["value"])
+    return values
 
 
-def _result(trial: Trial, finished: RunResult, wall_s: float) -> Result:
-    recording, verdict = finished.recording, finished.verdict
-    pattern = finished.plan.pattern
+def _ignore_ineffective_faults(run: RunResult) -> RunResult:
+    """Decide the verdict again without the faults that had no effect, provided that at least one had."""
+    recording, plan = run.recording, run.plan
+    effective = {row.name for row in recording.faults if row.phase == "healed" and row.touched}
+    if not effective:
+        return run
+    recording = replace(recording, faults=[row for row in recording.faults if row.name in effective])
+    verdict = judge(recording, plan.experiment.expect, plan.check_names, run.metrics)
+    return msgspec.structs.replace(run, recording=recording, verdict=verdict)
+
+
+def _result(trial: Trial, run: RunResult, wall_s: float) -> Result:
+    recording, verdict = run.recording, run.verdict
+    pattern = run.plan.pattern
     counts = dict.fromkeys(pattern.sometimes if pattern else (), 0)
     leaders = 0
     for event in recording.events:
@@ -137,26 +155,12 @@ def _result(trial: Trial, finished: RunResult, wall_s: float) -> Result:
         violated=violated,
         why=verdict.why,
         is_suspected=verdict.is_suspected,
-        metrics=flat(finished.metrics),
+        metrics=flat(run.metrics),
         sometimes=counts,
         hit=sum(1 for row in recording.faults if row.phase == "healed" and row.touched),
         lost=sum(1 for row in recording.messages() if row.fate == "dropped"),
         leaders=leaders,
         simulated_s=recording.declared.end_ns / 1e9,
         wall_s=wall_s,
-        run=str(finished.folder or ""),
+        run=str(run.folder or ""),
     )
-
-
-def flat(metrics: dict[str, dict[str, Any]]) -> dict[str, float]:
-    """Return metrics.json as figure to value, "availability/faults/majority"; not by node, and without what is None.
-
-    The names are the metric, then what slice it is of: phase, side, f, and an operation's outcome.
-    """
-    found: dict[str, float] = {}
-    for metric, figure in metrics.items():
-        for value in figure["values"]:
-            if value["value"] is not None and not value["node"]:
-                slices = (value["phase"], value["side"], value["f"], value.get("extra", {}).get("type"))
-                found[intern("/".join([metric, *filter(None, slices)]))] = float(value["value"])
-    return found

@@ -1,10 +1,7 @@
-"""Run variants of an experiment with the same seeds, and put their verdicts and metrics side by side.
+"""Turn the options of `chaosctl compare` into columns.
 
-`variants` turns the command line into columns, `compare` runs them, and `as_document` summarises the seeds. All numbers
-come from the metrics of the single runs.
-
-Simulations use all cores. On processes, the variants take turns (A B A B) with one slowdown, so that a busy machine
-affects all of them alike.
+Each option is a dimension: experiments, commands, broken variants, or the values of a key. The columns are the
+Cartesian product of all dimensions.
 """
 
 import shlex
@@ -27,7 +24,7 @@ CORRECT = "correct"
 
 @dataclass(frozen=True)
 class Variant:
-    """One column: the experiment's name or file, the keys to override, and what tells it from the other columns."""
+    """One column: an experiment's name or path, overrides as for `--set`, and a label with one part per dimension."""
 
     experiment: str
     overrides: tuple[str, ...] = ()
@@ -42,36 +39,37 @@ def variants(
     *,
     program: str = "system.command",
 ) -> list[Variant]:
-    """Return the columns in order; raises BadInput. `varied` are texts such as `workload.clients=1,4,16`.
+    """Return the columns in order, or raise BadInput.
 
-    With `broken`, the first column of each experiment is the file as it is. `commands` are a user's programs, old and
-    new, and `program` is the key of the file that starts one.
+    `broken` names broken variants, which follow a column for the correct system. `varied` has entries such as
+    `workload.clients=1,4,16`. `commands` are the old and new versions of a user's program, and `program` is the key
+    that they override.
     """
     dimensions = [_experiments(experiments)]
     if commands:
         names = ["old", "new", *(f"new {number}" for number in range(2, len(commands)))]
-        starts = [f"{program}={_argv(text)}" for text in commands]
-        dimensions.append([Variant("", (start,), (name,)) for name, start in zip(names, starts, strict=False)])
+        overrides = [f"{program}={_argv(text)}" for text in commands]
+        dimensions.append([Variant("", (override,), (name,)) for name, override in zip(names, overrides, strict=False)])
     if broken:
-        named = [Variant("", (f'system.broken="{name}"', *EXPECT_FAILURE), (name,)) for name in broken]
-        dimensions.append([Variant("", (), (CORRECT,)), *named])
+        broken_variants = [Variant("", (f'system.broken="{name}"', *EXPECT_FAILURE), (name,)) for name in broken]
+        dimensions.append([Variant("", (), (CORRECT,)), *broken_variants])
     keys = [text.partition("=")[0].strip() for text in varied]
-    short = Counter(key.rpartition(".")[2] for key in keys)
+    suffix_counts = Counter(key.rpartition(".")[2] for key in keys)
     for key, text in zip(keys, varied, strict=True):
-        shown = key if short[key.rpartition(".")[2]] > 1 else key.rpartition(".")[2]
-        dimensions.append([Variant("", (f"{key}={value}",), (f"{shown}={value}",)) for value in _values(text)])
-    return [_joined(parts) for parts in product(*dimensions)]
+        label = key if suffix_counts[key.rpartition(".")[2]] > 1 else key.rpartition(".")[2]
+        dimensions.append([Variant("", (f"{key}={value}",), (f"{label}={value}",)) for value in _values(text)])
+    return [_combine(parts) for parts in product(*dimensions)]
 
 
 def _experiments(names: Sequence[str]) -> list[Variant]:
-    """Return a column for each; what several stems share is told apart by the whole name, one alone needs none."""
+    """Return one variant per experiment, labelled with its stem, or with its path if the stem is ambiguous."""
     stems = Counter(Path(name).stem for name in names)
     labels = [Path(name).stem if stems[Path(name).stem] == 1 else name.removesuffix(".toml") for name in names]
     return [Variant(name, (), (label,) if len(names) > 1 else ()) for name, label in zip(names, labels, strict=True)]
 
 
 def _values(text: str) -> list[str]:
-    """Return the values of `key=1,4,16`, each as text: TOML where all of it is TOML, else what commas part."""
+    """Split `key=1,4,16` into its values. They are parsed as a TOML array if possible, otherwise split at commas."""
     key, _, values = text.partition("=")
     if not key.strip() or not values.strip():
         raise BadInput(f"--vary {text}: must look like workload.clients=1,4,16.")
@@ -83,7 +81,7 @@ def _values(text: str) -> list[str]:
 
 
 def _argv(command: str) -> str:
-    """Return a command's words, as a shell would split them, in TOML; no shell ever sees it."""
+    """Split a command as a shell would, and return the arguments as a TOML array."""
     try:
         words = shlex.split(command)
     except ValueError as error:
@@ -93,7 +91,7 @@ def _argv(command: str) -> str:
     return toml_text(words)
 
 
-def _joined(parts: Sequence[Variant]) -> Variant:
+def _combine(parts: Sequence[Variant]) -> Variant:
     overrides = [text for part in parts for text in part.overrides]
     label = [text for part in parts for text in part.label]
     return Variant(parts[0].experiment, tuple(overrides), tuple(label) or (Path(parts[0].experiment).stem,))

@@ -143,7 +143,7 @@ def _compared(name: str, experiment: Experiment) -> Iterator[str]:
 
 def _explored(name: str, experiment: Experiment, schedules: int) -> Iterator[str]:
     text, seed = dump(experiment), experiment.seed or 0
-    bare = explore.try_schedule(explore.Attempt(text, seed, (), told=1))
+    bare = explore.try_schedule(explore.Attempt(text, seed, (), occurrences=1))
     harms = [harm for _, place in bare.places for harm in explore.faults_at(place)]
     for harm in harms[:: len(harms) // schedules + 1]:
         outcome = explore.try_schedule(explore.Attempt(text, seed, (harm,)))

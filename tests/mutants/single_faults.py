@@ -26,7 +26,7 @@ NO_FAULT = "no fault at all"
 
 @dataclass(frozen=True)
 class Single:
-    """A conviction: in which experiment, by which fault (None: by none at all), of what."""
+    """A counterexample: in which experiment, by which fault (None: by none at all), of what."""
 
     experiment: str
     harm: PlacedFault | None
@@ -97,7 +97,7 @@ def seed_of(text: str) -> int:
 def _attempts(text: str) -> Iterator[tuple[PlacedFault | None, Outcome]]:
     """Yield no fault at all, then (where that passes) each single fault in the order of explore, with its outcome."""
     seed = seed_of(text)
-    bare = try_schedule(Attempt(text, seed, (), told=3))
+    bare = try_schedule(Attempt(text, seed, (), occurrences=3))
     yield None, bare
     for _, place in bare.places if bare.verdict == "pass" else ():
         for harm in faults_at(place):

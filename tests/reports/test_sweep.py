@@ -21,7 +21,7 @@ DOCUMENT = {
     "failed": 0,
     "rate_below": 0.001497,
     "rate_between": None,
-    "doubts": [],
+    "unknown_reasons": [],
     "groups": [],
     "unknown": [],
     "broken": [],
@@ -70,9 +70,9 @@ def test_the_values_that_seeds_chose_are_named_as_are_those_that_no_seed_could_c
     [
         ({"died": {"7": "its worker was ended by SIGKILL"}}, "RUN ERROR"),
         ({"broken": [{"count": 1, "why": "n1 ended", "seeds": [3]}]}, "RUN ERROR"),
-        ({"doubts": ["300 of 2,000 seeds are unknown"]}, "UNKNOWN"),
+        ({"unknown_reasons": ["300 of 2,000 seeds are unknown"]}, "UNKNOWN"),
         ({"passed": 0}, "UNKNOWN"),
-        ({"failed": 1, "doubts": ["300 of 2,000 seeds are unknown"]}, "FAIL"),
+        ({"failed": 1, "unknown_reasons": ["300 of 2,000 seeds are unknown"]}, "FAIL"),
     ],
 )
 def test_the_first_word_is_the_worst_that_was_seen(changes, word):

@@ -37,10 +37,10 @@ def compared(*columns, runtime="simulation", **options):
     return Comparison(made, range(max(map(len, columns))), runtime, **options)
 
 
-def judged(first, other, name="availability__all"):
+def rating(first, other, name="availability__all"):
     """Return what the document says of a second column with these values."""
     sides = [[outcome(seed, **{name: value}) for seed, value in enumerate(values)] for values in (first, other)]
-    return as_document(compared(*sides))["metrics"][0]["values"][1]["judged"]
+    return as_document(compared(*sides))["metrics"][0]["values"][1]["rating"]
 
 
 def chaosctl(*arguments):
@@ -120,12 +120,12 @@ def test_an_interrupted_comparison_keeps_what_it_has():
     ],
 )
 def test_a_column_is_called_better_or_worse_only_where_chance_does_not_explain_it(first, other, expected):
-    assert judged(first, other) == expected
+    assert rating(first, other) == expected
 
 
 def test_less_is_better_where_the_figure_says_so_and_neither_where_it_says_nothing():
-    assert judged([1.0] * 6, [0.5] * 6, "recovery_time__all") == "better"
-    assert judged([1.0] * 6, [0.5] * 6, "operations__all__ok") == ""
+    assert rating([1.0] * 6, [0.5] * 6, "recovery_time__all") == "better"
+    assert rating([1.0] * 6, [0.5] * 6, "operations__all__ok") == ""
 
 
 def test_a_median_that_was_cut_short_by_the_end_of_the_run_says_so():

@@ -57,14 +57,14 @@ def explored_file(name: str, breadth: Breadth) -> Exploration:
 
 
 def violated_by(done: Exploration) -> set[str]:
-    return {name for conviction in done.convictions for name in conviction.violated}
+    return {name for counterexample in done.counterexamples for name in counterexample.violated}
 
 
 @pytest.mark.thorough
 def test_explore_convicts_the_correct_pattern_by_no_single_fault_and_every_fault_happens() -> None:
     done = explored()
-    assert (done.baseline.verdict, done.convictions, dict(done.unknown), done.missed) == ("pass", [], {}, 0)
-    assert done.held == done.singles.tried == done.singles.total > 100
+    assert (done.baseline.verdict, done.counterexamples, dict(done.unknown), done.missed) == ("pass", [], {}, 0)
+    assert done.passed == done.singles.tried == done.singles.total > 100
     assert done.exit_code == ExitCode.PASSED
 
 
@@ -74,8 +74,8 @@ def test_explore_convicts_the_correct_pattern_by_no_pair_and_recovery_is_hit_too
     done = explored(breadth=Breadth(pairs=True, limit=500), here=here)
     assert done.pairs.tried == 500 - done.singles.total
     assert done.pairs.total > 10_000
-    assert (done.convictions, done.exit_code) == ([], ExitCode.PASSED)
-    seconds = [attempt.harms[1] for attempt in here.ran if len(attempt.harms) == 2]
+    assert (done.counterexamples, done.exit_code) == ([], ExitCode.PASSED)
+    seconds = [attempt.schedule[1] for attempt in here.ran if len(attempt.schedule) == 2]
     assert {harm.place.nth for harm in seconds if harm.place.name == f"{MANAGER}.starts:pre"} == {2}
 
 
@@ -92,13 +92,13 @@ MADE_FOR_EXPLORE = sorted(name for name in EXPERIMENTS if "/explore" in name)
 )
 def test_no_single_fault_convicts_a_correct_pattern(name: str) -> None:
     done = explored_file(name, Breadth(limit=60))
-    assert (done.convictions, done.exit_code) == ([], ExitCode.PASSED), done.baseline.why
+    assert (done.counterexamples, done.exit_code) == ([], ExitCode.PASSED), done.baseline.why
 
 
 def test_an_operators_orders_are_explored_with_and_other_faults_left_out() -> None:
     done = explored_file("outbox/reconciler-crash", Breadth(limit=2))
     kinds = [fault.kind for fault in load(done.text, catalogue()).faults]
-    assert (kinds, done.held, done.missed) == (["operator"] * 3, 2, 0)
+    assert (kinds, done.passed, done.missed) == (["operator"] * 3, 2, 0)
 
 
 def test_a_fault_that_never_happens_is_missed_whatever_an_operator_does() -> None:
@@ -109,9 +109,9 @@ def test_a_fault_that_never_happens_is_missed_whatever_an_operator_does() -> Non
 
 def test_a_convictions_file_has_the_operators_orders_too(tmp_path: Path) -> None:
     done = explored_file("message-transaction/explore-poison", Breadth(limit=1))
-    conviction = Counterexample((PlacedFault(done.baseline.places[0][1], "drop"),), ("nothing-left",), "why")
-    done.convictions.append(conviction)
-    written = load_file(write_files(done, tmp_path)[conviction.harms], catalogue())
+    counterexample = Counterexample((PlacedFault(done.baseline.places[0][1], "drop"),), ("nothing-left",), "why")
+    done.counterexamples.append(counterexample)
+    written = load_file(write_files(done, tmp_path)[counterexample.schedule], catalogue())
     assert [fault.kind for fault in written.faults] == ["operator", "loss"]
 
 
@@ -126,9 +126,9 @@ def test_explore_convicts_a_broken_variant_of_what_it_breaks(broken: str) -> Non
 @pytest.mark.thorough
 def test_a_convictions_file_runs_again_to_the_same_verdict(tmp_path: Path) -> None:
     done = explored("system.broken=log-after-send")
-    shortest = done.convictions[0]
-    path = write_files(done, tmp_path)[shortest.harms]
-    assert [len(conviction.harms) for conviction in done.convictions] == [1] * len(done.convictions)
+    shortest = done.counterexamples[0]
+    path = write_files(done, tmp_path)[shortest.schedule]
+    assert [len(counterexample.schedule) for counterexample in done.counterexamples] == [1] * len(done.counterexamples)
     experiment = load_file(path, catalogue())
     _, verdict = judge_in_simulation(plan_of(experiment, experiment.seed or 0, TWO_PHASE_COMMIT), messages_wanted=False)
     assert tuple(name for name, check in verdict.checks.items() if check.valid == "fail") == shortest.violated
@@ -171,8 +171,8 @@ def test_an_experiment_that_fails_without_faults_is_not_explored() -> None:
 def test_explore_says_the_same_on_all_cores() -> None:
     experiment = load_file(find("two-phase-commit/explore"), catalogue(), ["system.broken=no-retry"])
     here, there = (explore(experiment, 1, Breadth(limit=60), workers) for workers in (Here(), local_workers(2)))
-    assert here.convictions == there.convictions
-    assert (here.held, here.sites.keys()) == (there.held, there.sites.keys())
+    assert here.counterexamples == there.counterexamples
+    assert (here.passed, here.sites.keys()) == (there.held, there.sites.keys())
 
 
 @pytest.mark.thorough
@@ -182,4 +182,4 @@ def test_the_command_exits_by_what_it_found_and_names_the_files(tmp_path: Path) 
     assert result.exit_code == ExitCode.REGRESSED, result.output
     document = json.loads(result.stdout)
     assert document["singles"]["tried"] == 40
-    assert load_file(document["convictions"][0]["file"], catalogue()).system.broken == "presume-commit"
+    assert load_file(document["counterexamples"][0]["file"], catalogue()).system.broken == "presume-commit"

@@ -13,19 +13,19 @@ from chaosctl.search.variants import variants
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
 
-def document(*columns, judged=""):
-    """Return a comparison's document of columns, each what it violated and its verdicts; `judged` of the last one."""
+def document(*columns, rating=""):
+    """Return a comparison's document of columns, each what it violated and its verdicts; `rating` of the last one."""
     made = [
         {"label": [f"./{number}"], "violated": dict.fromkeys(violated, 1), "verdicts": verdicts, "died": {}}
         for number, (violated, verdicts) in enumerate(columns)
     ]
-    values = [{"median": 1.0}, *({"median": 0.5, "difference": -0.5, "judged": judged} for _ in columns[1:])]
+    values = [{"median": 1.0}, *({"median": 0.5, "difference": -0.5, "rating": rating} for _ in columns[1:])]
     figure = {"metric": "availability", "phase": "all", "slice": [], "values": values}
     return {"columns": made, "metrics": [figure], "seeds": 4, "is_interrupted": False}
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "judged", "code"),
+    ("old", "new", "rating", "code"),
     [
         (((), {"pass": 4}), ((), {"pass": 4}), "", 0),
         (((), {"pass": 4}), (("set-full",), {"fail": 1, "pass": 3}), "", 1),
@@ -38,8 +38,8 @@ def document(*columns, judged=""):
         (((), {"pass": 4}), (("set-full",), {"fail": 1, "broken": 3}), "", 3),
     ],
 )
-def test_the_new_one_is_worse_where_it_fails_what_the_old_one_never_did_or_serves_less(old, new, judged, code):
-    told = document(old, new, judged=judged)
+def test_the_new_one_is_worse_where_it_fails_what_the_old_one_never_did_or_serves_less(old, new, rating, code):
+    told = document(old, new, rating=rating)
     assert exit_code(told, what_got_worse(told)) == code
 
 

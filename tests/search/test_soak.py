@@ -54,7 +54,7 @@ def test_a_correct_pattern_never_fails_whatever_faults_a_seed_draws(path, tmp_pa
     workers = Pool(run_trial, workers=1)
     done = sweep(experiment, Search(count=SEEDS, swarm=True), workers, tmp_path, lambda _done: None)
     document = as_document(done, {})
-    problems = {key: document[key] for key in ("groups", "doubts", "died", "broken")}
+    problems = {key: document[key] for key in ("groups", "unknown_reasons", "died", "broken")}
     if IS_FULL:
         assert done.exit_code is ExitCode.PASSED, problems
     assert not any(problems[key] for key in ("groups", "died", "broken")), problems

@@ -178,10 +178,10 @@ def test_unknown_seeds_prove_nothing_about_the_rate(correct):
 
 def test_a_swarm_in_which_a_rare_event_never_happened_proves_nothing(correct):
     seen = [passed(seed, sometimes={"refused": 0, "learned": seed}) for seed in range(9)]
-    assert of(correct, *seen, swarm=True).doubts() == [
+    assert of(correct, *seen, swarm=True).unknown_reasons() == [
         'the event "refused" never happened, but it must happen with some seeds'
     ]
-    assert of(correct, *seen).doubts() == []
+    assert of(correct, *seen).unknown_reasons() == []
 
 
 def test_the_document_tells_how_figures_are_distributed_over_seeds(correct):

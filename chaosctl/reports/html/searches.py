@@ -53,7 +53,7 @@ class Spread:
     high: float
     text: str
     axis: tuple[str, ...]
-    judged: str = ""
+    rating: str = ""
 
 
 @dataclass(frozen=True)
@@ -173,9 +173,9 @@ PLACES = "A place is a message, or a step of a node: pre is before the step, and
 
 def explore_page(document: Mapping[str, Any]) -> str:
     """Return the page of an exploration: its failures, and how many faults were tried and failed at each place."""
-    sites = sorted(document["sites"], key=lambda each: -each["convictions"])[:MAX_ROWS]
+    sites = sorted(document["sites"], key=lambda each: -each["counterexamples"])[:MAX_ROWS]
     most = max((each["schedules"] for each in sites), default=1)
-    found = document["convictions"][:MAX_ROWS]
+    found = document["counterexamples"][:MAX_ROWS]
     failures = [
         (printable(each["faults"]), ", ".join(map(printable, each["violates"])), printable(each["why"]))
         for each in found
@@ -183,9 +183,9 @@ def explore_page(document: Mapping[str, Any]) -> str:
     commands = [f"chaosctl run --simulate {printable(each['file'])}" if each["file"] else "" for each in found]
     tried = [Bar(printable(each["site"]), each["schedules"], most, f"{each['schedules']:,}") for each in sites]
     bad = [
-        _bar(printable(each["site"]), each["convictions"], each["schedules"], is_bad=True)
+        _bar(printable(each["site"]), each["counterexamples"], each["schedules"], is_bad=True)
         for each in sites
-        if each["convictions"]
+        if each["counterexamples"]
     ]
     note = f"{len(sites):,} of {len(document['sites']):,} places, those with failures first. {PLACES}"
     return _page(
@@ -210,7 +210,7 @@ def compare_page(document: Mapping[str, Any], metrics: Sequence[str], runs: Mapp
     short, detailed = list(compare_text.short_rows(document, metrics)), compare_text.rows(document, UNICODE, metrics)
     shown = compare_text.shown(document["metrics"], metrics)
     differing = [measured for measured in shown if compare_text.is_worth_showing(measured) and _differs(measured)]
-    is_judged = any(value and value.get("judged") for measured in differing for value in measured["values"])
+    is_judged = any(value and value.get("rating") for measured in differing for value in measured["values"])
     note = BESIDE + JUDGED * is_judged
     pictures = [_beside(measured, heads[1:], "" if at else note) for at, measured in enumerate(differing)]
     lines = [compare_text.headline(document, UNICODE), *compare_text.whys(document)]
@@ -348,13 +348,13 @@ def _spreads(measured: Mapping[str, Any], heads: Sequence[str], most: float) -> 
     for head, value in zip(heads, measured["values"], strict=True):
         if value is not None:
             low, middle, high = value["min"], value["median"], value["max"]
-            judged, text = value.get("judged", ""), compare_text.cell(value, measured["unit"], value["seeds"]).value
+            rating, text = value.get("rating", ""), compare_text.cell(value, measured["unit"], value["seeds"]).value
             yield Spread(
                 head,
                 *_shares([low, low, middle, high, high], most),
-                ", ".join(filter(None, (text, judged))),
+                ", ".join(filter(None, (text, rating))),
                 _axis(most, measured["unit"]),
-                judged,
+                rating,
             )
 
 

@@ -1,0 +1,115 @@
+"""The statistics behind searches: significance tests and confidence intervals.
+
+Two runs with the same seed have the same workload and the same faults, so samples are compared in pairs, seed by seed.
+Comparisons and baselines both use `is_significantly_higher` to decide whether a metric got worse.
+"""
+
+import math
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from functools import lru_cache
+from statistics import NormalDist, median
+
+from chaosctl.node.seeds import stream
+
+Sample = Mapping[int, float]
+"""The values of one metric, by seed."""
+
+ALPHA = 0.05
+"""The significance level. All intervals have a confidence of 95 %."""
+
+MIN_SIGNED_RANK_SEEDS = 6
+"""With fewer seeds, a two-sided signed-rank test cannot reach ALPHA."""
+
+MAX_EXACT_PAIRS = 50
+"""The exact signed-rank distribution takes cubic time. Larger samples use the normal approximation."""
+
+MIN_BOOTSTRAP_SEEDS = 5
+RESAMPLES = 400
+
+
+def is_significantly_higher(sample: Sample, reference: Sample, alpha: float) -> bool:
+    """Test, one-sided at level `alpha`, whether `sample` is higher than `reference`.
+
+    A sample that is too small for the signed-rank test also counts if all its values exceed all those of the
+    reference. Two samples of size n separate like that by chance in one of C(2n, n) cases.
+    """
+    if signed_rank_p_value(sample[seed] - reference[seed] for seed in sample if seed in reference) <= alpha:
+        return True
+    size = min(len(sample), len(reference))
+    if not 0 < size < MIN_SIGNED_RANK_SEEDS:
+        return False
+    return min(sample.values()) > max(reference.values()) and 1 / math.comb(2 * size, size) <= alpha
+
+
+def signed_rank_p_value(differences: Iterable[float]) -> float:
+    """Return the one-sided p-value for paired differences being positive. Zeros are ignored.
+
+    Frank Wilcoxon, "Individual Comparisons by Ranking Methods" (1945).
+    """
+    nonzero = [difference for difference in differences if difference]
+    sizes = sorted(map(abs, nonzero))
+    # Ties share their mean rank. Doubling all ranks keeps them integers.
+    rank_of = {size: bisect_left(sizes, size) + bisect_right(sizes, size) + 1 for size in sizes}
+    ranks = [rank_of[size] for size in sizes]
+    observed = sum(rank_of[difference] for difference in nonzero if difference > 0)
+    if len(ranks) > MAX_EXACT_PAIRS:
+        return 1 - NormalDist(sum(ranks) / 2, math.hypot(*ranks) / 2).cdf(observed - min(ranks) / 2)
+    ways = Counter({0: 1})  # For each rank sum, the number of sign assignments that give it.
+    for rank in ranks:
+        ways += Counter({total + rank: count for total, count in ways.items()})
+    return sum(count for total, count in ways.items() if total >= observed) / 2.0 ** len(ranks)
+
+
+def bootstrap_interval(reference: Sample, sample: Sample) -> tuple[float, float] | None:
+    """Return a confidence interval for median(sample) - median(reference), or None if they share too few seeds.
+
+    This is a paired percentile bootstrap: Bradley Efron, "Bootstrap Methods: Another Look at the Jackknife" (1979).
+    """
+    seeds = sorted(sample.keys() & reference.keys())
+    if len(seeds) < MIN_BOOTSTRAP_SEEDS:
+        return None
+    old, new = [reference[seed] for seed in seeds], [sample[seed] for seed in seeds]
+    if len(set(old)) == len(set(new)) == 1:
+        return (new[0] - old[0],) * 2
+    differences = sorted(
+        median([new[i] for i in indexes]) - median([old[i] for i in indexes]) for indexes in _resamples(len(seeds))
+    )
+    tail = round(RESAMPLES * ALPHA / 2)
+    return differences[tail], differences[-1 - tail]
+
+
+def failure_rate_bound(passes: int) -> float:
+    """Return the upper confidence bound of a failure rate after `passes` runs without a failure: about 3 / passes."""
+    return -math.expm1(math.log(ALPHA) / passes)
+
+
+def failure_rate_interval(failures: int, runs: int) -> tuple[float, float]:
+    """Return the exact binomial confidence interval of a failure rate.
+
+    C. J. Clopper, E. S. Pearson, "The Use of Confidence or Fiducial Limits" (1934).
+    """
+    low = _lowest_rate(lambda rate: 1 - _binomial_cdf(failures - 1, runs, rate) > ALPHA / 2)
+    high = _lowest_rate(lambda rate: _binomial_cdf(failures, runs, rate) < ALPHA / 2)
+    return low, high
+
+
+@lru_cache(maxsize=64)
+def _resamples(size: int) -> tuple[tuple[int, ...], ...]:
+    """Draw indexes with replacement. The seed is fixed, so the same samples always give the same interval."""
+    random = stream(0, f"bootstrap/{size}")
+    return tuple(tuple(random.choices(range(size), k=size)) for _ in range(RESAMPLES))
+
+
+def _binomial_cdf(failures: int, runs: int, rate: float) -> float:
+    return sum(math.comb(runs, k) * rate**k * (1 - rate) ** (runs - k) for k in range(failures + 1))
+
+
+def _lowest_rate(condition: Callable[[float], bool]) -> float:
+    """Find, to nine digits, the rate at which a monotonic condition becomes true. Return 1 if it never does."""
+    low, high = 0.0, 1.0
+    for _ in range(30):
+        middle = (low + high) / 2
+        low, high = (low, middle) if condition(middle) else (middle, high)
+    return high

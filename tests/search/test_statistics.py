@@ -1,0 +1,53 @@
+"""Significance tests and confidence intervals agree with arithmetic and published tables."""
+
+import pytest
+
+from chaosctl.node.seeds import stream
+from chaosctl.search.statistics import bootstrap_interval, is_significantly_higher, signed_rank_p_value
+
+
+def samples(seed, difference):
+    """Return two samples of 20 seeds with shared noise, whose medians differ by `difference`."""
+    random = stream(seed, "test")
+    shared = {number: random.gauss(0, 5) for number in range(20)}
+    first = {number: 100 + noise + random.gauss(0, 1) for number, noise in shared.items()}
+    return first, {number: 100 + difference + noise + random.gauss(0, 1) for number, noise in shared.items()}
+
+
+@pytest.mark.parametrize("difference", [0, 8])
+def test_it_covers_the_true_difference_nearly_always(difference):
+    intervals = [bootstrap_interval(*samples(seed, difference)) for seed in range(40)]
+    covered = sum(low <= difference <= high for low, high in intervals)
+    assert 34 <= covered <= 40
+
+
+def test_it_leaves_zero_out_where_the_sides_really_differ():
+    assert sum(low > 0 for low, _high in (bootstrap_interval(*samples(seed, 8)) for seed in range(40))) >= 30
+
+
+def test_the_same_values_give_the_same_interval_and_equal_ones_no_width():
+    assert bootstrap_interval(*samples(1, 3)) == bootstrap_interval(*samples(1, 3))
+    assert bootstrap_interval(dict.fromkeys(range(9), 2.0), dict.fromkeys(range(9), 5.0)) == (3.0, 3.0)
+
+
+def test_too_few_seeds_give_none_and_a_seed_of_one_side_alone_does_not_count():
+    first = {number: float(number) for number in range(8)}
+    assert bootstrap_interval(first, dict.fromkeys(range(4), 1.0)) is None
+    assert bootstrap_interval(first, dict.fromkeys(range(4, 20), 1.0)) is None
+
+
+def test_signed_rank_matches_wilcoxons_table():
+    """With 10 pairs, a negative rank sum of 8 has p = 25 / 1024."""
+    assert signed_rank_p_value([1, 2, 3, 4, 5, 6, 7, -8, 9, 10]) == 25 / 1024
+
+
+def test_large_tied_sample_matches_the_binomial():
+    """At least 60 heads in 100 tosses have p = 0.0284."""
+    assert signed_rank_p_value([1] * 60 + [-1] * 40) == pytest.approx(0.0284, abs=0.001)
+
+
+@pytest.mark.parametrize(("seeds", "is_significant"), [(3, False), (4, True)])
+def test_separated_samples_need_four_seeds(seeds, is_significant):
+    high, low = dict.fromkeys(range(seeds), 2.0), dict.fromkeys(range(seeds), 1.0)
+    assert is_significantly_higher(high, low, 0.025) == is_significant
+    assert not is_significantly_higher(low, high, 0.025)
