@@ -1,7 +1,7 @@
-"""The catalogue of everything that an experiment may name, built from the registries of the packages.
+"""Looks up patterns, systems, faults, workloads, checks and metrics by name.
 
-A registry is a dict in a package's `__init__.py`, name to "module:Name"; what stands behind a name is imported when it
-is used: validating a file loads one pattern, not all.
+Each package has a registry in its `__init__.py` that maps names to "module:attribute" strings. Entries are imported on
+first use, so validating a file loads only the pattern that it names.
 """
 
 from collections.abc import Iterator, Mapping
@@ -45,8 +45,8 @@ def patterns_by_group() -> dict[str, list[str]]:
 
 @cache
 def catalogue() -> "Catalogue":
-    """Return what experiments may name."""
-    from chaosctl.experiment.catalogue import Catalogue  # noqa: PLC0415 - what is loaded by name needs no pydantic.
+    """Return the catalogue against which experiment files are validated."""
+    from chaosctl.experiment.catalogue import Catalogue  # noqa: PLC0415 - pydantic is slow to import.
 
     return Catalogue(
         systems=tuple(SYSTEMS),
@@ -68,32 +68,27 @@ def catalogue() -> "Catalogue":
 
 
 def load_pattern(name: str) -> "Pattern":
-    """Return a pattern by its name in the registry."""
     return cast("Pattern", load(PATTERNS[name]))
 
 
 def load_fault(name: str) -> "type[FaultTable]":
-    """Return a kind of fault by its name in the registry."""
     return cast("type[FaultTable]", load(FAULTS[name]))
 
 
 def load_workload(name: str) -> "type[Workload]":
-    """Return a workload by its name in the registry."""
     return cast("type[Workload]", load(WORKLOADS[name]))
 
 
 def load_check(name: str) -> "type[Check]":
-    """Return a check by its name in the registry."""
     return cast("type[Check]", load(CHECKS[name]))
 
 
 def load_metric(name: str) -> "type[Metric]":
-    """Return a metric by its name in the registry."""
     return cast("type[Metric]", load(METRICS[name]))
 
 
 class _Dimensions(Mapping[str, tuple[str, ...]]):
-    """Metric name to its dimensions; a metric is loaded when it is asked for."""
+    """Maps metric names to their dimensions, importing each metric on first access."""
 
     def __getitem__(self, name: str) -> tuple[str, ...]:
         return load_metric(name).dimensions

@@ -30,7 +30,7 @@ MIN_SECRET_BYTES = 4
 MIN_PREFIX_BYTES = 12
 """Long texts are cut, so the start of a secret is masked too, from this length on."""
 
-OWN_WORDS = f"{REFUSED} append".encode()
+NEVER_MASKED = f"{REFUSED} append".encode()
 """chaosctl looks for these in logs and in transactions, so a password such as "chaosctl" must not hide them."""
 
 MAX_LINE_BYTES = 1 << 20
@@ -79,8 +79,8 @@ def mask_bytes(data: bytes, *, keep_length: bool = False) -> bytes:
     for form, name in forms.items():
         start = -1
         while (start := data.find(form[:MIN_PREFIX_BYTES], start + 1)) >= 0:
-            found = os.path.commonprefix([form, data[start : start + len(form)]])  # noqa: RUF071 - no paths.
-            spans.append((start, start + len(found), name))
+            matched = os.path.commonprefix([form, data[start : start + len(form)]])  # noqa: RUF071 - no paths.
+            spans.append((start, start + len(matched), name))
     masked, done = bytearray(), 0
     for start, end, name in sorted(spans, key=lambda span: (span[0], -span[1])):
         if end > done:  # Secrets can overlap.
@@ -97,7 +97,7 @@ class LogMask:
         self._unfinished = b""
 
     def feed(self, data: bytes) -> bytes:
-        """Return what can be written now."""
+        """Return the complete lines, masked, and buffer the rest."""
         if NAMES not in os.environ:
             return data
         lines, newline, self._unfinished = (self._unfinished + data).rpartition(b"\n")
@@ -113,10 +113,11 @@ class LogMask:
 def _forms(secrets: tuple[tuple[str, str], ...]) -> dict[bytes, str]:
     """Return each way in which a secret may be written, with its variable."""
     forms = {form: name for name, value in secrets for line in value.splitlines() for form in _encodings(line.strip())}
-    return {form: name for form, name in forms.items() if len(form) >= MIN_SECRET_BYTES and form not in OWN_WORDS}
+    return {form: name for form, name in forms.items() if len(form) >= MIN_SECRET_BYTES and form not in NEVER_MASKED}
 
 
 def _encodings(text: str) -> Iterator[bytes]:
+    """Yield the text as it may appear in logs: plain, escaped for JSON, Python, HTML or URLs, and in base64."""
     raw = os.fsencode(text)
     in_json = json.dumps(text)[1:-1]
     escaped = (

@@ -1,9 +1,11 @@
 """A pytest plugin: `pytest --chaos experiments/` makes each seed of each experiment file a test.
 
-A test passes exactly where `chaosctl run` would exit with 0, and its failure names the command that repeats the run.
-Experiments are simulated where that is possible. The others run on real processes and are recorded in `results/`.
+A test passes exactly if `chaosctl run` would exit with 0, and its failure names the command that repeats the run.
+Experiments are simulated if possible. The others run on real processes and are recorded in `results/`.
 Without --chaos the plugin does nothing, and loads nothing else of chaosctl.
 """
+
+# ruff: noqa: PLC0415 - pytest imports this plugin in every project, so chaosctl itself is imported on demand.
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,8 +15,7 @@ import pytest
 
 RESULTS = "results"
 
-MAX_LINES = 12
-"""Of the evidence so many lines are shown in a failure; the command shows all."""
+MAX_EVIDENCE_LINES = 12
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -33,33 +34,33 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> "ExperimentFile | None":
-    """Return the collector of an experiment file; None for other TOML files, which have no system and no duration."""
+    """Collect TOML files that have a `[system]` table."""
     if file_path.suffix != ".toml" or not parent.config.getoption("--chaos"):
         return None
-    import tomli  # noqa: PLC0415
+    import tomli
 
     try:
         content = tomli.loads(file_path.read_text(encoding="utf-8"))
     except (tomli.TOMLDecodeError, UnicodeDecodeError):
-        content = {"system": {}}  # Not for us to pass over: collecting it tells what is wrong, and where.
+        content = {"system": {}}  # Collect the file anyway, so that its syntax error is reported.
     if "system" not in content:
         return None
     return ExperimentFile.from_parent(parent, path=file_path)
 
 
 class NotAsExpected(Exception):
-    """A run that is not as its file expects: what a failure shows."""
+    """A run did not have the expected result. The message is the test's failure report."""
 
 
 class ExperimentFile(pytest.File):
     """An experiment file: its items are its seeds."""
 
     def collect(self) -> "Iterator[pytest.Item]":
-        """Yield an item a seed; raises where the file is wrong, with every mistake in it."""
-        from chaosctl.catalogue import catalogue  # noqa: PLC0415
-        from chaosctl.cli.plans import load_plan  # noqa: PLC0415
-        from chaosctl.errors import BadInput  # noqa: PLC0415
-        from chaosctl.experiment.load import load_file  # noqa: PLC0415
+        """Yield one test per seed. An invalid file is a collection error that lists all diagnostics."""
+        from chaosctl.catalogue import catalogue
+        from chaosctl.cli.plans import load_plan
+        from chaosctl.errors import BadInput
+        from chaosctl.experiment.load import load_file
 
         try:
             experiment = load_file(self.path, catalogue())
@@ -84,40 +85,41 @@ class SeedItem(pytest.Item):
         self.simulate = simulate
 
     def runtest(self) -> None:
-        """Run the seed; raises NotAsExpected where it is not as the file expects, or cannot run."""
-        from chaosctl.cli.plans import load_plan  # noqa: PLC0415
-        from chaosctl.errors import ChaosctlError, ExitCode  # noqa: PLC0415
-        from chaosctl.runner.run import run_in_simulation, run_slow_enough  # noqa: PLC0415
+        """Run the seed. Raises NotAsExpected if the result is unexpected or the run cannot be completed."""
+        from chaosctl.cli.plans import load_plan
+        from chaosctl.errors import ChaosctlError, ExitCode
+        from chaosctl.runner.run import run_in_simulation, run_slow_enough
 
         results = self.config.invocation_params.dir / RESULTS
         try:
             plan = load_plan(self.path, seed=self.seed, overrides=(), simulate=self.simulate)
-            finished = run_in_simulation(plan, None) if self.simulate else run_slow_enough(plan, results)
+            result = run_in_simulation(plan, None) if self.simulate else run_slow_enough(plan, results)
         except ChaosctlError as error:
             raise NotAsExpected(str(error)) from None
-        if finished.interrupted:
+        if result.interrupted:
             raise KeyboardInterrupt
-        if finished.exit_code == ExitCode.PASSED:
+        if result.exit_code == ExitCode.PASSED:
             return
-        found = finished.verdict
-        said = [found.why, *found.reasons]
-        for name, check in found.checks.items():
+        findings = result.verdict
+        lines = [findings.why, *findings.reasons]
+        for name, check in findings.checks.items():
             if check.valid == "fail":
-                said += [f"{name}: {check.why}", *(f"    {finding.text}" for finding in check.evidence)]
-        verdict = f"{found.verdict}, expected {found.expected}"
-        raise NotAsExpected("\n".join([verdict, *dict.fromkeys(said[:MAX_LINES]), f"to repeat: {self.command}"]))
+                lines += [f"{name}: {check.why}", *(f"    {evidence.text}" for evidence in check.evidence)]
+        verdict = f"{findings.verdict}, expected {findings.expected}"
+        raise NotAsExpected(
+            "\n".join([verdict, *dict.fromkeys(lines[:MAX_EVIDENCE_LINES]), f"to repeat: {self.command}"])
+        )
 
     @property
     def command(self) -> str:
-        """The command that runs the same again and keeps it."""
+        """The command that repeats and records this run."""
         return f"chaosctl run{' --simulate' if self.simulate else ''} --seed {self.seed} {self.path}"
 
     def repr_failure(self, excinfo: pytest.ExceptionInfo[BaseException], style: Any = None) -> Any:
-        """Return the run's own words, without a traceback; a bug of ours keeps its own."""
+        """Report an unexpected result without a traceback."""
         if isinstance(excinfo.value, NotAsExpected):
             return str(excinfo.value)
         return super().repr_failure(excinfo, style)
 
     def reportinfo(self) -> tuple[Path, int, str]:
-        """Return where the item is from and what it is called."""
         return self.path, 0, f"{self.path.stem} {self.name}"

@@ -1,10 +1,10 @@
-"""What a registry names: "module:Name", imported when somebody asks for it."""
+"""Lazy imports for registries such as `PATTERNS` and `FAULTS`, which map names to "module:attribute" strings."""
 
 from importlib import import_module
 from typing import Any
 
 
-def load(place: str) -> Any:
-    """Return what stands at a place such as `chaosctl.faults.partition:Partition`."""
-    module, _, name = place.partition(":")
+def load(reference: str) -> Any:
+    """Import and return the object behind a reference such as `chaosctl.faults.partition:Partition`."""
+    module, _, name = reference.partition(":")
     return getattr(import_module(module), name)

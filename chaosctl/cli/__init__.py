@@ -1,4 +1,7 @@
-"""The command line: Typer commands that parse, call, print and exit; nothing else. Heavy imports stand inside them."""
+"""The command line, and the top-level handling of errors, signals and standard output.
+
+Each command has its own module, which `help.py` imports only when the command is called.
+"""
 
 import io
 import os
@@ -13,7 +16,7 @@ from chaosctl.errors import ChaosctlError, ExitCode, explained
 
 
 def main() -> None:
-    """Run the command line and exit; whatever goes wrong becomes a sentence and an exit code, never a traceback."""
+    """Run the command line and exit. Every error becomes a message and an exit code, never a traceback."""
     signal.signal(signal.SIGINT, _interrupted)
     try:
         with explained():
@@ -23,37 +26,37 @@ def main() -> None:
             try:
                 app()
             finally:
-                sys.stdout.flush()  # Here a full disk is told; when Python ends it would be exit code 120.
+                sys.stdout.flush()  # Report a full disk now. During shutdown it would cause exit code 120.
     except ChaosctlError as error:
         print(error, file=sys.stderr)
         if os.environ.get("GITHUB_ACTIONS") == "true":
-            _tell_github(error)
+            _report_to_github(error)
         sys.exit(error.exit_code)
     finally:
-        signal.signal(signal.SIGINT, signal.SIG_DFL)  # From here Python only tidies up, and would tell of an exception.
+        signal.signal(signal.SIGINT, signal.SIG_DFL)  # An exception during shutdown would print a traceback.
 
 
-def _tell_github(error: ChaosctlError) -> None:
+def _report_to_github(error: ChaosctlError) -> None:
     """Show an error in the summary of the job too, and at its line of the file."""
-    from chaosctl.cli.github import tell_github  # noqa: PLC0415 - only needed here.
+    from chaosctl.cli.github import report_to_github  # noqa: PLC0415 - only needed here.
     from chaosctl.reports.github import errors  # noqa: PLC0415
 
     with suppress(OSError):
-        tell_github(errors(error), f"## ✗ chaosctl: no result\n\n```text\n{error}\n```")
+        report_to_github(errors(error), f"## ✗ chaosctl: no result\n\n```text\n{error}\n```")
 
 
 class Output(io.FileIO):
-    """Standard output as commands need it: its reader may go, as `head` does, and the exit code is still the run's."""
+    """Standard output that survives a closed pipe, so that `chaosctl run | head` still exits with the verdict."""
 
     def write(self, data: Any, /) -> int:
-        """Write some of the data; what nobody reads any more, and what follows a full disk, goes nowhere."""
+        """Write some of the data. After the first error, all further output is discarded."""
         try:
-            while (written := super().write(data)) is None:  # Some CI runners give us a pipe that does not wait.
+            while (written := super().write(data)) is None:  # Some CI runners give us a non-blocking pipe.
                 select.select([], [self], [])
         except OSError as error:
-            nowhere = os.open(os.devnull, os.O_WRONLY)
-            os.dup2(nowhere, self.fileno())
-            os.close(nowhere)
+            devnull = os.open(os.devnull, os.O_WRONLY)
+            os.dup2(devnull, self.fileno())
+            os.close(devnull)
             if isinstance(error, BrokenPipeError):
                 return len(data)
             error.filename = "Standard output"
@@ -62,8 +65,8 @@ class Output(io.FileIO):
 
 
 def _prepare_output() -> None:
-    """Make stdout one that never fails for its reader, its encoding, or because the shell has closed it."""
-    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:  # Else the next file opened would be taken for stdout.
+    """Make stdout tolerate a closed descriptor, a closed pipe and characters that its encoding lacks."""
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:  # Fill closed standard descriptors, or files get them.
         pass
     os.close(descriptor)
     sys.stderr = sys.stderr or open(2, "w", closefd=False, encoding="utf-8")  # noqa: SIM115 - open to the end.
@@ -74,5 +77,5 @@ def _prepare_output() -> None:
 
 
 def _interrupted(_signal: int, _frame: FrameType | None) -> None:
-    """Exit as a shell expects after Ctrl-C, where no run is under way that must be ended in order first."""
+    """Exit with 130 on Ctrl-C. Runs install their own handler to shut down cleanly."""
     raise SystemExit(ExitCode.INTERRUPTED)

@@ -1,4 +1,4 @@
-"""The program: its name, its help and its version. `help.py` has the commands."""
+"""The Typer application and its global options. The commands are registered in `help.py`."""
 
 from typing import Annotated
 
@@ -16,8 +16,8 @@ app = typer.Typer(
 )
 
 
-def _show_version(is_asked: bool) -> None:  # noqa: FBT001 - Typer calls it with the option's value.
-    if is_asked:
+def _show_version(requested: bool) -> None:  # noqa: FBT001 - Typer calls it with the option's value.
+    if requested:
         typer.echo(f"chaosctl {__version__}")
         raise typer.Exit
 

@@ -1,24 +1,23 @@
-"""`chaosctl check`: judge again what was recorded, with today's checks and figures; or a history of anybody's."""
+"""`chaosctl check`: apply the current checks to a recorded run, or to a history from another tool."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
+import msgspec
 import typer
+from msgspec.structs import replace
 
-from chaosctl.cli.histories import Asked, judge_history, show_history
+from chaosctl.cli.histories import HistoryOptions, check_history, show_history
 from chaosctl.cli.options import Recorded
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput, Diagnostic, ExitCode, cannot_write
-from chaosctl.history.findings import CheckResult
+from chaosctl.history.findings import CheckResult, Findings, Measured
+from chaosctl.history.folder import METRICS, VERDICT, StoredRun, find_runs, read_run, write_json
 from chaosctl.history.recording import Recording
 from chaosctl.reports.drawing import drawing_of
+from chaosctl.verdict.decide import judge
 
-if TYPE_CHECKING:
-    from chaosctl.history.findings import Findings
-    from chaosctl.history.folder import StoredRun
-
-
-EXIT = {"pass": ExitCode.PASSED, "fail": ExitCode.REGRESSED, "unknown": ExitCode.UNKNOWN}
+EXIT_CODES = {"pass": ExitCode.PASSED, "fail": ExitCode.REGRESSED, "unknown": ExitCode.UNKNOWN}
 
 
 def check(
@@ -60,9 +59,9 @@ def check(
     Example: chaosctl check history.edn --model list-append --check snapshot-isolation
     """
     histories = [name for name in runs or [] if _is_history(Path(name))]
-    others = [name for name in runs or [] if name not in histories]
-    asked = Asked(model, checks or (), initial, keyed, null_is_unknown)
-    if (others or not histories) and asked != Asked():
+    run_names = [name for name in runs or [] if name not in histories]
+    options = HistoryOptions(model, checks or (), initial, keyed, null_is_unknown)
+    if (run_names or not histories) and options != HistoryOptions():
         what = "--model, --check, --initial, --keyed and --null-is-unknown"
         raise BadInput(f"{what} only apply to files with a history. For a run, the experiment defines this.")
     codes: list[ExitCode] = []
@@ -70,18 +69,18 @@ def check(
     diagnostics: list[Diagnostic] = []
     for name in histories:  # One at a time: many large ones do not fit into memory together.
         try:
-            one = judge_history(Path(name), asked)
+            checked = check_history(Path(name), options)
         except BadInput as error:
-            diagnostics += _unreadable(name, error, as_json=as_json)
+            diagnostics += _input_errors(name, error, as_json=as_json)
             continue
-        show_history(one, as_json=as_json)
-        codes += [EXIT[found.valid] for found in one.checks.values()]
-        drawing = drawing or (_first_drawing(one.recording, one.checks) if svg else None)
-    for run_name in others if runs else [None]:
+        show_history(checked, as_json=as_json)
+        codes += [EXIT_CODES[result.valid] for result in checked.checks.values()]
+        drawing = drawing or (_first_drawing(checked.recording, checked.checks) if svg else None)
+    for run_name in run_names if runs else [None]:
         try:
-            run, verdict = _judge_run(run_name, results, write=write)
+            run, verdict = _check_run(run_name, results, write=write)
         except BadInput as error:
-            diagnostics += _unreadable(run_name or str(results), error, as_json=as_json)
+            diagnostics += _input_errors(run_name or str(results), error, as_json=as_json)
             continue
         _show(run, as_json=as_json)
         codes.append(ExitCode(verdict.exit_code))
@@ -100,36 +99,28 @@ def _is_history(path: Path) -> bool:
     )
 
 
-def _unreadable(name: str, error: BadInput, *, as_json: bool) -> list[Diagnostic]:
-    """Return what is wrong with an input. With --json it gets an object, like every other input."""
+def _input_errors(name: str, error: BadInput, *, as_json: bool) -> list[Diagnostic]:
+    """Return the diagnostics of an unreadable input. With --json, also print an object for it."""
     if as_json:
         print_json({"file": name, "error": str(error)})
     return list(error.diagnostics)
 
 
-def _judge_run(name: str | None, results: Path, *, write: bool) -> "tuple[StoredRun, Findings]":
-    """Return a run (None: the newest) with its new verdict, which `write` saves in its folder; raises BadInput."""
-    from chaosctl.history.folder import find_runs  # noqa: PLC0415
-
-    run = judge_again(find_runs([name] if name else [], results)[0])
+def _check_run(name: str | None, results: Path, *, write: bool) -> tuple[StoredRun, Findings]:
+    """Check a run, by default the newest. With `write`, save the new verdict and metrics in its folder."""
+    run = _reevaluate(find_runs([name] if name else [], results)[0])
     assert run.verdict is not None, "a checked run has a verdict"
     if write:
         _write(run)
     return run, run.verdict
 
 
-def judge_again(folder: Path) -> "StoredRun":
-    """Return a run with the verdict and the figures that it gets today; raises BadInput where it can't be read."""
-    import msgspec  # noqa: PLC0415
-    from msgspec.structs import replace  # noqa: PLC0415
-
-    from chaosctl.catalogue import load_pattern  # noqa: PLC0415
-    from chaosctl.history.findings import Measured  # noqa: PLC0415
-    from chaosctl.history.folder import read_run  # noqa: PLC0415
-    from chaosctl.metrics import measure_all  # noqa: PLC0415
-    from chaosctl.runner.plan import check_names  # noqa: PLC0415
-    from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415
-    from chaosctl.verdict.decide import judge  # noqa: PLC0415
+def _reevaluate(folder: Path) -> StoredRun:
+    """Read a run and recompute its metrics and verdict. Raises BadInput if it cannot be read."""
+    from chaosctl.catalogue import load_pattern  # noqa: PLC0415 - slow to import.
+    from chaosctl.metrics import measure_all  # noqa: PLC0415 - slow to import.
+    from chaosctl.runner.plan import check_names  # noqa: PLC0415 - slow to import.
+    from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415 - slow to import.
 
     run = read_run(folder)
     experiment = recorded_experiment(run)
@@ -139,17 +130,15 @@ def judge_again(folder: Path) -> "StoredRun":
     return replace(run, verdict=verdict, metrics=msgspec.convert(metrics, dict[str, Measured]))
 
 
-def _write(run: "StoredRun") -> None:
-    from chaosctl.history.folder import METRICS, VERDICT, write_json  # noqa: PLC0415
+def _write(run: StoredRun) -> None:
 
     write_json(run.folder / METRICS, run.metrics)
     write_json(run.folder / VERDICT, run.verdict)
 
 
-def _show(run: "StoredRun", *, as_json: bool) -> None:
-    import msgspec  # noqa: PLC0415
+def _show(run: StoredRun, *, as_json: bool) -> None:
 
-    from chaosctl.reports import document, terminal  # noqa: PLC0415
+    from chaosctl.reports import document, terminal  # noqa: PLC0415 - slow to import.
 
     if as_json:
         typer.echo(msgspec.json.encode(document.as_json(run)).decode())
@@ -158,12 +147,11 @@ def _show(run: "StoredRun", *, as_json: bool) -> None:
 
 
 def _first_drawing(recording: Recording, checks: dict[str, CheckResult]) -> str | None:
-    """Return a drawing of the first contradiction; None where there is none that can be drawn."""
-    return next((svg for found in checks.values() if (svg := drawing_of(recording, found)) is not None), None)
+    """Return the first counterexample that can be drawn, as SVG."""
+    return next((svg for result in checks.values() if (svg := drawing_of(recording, result)) is not None), None)
 
 
 def _write_drawing(drawing: str | None, file: Path) -> None:
-    """Write a drawing to the file, or say that there is none; raises BadInput where it can't be written."""
     if drawing is None:
         typer.echo(f"{file}: not written, because no check found a contradiction.", err=True)
         return

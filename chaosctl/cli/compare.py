@@ -1,28 +1,40 @@
-"""`chaosctl sweep`: many seeds of an experiment in simulation, on all cores."""
+"""`chaosctl compare`: run several experiments, or variants of one, with the same seeds and tabulate the results."""
 
 import shutil
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
-from chaosctl.cli.github import file_for_github, in_github, tell_github
+from chaosctl.catalogue import catalogue
+from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results
 from chaosctl.cli.output import print_json, write_page
+from chaosctl.cli.plans import load_plan
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.errors import BadInput, Diagnostic, ExitCode
+from chaosctl.experiment.library import find
+from chaosctl.experiment.load import load_file
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.suggestions import unknown
+from chaosctl.history.folder import write_json
+from chaosctl.metrics import METRICS
+from chaosctl.reports import compare_text, github
+from chaosctl.reports.compare_text import render, render_markdown
+from chaosctl.reports.symbols import UNICODE, symbols_for
+from chaosctl.search.compare import Column, Comparison, keep_examples, new_folder, on_processes, simulated
+from chaosctl.search.compare import compare as run_comparison
+from chaosctl.search.compare_document import as_document, exit_code, what_got_worse
+from chaosctl.search.pool import cores
+from chaosctl.search.variants import Variant, variants
 
-if TYPE_CHECKING:
-    from chaosctl.search.compare import Comparison
-    from chaosctl.search.variants import Variant
-
-SEEDS = {"simulation": 20, "processes": 4}
-"""Number of seeds if the user names none."""
+DEFAULT_SEEDS = {"simulation": 20, "processes": 4}
+"""Number of seeds by runtime."""
 
 TABLE_WIDTH = 80
-"""Columns of the table that is kept."""
+"""Width of the saved table.txt, in characters."""
 
 
 def compare(
@@ -65,88 +77,69 @@ def compare(
 
     Example: chaosctl compare raft-election/leader-crash --vary system.nodes=3,5,7
     """
-    from chaosctl.experiment.library import find  # noqa: PLC0415
-    from chaosctl.reports.html.searches import compare_page, write_run_page  # noqa: PLC0415
-    from chaosctl.search.compare import Comparison, keep_examples  # noqa: PLC0415
-    from chaosctl.search.compare_document import as_document  # noqa: PLC0415
-    from chaosctl.search.variants import variants  # noqa: PLC0415
+    from chaosctl.reports.html.searches import compare_page, write_run_page  # noqa: PLC0415 - slow to import.
 
     if as_json and as_markdown:
         raise BadInput("choose --json or --markdown, not both.")
     metrics = _checked_metrics(metrics or [])
     if commands and (len(commands) == 1 or len(experiments) > 1 or broken or vary):
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
-    files = _loaded(experiments)
+    files = _load_experiments(experiments)
     program = "system.service.start" if files[0].system.service else "system.command"
     columns = variants(experiments, broken.split(",") if broken else [], vary or [], commands or [], program=program)
     can_simulate = all("simulation" in file.expect.runtimes and not file.system.is_yours for file in files)
     is_simulated = can_simulate if simulate is None else simulate
     runtime = "simulation" if is_simulated else "processes"
-    numbers = range(first, first + (seeds or SEEDS[runtime]))
-    comparison = Comparison(_load(columns, overrides or [], simulate=is_simulated), numbers, runtime)
-    folder = _carry_out(comparison, results)
+    seed_range = range(first, first + (seeds or DEFAULT_SEEDS[runtime]))
+    comparison = Comparison(_load_columns(columns, overrides or [], simulate=is_simulated), seed_range, runtime)
+    folder = _run_columns(comparison, results)
     document = as_document(comparison) | {"folder": str(folder)}
     if commands:
-        _judge_commands(document)
-    _show(document, folder, metrics, "json" if as_json else "markdown" if as_markdown else "text", details=details)
+        _report_regressions(document)
+    _save_and_print(
+        document, folder, metrics, "json" if as_json else "markdown" if as_markdown else "text", details=details
+    )
     if as_html:
-        kept = {} if comparison.is_interrupted else keep_examples(comparison, folder)
-        runs = {number: write_run_page(run, folder) for number, run in kept.items()}
+        examples = {} if comparison.is_interrupted else keep_examples(comparison, folder)
+        runs = {number: write_run_page(run, folder) for number, run in examples.items()}
         write_page(folder / "compare.html", compare_page(document, metrics, runs))
     if in_github():
-        _tell_github(document, find(experiments[0]), metrics)
+        _report_to_github(document, find(experiments[0]), metrics)
     raise typer.Exit(document["exit_code"])
 
 
-def _judge_commands(document: dict[str, Any]) -> None:
-    """Say on stderr what is worse in a later command than in the first, and let that decide the exit code."""
-    from chaosctl.search.compare_document import exit_code, what_got_worse  # noqa: PLC0415
-
+def _report_regressions(document: dict[str, Any]) -> None:
+    """Print how later commands are worse than the first, and set the document's exit code accordingly."""
     worse = what_got_worse(document)
     for sentence in worse:
         typer.echo(f"worse: {sentence}", err=True)
     document["exit_code"] = int(exit_code(document, worse))
 
 
-def _tell_github(document: dict[str, Any], experiment: Path, metrics: Sequence[str]) -> None:
-    """Show a comparison in a GitHub workflow: a summary, and an annotation where it is not as expected."""
-    from chaosctl.reports import compare_text, github  # noqa: PLC0415
-    from chaosctl.reports.symbols import UNICODE  # noqa: PLC0415
-
+def _report_to_github(document: dict[str, Any], experiment: Path, metrics: Sequence[str]) -> None:
+    """Write the job summary, and an annotation if the result is not as expected."""
     annotations = []
     if document["exit_code"]:
-        valid = "fail" if document["exit_code"] == ExitCode.REGRESSED else "unknown"
+        verdict = "fail" if document["exit_code"] == ExitCode.REGRESSED else "unknown"
         message = compare_text.headline(document, UNICODE)
-        annotations = [github.command(valid, file_for_github(experiment), 1, "Comparison", message)]
-    tell_github(annotations, compare_text.render_markdown(document, metrics, details=True))
+        annotations = [github.command(verdict, file_for_github(experiment), 1, "Comparison", message)]
+    report_to_github(annotations, compare_text.render_markdown(document, metrics, details=True))
 
 
 def _checked_metrics(names: Sequence[str]) -> list[str]:
     """Return the names; raises BadInput if one is not a metric."""
-    from chaosctl.experiment.suggestions import unknown  # noqa: PLC0415
-    from chaosctl.metrics import METRICS  # noqa: PLC0415
-
-    found = list(names)
-    if wrong := [name for name in found if name not in METRICS]:
+    if wrong := [name for name in names if name not in METRICS]:
         raise BadInput([Diagnostic("--metric", 0, 0, "", unknown("metric", name, sorted(METRICS))) for name in wrong])
-    return found
+    return list(names)
 
 
-def _loaded(names: Sequence[str]) -> list[Any]:
-    """Return the experiments; raises BadInput."""
-    from chaosctl.catalogue import catalogue  # noqa: PLC0415
-    from chaosctl.experiment.library import find  # noqa: PLC0415
-    from chaosctl.experiment.load import load_file  # noqa: PLC0415
+def _load_experiments(names: Sequence[str]) -> list[Experiment]:
 
     return [load_file(find(name), catalogue()) for name in names]
 
 
-def _load(variants: Sequence["Variant"], overrides: Sequence[str], *, simulate: bool) -> list[Any]:
-    """Return the columns; raises BadInput with the diagnostics of all of them."""
-    from chaosctl.cli.plans import load_plan  # noqa: PLC0415
-    from chaosctl.experiment.library import find  # noqa: PLC0415
-    from chaosctl.search.compare import Column  # noqa: PLC0415
-
+def _load_columns(variants: Sequence[Variant], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
+    """Load one column per variant. Raises BadInput with the errors of all of them."""
     columns: list[Column] = []
     diagnostics: dict[Diagnostic, None] = {}
     for variant in variants:
@@ -162,26 +155,21 @@ def _load(variants: Sequence["Variant"], overrides: Sequence[str], *, simulate: 
     return columns
 
 
-def _carry_out(comparison: "Comparison", results: Path) -> Path:
-    """Run everything, and return the folder that it is kept in."""
-    from chaosctl.search.compare import compare, new_folder, on_processes, simulated  # noqa: PLC0415
-    from chaosctl.search.pool import cores  # noqa: PLC0415
-
+def _run_columns(comparison: Comparison, results: Path) -> Path:
+    """Run every column with every seed, and return the results folder."""
     folder = new_folder(comparison, results)
     is_simulated = comparison.runtime == "simulation"
     run = simulated(cores()) if is_simulated else on_processes(comparison, folder)
-    whole = len(comparison.columns) * len(comparison.seeds)
+    total = len(comparison.columns) * len(comparison.seeds)
     with interruptible(), ProgressLine() as line:
-        compare(comparison, run, lambda so_far: line.show(f"compare: {so_far.done:,} of {whole:,} runs"))
+        run_comparison(comparison, run, lambda so_far: line.show(f"compare: {so_far.done:,} of {total:,} runs"))
     return folder
 
 
-def _show(document: dict[str, Any], folder: Path, metrics: Sequence[str], form: str, *, details: bool) -> None:
-    """Keep the document and the table in the folder, and print one of them."""
-    from chaosctl.history.folder import write_json  # noqa: PLC0415
-    from chaosctl.reports.compare_text import render, render_markdown  # noqa: PLC0415
-    from chaosctl.reports.symbols import UNICODE, symbols_for  # noqa: PLC0415
-
+def _save_and_print(
+    document: dict[str, Any], folder: Path, metrics: Sequence[str], form: str, *, details: bool
+) -> None:
+    """Save compare.json and table.txt, and print the comparison as "json", "markdown" or "text"."""
     write_json(folder / "compare.json", document)
     table = render(document, UNICODE, TABLE_WIDTH, metrics, details=True)
     (folder / "table.txt").write_text(table + "\n", encoding="utf-8")

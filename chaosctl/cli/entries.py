@@ -1,4 +1,7 @@
-"""What `chaosctl list` shows of each name: docstrings, and what a pattern, fault or metric declares of itself."""
+"""Collects the entries of `chaosctl list` from docstrings and declarations.
+
+An entry is the JSON object that `list --json` prints. The terminal output and docs/reference.md are rendered from it.
+"""
 
 import inspect
 from typing import Any
@@ -28,7 +31,7 @@ from chaosctl.systems.system import load_system
 
 
 def entries(kind: str) -> list[dict[str, Any]]:
-    """Return the rows of patterns, workloads, faults, checks, figures or experiments: name, text, and more by kind."""
+    """Return all entries of a kind, such as "faults". Each has `name`, `text`, and keys specific to the kind."""
     known = catalogue()
     if kind == "experiments":
         return [_experiment(name) for name in library.names()]
@@ -38,10 +41,26 @@ def entries(kind: str) -> list[dict[str, Any]]:
         "workloads": _workload,
         "faults": _fault,
         "checks": lambda name: {"text": inspect.getdoc(load_check(name)) or ""},
-        "metrics": _figure,
+        "metrics": _metric,
     }[kind]
     names = {"checks": tuple(CHECKS), "metrics": tuple(METRICS)}.get(kind) or getattr(known, kind)
     return [{"name": name, **describe(name)} for name in names]
+
+
+def details(kind: str, name: str) -> dict[str, Any]:
+    """Return the extra keys for the page of a single pattern or fault. They are too slow to compute for a list."""
+    if kind == "patterns":
+        return {"when": _triggers(load_pattern(name))}
+    if kind == "faults":
+        common = {key: descriptions for key, descriptions in meanings(FaultTable).items() if key != "kind"}
+        examples = (
+            experiment
+            for experiment in library.names()
+            if any(fault["kind"] == name for fault in _read(experiment).get("faults", ()))
+        )
+        example = next(examples, None)
+        return {"common": common, "example": f"chaosctl validate {example}" if example else ""}
+    return {}
 
 
 def _pattern(pattern: Pattern) -> dict[str, Any]:
@@ -59,20 +78,6 @@ def _pattern(pattern: Pattern) -> dict[str, Any]:
     }
 
 
-def details(kind: str, name: str) -> dict[str, Any]:
-    """Return what only the page of one pattern or fault shows, because it takes a while to find."""
-    if kind == "patterns":
-        return {"when": _triggers(load_pattern(name))}
-    if kind == "faults":
-        common = {key: said for key, said in meanings(FaultTable).items() if key != "kind"}
-        users = (
-            each for each in library.names() if any(fault["kind"] == name for fault in _read(each).get("faults", ()))
-        )
-        example = next(users, None)
-        return {"common": common, "example": f"chaosctl validate {example}" if example else ""}
-    return {}
-
-
 def _triggers(pattern: Pattern) -> dict[str, list[str]]:
     """Return what a `when` can wait for: messages, events, and points at which a role writes to disk."""
     roles = tuple(pattern.roles.values())
@@ -83,9 +88,9 @@ def _triggers(pattern: Pattern) -> dict[str, list[str]]:
 def _system(name: str) -> dict[str, Any]:
     system = load_system(name)
     missing = system.missing()
-    found = f"Not installed. Run: {missing}\n\n" if missing else f"Version {system.version()}. "
+    status = f"Not installed. Run: {missing}\n\n" if missing else f"Version {system.version()}. "
     return {
-        "text": f"{found}{inspect.getdoc(system)}",
+        "text": f"{status}{inspect.getdoc(system)}",
         "workloads": list(system.workloads),
         "options": _options(system.Options),
     }
@@ -103,22 +108,22 @@ def _workload(name: str) -> dict[str, Any]:
 def _fault(name: str) -> dict[str, Any]:
     kind = load_fault(name)
     own = [field.alias or key for key, field in kind.model_fields.items() if key not in FaultTable.model_fields]
-    said = meanings(kind)
-    return {"text": inspect.getdoc(kind) or "", "keys": {shown: said.get(shown, "") for shown in own}}
+    descriptions = meanings(kind)
+    return {"text": inspect.getdoc(kind) or "", "keys": {key: descriptions.get(key, "") for key in own}}
 
 
-def _figure(name: str) -> dict[str, Any]:
-    figure = load_metric(name)
+def _metric(name: str) -> dict[str, Any]:
+    metric = load_metric(name)
     return {
-        "text": inspect.getdoc(figure) or "",
-        "unit": figure.unit,
-        "better": figure.better,
-        "dimensions": list(figure.dimensions),
+        "text": inspect.getdoc(metric) or "",
+        "unit": metric.unit,
+        "better": metric.better,
+        "dimensions": list(metric.dimensions),
     }
 
 
 def _experiment(name: str) -> dict[str, Any]:
-    """Return the description of a built-in experiment; the file is not validated for it."""
+    """Describe a built-in experiment without validating its file."""
     data = _read(name)
     return {
         "name": name,
@@ -133,10 +138,10 @@ def _read(name: str) -> dict[str, Any]:
 
 
 def _options(options: Any) -> dict[str, dict[str, str]]:
-    """Return the options of a pattern or workload, each with its default as a file writes it, and what it means."""
-    said = option_meanings(options)
+    """Return the default, in TOML syntax, and the description of each option of a struct."""
+    descriptions = option_meanings(options)
     return {
-        field.name: {"default": _default(field), "meaning": said[field.name]}
+        field.name: {"default": _default(field), "meaning": descriptions[field.name]}
         for field in msgspec.structs.fields(options)
     }
 

@@ -1,4 +1,4 @@
-"""`chaosctl sweep`: many seeds of an experiment in simulation, on all cores."""
+"""`chaosctl explore`: inject each single fault, or pair of faults, at every point and message of an experiment."""
 
 import shutil
 import sys
@@ -7,9 +7,16 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.cli.options import ExperimentName, Overrides, Results, Workers
-from chaosctl.cli.output import print_json, seconds_of, write_page
+from chaosctl.cli.options import ExperimentName, Overrides, Results, Workers, seconds_of
+from chaosctl.cli.output import print_json, write_page
+from chaosctl.cli.plans import load_plans
 from chaosctl.cli.progress import ProgressLine, interruptible
+from chaosctl.history.folder import below, safe_name
+from chaosctl.reports import explore_text
+from chaosctl.reports.symbols import symbols_for
+from chaosctl.search.explore import Breadth, as_document, local_workers, write_files
+from chaosctl.search.explore import explore as explore_all
+from chaosctl.search.pool import cores
 
 
 def explore(
@@ -43,29 +50,21 @@ def explore(
 
     Example: chaosctl explore two-phase-commit/explore --pairs --time 60s
     """
-    from chaosctl.cli.plans import load_plans  # noqa: PLC0415
-    from chaosctl.reports import explore_text  # noqa: PLC0415
-    from chaosctl.reports.symbols import symbols_for  # noqa: PLC0415
-    from chaosctl.search.explore import Breadth, as_document, local_workers, write_files  # noqa: PLC0415  # noqa: PLC0415
-    from chaosctl.search.explore import explore as explore_all  # noqa: PLC0415
-    from chaosctl.search.pool import cores  # noqa: PLC0415
-
     plan = load_plans([experiment], seed=None, overrides=overrides or [], simulate=True)[0]
     limit_s = seconds_of("--time", seconds) if seconds else None
     breadth = Breadth(pairs, limit, limit_s, occurrences)
     pool = local_workers(workers or cores())
     seed = plan.experiment.seed or 0
     with interruptible(), ProgressLine() as line:
-        done = explore_all(plan.experiment, seed, breadth, pool, lambda seen: line.show(seen.progress))
-    document = as_document(done, write_files(done, results))
+        result = explore_all(plan.experiment, seed, breadth, pool, lambda state: line.show(state.progress))
+    document = as_document(result, write_files(result, results))
     if as_json:
         print_json(document)
     else:
         width = max(60, shutil.get_terminal_size().columns)
         typer.echo(explore_text.render(document, symbols_for(sys.stdout.encoding or "ascii"), width) + "\n")
     if as_html:
-        from chaosctl.history.folder import below, safe_name  # noqa: PLC0415
-        from chaosctl.reports.html.searches import explore_page  # noqa: PLC0415
+        from chaosctl.reports.html.searches import explore_page  # noqa: PLC0415 - slow to import.
 
         write_page(below(results, safe_name(plan.experiment.name), "explore") / "explore.html", explore_page(document))
-    raise typer.Exit(done.exit_code)
+    raise typer.Exit(result.exit_code)

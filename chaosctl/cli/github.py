@@ -1,4 +1,4 @@
-"""What commands write besides a run's report: JSON, a line of progress, pages, and words for GitHub."""
+"""Output for GitHub Actions: annotations and the job summary."""
 
 import os
 from collections.abc import Iterable
@@ -12,15 +12,15 @@ def in_github() -> bool:
     return os.environ.get("GITHUB_ACTIONS") == "true"
 
 
-def tell_github(annotations: Iterable[str], summary: str) -> None:
-    """Write annotations to stderr, which GitHub reads too, and a summary to the file that it names."""
+def report_to_github(annotations: Iterable[str], summary: str) -> None:
+    """Write annotations to stderr, and append a Markdown summary to `$GITHUB_STEP_SUMMARY`."""
     for line in annotations:
         typer.echo(line, err=True)
     if file := os.environ.get("GITHUB_STEP_SUMMARY"):
-        with Path(file).open("a", encoding="utf-8") as written:
-            written.write(summary + "\n")
+        with Path(file).open("a", encoding="utf-8") as stream:
+            stream.write(summary + "\n")
 
 
 def file_for_github(experiment: Path) -> str:
-    """Return a file as GitHub names it: from the root of the repository."""
+    """Return a path relative to the root of the repository, as annotations require."""
     return os.path.relpath(experiment, os.environ.get("GITHUB_WORKSPACE", "."))

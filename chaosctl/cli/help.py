@@ -1,4 +1,4 @@
-"""All commands, and how `--help` looks: groups, one short line per option, and the exit codes."""
+"""The table of commands, their lazy loading, and the layout of `--help`."""
 
 from typing import Any, NamedTuple
 
@@ -10,38 +10,38 @@ from chaosctl.errors import explained
 from chaosctl.registry import load
 
 
-class Listed(NamedTuple):
-    """Where a command is, and what `--help` says about it."""
+class CommandEntry(NamedTuple):
+    """A command's function, as "module:name" within this package, and its line in `--help`."""
 
-    place: str
+    function: str
     short_help: str
 
 
 GROUPS = {
     "Start": {
-        "new": Listed("new:new", "Write a commented experiment file."),
-        "validate": Listed("validate:validate", "Check experiment files and show when each fault happens."),
-        "run": Listed("run:run", "Run experiments. The exit code reports the verdict."),
-        "report": Listed("report:report", "Show a run: what happened, metrics and evidence."),
-        "list": Listed("listing:list_", "Show experiments, patterns, faults, checks and metrics."),
+        "new": CommandEntry("new:new", "Write a commented experiment file."),
+        "validate": CommandEntry("validate:validate", "Check experiment files and show when each fault happens."),
+        "run": CommandEntry("run:run", "Run experiments. The exit code reports the verdict."),
+        "report": CommandEntry("report:report", "Show a run: what happened, metrics and evidence."),
+        "list": CommandEntry("listing:list_", "Show experiments, patterns, faults, checks and metrics."),
     },
     "Your own program": {
-        "test": Listed("test:try_node", "Test a program that speaks the Maelstrom protocol."),
+        "test": CommandEntry("test:try_node", "Test a program that speaks the Maelstrom protocol."),
     },
     "Search for failures": {
-        "sweep": Listed("sweep:sweep", "Simulate many seeds. Show failures and the spread of each metric."),
-        "explore": Listed("explore:explore", "Try every single fault at every point and message."),
-        "shrink": Listed("shrink:shrink", "Find the smallest experiment that still fails."),
-        "compare": Listed("compare:compare", "Run variants side by side with the same seeds."),
-        "replay": Listed("replay:replay", "Repeat a recorded simulation and compare the results."),
-        "check": Listed("check:check", "Check a recorded run or history again."),
+        "sweep": CommandEntry("sweep:sweep", "Simulate many seeds. Show failures and the spread of each metric."),
+        "explore": CommandEntry("explore:explore", "Try every single fault at every point and message."),
+        "shrink": CommandEntry("shrink:shrink", "Find the smallest experiment that still fails."),
+        "compare": CommandEntry("compare:compare", "Run variants side by side with the same seeds."),
+        "replay": CommandEntry("replay:replay", "Repeat a recorded simulation and compare the results."),
+        "check": CommandEntry("check:check", "Check a recorded run or history again."),
     },
 }
 """Every command that `--help` shows, in this order."""
 
 COMMANDS = {
-    **{name: listed for commands in GROUPS.values() for name, listed in commands.items()},
-    "node": Listed("node:node", "Run one node of a pattern on stdin and stdout."),
+    **{name: entry for commands in GROUPS.values() for name, entry in commands.items()},
+    "node": CommandEntry("node:node", "Run one node of a pattern on stdin and stdout."),
 }
 
 EXIT_CODES = """\
@@ -49,10 +49,10 @@ Exit codes:
   0 as expected     1 not as expected, or worse than the baseline
   2 input error     3 run error     4 unknown     130 interrupted"""
 
-SHOWN = {"--help": "Show this help.", "--install-completion": "Install completion for this shell."}
-"""Our words for options that Typer adds."""
+BUILT_IN_OPTION_HELP = {"--help": "Show this help.", "--install-completion": "Install completion for this shell."}
+"""Replaces the help of the options that Typer adds."""
 
-HIDDEN = "--show-completion"
+HIDDEN_OPTION = "--show-completion"
 
 
 class Command(TyperCommand):
@@ -60,7 +60,7 @@ class Command(TyperCommand):
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
         """Return "[OPTIONS]" and the arguments in capitals."""
-        return ["[OPTIONS]", *(_usage(each) for each in self.get_params(ctx) if each.param_type_name == "argument")]
+        return ["[OPTIONS]", *(_usage(param) for param in self.get_params(ctx) if param.param_type_name == "argument")]
 
     def format_help_text(self, _ctx: Any, formatter: Any) -> None:
         """Write the docstring."""
@@ -72,27 +72,27 @@ class Command(TyperCommand):
         _write_options(self, ctx, formatter)
 
     def format_epilog(self, _ctx: Any, formatter: Any) -> None:
-        """Write the exit codes as they are, where a command has them."""
+        """Write the table of exit codes without rewrapping it."""
         formatter.write(f"{self.epilog}\n" if self.epilog else "")
 
 
 class Commands(TyperGroup):
-    """All commands, in groups. A command's module is imported when it is called, for most need other packages."""
+    """The top-level group. It imports a command's module only when needed, which keeps startup fast."""
 
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
-        self.commands = {name: Command(name, short_help=listed.short_help) for name, listed in COMMANDS.items()}
+        self.commands = {name: Command(name, short_help=entry.short_help) for name, entry in COMMANDS.items()}
 
     def get_command(self, _ctx: Any, cmd_name: str) -> Any:
-        """Return a command with its options; None where there is no such command."""
+        """Import and build a command, or return None if the name is unknown."""
         if cmd_name not in COMMANDS:
             return None
-        place, short_help = COMMANDS[cmd_name]
+        function, short_help = COMMANDS[cmd_name]
         program = typer.Typer(add_completion=False, rich_markup_mode=None, pretty_exceptions_enable=False)
         epilog = EXIT_CODES if cmd_name in {"run", "test"} else None
-        # Typer itself would end with 1 where a pipe breaks or ends.
-        caught = explained(but=(typer.Exit, typer.Abort))(load(f"chaosctl.cli.{place}"))
-        program.command(cmd_name, cls=Command, short_help=short_help, epilog=epilog, hidden=cmd_name == "node")(caught)
+        # Typer would exit with 1 on EPIPE or EOF, but 1 is reserved for regressions.
+        guarded = explained(but=(typer.Exit, typer.Abort))(load(f"chaosctl.cli.{function}"))
+        program.command(cmd_name, cls=Command, short_help=short_help, epilog=epilog, hidden=cmd_name == "node")(guarded)
         return get_command(program)
 
     def format_help_text(self, _ctx: Any, formatter: Any) -> None:
@@ -104,8 +104,8 @@ class Commands(TyperGroup):
         width = max(len(name) for names in GROUPS.values() for name in names)
         for title, names in GROUPS.items():
             formatter.write(f"{title}:\n")
-            for name, listed in names.items():
-                formatter.write(f"  {name:<{width}}  {listed.short_help}\n")
+            for name, entry in names.items():
+                formatter.write(f"  {name:<{width}}  {entry.short_help}\n")
         _write_options(self, ctx, formatter)
 
 
@@ -128,9 +128,9 @@ def _write_text(command: Any, formatter: Any) -> None:
 def _write_options(command: Any, ctx: Any, formatter: Any) -> None:
     rows = []
     for option in command.get_params(ctx):
-        if option.param_type_name == "option" and not option.hidden and HIDDEN not in option.opts:
+        if option.param_type_name == "option" and not option.hidden and HIDDEN_OPTION not in option.opts:
             names = option.get_help_record(ctx)[0]
-            rows.append((names, SHOWN.get(option.opts[0], option.help)))
+            rows.append((names, BUILT_IN_OPTION_HELP.get(option.opts[0], option.help)))
     formatter.write("Options:\n")
     with formatter.indentation():
         formatter.write_dl(rows)

@@ -1,7 +1,11 @@
-"""Histories that are judged alone, without the run that they come from: which model, which checks, what is printed."""
+"""Checks a history file that comes without an experiment, such as one recorded by Jepsen.
+
+Such a file does not declare its data type, keys or initial values. chaosctl infers them from the operations, and
+reports each assumption together with the option that overrides it.
+"""
 
 import json
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -9,13 +13,10 @@ from typing import Any
 import msgspec
 import typer
 
-from chaosctl.checkers import OBJECT_CHECKS, QUEUE_CHECKS, SESSION_CHECKS
+from chaosctl.checkers import OBJECT_CHECKS, QUEUE_CHECKS
 from chaosctl.checkers.check import value_text
-from chaosctl.checkers.isolation.graph import LEVELS
-from chaosctl.checkers.isolation.txns import PARTS, READS, WRITES
+from chaosctl.checkers.isolation.txns import READS
 from chaosctl.checkers.linearizable_models import (
-    MODELS,
-    KeyValue,
     Model,
     MultiRegister,
     Mutex,
@@ -23,9 +24,10 @@ from chaosctl.checkers.linearizable_models import (
     ReentrantMutex,
     Register,
 )
-from chaosctl.checkers.locks import names_owners, with_owners
+from chaosctl.checkers.locks import with_owners
 from chaosctl.checkers.objects import accepts, has_keys, is_keyed, is_named, recordings_of
 from chaosctl.checkers.preloaded import there_before
+from chaosctl.cli.history_models import BANK_CHECKS, CHECKS, FALLBACK_CHECKS, KINDS, OBJECTS, TXN_MODELS, choose_model
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput
 from chaosctl.experiment.suggestions import unknown
@@ -38,160 +40,12 @@ from chaosctl.reports.evidence import Judged, text_of
 from chaosctl.verdict.decide import judge_check
 from chaosctl.verdict.result import CheckResult, Verdict
 
-
-def _any(_calls: list[Call]) -> bool:
-    return True
+MAX_LISTED_KEYS = 3
 
 
 @dataclass(frozen=True)
-class Kind:
-    """What a history may be of: the operations, whether their values fit, and its checks; the strongest are `usual`.
-
-    `is_likely` says whether it is assumed if the user names no model.
-    """
-
-    operations: frozenset[str]
-    fits: Callable[[list[Call]], bool]
-    checks: tuple[str, ...]
-    usual: tuple[str, ...]
-    is_likely: Callable[[list[Call]], bool] = _any
-
-
-OBJECTS: dict[str, type[Model]] = {
-    **MODELS,
-    "owner-aware-mutex": OwnerAwareMutex,
-    "reentrant-mutex": ReentrantMutex,
-}
-"""Models of objects by name; in the last two the values are what `with_owners` makes of them."""
-
-
-WEAKER = {"set": "set-full", "counter": "counter-sums", "long-fork": "long-fork"}
-"""Checks that say more where the strongest one does not pass: a system may promise less, or a search be too large."""
-
-
-def _of_model(name: str, kind: type[Model]) -> Kind:
-    more: tuple[str, ...] = (WEAKER[name],) if name in WEAKER else QUEUE_CHECKS if name == "queue" else ()
-    if issubclass(kind, Register | KeyValue):
-        more = SESSION_CHECKS
-    usual = ("linearizable", "total-queue") if name == "queue" else ("linearizable",)
-    return Kind(kind.operations, lambda calls: accepts(kind(), calls), ("linearizable", "sequential", *more), usual)
-
-
-def _is_of_parts(calls: list[Call], names: Collection[str]) -> bool:
-    """Return whether all transactions are lists of [name, key, value] with these names."""
-    values = [value for call in calls for value in (call.invoked.value, call.result or [])]
-    return all(
-        isinstance(value, list)
-        and all(isinstance(part, list) and len(part) == PARTS and part[0] in names for part in value)
-        for value in values
-    )
-
-
-def _is_bank(calls: list[Call]) -> bool:
-    """Return whether reads answer all balances, by account."""
-    return all(isinstance(call.result, dict) for call in calls if call.invoked.f == "read" and call.outcome == "ok")
-
-
-def _are_lists(calls: list[Call]) -> bool:
-    """Return whether what answers several values at once answers a list."""
-    return all(isinstance(call.result, list | None) for call in calls if call.invoked.f in ("read", "drain"))
-
-
-def _is_answered_transfer(call: Call) -> bool:
-    return call.invoked.f == "transfer" and call.outcome != "info"
-
-
-LOG_VALUES: dict[str, tuple[Any, Any]] = {
-    "send": (tuple[str, Any], int),
-    "poll": (dict[str, int], dict[str, list[tuple[int, Any]]]),
-    "commit_offsets": (dict[str, int], Any),
-    "list_committed_offsets": (list[str], dict[str, int]),
-}
-"""Operations on logs, as in Kafka: what is asked, and what is answered."""
-
-
-def _is_kafka(calls: list[Call]) -> bool:
-    """Return whether the values are keys, offsets and messages."""
-    try:
-        for call in calls:
-            asked, answered = LOG_VALUES[call.invoked.f]
-            msgspec.convert(call.invoked.value, asked)
-            if call.outcome == "ok":
-                msgspec.convert(call.result, answered)
-    except msgspec.ValidationError:
-        return False
-    return True
-
-
-def _is_of_single_writes(calls: list[Call]) -> bool:
-    """Return whether transactions write one key each, which no other one writes, or read several."""
-    values = [call.invoked.value for call in calls]
-    written = [parts[0][1] for parts in values if len(parts) == 1 and parts[0][0] not in READS]
-    reads = [parts for parts in values if parts and all(part[0] in READS for part in parts)]
-    is_once = len(set(map(value_text, written))) == len(written)
-    return is_once and len(written) + len(reads) == len(values) and any(len(parts) > 1 for parts in reads)
-
-
-MOST_SHOWN = 3
-"""Of keys so many are named."""
-
-BANK_CHECKS = ("conservation", "ack-truth", "no-overdraft")
-
-LOCK = ("linearizable", "sequential")
-
-KINDS = {
-    "long-fork": Kind(
-        frozenset({"txn"}),
-        lambda calls: accepts(MultiRegister(), calls) and _is_of_single_writes(calls),
-        (*LEVELS, "long-fork"),
-        ("strict-serializable",),
-    ),
-    "owner-aware-mutex": Kind(Mutex.operations, _any, LOCK, LOCK[:1], names_owners),
-    "reentrant-mutex": Kind(Mutex.operations, _any, LOCK, LOCK[:1], lambda _calls: False),
-    **{name: _of_model(name, kind) for name, kind in MODELS.items()},
-    "drained-queue": Kind(MODELS["queue"].operations | {"drain"}, _are_lists, QUEUE_CHECKS, ("total-queue",)),
-    "list-append": Kind(
-        frozenset({"txn"}),
-        lambda calls: _is_of_parts(calls, (*READS, "append")),
-        tuple(LEVELS),
-        ("strict-serializable",),
-    ),
-    "rw-register": Kind(
-        frozenset({"txn"}),
-        lambda calls: _is_of_parts(calls, (*READS, *WRITES)),
-        (*LEVELS, "long-fork"),
-        ("strict-serializable",),
-    ),
-    "broadcast": Kind(frozenset({"broadcast", "read"}), _are_lists, ("set-full",), ("set-full",)),
-    "unique-ids": Kind(frozenset({"generate"}), _any, ("unique-ids",), ("unique-ids",)),
-    "echo": Kind(frozenset({"echo"}), _any, ("echo",), ("echo",)),
-    "kafka": Kind(frozenset(LOG_VALUES), _is_kafka, ("kafka",), ("kafka",)),
-    "bank": Kind(frozenset({"transfer", "read"}), _is_bank, BANK_CHECKS, ("conservation", "no-overdraft")),
-}
-"""What a history may be of, by the name that --model takes; the first that fits is assumed."""
-
-VALUES = {
-    **dict.fromkeys(("long-fork", "multi-register", "rw-register"), 'a list of ["r" or "w", key, value] as value'),
-    "list-append": 'a list of ["r" or "append", key, value] as value',
-    **dict.fromkeys(("register", "cas-register"), "cas [old, new]"),
-    **dict.fromkeys(("set", "log", "broadcast"), "reads that return lists"),
-    **dict.fromkeys(("queue", "drained-queue"), "drains that return lists"),
-    "counter": "whole numbers",
-    "kv": "text",
-    "bank": "transfer {from, to, amount} and read {account: balance}",
-    "kafka": "Maelstrom's form of keys, offsets and messages",
-}
-"""What values must be, for models that do not take any."""
-
-TXN_MODELS = ("list-append", "rw-register", "long-fork")
-"""What transactions are of, where their isolation is judged."""
-
-CHECKS = tuple(dict.fromkeys(check for kind in KINDS.values() for check in kind.checks))
-
-
-@dataclass(frozen=True)
-class Asked:
-    """What the user says of a history; what is empty or None is taken from its operations."""
+class HistoryOptions:
+    """The options of `chaosctl check` for histories. Unset ones are inferred from the operations."""
 
     model: str = ""
     checks: Sequence[str] = ()
@@ -200,119 +54,147 @@ class Asked:
     null_is_unknown: bool = False
 
 
+def check_history(path: Path, options: HistoryOptions) -> Judged:
+    """Import a history and run its checks. Raises BadInput if the file or the options are invalid."""
+    for name in options.checks:
+        _require_known("check", name, CHECKS)
+    if options.model:
+        _require_known("model", options.model, KINDS)
+    imported = import_history(path)
+    history = _prepare(path, imported, options)
+    results = {name: _run_check(name, history) for name in options.checks or _default_checks(history)}
+    if (
+        not options.checks
+        and history.kind in FALLBACK_CHECKS
+        and all(check.valid != "pass" for check in results.values())
+    ):
+        results[FALLBACK_CHECKS[history.kind]] = _run_check(FALLBACK_CHECKS[history.kind], history)
+    notes = [*history.notes, *([f"Assumed: {'; '.join(history.assumed)}."] if history.assumed else [])]
+    if any(check.valid == "fail" for check in results.values()):
+        notes += _failure_hints(history)
+    return Judged(str(path), imported.format, history.kind, imported.has_times, history.recording, results, notes)
+
+
+def show_history(judged: Judged, *, as_json: bool) -> None:
+    """Print the verdicts on a history."""
+    if not as_json:
+        for line in text_of(judged):
+            typer.echo(line)
+        return
+    document = {
+        "history": judged.path,
+        "format": judged.format,
+        "model": judged.model,
+        "rows": len(judged.recording.operations),
+        "notes": judged.notes,
+        "checks": msgspec.to_builtins(judged.checks),
+    }
+    print_json(document)
+
+
+def _is_answered_transfer(call: Call) -> bool:
+    return call.invoked.f == "transfer" and call.outcome != "info"
+
+
 @dataclass
 class _History:
-    """A recording with what it is of; `assumed` are the facts that no row and no option says."""
+    """A recording prepared for its checks. `assumed` lists the inferences to report to the user."""
 
     recording: Recording
     kind: str
     model: Model | None
     keyed: bool
-    there: dict[str, Any]
+    preexisting: dict[str, Any]
     """Values by key that were read and that no client wrote."""
 
     notes: list[str] = field(default_factory=list)
     assumed: list[str] = field(default_factory=list)
 
 
-def judge_history(path: Path, asked: Asked) -> Judged:
-    """Return what the checks say of a history; raises BadInput where file or options are wrong."""
-    for name in asked.checks:
-        _known("check", name, CHECKS)
-    if asked.model:
-        _known("model", asked.model, KINDS)
-    imported = import_history(path)
-    history = _understood(path, imported, asked)
-    found = {name: _judge(name, history) for name in asked.checks or _usual(history)}
-    if not asked.checks and history.kind in WEAKER and all(check.valid != "pass" for check in found.values()):
-        found[WEAKER[history.kind]] = _judge(WEAKER[history.kind], history)
-    notes = [*history.notes, *([f"Assumed: {'; '.join(history.assumed)}."] if history.assumed else [])]
-    if any(check.valid == "fail" for check in found.values()):
-        notes += _other_reasons(history)
-    return Judged(str(path), imported.format, history.kind, imported.has_times, history.recording, found, notes)
-
-
-def _understood(path: Path, imported: Imported, asked: Asked) -> _History:
-    """Return a history with what it is of, in the form that its checks take."""
+def _prepare(path: Path, imported: Imported, options: HistoryOptions) -> _History:
+    """Determine the model, keys and initial values, and convert the history to the form that its checks expect."""
     recording, notes = imported.recording, imported.notes
-    if asked.model in ("", "set") and _are_inserts(calls_of(recording)):
+    if options.model in ("", "set") and _are_inserts(calls_of(recording)):
         recording = _with_adds(recording)
         notes.append("Reads return lists of written values, so each write counts as an added element.")
     calls = calls_of(recording)
-    kind = _what_it_is(path, calls, asked)
+    kind = choose_model(path, calls, options.model, options.checks)
     model = OBJECTS[kind]() if kind in OBJECTS else None
-    assumed = [] if asked.model else [f"the model is {kind} (change with --model)"]
+    assumed = [] if options.model else [f"the model is {kind} (change with --model)"]
     if model is not None:
-        model.keyed = asked.keyed
-        assumed += _what_values_are(calls, model)
-    if asked.keyed and (model is None or isinstance(model, MultiRegister | OwnerAwareMutex)):
+        model.keyed = options.keyed
+        assumed += _key_assumptions(calls, model)
+    if options.keyed and (model is None or isinstance(model, MultiRegister | OwnerAwareMutex)):
         raise BadInput(f"--keyed: the values of model {kind} cannot be [key, value].")
-    if asked.keyed is not None and model is not None and not _fits_keys(calls, model):
-        option = "--keyed: not every value is [key, value]" if asked.keyed else f"--no-keyed: model {kind} has no lists"
+    if options.keyed is not None and model is not None and not _fits_keys(calls, model):
+        option = (
+            "--keyed: not every value is [key, value]" if options.keyed else f"--no-keyed: model {kind} has no lists"
+        )
         raise BadInput(f"{path}: {option}.")
     if isinstance(model, OwnerAwareMutex):
         recording = with_owners(recording)
     keyed = model is not None and has_keys(calls, model)
     recording.declared = msgspec.structs.replace(recording.declared, initial=imported.initial)
-    if asked.initial:
-        recording.declared = _begun(recording.declared, kind, asked, model, keyed=keyed)
-    there = {} if asked.initial else there_before(calls, keyed=keyed)
-    if there and kind in (*TXN_MODELS, "multi-register"):
-        recording.declared = msgspec.structs.replace(recording.declared, initial_by_key=there)
+    if options.initial:
+        recording.declared = _with_initial(recording.declared, kind, options, model, keyed=keyed)
+    preexisting = {} if options.initial else there_before(calls, keyed=keyed)
+    if preexisting and kind in (*TXN_MODELS, "multi-register"):
+        recording.declared = msgspec.structs.replace(recording.declared, initial_by_key=preexisting)
         if isinstance(model, MultiRegister):
             model.is_initial_assumed = True
-        assumed.append(f"values that no client wrote existed at the start: {_listed(there)} (change with --initial)")
-    if asked.null_is_unknown:
+        assumed.append(
+            f"values that no client wrote existed at the start: {_listed(preexisting)} (change with --initial)"
+        )
+    if options.null_is_unknown:
         recording = _without_nulls(recording)
     elif any(_is_null_read(call.completed) for call in calls if call.completed is not None):
         assumed.append("null means that no value was written (change with --null-is-unknown)")
-    return _History(recording, kind, model, keyed, there, notes, assumed)
+    return _History(recording, kind, model, keyed, preexisting, notes, assumed)
 
 
-def _usual(history: _History) -> tuple[str, ...]:
-    """Return the checks of a history for which the user names none."""
+def _default_checks(history: _History) -> tuple[str, ...]:
     transfers = any(_is_answered_transfer(call) for call in calls_of(history.recording))
     if history.kind == "bank" and opened_with(history.recording) and transfers:
         return BANK_CHECKS
-    return KINDS[history.kind].usual
+    return KINDS[history.kind].default_checks
 
 
-def _other_reasons(history: _History) -> list[str]:
-    """Return why a history may have failed although the system is right, with the option that says so."""
+def _failure_hints(history: _History) -> list[str]:
+    """Suggest options for failures that may come from a wrong assumption and not from a bug."""
     notes = []
-    if history.there and isinstance(history.model, Register):
-        notes.append(f"No client wrote {_listed(history.there)}. If it existed before the test, use --initial.")
+    if history.preexisting and isinstance(history.model, Register):
+        notes.append(f"No client wrote {_listed(history.preexisting)}. If it existed before the test, use --initial.")
     is_reentrant = isinstance(history.model, ReentrantMutex)
     if isinstance(history.model, Mutex) and not is_reentrant and _is_reacquired(calls_of(history.recording)):
         notes.append("An owner acquired the lock again. If the lock allows this, use --model reentrant-mutex.")
     return notes
 
 
-def _judge(name: str, history: _History) -> CheckResult:
-    """Return what a check says; one that knows of a single object is asked about each key."""
+def _run_check(name: str, history: _History) -> CheckResult:
+    """Run one check. A check of single objects runs once per key, and the worst result counts."""
     recording, model = history.recording, history.model
     if name in (*OBJECT_CHECKS, *QUEUE_CHECKS):
         return judge_check(name, recording, model)
     if not history.keyed or model is None:
         return judge_check(name, recording)
     by_key = {key: judge_check(name, part) for key, part in recordings_of(recording, model).items()}
-    worst = Verdict.worst([found.valid for found in by_key.values()])
-    alike = {key: found for key, found in by_key.items() if found.valid is worst}
-    key, found = next(iter(alike.items()))
-    more = f" The verdict on {len(alike) - 1} other keys is the same." if len(alike) > 1 else ""
-    return msgspec.structs.replace(found, why=f"Key {value_text(key)}: {found.why}{more}")
+    worst = Verdict.worst([result.valid for result in by_key.values()])
+    worst_keys = {key: result for key, result in by_key.items() if result.valid is worst}
+    key, result = next(iter(worst_keys.items()))
+    more = f" The verdict on {len(worst_keys) - 1} other keys is the same." if len(worst_keys) > 1 else ""
+    return msgspec.structs.replace(result, why=f"Key {value_text(key)}: {result.why}{more}")
 
 
 def _are_inserts(calls: list[Call]) -> bool:
-    """Return whether what is called a write adds to what reads list, as in Jepsen's test of comments."""
+    """Return whether writes add elements to a list that reads return, as in Jepsen's comments test."""
     if {call.invoked.f for call in calls} != {"read", "write"}:
         return False
     keyed = is_keyed(calls)
     written = [call.invoked.value for call in calls if call.invoked.f == "write"]
-    shown = [call.result for call in calls if call.invoked.f == "read" and call.result is not None]
+    read = [call.result for call in calls if call.invoked.f == "read" and call.result is not None]
     if keyed:
-        written, shown = ([value[1] for value in values if isinstance(value, list)] for values in (written, shown))
-    return bool(shown) and all(isinstance(v, list) for v in shown) and not any(isinstance(v, list) for v in written)
+        written, read = ([value[1] for value in values if isinstance(value, list)] for values in (written, read))
+    return bool(read) and all(isinstance(v, list) for v in read) and not any(isinstance(v, list) for v in written)
 
 
 def _with_adds(recording: Recording) -> Recording:
@@ -339,66 +221,13 @@ def _is_reacquired(calls: list[Call]) -> bool:
 
 
 def _listed(values: dict[str, Any]) -> str:
-    """Return values by their keys for people, the first of many."""
-    shown = ", ".join(f"{key} = {value_text(value)}" for key, value in list(values.items())[:MOST_SHOWN])
-    return shown + (f" and {len(values) - MOST_SHOWN} more" if len(values) > MOST_SHOWN else "")
+    """Format the first few values as `key = value`."""
+    shown = ", ".join(f"{key} = {value_text(value)}" for key, value in list(values.items())[:MAX_LISTED_KEYS])
+    return shown + (f" and {len(values) - MAX_LISTED_KEYS} more" if len(values) > MAX_LISTED_KEYS else "")
 
 
-def show_history(judged: Judged, *, as_json: bool) -> None:
-    """Print the verdicts on a history."""
-    if not as_json:
-        for line in text_of(judged):
-            typer.echo(line)
-        return
-    document = {
-        "history": judged.path,
-        "format": judged.format,
-        "model": judged.model,
-        "rows": len(judged.recording.operations),
-        "notes": judged.notes,
-        "checks": msgspec.to_builtins(judged.checks),
-    }
-    print_json(document)
-
-
-def _what_it_is(path: Path, calls: list[Call], asked: Asked) -> str:
-    """Return the name of what a history is of: what the user says, or the first that fits it and the checks."""
-    names = {call.invoked.f for call in calls}
-    fitting = [name for name, kind in KINDS.items() if names <= kind.operations and kind.fits(calls)]
-    likely = [name for name in fitting if KINDS[name].is_likely(calls)]
-    able = [name for name in likely if set(asked.checks) <= set(KINDS[name].checks)]
-    if not asked.model and able:
-        return able[0]
-    name = asked.model or next(iter(likely), "")
-    if not name:
-        raise BadInput(f"{path}: {_why_none_fits(names)}")
-    kind = KINDS[name]
-    hint = f' Did you mean "{(able or likely)[0]}"?' if likely else ""
-    if unsupported := sorted(names - kind.operations):
-        has = ", ".join(sorted(kind.operations))
-        raise BadInput(f"{path}: model {name} does not support {', '.join(unsupported)}. Valid: {has}.{hint}")
-    if name not in fitting:
-        hint = f' Did you mean "{(able or likely)[0]}"?' if likely else ""
-        raise BadInput(f"{path}: the values of the history do not fit model {name}.{hint}")
-    if unfit := [check for check in asked.checks if check not in kind.checks]:
-        models = ", ".join(model for model, other in KINDS.items() if unfit[0] in other.checks)
-        what = "transactions on lists or registers" if name in TXN_MODELS else name
-        raise BadInput(f"--check: {unfit[0]} does not support {what}. It supports: {models}.")
-    return name
-
-
-def _why_none_fits(names: set[str]) -> str:
-    """Return what the nearest models need: of those with all operations the values, else the names of operations."""
-    which = ", ".join(sorted(names))
-    if values := [f"{name} needs {VALUES[name]}" for name in VALUES if names <= KINDS[name].operations]:
-        return f"no model fits the values of {which}. Model {'; '.join(values)}."
-    near = sorted(KINDS, key=lambda name: (-len(names & KINDS[name].operations), len(KINDS[name].operations)))
-    have = "; ".join(f"{name} has {', '.join(sorted(KINDS[name].operations))}" for name in near[:MOST_SHOWN])
-    return f"no model has the operations {which}. Nearest: {have}. Rename the operations in the file."
-
-
-def _what_values_are(calls: list[Call], model: Model) -> list[str]:
-    """Return what is assumed of the values, with the option that changes it; empty where the user has said it."""
+def _key_assumptions(calls: list[Call], model: Model) -> list[str]:
+    """Describe how keys were inferred, unless the user chose --keyed or --no-keyed."""
     if model.keyed is not None or isinstance(model, MultiRegister | OwnerAwareMutex):
         return []
     if isinstance(model, Mutex):
@@ -412,21 +241,20 @@ def _what_values_are(calls: list[Call], model: Model) -> list[str]:
     return ["each value is [key, value] (change with --no-keyed)"] if has_keys(calls, model) else []
 
 
-def _begun(declared: RunInfo, name: str, asked: Asked, model: Model | None, *, keyed: bool) -> RunInfo:
-    """Return what is declared, with what objects hold at first: one value for all, or a JSON object with one by key."""
+def _with_initial(info: RunInfo, name: str, options: HistoryOptions, model: Model | None, *, keyed: bool) -> RunInfo:
+    """Apply --initial, which is one JSON value for all keys or an object with a value per key."""
     try:
-        first = json.loads(asked.initial)
+        initial = json.loads(options.initial)
     except ValueError as error:
         raise BadInput(f"--initial: invalid JSON: {error}") from error
-    by_key = isinstance(first, dict) and (keyed or name in (*TXN_MODELS, "multi-register", "bank"))
-    for value in first.values() if by_key else [first]:
-        if not _can_hold(name, model, value):
+    by_key = isinstance(initial, dict) and (keyed or name in (*TXN_MODELS, "multi-register", "bank"))
+    for value in initial.values() if by_key else [initial]:
+        if not _is_valid_initial(name, model, value):
             raise BadInput(f"--initial: {value_text(value)} is not a valid initial value for model {name}.")
-    return msgspec.structs.replace(declared, **{"initial_by_key" if by_key else "initial": first})
+    return msgspec.structs.replace(info, **{"initial_by_key" if by_key else "initial": initial})
 
 
-def _can_hold(name: str, model: Model | None, value: Any) -> bool:
-    """Return whether an object of a history can hold this value at first."""
+def _is_valid_initial(name: str, model: Model | None, value: Any) -> bool:
     if name in ("broadcast", "drained-queue", "list-append"):
         return isinstance(value, list)
     if name in ("unique-ids", "echo", "kafka"):
@@ -444,7 +272,7 @@ def _is_null_read(row: Operation) -> bool:
 
 
 def _without_nulls(recording: Recording) -> Recording:
-    """Return a recording in which a read of null has an answer that nobody noted, as in Knossos."""
+    """Treat reads of null as indeterminate, as Knossos does."""
     changed: dict[int, Operation] = {}
     for invoked, completed, _ in calls_of(recording):
         if completed is None or completed.type != "ok":
@@ -452,12 +280,12 @@ def _without_nulls(recording: Recording) -> Recording:
         if _is_null_read(completed):
             changed[completed.index] = msgspec.structs.replace(completed, type="info")
         elif completed.f == "txn" and isinstance(completed.value, list):
-            noted = [place for place, part in enumerate(completed.value) if part[0] not in READS or part[2] is not None]
+            known = [index for index, part in enumerate(completed.value) if part[0] not in READS or part[2] is not None]
             for row in (invoked, completed):
-                changed[row.index] = msgspec.structs.replace(row, value=[row.value[place] for place in noted])
+                changed[row.index] = msgspec.structs.replace(row, value=[row.value[index] for index in known])
     return replace(recording, operations=[changed.get(row.index, row) for row in recording.operations])
 
 
-def _known(what: str, name: str, known: Collection[str]) -> None:
+def _require_known(what: str, name: str, known: Collection[str]) -> None:
     if name not in known:
         raise BadInput(f"--{what}: {unknown(what, name, tuple(known))}")

@@ -1,4 +1,4 @@
-"""`chaosctl list`: what an experiment file may name: an overview, all names of one kind, or all about one name."""
+"""`chaosctl list`: print an overview of the catalogue, all names of one kind, or the page of one name."""
 
 import shutil
 import sys
@@ -23,12 +23,12 @@ from chaosctl.workloads import WORKLOADS
 
 TITLES = {"broken": "broken variants", "when": "what a fault can wait for", "common": "keys of every fault"}
 
-START = "raft-election/leader-crash"
-WIDEST = 120
+FIRST_EXPERIMENT = "raft-election/leader-crash"
+MAX_COLUMNS = 120
 
 
 class Kind(StrEnum):
-    """What can be listed."""
+    """A section of the catalogue."""
 
     EXPERIMENTS = "experiments"
     PATTERNS = "patterns"
@@ -39,7 +39,6 @@ class Kind(StrEnum):
     METRICS = "metrics"
 
 
-KINDS = list(Kind)
 OVERVIEW = {
     Kind.SYSTEMS: (SYSTEMS, "Real ones: ", ("etcd", "redis-sentinel")),
     Kind.FAULTS: (FAULTS, "", ("crash", "pause", "partition", "delay", "loss", "clock")),
@@ -47,7 +46,7 @@ OVERVIEW = {
     Kind.CHECKS: (CHECKS, "What must be true: ", ("linearizable", "serializable")),
     Kind.METRICS: (METRICS, "What is measured: ", ("availability", "lost-writes")),
 }
-"""All names of a kind, what it is, and the names that the overview shows."""
+"""The registry, introduction and example names of listed kind in the overview."""
 
 
 def list_(
@@ -65,23 +64,22 @@ def list_(
     if kind is None and not as_json:
         typer.echo("\n".join(_overview()))
         return
-    from chaosctl.cli.entries import details, entries  # noqa: PLC0415 - the overview loads none of what it names.
+    from chaosctl.cli.entries import details, entries  # noqa: PLC0415 - slow, and not needed for the overview.
 
-    kind = Kind.METRICS if kind is Kind.METRICS else kind
-    found = {each.value: entries(each.value) for each in ([kind] if kind else KINDS)}
+    rows = {listed.value: entries(listed.value) for listed in ([kind] if kind else Kind)}
     if kind and name:
-        found = {kind.value: [_named(kind, name, found[kind.value]) | details(kind.value, name)]}
+        rows = {kind.value: [_find_row(kind, name, rows[kind.value]) | details(kind.value, name)]}
     if as_json:
-        print_json(found)
+        print_json(rows)
     elif kind and name:
-        typer.echo(_paragraph(found[kind.value][0]))
+        typer.echo(_page(rows[kind.value][0]))
     elif kind:
-        typer.echo("\n".join(_lines(found[kind.value])))
+        typer.echo("\n".join(_summary_lines(rows[kind.value])))
 
 
-def _named(kind: Kind, name: str, rows: list[dict[str, Any]]) -> dict[str, Any]:
-    """Return one row; raises BadInput with the nearest name."""
-    word = "metric" if kind is Kind.METRICS else kind.value.removesuffix("s")
+def _find_row(kind: Kind, name: str, rows: list[dict[str, Any]]) -> dict[str, Any]:
+    """Return the row with this name, or raise BadInput that suggests the closest one."""
+    word = kind.value.removesuffix("s")
     for row in rows:
         if row["name"] == name:
             return row
@@ -89,18 +87,20 @@ def _named(kind: Kind, name: str, rows: list[dict[str, Any]]) -> dict[str, Any]:
 
 
 def _overview() -> list[str]:
-    """Return one page: how many names each kind has, and the best known of them."""
+    """Return the lines of the overview: a count and some examples per kind."""
     groups = patterns_by_group()
     lines = [
-        _count(Kind.EXPERIMENTS, library.names(), f"Start with {START}."),
+        _count(Kind.EXPERIMENTS, library.names(), f"Start with {FIRST_EXPERIMENT}."),
         _count(Kind.PATTERNS, list(chain(*groups.values())), "Built-in systems under test:"),
     ]
     for group, names in groups.items():
         text, margin = ", ".join(names), " " * 16
         lines += wrap(text, 80, initial_indent=f"  {group:<14}", subsequent_indent=margin, break_on_hyphens=False)
-    for kind, (known, what, best) in OVERVIEW.items():
-        more = len(known) - len(best)
-        lines.append(_count(kind, known, f"{what}{', '.join(best)}{f', and {more} more' if more else ''}"))
+    for kind, (registry, introduction, examples) in OVERVIEW.items():
+        more = len(registry) - len(examples)
+        lines.append(
+            _count(kind, registry, f"{introduction}{', '.join(examples)}{f', and {more} more' if more else ''}")
+        )
     lines += ["", "To see all names of one kind:  chaosctl list faults"]
     return [*lines, "To see all about one name:     chaosctl list faults partition"]
 
@@ -109,11 +109,8 @@ def _count(kind: Kind, known: Collection[str], text: str) -> str:
     return f"{kind.value:<12} {len(known):<3}  {text}"
 
 
-def _lines(rows: list[dict[str, Any]]) -> list[str]:
-    """Return one line per name, as wide as the terminal; a star marks the experiment of a folder to start with.
-
-    Without a terminal, lines are whole: a search in them must find what they say.
-    """
+def _summary_lines(rows: list[dict[str, Any]]) -> list[str]:
+    """Return one line per name. Lines are truncated only on a terminal, so that grep sees the full text."""
     width = _width()
     longest = min(max(len(row["name"]) for row in rows), width // 2)
     lines = []
@@ -124,8 +121,8 @@ def _lines(rows: list[dict[str, Any]]) -> list[str]:
     return [*lines, "", "* Start with this one."] if any(row.get("start") for row in rows) else lines
 
 
-def _paragraph(row: dict[str, Any]) -> str:
-    """Return a name, its whole text, and whatever else is known of it."""
+def _page(row: dict[str, Any]) -> str:
+    """Render the full entry of one name."""
     width = _width() - 2
     lines = _prose(row["text"], width)
     for key, value in row.items():
@@ -134,12 +131,12 @@ def _paragraph(row: dict[str, Any]) -> str:
         elif key not in {"name", "text", "group", "start"} and value:
             text = f"{key}: {', '.join(value) if isinstance(value, list) else value}"
             lines += ["", *_wrapped(text, width, " " * (len(key) + 2))]
-    lines += _examples(row["when"]) if row.get("when") else []
+    lines += _trigger_examples(row["when"]) if row.get("when") else []
     return "\n".join([row["name"], *(f"  {line}".rstrip() for line in lines)])
 
 
-def _examples(names: dict[str, list[str]]) -> list[str]:
-    """Return how a fault waits for these messages, events and points."""
+def _trigger_examples(names: dict[str, list[str]]) -> list[str]:
+    """Return example `when` lines for a pattern's messages, events and points."""
     lines = ["", "for example:"]
     if names["message"]:
         lines.append(f'  when = {{ message = "{names["message"][0]}", nth = 3 }}  # the third one')
@@ -151,7 +148,7 @@ def _examples(names: dict[str, list[str]]) -> list[str]:
 
 
 def _prose(text: str, width: int) -> list[str]:
-    """Return paragraphs and lists of a docstring, as wide as the terminal."""
+    """Rewrap the paragraphs and lists of a docstring."""
     lines: list[str] = []
     for paragraph in text.split("\n\n"):
         items = paragraph.splitlines() if paragraph.startswith("- ") else [" ".join(paragraph.split())]
@@ -160,7 +157,7 @@ def _prose(text: str, width: int) -> list[str]:
 
 
 def _table(rows: dict[str, Any], width: int) -> list[str]:
-    """Return a line for each name: what it means, with its default if it is an option, or what there is of it."""
+    """Render aligned rows. A value is a description, a list of names, or an option with default and meaning."""
     longest = max(map(len, rows))
     defaults = max((len(row["default"]) for row in rows.values() if isinstance(row, dict)), default=0)
     lines: list[str] = []
@@ -178,4 +175,4 @@ def _wrapped(text: str, width: int, margin: str) -> list[str]:
 
 
 def _width() -> int:
-    return max(60, min(shutil.get_terminal_size().columns, WIDEST))
+    return max(60, min(shutil.get_terminal_size().columns, MAX_COLUMNS))

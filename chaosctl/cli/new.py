@@ -10,6 +10,9 @@ import typer
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput, cannot_write
+from chaosctl.experiment.schema import schema
+from chaosctl.experiment.starter import starter
+from chaosctl.experiment.suggestions import unknown
 
 
 def new(
@@ -29,9 +32,6 @@ def new(
 
     Example: chaosctl new my-split --pattern raft-election
     """
-    from chaosctl.experiment.starter import starter  # noqa: PLC0415
-    from chaosctl.experiment.suggestions import unknown  # noqa: PLC0415
-
     if schema:
         print_schema()
         return
@@ -44,7 +44,7 @@ def new(
         raise BadInput(f"--pattern: {unknown('pattern', pattern, catalogue().patterns)}")
     chosen = load_pattern(pattern)
     text = starter(path.stem, str(path), chosen, load_workload(chosen.workloads[0]).Options)
-    _write(path, text)
+    _create_file(path, text)
     if as_json:
         print_json({"file": str(path)})
     else:
@@ -53,13 +53,11 @@ def new(
 
 def print_schema() -> None:
     """Print the JSON Schema of experiment files on stdout."""
-    from chaosctl.experiment.schema import schema  # noqa: PLC0415
-
     typer.echo(json.dumps(schema(catalogue()), indent=2))
 
 
-def _write(path: Path, text: str) -> None:
-    """Write a new file; raises BadInput where there is one already, or nowhere to write it."""
+def _create_file(path: Path, text: str) -> None:
+    """Raise BadInput if the file exists or its folder does not. Otherwise write it."""
     try:
         with path.open("x", encoding="utf-8") as file:
             file.write(text)

@@ -1,8 +1,10 @@
-"""`chaosctl run`: run experiments, show progress, write results, exit by verdict."""
+"""`chaosctl node`: run one node of a built-in pattern, so that tools such as Maelstrom can test it."""
 
 from typing import Annotated
 
 import typer
+
+from chaosctl.node.__main__ import serve
 
 
 def node(
@@ -12,6 +14,4 @@ def node(
 
     Example: maelstrom test -w lin-kv --bin chaosctl --node-count 3 -- node multi-paxos
     """
-    from chaosctl.node.__main__ import serve  # noqa: PLC0415 - trio, which the other commands do without.
-
     serve(pattern)

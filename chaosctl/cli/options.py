@@ -1,20 +1,32 @@
-"""All commands, and how `--help` looks: groups, one short line per option, and the exit codes."""
+"""Arguments and options that several commands share."""
 
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from chaosctl.errors import BadInput
 
-def _complete(incomplete: str) -> list[str]:
-    from chaosctl.experiment import library  # noqa: PLC0415 - only a shell asks.
+
+def seconds_of(option: str, text: str) -> float:
+    """Parse the value of an option, such as "60s". Raises BadInput that names the option."""
+    from chaosctl.experiment.values import parse_duration  # noqa: PLC0415 - `--help` needs no pydantic.
+
+    try:
+        return parse_duration(text)
+    except ValueError as error:
+        raise BadInput(f"{option}: {error}") from error
+
+
+def _complete_experiment(incomplete: str) -> list[str]:
+    from chaosctl.experiment import library  # noqa: PLC0415 - only needed for shell completion.
 
     return [name for name in library.names() if name.startswith(incomplete)]
 
 
-Experiments = Annotated[list[str], typer.Argument(autocompletion=_complete)]
+Experiments = Annotated[list[str], typer.Argument(autocompletion=_complete_experiment)]
 
-ExperimentName = Annotated[str, typer.Argument(autocompletion=_complete)]
+ExperimentName = Annotated[str, typer.Argument(autocompletion=_complete_experiment)]
 
 Overrides = Annotated[
     list[str] | None,
@@ -32,4 +44,3 @@ WithBaseline = Annotated[
 Workers = Annotated[
     int | None, typer.Option(min=1, metavar="NUMBER", help="Number of processes. Default: one per core.")
 ]
-"""Arguments and options that several commands have."""

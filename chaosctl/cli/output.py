@@ -1,4 +1,8 @@
-"""What commands write besides a run's report: JSON, a line of progress, pages, and words for GitHub."""
+"""Output that several commands share: JSON documents, baseline comparisons and HTML pages.
+
+`--json` prints one object per line, as specified in docs/commands.schema.json. The report of a run has its own schema,
+docs/report.schema.json.
+"""
 
 import sys
 from collections.abc import Mapping
@@ -8,48 +12,37 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import typer
 
-from chaosctl.errors import BadInput, ExitCode
+from chaosctl.errors import ExitCode
 
 if TYPE_CHECKING:
     from chaosctl.history.findings import BaselineComparison
 
-SCHEMA = 1
-"""Raised when a key changes its meaning or goes away; new keys come without."""
+SCHEMA_VERSION = 1
+"""Incremented when a key is removed or changes its meaning, but not when one is added."""
 
 
 def print_json(document: Mapping[str, Any]) -> None:
-    """Print a document on stdout."""
-    typer.echo(msgspec.json.encode({"schema": SCHEMA} | dict(document)).decode())
+    """Print a document as one line of JSON, with the schema version."""
+    typer.echo(msgspec.json.encode({"schema": SCHEMA_VERSION} | dict(document)).decode())
 
 
-def print_comparison(found: "BaselineComparison", *, as_json: bool = False, quiet: bool = False) -> None:
+def print_comparison(comparison: "BaselineComparison", *, as_json: bool = False, quiet: bool = False) -> None:
     """Print on stdout what changed since the baseline."""
     from chaosctl.reports.baseline_text import render  # noqa: PLC0415
     from chaosctl.reports.symbols import symbols_for  # noqa: PLC0415
 
     if as_json:
-        print_json({"baseline": msgspec.to_builtins(found)})
+        print_json({"baseline": msgspec.to_builtins(comparison)})
     else:
-        typer.echo(render(found, symbols_for(sys.stdout.encoding or "ascii"), quiet=quiet))
+        typer.echo(render(comparison, symbols_for(sys.stdout.encoding or "ascii"), quiet=quiet))
 
 
-def exit_code_of(found: "BaselineComparison") -> ExitCode:
-    """Return 1 where anything got worse."""
-    return ExitCode.REGRESSED if found.worse else ExitCode.PASSED
-
-
-def seconds_of(option: str, text: str) -> float:
-    """Return the seconds that an option's text says; raises BadInput."""
-    from chaosctl.experiment.values import parse_duration  # noqa: PLC0415 - `--help` needs no pydantic.
-
-    try:
-        return parse_duration(text)
-    except ValueError as error:
-        raise BadInput(f"{option}: {error}") from error
+def exit_code_of(comparison: "BaselineComparison") -> ExitCode:
+    return ExitCode.REGRESSED if comparison.worse else ExitCode.PASSED
 
 
 def write_page(path: Path, text: str) -> None:
-    """Write a page and say where on stderr; raises RunError where that can't be done."""
+    """Write an HTML page and print its path on stderr. Raises RunError if it cannot be written."""
     from chaosctl.history.folder import write_text  # noqa: PLC0415
 
     path.parent.mkdir(parents=True, exist_ok=True)

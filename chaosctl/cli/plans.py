@@ -1,4 +1,4 @@
-"""What `run` and its kin share: from names on the command line to plans, and from a plan to a finished run."""
+"""Turns the experiments named on the command line into plans, and runs a plan."""
 
 import secrets
 import sys
@@ -21,7 +21,7 @@ from chaosctl.runner.run import RunResult, Watcher, run_in_simulation, run_on_pr
 def load_plans(
     names: Sequence[str], *, seed: int | None, overrides: Sequence[str], simulate: bool | None
 ) -> list[Plan]:
-    """Return a plan for each file, or raise BadInput with the diagnostics of all of them. `simulate` is as for plan_of."""
+    """Load a plan for each file or built-in experiment. Raises BadInput with the errors of all of them."""
     plans: list[Plan] = []
     diagnostics: list[Diagnostic] = []
     for name in names:
@@ -35,14 +35,15 @@ def load_plans(
 
 
 def load_plan(path: Path, *, seed: int | None, overrides: Sequence[str], simulate: bool | None) -> Plan:
-    """Return the plan of one file; raises BadInput."""
+    """Load one experiment file and plan it as `plan_of` does."""
     return plan_of(load_file(path, catalogue(), overrides), path, seed=seed, simulate=simulate)
 
 
 def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: bool | None) -> Plan:
-    """Return the plan of an experiment that stands, or would stand, at `path`; raises BadInput.
+    """Plan an experiment whose programs are relative to the file `path`.
 
-    With `simulate` None, programs of the user run for real, and built-in patterns in simulation.
+    `seed` defaults to the experiment's seed, or else a random one. If `simulate` is None, built-in patterns are
+    simulated and the user's programs run as processes. Raises BadInput if the experiment cannot use that runtime.
     """
     simulate = not experiment.system.is_yours if simulate is None else simulate
     runtime = "simulation" if simulate else "processes"
@@ -52,9 +53,9 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
     if experiment.system.is_yours:
         experiment = resolve_programs(experiment, path, simulate=simulate)
     pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
-    drawn = seed if seed is not None else experiment.seed
-    drawn = drawn if drawn is not None else secrets.randbelow(2**32)
-    plan = make_plan(experiment, drawn, pattern, load_workload)
+    if seed is None:
+        seed = secrets.randbelow(2**32) if experiment.seed is None else experiment.seed
+    plan = make_plan(experiment, seed, pattern, load_workload)
     if simulate and plan.server_kinds:
         option = "backend" if plan.servers else "broker"
         kinds = " and ".join(plan.server_kinds)
@@ -68,7 +69,11 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
 def run_one(
     plan: Plan, results: Path, *, simulate: bool, verbose: bool = False, slowdown: float | None = None
 ) -> RunResult:
-    """Run a plan, with a live display where a person looks on; or (`verbose`) with what nodes write to stderr."""
+    """Run a plan and record it below `results`.
+
+    Runs on processes show live progress, or with `verbose` the stderr of the nodes. Without a `slowdown`, chaosctl
+    chooses the factor that this machine needs.
+    """
     if simulate:
         return run_in_simulation(plan, results)
     watcher = _watcher(verbose=verbose)
@@ -79,7 +84,7 @@ def run_one(
 
 def _watcher(*, verbose: bool) -> Watcher | None:
     if verbose:
-        from chaosctl.reports.live import follow  # noqa: PLC0415 - seldom asked for.
+        from chaosctl.reports.live import follow  # noqa: PLC0415 - slow to import.
 
         return follow
     from chaosctl.reports.live import tell_waiting, watch  # noqa: PLC0415 - simulation runs without it.

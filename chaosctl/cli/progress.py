@@ -1,4 +1,4 @@
-"""What commands write besides a run's report: JSON, a line of progress, pages, and words for GitHub."""
+"""A progress line and clean interruption for commands that run many simulations."""
 
 import shutil
 import signal
@@ -8,12 +8,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from types import TracebackType
 
-EVERY_S = 0.2
-"""So often the line is written anew."""
+MIN_REDRAW_INTERVAL_S = 0.2
 
 
 class ProgressLine:
-    """One line on a terminal's stderr, written anew now and then and gone at the end; nothing where nobody looks on."""
+    """A status line on stderr that is redrawn in place and erased on exit. It is silent without a terminal."""
 
     def __init__(self) -> None:
         self._is_shown = sys.stderr.isatty()
@@ -26,8 +25,8 @@ class ProgressLine:
         self._write("")
 
     def show(self, text: str) -> None:
-        """Show a text, unless one was shown a moment ago."""
-        if self._is_shown and time.monotonic() - self._shown_at >= EVERY_S:
+        """Replace the line, unless it was redrawn less than MIN_REDRAW_INTERVAL_S ago."""
+        if self._is_shown and time.monotonic() - self._shown_at >= MIN_REDRAW_INTERVAL_S:
             self._shown_at = time.monotonic()
             self._write(text[: shutil.get_terminal_size().columns - 1])
 
@@ -38,10 +37,10 @@ class ProgressLine:
 
 @contextmanager
 def interruptible() -> Iterator[None]:
-    """Have Ctrl-C and SIGTERM end a search in order, with what it has seen so far."""
-    before = {number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGINT, signal.SIGTERM)}
+    """Turn SIGINT and SIGTERM into KeyboardInterrupt, so that a search can stop and report its partial results."""
+    previous = {number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         yield
     finally:
-        for number, handler in before.items():
+        for number, handler in previous.items():
             signal.signal(number, handler)

@@ -1,18 +1,20 @@
-"""`chaosctl run`: run experiments, show progress, write results, exit by verdict."""
+"""`chaosctl replay`: repeat a recorded simulation and verify that it produces the same bytes."""
 
 import shutil
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from chaosctl.cli.options import Recorded
 from chaosctl.cli.output import print_json
 from chaosctl.errors import ExitCode
-
-if TYPE_CHECKING:
-    from chaosctl.search.replay import Replay
+from chaosctl.history.folder import find_runs
+from chaosctl.reports.symbols import symbols_for
+from chaosctl.search.replay import Replay
+from chaosctl.search.replay import replay as replay_run
+from chaosctl.text import printable
 
 
 def replay(
@@ -27,32 +29,28 @@ def replay(
 
     Example: chaosctl replay raft-election/leader-crash
     """
-    from chaosctl.history.folder import find_runs  # noqa: PLC0415 - `--help` reads no runs.
-    from chaosctl.search.replay import replay as replay_run  # noqa: PLC0415
-
     folder = find_runs([run], results)[0]
     outcome = replay_run(folder)
     if as_json:
         first = vars(outcome.divergence) if outcome.divergence else None
         print_json({"folder": str(folder), "same": first is None, "first": first, "reasons": outcome.reasons})
     else:
-        typer.echo(_told(folder, outcome))
+        typer.echo(_render(folder, outcome))
     raise typer.Exit(ExitCode.REGRESSED if outcome.divergence else ExitCode.PASSED)
 
 
-def _told(folder: Path, outcome: "Replay") -> str:
-    from chaosctl.reports.symbols import symbols_for  # noqa: PLC0415
-    from chaosctl.text import printable  # noqa: PLC0415
+def _render(folder: Path, outcome: Replay) -> str:
 
-    signs, first = symbols_for(sys.stdout.encoding or "ascii").verdicts, outcome.divergence
-    if first is None:
+    signs, divergence = symbols_for(sys.stdout.encoding or "ascii").verdicts, outcome.divergence
+    if divergence is None:
         return f"{signs['pass']} PASS  {printable(str(folder))}: the same result, byte for byte"
+    location = f"{divergence.file}, line {divergence.line}"
     width = max(60, shutil.get_terminal_size().columns) - 12
     return "\n".join(
         [
-            f"{signs['fail']} FAIL  {printable(str(folder))}: differs first in {first.file}, line {first.line}",
-            f"  recorded  {printable(first.recorded, width)}",
-            f"  replayed  {printable(first.replayed, width)}",
+            f"{signs['fail']} FAIL  {printable(str(folder))}: differs first in {location}",
+            f"  recorded  {printable(divergence.recorded, width)}",
+            f"  replayed  {printable(divergence.replayed, width)}",
             *(f"  why       {printable(reason)}" for reason in outcome.reasons),
         ]
     )

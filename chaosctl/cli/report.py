@@ -1,17 +1,16 @@
-"""`chaosctl report`: show runs that were recorded: on a terminal, as Markdown, JSON, or as files in their folders."""
+"""`chaosctl report`: render recorded runs for the terminal, or as Markdown, JSON, HTML or JUnit XML."""
 
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
+import msgspec
 import typer
 
-from chaosctl.cli.options import Recorded
-from chaosctl.cli.output import print_comparison, seconds_of
+from chaosctl.cli.options import Recorded, seconds_of
+from chaosctl.cli.output import print_comparison
 from chaosctl.errors import BadInput
-
-if TYPE_CHECKING:
-    from chaosctl.history.folder import StoredRun
+from chaosctl.history.folder import HTML, JUNIT, StoredRun, create, find_runs, last_command, read_run, write_text
 
 
 def report(
@@ -43,8 +42,6 @@ def report(
 
     Example: chaosctl report raft-election/leader-crash --markdown
     """
-    from chaosctl.history.folder import find_runs  # noqa: PLC0415
-
     if as_json + as_markdown + as_transcript + save_baseline + (as_html or as_junit) > 1:
         raise BadInput("choose one of --json, --markdown, --transcript, --save-baseline, or files (--html, --junit).")
     if save_baseline and not runs:
@@ -74,27 +71,55 @@ def report(
 def print_run(
     folder: Path, *, as_json: bool = False, as_markdown: bool = False, quiet: bool = False, show_all: bool = False
 ) -> None:
-    """Print one run on stdout; quiet: the verdict's line alone. Raises BadInput where the folder holds no run."""
-    import msgspec  # noqa: PLC0415
-
-    from chaosctl.history.folder import read_run  # noqa: PLC0415
-
+    """Print one run, or with `quiet` only its verdict. Raises BadInput if the folder contains no run."""
     run = read_run(folder)
     if as_json:
-        from chaosctl.reports import document  # noqa: PLC0415
+        from chaosctl.reports import document  # noqa: PLC0415 - slow to import.
 
         typer.echo(msgspec.json.encode(document.as_json(run)).decode())
     elif as_markdown:
-        from chaosctl.reports import markdown  # noqa: PLC0415
+        from chaosctl.reports import markdown  # noqa: PLC0415 - slow to import.
 
         typer.echo(markdown.render(run), nl=False)
     else:
         _print_text(run, quiet=quiet, show_all=show_all)
 
 
-def _print_text(run: "StoredRun", *, quiet: bool, show_all: bool) -> None:
-    """Print a run; what is worse than in the baseline comes first, and alone where the run itself is as expected."""
-    from chaosctl.reports import terminal  # noqa: PLC0415
+def write_files(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
+    """Write reports into the run folders and print their paths. Raises RunError if one cannot be written."""
+    from chaosctl.reports import junit  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
+
+    renderers = {HTML: page.render} if as_html else {}
+    renderers |= {JUNIT: junit.render} if as_junit else {}
+    for folder in folders:
+        run = read_run(folder)
+        for name, render in renderers.items():
+            write_text(folder / name, render(run))
+            typer.echo(str(folder / name))
+
+
+def print_transcripts(folders: list[Path], start: str | None, end: str | None) -> None:
+    """Print what happened in each run, step by step, on stdout; `start` and `end` are run times such as 1500ms."""
+    from chaosctl.reports.transcript import transcript  # noqa: PLC0415 - slow to import.
+
+    start_ns = None if start is None else round(seconds_of("--from", start) * 1e9)
+    end_ns = None if end is None else round(seconds_of("--to", end) * 1e9)
+    for folder in folders:
+        for line in transcript(read_run(folder), start_ns, end_ns):
+            typer.echo(line)
+
+
+def print_pair(folders: list[Path]) -> None:
+    """Print two runs side by side."""
+    from chaosctl.reports import terminal  # noqa: PLC0415 - slow to import.
+
+    terminal.side_by_side([read_run(folder) for folder in folders], terminal.standard_console())
+
+
+def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:
+    """Print a run for the terminal. A regression comes first, and replaces the report of an otherwise good run."""
+    from chaosctl.reports import terminal  # noqa: PLC0415 - slow to import.
 
     if run.baseline is not None and run.is_worse:
         print_comparison(run.baseline, quiet=quiet)
@@ -111,8 +136,7 @@ def _print_text(run: "StoredRun", *, quiet: bool, show_all: bool) -> None:
 
 def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None:
     """Write the reports of all runs of the last command. Experiments that gave no run are errors in JUnit."""
-    from chaosctl.history.folder import JUNIT, create, last_command, write_text  # noqa: PLC0415
-    from chaosctl.reports import junit  # noqa: PLC0415
+    from chaosctl.reports import junit  # noqa: PLC0415 - slow to import.
 
     command = last_command(results)
     write_files(command.folders(results), as_html=as_html, as_junit=as_junit)
@@ -122,43 +146,3 @@ def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None
         typer.echo(str(file))
     elif command.errors:
         typer.echo(f"No report of {', '.join(command.errors)}: the last command could not run it.", err=True)
-
-
-def write_files(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
-    """Write reports into the runs' folders, and print where; raises RunError where that can't be done."""
-    from chaosctl.history.folder import (  # noqa: PLC0415
-        HTML,
-        JUNIT,
-        read_run,
-        write_text,
-    )
-    from chaosctl.reports import junit  # noqa: PLC0415
-    from chaosctl.reports.html import page  # noqa: PLC0415
-
-    forms = {HTML: page.render} if as_html else {}
-    forms |= {JUNIT: junit.render} if as_junit else {}
-    for folder in folders:
-        run = read_run(folder)
-        for name, render in forms.items():
-            write_text(folder / name, render(run))
-            typer.echo(str(folder / name))
-
-
-def print_transcripts(folders: list[Path], start: str | None, end: str | None) -> None:
-    """Print what happened in each run, step by step, on stdout; `start` and `end` are run times such as 1500ms."""
-    from chaosctl.history.folder import read_run  # noqa: PLC0415
-    from chaosctl.reports.transcript import transcript  # noqa: PLC0415
-
-    start_ns = None if start is None else round(seconds_of("--from", start) * 1e9)
-    end_ns = None if end is None else round(seconds_of("--to", end) * 1e9)
-    for folder in folders:
-        for line in transcript(read_run(folder), start_ns, end_ns):
-            typer.echo(line)
-
-
-def print_pair(folders: list[Path]) -> None:
-    """Print two runs beside one another on stdout."""
-    from chaosctl.history.folder import read_run  # noqa: PLC0415
-    from chaosctl.reports import terminal  # noqa: PLC0415
-
-    terminal.side_by_side([read_run(folder) for folder in folders], terminal.standard_console())

@@ -1,19 +1,21 @@
-"""`chaosctl run`: run experiments, show progress, write results, exit by verdict."""
+"""`chaosctl run`: run experiments, record and print their results, and exit with the worst verdict."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated
 
 import typer
 
-from chaosctl.cli.github import file_for_github, in_github, tell_github
+from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import exit_code_of, print_comparison
+from chaosctl.cli.plans import load_plans, run_one
+from chaosctl.cli.report import print_run
 from chaosctl.errors import BadInput, ChaosctlError, ExitCode
-
-if TYPE_CHECKING:
-    from chaosctl.history.folder import CommandRuns
+from chaosctl.experiment.library import find
+from chaosctl.history.folder import BASELINE, CommandRuns, read_run, save_command, write_json
+from chaosctl.runner.plan import Plan
 
 
 def run(
@@ -45,47 +47,44 @@ def run(
 
     Example: chaosctl run raft-election/leader-crash
     """
-    from chaosctl.cli.baselines import compare_with_baseline, read_baselines  # noqa: PLC0415
-    from chaosctl.cli.plans import load_plans, run_one  # noqa: PLC0415
-    from chaosctl.history.folder import BASELINE, write_json  # noqa: PLC0415
+    if baseline:
+        from chaosctl.cli.baselines import compare_with_baseline, read_baselines  # noqa: PLC0415 - slow import.
 
     with recorded_command(results, " ".join(experiments)) as command:
         plans = load_plans(experiments, seed=seed, overrides=overrides or [], simulate=simulate)
         if slowdown is not None:
-            _refuse_slowdown(plans, simulate=simulate)
+            _check_slowdown(plans, simulate=simulate)
         baselines = read_baselines(experiments, overrides or []) if baseline else [None] * len(plans)
         codes: list[ExitCode] = []
-        for name, plan, before in zip(experiments, plans, baselines, strict=True):
+        for name, plan, saved in zip(experiments, plans, baselines, strict=True):
             try:
-                finished = run_one(plan, results, simulate=simulate, verbose=verbose, slowdown=slowdown)
+                result = run_one(plan, results, simulate=simulate, verbose=verbose, slowdown=slowdown)
             except ChaosctlError as error:
                 typer.echo(str(error), err=True)
                 codes.append(error.exit_code)
                 command.errors[name] = str(error)
                 continue
-            codes.append(finished.exit_code)
-            assert finished.folder is not None, "a run that is kept has a folder"
-            command.add(finished.folder)
-            compared = None
-            if before is not None and not finished.interrupted:
-                compared = compare_with_baseline(*before, name)
-                write_json(finished.folder / BASELINE, compared)
-                codes.append(exit_code_of(compared))
-            show(finished, as_json=as_json, quiet=quiet, show_all=show_all)
-            if compared is not None and as_json:
-                print_comparison(compared, as_json=True)
+            codes.append(result.exit_code)
+            assert result.folder is not None, "a recorded run has a folder"
+            command.add(result.folder)
+            comparison = None
+            if saved is not None and not result.interrupted:
+                comparison = compare_with_baseline(*saved, name)
+                write_json(result.folder / BASELINE, comparison)
+                codes.append(exit_code_of(comparison))
+            print_run(result.folder, as_json=as_json, quiet=quiet, show_all=show_all)
+            if comparison is not None and as_json:
+                print_comparison(comparison, as_json=True)
             if in_github():
-                _tell_github(finished.folder, name)
-            if finished.interrupted:
+                _report_to_github(result.folder, name)
+            if result.interrupted:
                 break
     raise typer.Exit(ExitCode.worst(codes))
 
 
 @contextmanager
-def recorded_command(results: Path, name: str) -> "Iterator[CommandRuns]":
-    """Record the runs of a command for `report --junit`, and under `name` an error that ends it."""
-    from chaosctl.history.folder import CommandRuns, save_command  # noqa: PLC0415
-
+def recorded_command(results: Path, name: str) -> Iterator[CommandRuns]:
+    """Record the runs of a command for `report --junit`. An error that ends the command is recorded under `name`."""
     command = CommandRuns()
     try:
         yield command
@@ -96,29 +95,20 @@ def recorded_command(results: Path, name: str) -> "Iterator[CommandRuns]":
         save_command(results, command)
 
 
-def _refuse_slowdown(plans: list[Any], *, simulate: bool) -> None:
-    """Raise BadInput where --slowdown could not do what it says."""
+def _check_slowdown(plans: list[Plan], *, simulate: bool) -> None:
+    """Raise BadInput if --slowdown cannot be applied to all plans."""
     if simulate:
         raise BadInput("--slowdown: has no effect with --simulate. Remove one of the two options.")
-    foreign = [plan.experiment.name for plan in plans if not plan.can_run_slower]
-    if foreign:
-        names = ", ".join(foreign)
+    unsupported = [plan.experiment.name for plan in plans if not plan.can_run_slower]
+    if unsupported:
+        names = ", ".join(unsupported)
         raise BadInput(f"--slowdown: {names} uses your own program or a real server. chaosctl cannot slow it down.")
 
 
-def show(finished: Any, *, as_json: bool, quiet: bool = False, show_all: bool = False) -> None:
-    """Print a finished run."""
-    from chaosctl.cli.report import print_run  # noqa: PLC0415
-
-    print_run(finished.folder, as_json=as_json, quiet=quiet, show_all=show_all)
-
-
-def _tell_github(folder: Path, name: str) -> None:
+def _report_to_github(folder: Path, name: str) -> None:
     """Show a run in a GitHub workflow: annotations in the experiment's file, and a summary."""
-    from chaosctl.experiment.library import find  # noqa: PLC0415
-    from chaosctl.history.folder import read_run  # noqa: PLC0415
-    from chaosctl.reports import github, markdown  # noqa: PLC0415
+    from chaosctl.reports import github, markdown  # noqa: PLC0415 - slow to import.
 
     run, file = read_run(folder), find(name)
     annotations = github.annotations(run, file_for_github(file), file.read_text(encoding="utf-8"))
-    tell_github(annotations, markdown.render(run))
+    report_to_github(annotations, markdown.render(run))

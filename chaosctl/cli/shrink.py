@@ -1,17 +1,24 @@
-"""`chaosctl sweep`: many seeds of an experiment in simulation, on all cores."""
+"""`chaosctl shrink`: reduce a failing run to the smallest experiment that still fails."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from chaosctl.cli.options import Results
-from chaosctl.cli.output import print_json, seconds_of
+from chaosctl.catalogue import catalogue
+from chaosctl.cli.options import Results, seconds_of
+from chaosctl.cli.output import print_json
+from chaosctl.cli.plans import plan_of
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.errors import BadInput, ExitCode
-
-if TYPE_CHECKING:
-    from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.library import find
+from chaosctl.experiment.load import load_file
+from chaosctl.experiment.model import Experiment
+from chaosctl.history.folder import EXPERIMENT, RUN, find_runs, read_run
+from chaosctl.reports import shrink_text
+from chaosctl.search.recorded import recorded_experiment
+from chaosctl.search.shrink import Budget, as_document, write_file
+from chaosctl.search.shrink import shrink as shrink_all
 
 
 def shrink(
@@ -33,16 +40,12 @@ def shrink(
 
     Example: chaosctl shrink split-brain/two-three-both-serve --seed 7
     """
-    from chaosctl.reports import shrink_text  # noqa: PLC0415
-    from chaosctl.search.shrink import Budget, as_document, write_file  # noqa: PLC0415
-    from chaosctl.search.shrink import shrink as shrink_all  # noqa: PLC0415
-
-    experiment, recorded = _find(run, results)
+    experiment, recorded_seed = _experiment_and_seed(run, results)
     budget = Budget(tries, seconds_of("--time", seconds))
     with interruptible(), ProgressLine() as line:
-        chosen = seed if seed is not None else recorded
-        found = shrink_all(experiment, chosen, budget, lambda seen: line.show(seen.progress))
-    document = as_document(found, write_file(found, results))
+        failing_seed = seed if seed is not None else recorded_seed
+        result = shrink_all(experiment, failing_seed, budget, lambda state: line.show(state.progress))
+    document = as_document(result, write_file(result, results))
     if as_json:
         print_json(document)
     else:
@@ -50,20 +53,11 @@ def shrink(
     raise typer.Exit(ExitCode.PASSED)
 
 
-def _find(name: str, results: Path) -> "tuple[Experiment, int]":
-    """Return the experiment and the seed of a run, or of an experiment; raises BadInput where it is neither."""
-    from chaosctl.catalogue import catalogue  # noqa: PLC0415
-    from chaosctl.cli.plans import plan_of  # noqa: PLC0415
-    from chaosctl.experiment.library import find  # noqa: PLC0415
-    from chaosctl.experiment.load import load_file  # noqa: PLC0415
-    from chaosctl.history.folder import (  # noqa: PLC0415
-        EXPERIMENT,
-        RUN,
-        find_runs,
-        read_run,
-    )
-    from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415
+def _experiment_and_seed(name: str, results: Path) -> tuple[Experiment, int]:
+    """Resolve `name` as an experiment, or else as a recorded run. Raises BadInput if it is neither.
 
+    A run folder may come from anyone, so its programs start only if the user names its experiment file explicitly.
+    """
     try:
         path = find(name)
         experiment = load_file(path, catalogue())

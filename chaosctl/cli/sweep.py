@@ -1,23 +1,37 @@
-"""`chaosctl sweep`: many seeds of an experiment in simulation, on all cores."""
+"""`chaosctl sweep`: run an experiment with many seeds, and summarize its failures and metrics."""
 
 import shutil
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
-from chaosctl.cli.github import file_for_github, in_github, tell_github
-from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline, Workers
-from chaosctl.cli.output import exit_code_of, print_comparison, print_json, seconds_of, write_page
+from chaosctl.cli.baselines import compare_with_baseline, read_baselines
+from chaosctl.cli.github import file_for_github, in_github, report_to_github
+from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline, Workers, seconds_of
+from chaosctl.cli.output import exit_code_of, print_comparison, print_json, write_page
+from chaosctl.cli.plans import load_plans
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.errors import ExitCode
+from chaosctl.experiment.library import find
+from chaosctl.experiment.model import Experiment
+from chaosctl.history.findings import BaselineComparison
+from chaosctl.history.folder import below, safe_name
+from chaosctl.reports import github, markdown, sweep_text
+from chaosctl.reports.sweep_text import progress_line
+from chaosctl.reports.symbols import symbols_for
+from chaosctl.search.dask_pool import DaskPool
+from chaosctl.search.determinism import check_determinism as run_twice
+from chaosctl.search.pool import Pool, cores
+from chaosctl.search.sweep import Search, Sweep, as_document, keep_failures, keep_worst, trials
+from chaosctl.search.sweep import Workers as WorkerPool
+from chaosctl.search.sweep import sweep as run_sweep
+from chaosctl.search.trial import RealRuns, run_trial
 
-if TYPE_CHECKING:
-    from chaosctl.experiment.model import Experiment
-    from chaosctl.search.baseline import Baseline
-    from chaosctl.search.sweep import Search, Sweep
+DEFAULT_SIMULATED_SEEDS = 100
+DEFAULT_REAL_SEEDS = 10
 
 
 def sweep(
@@ -54,115 +68,86 @@ def sweep(
 
     Example: chaosctl sweep raft-election/leader-crash --seeds 2000
     """
-    from chaosctl.cli.baselines import read_baselines  # noqa: PLC0415
-    from chaosctl.cli.plans import load_plans  # noqa: PLC0415
-    from chaosctl.search.pool import cores  # noqa: PLC0415
-    from chaosctl.search.trial import RealRuns  # noqa: PLC0415
-
-    needs_seeds = check_determinism or dask is not None or baseline  # Only a simulation gives the same again, anywhere.
-    plans = load_plans(experiments, seed=first, overrides=overrides or [], simulate=True if needs_seeds else None)
-    held = read_baselines(experiments, overrides or []) if baseline else []
-    count = workers or cores()
-    codes, finish = _compare(experiments, held, as_json=as_json)
+    must_simulate = check_determinism or dask is not None or baseline  # These rely on reproducible runs.
+    plans = load_plans(experiments, seed=first, overrides=overrides or [], simulate=True if must_simulate else None)
+    baselines = read_baselines(experiments, overrides or []) if baseline else []
+    limit_s = None if seconds is None else seconds_of("--time", seconds)
+    worker_count = workers or cores()
+    comparisons = [compare_with_baseline(*pair, name) for name, pair in zip(experiments, baselines, strict=False)]
+    deferred = _report_regressions(comparisons, as_json=as_json)
+    codes = [exit_code_of(comparison) for comparison in comparisons]
     for plan in plans:
         is_real = plan.experiment.system.is_yours
-        search = _search(first, seeds, seconds, until_fail=until_fail, swarm=swarm, usual=10 if is_real else 100)
+        default_seeds = DEFAULT_REAL_SEEDS if is_real else DEFAULT_SIMULATED_SEEDS
+        search = Search(first, seeds or (default_seeds if limit_s is None else None), limit_s, until_fail, swarm)
         if check_determinism:
-            codes.append(_check(plan.experiment, search, count, as_json=as_json))
+            codes.append(_check_determinism(plan.experiment, search, worker_count, as_json=as_json))
         else:
-            workforce = RealRuns(results) if is_real else _workers(dask, count)
-            codes.append(_sweep(plan.experiment, search, results, workforce, as_json=as_json, as_html=as_html))
+            pool = RealRuns(results) if is_real else _simulation_pool(dask, worker_count)
+            codes.append(_sweep_experiment(plan.experiment, search, results, pool, as_json=as_json, as_html=as_html))
         if codes[-1] is ExitCode.INTERRUPTED:
             raise typer.Exit(ExitCode.worst(codes))
-    finish()
+    for comparison in deferred:
+        print_comparison(comparison, as_json=as_json)
     raise typer.Exit(ExitCode.worst(codes))
 
 
-def _compare(
-    names: list[str], held: "list[tuple[Experiment, Baseline]]", *, as_json: bool
-) -> tuple[list[ExitCode], Callable[[], None]]:
-    """Compare with baselines; print first what got worse, and return a function that prints the rest at the end."""
-    from chaosctl.cli.baselines import compare_with_baseline  # noqa: PLC0415
-    from chaosctl.experiment.library import find  # noqa: PLC0415
-    from chaosctl.reports import github, markdown  # noqa: PLC0415
-
-    compared = [compare_with_baseline(*pair, name) for name, pair in zip(names, held, strict=False)]
-    first = [found for found in compared if found.worse and not as_json]
-    for found in first:
-        print_comparison(found)
-        typer.echo()
-    for found in compared if in_github() else ():
-        if found.worse:
-            annotation = github.worse_than_baseline(found, file_for_github(find(found.file)))
-            tell_github([annotation], markdown.render_baseline(found))
-
-    def finish() -> None:
-        for found in compared:
-            if found not in first:
-                print_comparison(found, as_json=as_json)
-
-    return [exit_code_of(found) for found in compared], finish
+def _report_regressions(comparisons: list[BaselineComparison], *, as_json: bool) -> list[BaselineComparison]:
+    """Report regressions before the sweep starts, and return the comparisons to print after it."""
+    deferred = []
+    for comparison in comparisons:
+        if comparison.worse and not as_json:
+            print_comparison(comparison)
+            typer.echo()
+        else:
+            deferred.append(comparison)
+        if comparison.worse and in_github():
+            annotation = github.worse_than_baseline(comparison, file_for_github(find(comparison.file)))
+            report_to_github([annotation], markdown.render_baseline(comparison))
+    return deferred
 
 
-def _search(
-    first: int, seeds: int | None, seconds: str | None, *, until_fail: bool, swarm: bool, usual: int
-) -> "Search":
-    from chaosctl.search.sweep import Search  # noqa: PLC0415
-
-    limit = seconds_of("--time", seconds) if seconds is not None else None
-    count = seeds if seeds is not None or limit is not None else usual
-    return Search(first, count, limit, until_fail, swarm)
-
-
-def _sweep(
-    experiment: "Experiment", search: "Search", results: Path, workers: Any, *, as_json: bool, as_html: bool
+def _sweep_experiment(
+    experiment: Experiment, search: Search, results: Path, pool: WorkerPool, *, as_json: bool, as_html: bool
 ) -> ExitCode:
-    from chaosctl.reports import sweep_text  # noqa: PLC0415
-    from chaosctl.search.sweep import (  # noqa: PLC0415
-        as_document,
-        keep_failures,
-        keep_worst,
-        sweep,
-    )
-
+    """Sweep one experiment, record its failed runs, and print the summary."""
     with interruptible(), ProgressLine() as line:
-        done = sweep(experiment, search, workers, results, lambda done: line.show(_told(done)))
-    kept = keep_failures(done, results)
-    document = as_document(done, kept)
+        result = run_sweep(experiment, search, pool, results, lambda result: line.show(_progress_text(result)))
+    folders = keep_failures(result, results)
+    document = as_document(result, folders)
     _print(document, sweep_text.render, as_json=as_json)
     if as_html:
-        from chaosctl.history.folder import below, safe_name  # noqa: PLC0415
-        from chaosctl.reports.html.searches import sweep_page, write_run_page  # noqa: PLC0415
+        from chaosctl.reports.html.searches import sweep_page, write_run_page  # noqa: PLC0415 - slow to import.
 
         folder = below(results, safe_name(experiment.name), "sweep")
-        if not kept and (worst := keep_worst(done, results)):
-            kept = {"worst run": worst}
-        runs = {name: write_run_page(run, folder) for name, run in kept.items()}
+        if not folders and (worst := keep_worst(result, results)):
+            folders = {"worst run": worst}
+        runs = {name: write_run_page(run, folder) for name, run in folders.items()}
         write_page(folder / "sweep.html", sweep_page(document, runs))
-    return done.exit_code
+    return result.exit_code
 
 
-def _check(experiment: "Experiment", search: "Search", workers: int, *, as_json: bool) -> ExitCode:
-    from chaosctl.reports import sweep_text  # noqa: PLC0415
-    from chaosctl.search.determinism import check_determinism  # noqa: PLC0415
-    from chaosctl.search.sweep import trials  # noqa: PLC0415
-
-    seeds, differ = 0, []
-    for _, difference in check_determinism(trials(experiment, search), workers):
+def _check_determinism(experiment: Experiment, search: Search, workers: int, *, as_json: bool) -> ExitCode:
+    """Run each seed twice, and print the seeds whose runs differ."""
+    seeds, differences = 0, []
+    for _, difference in run_twice(trials(experiment, search), workers):
         seeds += 1
         if difference is not None:
-            differ.append(vars(difference))
+            differences.append(vars(difference))
             if search.until_fail:
                 break
-    document = {"experiment": experiment.name, "seeds": seeds, "differ": sorted(differ, key=lambda each: each["seed"])}
+    document = {
+        "experiment": experiment.name,
+        "seeds": seeds,
+        "differ": sorted(differences, key=lambda row: row["seed"]),
+    }
     _print(document, sweep_text.determinism, as_json=as_json)
     if not seeds:
         return ExitCode.UNKNOWN
-    return ExitCode.REGRESSED if differ else ExitCode.PASSED
+    return ExitCode.REGRESSED if differences else ExitCode.PASSED
 
 
 def _print(document: dict[str, Any], render: Callable[..., str], *, as_json: bool) -> None:
-    from chaosctl.reports.symbols import symbols_for  # noqa: PLC0415
 
     if as_json:
         print_json(document)
@@ -171,19 +156,13 @@ def _print(document: dict[str, Any], render: Callable[..., str], *, as_json: boo
         typer.echo(render(document, symbols_for(sys.stdout.encoding or "ascii"), width) + "\n")
 
 
-def _told(done: "Sweep") -> str:
-    """Return how far a sweep has come."""
-    from chaosctl.reports.sweep_text import progress_line  # noqa: PLC0415
+def _progress_text(state: Sweep) -> str:
 
-    counts = {"seeds": len(done.results), "failures": done.failed}
-    rates = ((len(done.results) - done.earlier) / done.wall_s, done.simulated_s / done.wall_s)
-    return progress_line(done.experiment.name, counts, *rates)
+    counts = {"seeds": len(state.results), "failures": state.failed}
+    rates = ((len(state.results) - state.earlier) / state.wall_s, state.simulated_s / state.wall_s)
+    return progress_line(state.experiment.name, counts, *rates)
 
 
-def _workers(dask: str | None, count: int) -> Any:
-    """Return who runs the trials."""
-    from chaosctl.search.dask_pool import DaskPool  # noqa: PLC0415
-    from chaosctl.search.pool import Pool  # noqa: PLC0415
-    from chaosctl.search.trial import run_trial  # noqa: PLC0415
+def _simulation_pool(dask: str | None, count: int) -> WorkerPool:
 
     return DaskPool(run_trial, dask) if dask is not None else Pool(run_trial, workers=count)

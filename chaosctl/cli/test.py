@@ -1,18 +1,25 @@
-"""`chaosctl run`: run experiments, show progress, write results, exit by verdict."""
+"""`chaosctl test`: test a node program with Maelstrom's command-line options instead of an experiment file.
+
+The options are translated to TOML (see experiment/maelstrom.py), which then runs like any other experiment.
+"""
 
 import re
 import shlex
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
+from chaosctl.catalogue import catalogue
 from chaosctl.cli.options import Results
-from chaosctl.cli.run import recorded_command, show
+from chaosctl.cli.plans import plan_of, run_one
+from chaosctl.cli.report import print_run
+from chaosctl.cli.run import recorded_command
 from chaosctl.errors import BadInput, ExitCode
-
-if TYPE_CHECKING:
-    from chaosctl.history.folder import CommandRuns
+from chaosctl.experiment.load import load
+from chaosctl.experiment.maelstrom import Options, experiment_text, seconds
+from chaosctl.experiment.service_defaults import CAS_SHARE
+from chaosctl.history.folder import CommandRuns
 
 
 def _option(metavar: str, text: str, *names: str, **more: Any) -> Any:
@@ -83,14 +90,14 @@ def try_node(
 
     Example: chaosctl test -w broadcast --bin ./node.py --node-count 5 --time-limit 20 --nemesis partition,kill
     """
-    from chaosctl.experiment.maelstrom import Options, experiment_text, seconds  # noqa: PLC0415
-
-    names = _names(node_count, nodes)
-    of_workload: dict[str, Any] = {"topology": topology, "keys": key_count, "longest": max_txn_length}
-    of_workload |= {
+    names = _node_names(node_count, nodes)
+    workload_options: dict[str, Any] = {
+        "topology": topology,
+        "keys": key_count,
+        "longest": max_txn_length,
         "balance": balance,
         "writes_per_key": max_writes_per_key,
-        "cas": 0.2 if workload == "lin-kv" else None,
+        "cas": CAS_SHARE if workload == "lin-kv" else None,
     }
     text = experiment_text(
         Options(
@@ -101,15 +108,15 @@ def try_node(
             rate=rate,
             latency=seconds("--latency", latency, "ms"),
             distribution=latency_dist,
-            nemeses=_words(nemesis),
+            nemeses=_split_commas(nemesis),
             interval=seconds("--nemesis-interval", nemesis_interval, "s") if nemesis_interval else None,
-            clients=_clients(concurrency, len(names)),
+            clients=_client_count(concurrency, len(names)),
             availability=availability,
             settle=seconds("--settle", settle, "s") if settle else None,
             recovery_timeout=seconds("--recovery-timeout", recovery_timeout, "s") if recovery_timeout else None,
             models=[word.strip() for word in consistency_models.split(",")],
-            workload_options={key: value for key, value in of_workload.items() if value is not None},
-            without=_words(without),
+            workload_options={key: value for key, value in workload_options.items() if value is not None},
+            without=_split_commas(without),
         )
     )
     if print_:
@@ -117,25 +124,25 @@ def try_node(
         return
     if log_net:
         typer.echo("chaosctl always records messages. After the run, use: chaosctl report --transcript", err=True)
-    seeds = [None if seed is None else seed + number for number in range(test_count)]
     with recorded_command(results, f"test-{workload}") as command:
-        codes = (_run(text, results, command, seed=each, as_json=as_json, verbose=verbose) for each in seeds)
-        code = next((code for code in codes if code != ExitCode.PASSED), ExitCode.PASSED)
-    raise typer.Exit(code)
+        for repetition in range(test_count):
+            run_seed = None if seed is None else seed + repetition
+            code = _run_once(text, results, command, seed=run_seed, as_json=as_json, verbose=verbose)
+            if code != ExitCode.PASSED:
+                raise typer.Exit(code)
 
 
-def _run(text: str, results: Path, command: "CommandRuns", *, seed: int | None, **shown: bool) -> ExitCode:
-    from chaosctl.catalogue import catalogue  # noqa: PLC0415
-    from chaosctl.cli.plans import plan_of, run_one  # noqa: PLC0415
-    from chaosctl.experiment.load import load  # noqa: PLC0415
+def _run_once(
+    text: str, results: Path, command: CommandRuns, *, seed: int | None, as_json: bool, verbose: bool
+) -> ExitCode:
 
-    where = Path("chaosctl-test")
-    plan = plan_of(load(text, catalogue(), file=str(where)), where, seed=seed, simulate=False)
-    finished = run_one(plan, results, simulate=False, verbose=shown["verbose"])
-    assert finished.folder is not None, "a run that is kept has a folder"
-    command.add(finished.folder)
-    show(finished, as_json=shown["as_json"])
-    return finished.exit_code
+    path = Path("chaosctl-test")
+    plan = plan_of(load(text, catalogue(), file=str(path)), path, seed=seed, simulate=False)
+    result = run_one(plan, results, simulate=False, verbose=verbose)
+    assert result.folder is not None, "a recorded run has a folder"
+    command.add(result.folder)
+    print_run(result.folder, as_json=as_json)
+    return result.exit_code
 
 
 def _program(text: str) -> list[str]:
@@ -145,7 +152,7 @@ def _program(text: str) -> list[str]:
     return [text if "/" in text else f"./{text}"]
 
 
-def _names(count: int | None, names: str | None) -> list[str]:
+def _node_names(count: int | None, names: str | None) -> list[str]:
     if count is not None and names is not None:
         raise BadInput("choose --node-count or --nodes, not both.")
     if names is not None:
@@ -153,11 +160,11 @@ def _names(count: int | None, names: str | None) -> list[str]:
     return [f"n{i}" for i in range(count)] if count is not None else [f"n{i}" for i in range(1, 6)]
 
 
-def _words(text: str) -> list[str]:
+def _split_commas(text: str) -> list[str]:
     return [word.strip() for word in text.split(",") if word.strip()]
 
 
-def _clients(concurrency: str, nodes: int) -> int:
+def _client_count(concurrency: str, nodes: int) -> int:
     if not (match := re.fullmatch(r"([1-9][0-9]{0,4})(n?)", concurrency)):
         raise BadInput(
             f"--concurrency: must be a number such as 10, or 2n for two clients per node, not {concurrency}."

@@ -1,8 +1,8 @@
-"""`chaosctl new`: write an experiment file to start from."""
+"""`chaosctl validate`: check experiment files and draw their fault schedules without running them."""
 
 import shutil
 import sys
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -10,9 +10,11 @@ from chaosctl.catalogue import catalogue, load_pattern
 from chaosctl.cli.options import Experiments, Overrides
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput, ExitCode
-
-if TYPE_CHECKING:
-    from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.drawing import draw_schedule, glyphs_for
+from chaosctl.experiment.library import find
+from chaosctl.experiment.load import load_file
+from chaosctl.experiment.model import Experiment
+from chaosctl.experiment.timeouts import Timeouts
 
 
 def validate(
@@ -27,22 +29,17 @@ def validate(
 
     Example: chaosctl validate my-split.toml --set duration=30s
     """
-    from chaosctl.experiment.library import find  # noqa: PLC0415
-    from chaosctl.experiment.load import load_file  # noqa: PLC0415
-
     code = ExitCode.PASSED
     for name in experiments:
         try:
-            _show(name, load_file(find(name), catalogue(), overrides or []), as_json=as_json)
+            _print_schedule(name, load_file(find(name), catalogue(), overrides or []), as_json=as_json)
         except BadInput as error:
             code = error.exit_code
-            _complain(name, error, as_json=as_json)
+            _print_errors(name, error, as_json=as_json)
     raise typer.Exit(code)
 
 
-def _show(name: str, experiment: "Experiment", *, as_json: bool) -> None:
-    from chaosctl.experiment.drawing import draw_schedule, glyphs_for  # noqa: PLC0415
-    from chaosctl.experiment.timeouts import Timeouts  # noqa: PLC0415
+def _print_schedule(name: str, experiment: Experiment, *, as_json: bool) -> None:
 
     pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
     notes = list(Timeouts(experiment, pattern).notes())
@@ -56,11 +53,13 @@ def _show(name: str, experiment: "Experiment", *, as_json: bool) -> None:
     typer.echo(draw_schedule(experiment, width=shutil.get_terminal_size().columns, glyphs=glyphs) + "\n")
 
 
-def _complain(name: str, error: BadInput, *, as_json: bool) -> None:
+def _print_errors(name: str, error: BadInput, *, as_json: bool) -> None:
     if not as_json:
         count = len(error.diagnostics)
         typer.echo(f"{error}\n{name}: {count} error{'s' * (count != 1)}\n", err=True)
         return
     keys = ("file", "line", "column", "path", "what")
-    diagnostics: list[dict[str, Any]] = [{key: getattr(each, key) for key in keys} for each in error.diagnostics]
+    diagnostics: list[dict[str, Any]] = [
+        {key: getattr(diagnostic, key) for key in keys} for diagnostic in error.diagnostics
+    ]
     print_json({"file": name, "valid": False, "diagnostics": diagnostics})

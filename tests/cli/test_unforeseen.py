@@ -80,7 +80,7 @@ def test_any_error_in_a_command_is_exit_3_with_its_cause_in_a_sentence(error, to
             trio.run(fail_in_a_task, strict_exception_groups=True)
         raise error
 
-    monkeypatch.setattr("chaosctl.history.folder.find_runs", find_runs)
+    monkeypatch.setattr("chaosctl.cli.report.find_runs", find_runs)
     code, _, said = chaosctl("report")
     assert code == 3
     assert re.search(told, said)

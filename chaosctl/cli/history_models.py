@@ -1,0 +1,212 @@
+"""The data types that `chaosctl check --model` knows, and how to detect one from the operations of a history."""
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from chaosctl.checkers import QUEUE_CHECKS, SESSION_CHECKS
+from chaosctl.checkers.check import value_text
+from chaosctl.checkers.isolation.graph import LEVELS
+from chaosctl.checkers.isolation.txns import PARTS, READS, WRITES
+from chaosctl.checkers.linearizable_models import (
+    MODELS,
+    KeyValue,
+    Model,
+    MultiRegister,
+    Mutex,
+    OwnerAwareMutex,
+    ReentrantMutex,
+    Register,
+)
+from chaosctl.checkers.locks import names_owners
+from chaosctl.checkers.objects import accepts
+from chaosctl.errors import BadInput
+from chaosctl.history.calls import Call
+
+MAX_SUGGESTED_MODELS = 3
+
+BANK_CHECKS = ("conservation", "ack-truth", "no-overdraft")
+
+LOCK_CHECKS = ("linearizable", "sequential")
+
+TXN_MODELS = ("list-append", "rw-register", "long-fork")
+"""Models that are checked for isolation levels."""
+
+OBJECTS: dict[str, type[Model]] = {
+    **MODELS,
+    "owner-aware-mutex": OwnerAwareMutex,
+    "reentrant-mutex": ReentrantMutex,
+}
+"""Sequential specifications by name. The two added mutexes expect a history prepared by `with_owners`."""
+
+FALLBACK_CHECKS = {"set": "set-full", "counter": "counter-sums", "long-fork": "long-fork"}
+"""A weaker check to add if the default does not pass: the system may promise less, or the search may give up."""
+
+EXPECTED_VALUES = {
+    **dict.fromkeys(("long-fork", "multi-register", "rw-register"), 'a list of ["r" or "w", key, value] as value'),
+    "list-append": 'a list of ["r" or "append", key, value] as value',
+    **dict.fromkeys(("register", "cas-register"), "cas [old, new]"),
+    **dict.fromkeys(("set", "log", "broadcast"), "reads that return lists"),
+    **dict.fromkeys(("queue", "drained-queue"), "drains that return lists"),
+    "counter": "whole numbers",
+    "kv": "text",
+    "bank": "transfer {from, to, amount} and read {account: balance}",
+    "kafka": "Maelstrom's form of keys, offsets and messages",
+}
+"""The values that a model requires, for error messages."""
+
+LOG_VALUES: dict[str, tuple[Any, Any]] = {
+    "send": (tuple[str, Any], int),
+    "poll": (dict[str, int], dict[str, list[tuple[int, Any]]]),
+    "commit_offsets": (dict[str, int], Any),
+    "list_committed_offsets": (list[str], dict[str, int]),
+}
+"""The argument and result types of operations on a Kafka-style log."""
+
+
+def choose_model(path: Path, calls: list[Call], requested: str, checks: Sequence[str]) -> str:
+    """Return the `requested` model, or if that is empty the first one that fits the calls and supports `checks`.
+
+    Raises BadInput if no model fits, or the requested one does not.
+    """
+    names = {call.invoked.f for call in calls}
+    fitting = [name for name, kind in KINDS.items() if names <= kind.operations and kind.fits(calls)]
+    likely = [name for name in fitting if KINDS[name].is_likely(calls)]
+    suitable = [name for name in likely if set(checks) <= set(KINDS[name].checks)]
+    if not requested and suitable:
+        return suitable[0]
+    name = requested or next(iter(likely), "")
+    if not name:
+        raise BadInput(f"{path}: {_why_none_fits(names)}")
+    kind = KINDS[name]
+    hint = f' Did you mean "{(suitable or likely)[0]}"?' if likely else ""
+    if unsupported := sorted(names - kind.operations):
+        supported = ", ".join(sorted(kind.operations))
+        raise BadInput(f"{path}: model {name} does not support {', '.join(unsupported)}. Valid: {supported}.{hint}")
+    if name not in fitting:
+        raise BadInput(f"{path}: the values of the history do not fit model {name}.{hint}")
+    if unfit := [check for check in checks if check not in kind.checks]:
+        models = ", ".join(model for model, other in KINDS.items() if unfit[0] in other.checks)
+        what = "transactions on lists or registers" if name in TXN_MODELS else name
+        raise BadInput(f"--check: {unfit[0]} does not support {what}. It supports: {models}.")
+    return name
+
+
+def _why_none_fits(names: set[str]) -> str:
+    """Explain which values or operations the closest models require."""
+    which = ", ".join(sorted(names))
+    if values := [
+        f"{name} needs {EXPECTED_VALUES[name]}" for name in EXPECTED_VALUES if names <= KINDS[name].operations
+    ]:
+        return f"no model fits the values of {which}. Model {'; '.join(values)}."
+    near = sorted(KINDS, key=lambda name: (-len(names & KINDS[name].operations), len(KINDS[name].operations)))
+    have = "; ".join(f"{name} has {', '.join(sorted(KINDS[name].operations))}" for name in near[:MAX_SUGGESTED_MODELS])
+    return f"no model has the operations {which}. Nearest: {have}. Rename the operations in the file."
+
+
+def _any(_calls: list[Call]) -> bool:
+    return True
+
+
+@dataclass(frozen=True)
+class HistoryKind:
+    """A data type that a history may exercise, and the checks that apply to it."""
+
+    operations: frozenset[str]
+    fits: Callable[[list[Call]], bool]
+    """Whether the values of the calls have the right shape."""
+    checks: tuple[str, ...]
+    default_checks: tuple[str, ...]
+    is_likely: Callable[[list[Call]], bool] = _any
+    """Whether to assume this kind if it fits and the user names no model."""
+
+
+def _object_kind(name: str, kind: type[Model]) -> HistoryKind:
+    more: tuple[str, ...] = (
+        (FALLBACK_CHECKS[name],) if name in FALLBACK_CHECKS else QUEUE_CHECKS if name == "queue" else ()
+    )
+    if issubclass(kind, Register | KeyValue):
+        more = SESSION_CHECKS
+    usual = ("linearizable", "total-queue") if name == "queue" else ("linearizable",)
+    return HistoryKind(
+        kind.operations, lambda calls: accepts(kind(), calls), ("linearizable", "sequential", *more), usual
+    )
+
+
+def _has_micro_operations(calls: list[Call], names: Collection[str]) -> bool:
+    """Return whether all transactions are lists of [name, key, value] with these names."""
+    values = [value for call in calls for value in (call.invoked.value, call.result or [])]
+    return all(
+        isinstance(value, list)
+        and all(isinstance(part, list) and len(part) == PARTS and part[0] in names for part in value)
+        for value in values
+    )
+
+
+def _is_bank(calls: list[Call]) -> bool:
+    """Return whether reads answer all balances, by account."""
+    return all(isinstance(call.result, dict) for call in calls if call.invoked.f == "read" and call.outcome == "ok")
+
+
+def _are_lists(calls: list[Call]) -> bool:
+    """Return whether all reads and drains return lists."""
+    return all(isinstance(call.result, list | None) for call in calls if call.invoked.f in ("read", "drain"))
+
+
+def _is_kafka(calls: list[Call]) -> bool:
+    """Return whether the values are keys, offsets and messages."""
+    try:
+        for call in calls:
+            argument_type, result_type = LOG_VALUES[call.invoked.f]
+            msgspec.convert(call.invoked.value, argument_type)
+            if call.outcome == "ok":
+                msgspec.convert(call.result, result_type)
+    except msgspec.ValidationError:
+        return False
+    return True
+
+
+def _has_single_writes(calls: list[Call]) -> bool:
+    """Return whether transactions write one key each, which no other one writes, or read several."""
+    values = [call.invoked.value for call in calls]
+    written = [parts[0][1] for parts in values if len(parts) == 1 and parts[0][0] not in READS]
+    reads = [parts for parts in values if parts and all(part[0] in READS for part in parts)]
+    is_once = len(set(map(value_text, written))) == len(written)
+    return is_once and len(written) + len(reads) == len(values) and any(len(parts) > 1 for parts in reads)
+
+
+KINDS = {
+    "long-fork": HistoryKind(
+        frozenset({"txn"}),
+        lambda calls: accepts(MultiRegister(), calls) and _has_single_writes(calls),
+        (*LEVELS, "long-fork"),
+        ("strict-serializable",),
+    ),
+    "owner-aware-mutex": HistoryKind(Mutex.operations, _any, LOCK_CHECKS, LOCK_CHECKS[:1], names_owners),
+    "reentrant-mutex": HistoryKind(Mutex.operations, _any, LOCK_CHECKS, LOCK_CHECKS[:1], lambda _calls: False),
+    **{name: _object_kind(name, kind) for name, kind in MODELS.items()},
+    "drained-queue": HistoryKind(MODELS["queue"].operations | {"drain"}, _are_lists, QUEUE_CHECKS, ("total-queue",)),
+    "list-append": HistoryKind(
+        frozenset({"txn"}),
+        lambda calls: _has_micro_operations(calls, (*READS, "append")),
+        tuple(LEVELS),
+        ("strict-serializable",),
+    ),
+    "rw-register": HistoryKind(
+        frozenset({"txn"}),
+        lambda calls: _has_micro_operations(calls, (*READS, *WRITES)),
+        (*LEVELS, "long-fork"),
+        ("strict-serializable",),
+    ),
+    "broadcast": HistoryKind(frozenset({"broadcast", "read"}), _are_lists, ("set-full",), ("set-full",)),
+    "unique-ids": HistoryKind(frozenset({"generate"}), _any, ("unique-ids",), ("unique-ids",)),
+    "echo": HistoryKind(frozenset({"echo"}), _any, ("echo",), ("echo",)),
+    "kafka": HistoryKind(frozenset(LOG_VALUES), _is_kafka, ("kafka",), ("kafka",)),
+    "bank": HistoryKind(frozenset({"transfer", "read"}), _is_bank, BANK_CHECKS, ("conservation", "no-overdraft")),
+}
+"""The choices of --model. Order matters: detection picks the first that fits."""
+
+CHECKS = tuple(dict.fromkeys(check for kind in KINDS.values() for check in kind.checks))
