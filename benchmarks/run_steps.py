@@ -18,9 +18,10 @@ from chaosctl.experiment.load import load_file
 from chaosctl.history.recorder import Recorder
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
+from chaosctl.runner.assembly import assemble
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.plan import Plan
-from chaosctl.runner.run import judge_in_simulation
+from chaosctl.runner.run import conduct, judge_in_simulation
 from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation, run_simulated
@@ -52,7 +53,7 @@ def start_node(pattern: Pattern, launch: Launch, host: SimulatedHost) -> Node:
 
 def conductor_of(plan: Plan, runtime: Simulation, recorder: Recorder) -> Conductor:
     """Return what drives one run."""
-    return Conductor(plan, plan.blueprint(lambda _: "", origin_ns=0), runtime, recorder)
+    return assemble(plan, runtime, recorder)
 
 
 def steps(plan: Plan, pattern: Pattern) -> dict[str, Callable[[], object]]:
@@ -70,8 +71,8 @@ def steps(plan: Plan, pattern: Pattern) -> dict[str, Callable[[], object]]:
     async def conducted(runtime: Simulation) -> Any:
         recorder = Recorder.in_memory(messages_wanted=False)
         conductor = conductor_of(plan, runtime, recorder)
-        await conductor.conduct()
-        return recorder.recording(plan.declared(conductor.load_end_ns, conductor.ended_ns))
+        await conduct(conductor)
+        return recorder.recording(plan.run_info(conductor.load_end_ns, conductor.ended_ns))
 
     recording = run_simulated(1, conducted, start)
     return {

@@ -21,8 +21,10 @@ from chaosctl.experiment.load import load
 from chaosctl.history.recorder import Recorder
 from chaosctl.metrics import measure_all
 from chaosctl.node.node import Node
+from chaosctl.runner.assembly import assemble
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.plan import make_plan
+from chaosctl.runner.run import conduct
 from chaosctl.runtimes.simulation import run_simulated
 from chaosctl.verdict.decide import judge
 
@@ -58,15 +60,15 @@ def seen_of(text: str) -> Seen:
         recorder = Recorder.to_folder(Path(folder))
 
         async def main(runtime: Any) -> Conductor:
-            conductor = Conductor(plan, plan.blueprint(lambda _: "", origin_ns=0), runtime, recorder)
+            conductor = assemble(plan, runtime, recorder)
             for mark in MINUTES:
                 runtime.call_at(mark * 60_000_000_000, lambda mark=mark: until.update({mark: peak_mib()}))
-            await conductor.conduct()
+            await conduct(conductor)
             return conductor
 
         ran = run_simulated(1, main, lambda launch, host: Node(host, pattern, launch.settings))
         recorder.close()
-        recording = recorder.recording(plan.declared(ran.load_end_ns, ran.ended_ns))
+        recording = recorder.recording(plan.run_info(ran.load_end_ns, ran.ended_ns))
         verdict = judge(recording, experiment.expect, plan.check_names, measure_all(recording))
         assert verdict.verdict != "fail", verdict.why
         written = sum(path.stat().st_size for path in Path(folder).iterdir()) / (1 << 20)

@@ -27,11 +27,12 @@ from chaosctl.node.host import Settings
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.seeds import stream
-from chaosctl.runner.conductor import Conductor
+from chaosctl.runner.assembly import assemble
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.members import LaunchConfig, Members
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.router import Router
+from chaosctl.runner.run import conduct
 from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.simulation import run_simulated
 
@@ -224,8 +225,8 @@ def conducted(text: str, seed: int, *, messages_wanted: bool) -> tuple[int, int]
     recorder = Recorder.in_memory(messages_wanted=messages_wanted)
 
     async def main(runtime: Any) -> tuple[int, int]:
-        conductor = Conductor(plan, plan.blueprint(lambda _: "", origin_ns=0), runtime, recorder)
-        await conductor.conduct()
+        conductor = assemble(plan, runtime, recorder)
+        await conduct(conductor)
         return int(runtime.now_ns()), conductor.router.count
 
     return run_simulated(seed, main, lambda launch, host: Node(host, pattern, launch.settings), plan.events_per_s)

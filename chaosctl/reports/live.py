@@ -80,7 +80,7 @@ class _Screen:
                 f"[bold]{escape(conductor.plan.experiment.name)}[/] starting: {_waiting(conductor)}"
             )
         tally = conductor.clients.tally
-        total = (conductor.load_ns / 1e9) + conductor.plan.grace
+        total = conductor.plan.experiment.duration + conductor.plan.grace
         recoveries = " plus recoveries" if conductor.plan.experiment.stepwise else ""
         counts = "  ".join(f"{kind} {count}" for kind, count in tally.outcomes.items())
         return Text.from_markup(
@@ -161,7 +161,7 @@ MOST_BYTES = 1 << 16
 
 async def follow(conductor: Conductor) -> None:
     """Show the lines on our stderr until it is cancelled, and then what came last."""
-    logs = {node: _Log(node, Path(conductor.directory(node)).parent / "stderr.log") for node in conductor.plan.nodes}
+    logs = {node: _Log(node, Path(conductor.members.directory(node)).parent / "stderr.log") for node in conductor.plan.nodes}
     try:
         while True:
             await trio.sleep(PAUSE_SECONDS)

@@ -1,1 +1,1 @@
-"""One run, from the first start to the last read: plan, nodes, clients, faults, and the files of the run."""
+"""Executes one run of an experiment. Start reading at `run.py`."""

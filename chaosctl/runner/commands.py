@@ -1,61 +1,69 @@
-"""The commands of faults that hold. A small process runs those of one fault, and undoes them even if we are killed."""
+"""Runs the user's programs for `command` faults.
+
+Each occurrence gets a child process (`_command_process.py`), which undoes the fault even if chaosctl is killed.
+"""
 
 import json
 import subprocess
 import sys
+from typing import NamedTuple
 
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.journal import Journal
 
-PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.runner._commanding import main; main()"
-"""It imports what the runner would: `-m` would look in the user's folder first."""
+PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.runner._command_process import main; main()"
+"""Uses the runner's import path. With `-m`, a module in the user's folder could shadow one of ours."""
 
-SPARE_S = 5.0
-"""Such a process needs so much time at most beyond that of its two commands."""
+MAX_OVERHEAD_S = 5.0
+"""Time that the child process may need in addition to its two commands."""
 
 
 class Commands:
-    """Begins and ends the commands of faults, and notes which ones failed."""
+    """The child processes of a run's `command` faults, by occurrence."""
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
-        self._running: dict[int, tuple[subprocess.Popen[bytes], float]] = {}
+        self._running: dict[int, _Process] = {}
 
     def begin(self, occurrence: int, start: list[str], end: list[str], timeout: float) -> None:
-        """Run the command that starts a fault."""
-        words = [sys.executable, "-P", "-c", PROGRAM, json.dumps([start, end, timeout]), *sys.path]
+        """Run `start` in the background and keep `end` for later. Each may take `timeout` seconds."""
+        argv = [sys.executable, "-P", "-c", PROGRAM, json.dumps([start, end, timeout]), *sys.path]
         process = subprocess.Popen(
-            words,
+            argv,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            start_new_session=True,  # A terminal's Ctrl-C is for us: this process ends when the fault does.
+            start_new_session=True,  # Ctrl-C must not reach the child, which still has to undo the fault.
         )
-        self._running[occurrence] = process, 2 * timeout + SPARE_S
+        self._running[occurrence] = _Process(process, 2 * timeout + MAX_OVERHEAD_S)
 
     def end(self, occurrence: int) -> None:
-        """Let the command run that ends a fault."""
-        process, _ = self._running[occurrence]
-        assert process.stdin is not None, "it has a pipe"
+        """Trigger the end command without waiting for it."""
+        process = self._running[occurrence].popen
+        assert process.stdin is not None, "the process was started with pipes"
         process.stdin.close()
 
     def are_ending(self) -> bool:
-        """Return whether a command of a fault that has ended still runs."""
-        return any(process.stdin and process.stdin.closed and process.poll() is None for process, _ in self._ours())
+        """Return whether an end command is still running."""
+        return any(
+            process.stdin and process.stdin.closed and process.poll() is None for process, _ in self._running.values()
+        )
 
     def finish(self) -> None:
-        """Wait for all commands, and note those that failed: the fault, or what followed, was not as intended."""
-        for process, longest in self._ours():
-            assert process.stdout is not None, "it has a pipe"
+        """Wait for all commands, and record each failure as a problem of the run."""
+        for process, timeout_s in self._running.values():
+            assert process.stdout is not None, "the process was started with pipes"
             try:
-                process.wait(longest)
-                said = process.stdout.read().decode(errors="replace")
+                process.wait(timeout_s)
+                failures = process.stdout.read().decode(errors="replace")
             except subprocess.TimeoutExpired:
                 process.kill()
-                said = "a command of a fault does not end"
+                failures = "a command of a fault does not end"
             process.stdout.close()
-            for why in said.splitlines():
+            for why in failures.splitlines():
                 self._journal.problem(RUNNER, "command-failed", why=why)
         self._running.clear()
 
-    def _ours(self) -> list[tuple[subprocess.Popen[bytes], float]]:
-        return list(self._running.values())
+
+class _Process(NamedTuple):
+    popen: subprocess.Popen[bytes]
+    timeout_s: float

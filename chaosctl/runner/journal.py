@@ -1,6 +1,6 @@
-"""The run's own book: every row gets its time here, counted from time 0, and goes to the recorder.
+"""Adds the run time to each log row and passes the row to the recorder.
 
-Time 0 is when every node had answered init or was given up; rows from before it are kept back and get negative times.
+Time 0 is when every node has answered init or timed out. Earlier rows are buffered until then, and get negative times.
 """
 
 from collections import Counter
@@ -12,44 +12,46 @@ from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
 from chaosctl.runtimes.runtime import Runtime
 
-EARLY_ROWS = 100_000
-"""At most so many rows from before time 0 are kept; later ones are counted and dropped."""
+MAX_EARLY_ROWS = 100_000
+"""Size of the buffer before time 0. Further rows are dropped."""
 
-FIRST_PROBLEMS = 3
-"""So many problems of a kind are recorded for each node; all are counted."""
+MAX_RECORDED_PROBLEMS = 3
+"""Per node and kind of problem. Further ones are only counted."""
 
-MISTAKE_SHOWN = 60
-"""Characters that are shown of a line that is no message, if a system does not start."""
+MAX_QUOTED_CHARS = 60
+"""How much of a malformed line is quoted if the system does not start."""
 
 
 class Journal:
-    """Writes rows with run times. `problems` counts what went wrong, by (node, problem).
-
-    `message` records a step in a message's fate, whose time is the journal's now; it is the hot path, so that from time
-    0 on it is the recorder's own method, and where the recorder wants no messages, no row needs to be made.
-    """
+    """The runner's single way to write to the recording."""
 
     def __init__(self, runtime: Runtime, recorder: Recorder) -> None:
         self.runtime = runtime
         self.recorder = recorder
         self.zero_ns: int | None = None
+        """Time 0 on the runtime's clock; None until `begin`."""
         self.is_history_closed = False
         self.problems: Counter[tuple[str, str]] = Counter()
-        self.message: Callable[[MessageRow], None] = self._keep
+        """Counts by node and kind of problem."""
+        self.message: Callable[[MessageRow], None] = self._buffer
+        """Records a message row. This is the hot path, so `begin` rebinds it to the recorder's own method."""
         self._early: list[Event | MessageRow] = []
         self._early_operations: list[Operation] = []
 
     def now_ns(self) -> int:
-        """Return the run's time; before time 0 what the runtime's clock says."""
+        """Return the run time or, before time 0, the runtime's clock."""
         return self.runtime.now_ns() - (self.zero_ns or 0)
 
     def begin(self) -> None:
-        """Make this instant time 0, and write the rows of before."""
+        """Make this instant time 0, and write the buffered rows."""
         self.zero_ns = self.runtime.now_ns()
         self.message = self.recorder.message
         for row in self._early:
             row.time -= self.zero_ns
-            self.message(row) if isinstance(row, MessageRow) else self.recorder.event(row)
+            if isinstance(row, MessageRow):
+                self.recorder.message(row)
+            else:
+                self.recorder.event(row)
         self._early.clear()
         for operation in self._early_operations:
             operation.time, operation.waited = 0, self.zero_ns - operation.time  # It was due before the run.
@@ -68,14 +70,14 @@ class Journal:
         return row
 
     def record(self, row: Event) -> None:
-        """Record an event whose time is the journal's now."""
+        """Record an event that is already stamped with `now_ns()`."""
         if self.zero_ns is None:
-            self._keep(row)
+            self._buffer(row)
         else:
             self.recorder.event(row)
 
     def operation(self, row: Operation) -> None:
-        """Record an invocation or a completion; what a trial did before time 0 is there at time 0."""
+        """Record an invocation or a completion. Operations of the preflight appear at time 0."""
         if self.zero_ns is None:
             self._early_operations.append(row)
         elif not self.is_history_closed:
@@ -87,20 +89,22 @@ class Journal:
         self.recorder.flush()
 
     def problem(self, node: str, problem: str, **fields: Any) -> None:
-        """Count a problem of a node; record the first ones with what was seen."""
+        """Count a problem of a node, and record the first few as events."""
         self.problems[node, problem] += 1
-        if self.problems[node, problem] <= FIRST_PROBLEMS:
+        if self.problems[node, problem] <= MAX_RECORDED_PROBLEMS:
             self.event(node, problem, problem=True, **fields)
 
     def reached_past_network(self, node: str, why: str) -> None:
-        """Record that another node reached this one on a way that no fault affects."""
+        """Record that a peer connected to this node directly, out of reach of network faults."""
         self.problem(node, "past-network", why=why)
 
-    def no_message_of(self, node: str) -> tuple[str, str] | None:
-        """Return the begin of the first line that a node wrote before time 0 and that is no message, and why."""
-        said = (row.fields for row in self._early if isinstance(row, Event) and row.node == node)
-        return next(((str(of["line"])[:MISTAKE_SHOWN], str(of.get("why"))) for of in said if "line" in of), None)
+    def first_malformed_line(self, node: str) -> tuple[str, str] | None:
+        """Return the first non-message that a node wrote before time 0, and why it was rejected."""
+        for row in self._early:
+            if isinstance(row, Event) and row.node == node and "line" in row.fields:
+                return str(row.fields["line"])[:MAX_QUOTED_CHARS], str(row.fields.get("why"))
+        return None
 
-    def _keep(self, row: Event | MessageRow) -> None:
-        if len(self._early) < EARLY_ROWS:
+    def _buffer(self, row: Event | MessageRow) -> None:
+        if len(self._early) < MAX_EARLY_ROWS:
             self._early.append(row)

@@ -1,13 +1,10 @@
-"""Maelstrom's services, lin-kv, seq-kv, lww-kv and lin-tso: nodes inside the runner that all others may ask.
+"""Maelstrom's built-in services lin-kv, seq-kv, lww-kv and lin-tso, which any node may call.
 
-Requests and answers pass the network, so faults of messages may be aimed at them; a partition cuts off a service that
-it names, and no other (in Maelstrom none ever, doc/services.md). They never crash, and forget nothing. What they draw
-comes of the run's seed.
+They live in the runner, never crash and never lose data. Their messages cross the network, so message faults apply.
+Unlike in Maelstrom, a partition can isolate a service, but only if it names the service.
 
-seq-kv is stale by at most KEPT_STATES changes: a reader never goes back, and a change sees the newest state.
-
-As in Maelstrom, a missing field is null: many JSON libraries leave nulls out. Errors have its words, which some
-programs search for.
+As in Maelstrom, a missing field means null, because many JSON libraries omit nulls. Error texts are Maelstrom's too,
+because some programs match on them.
 """
 
 from collections import deque
@@ -20,45 +17,44 @@ import msgspec
 from chaosctl.node.messages import ErrorCode
 
 OLDEST_SHARE = 0.5
-"""So often a read shows the oldest state that it may: who reads on at once would else hardly ever meet a stale one."""
+"""Share of seq-kv reads that return the oldest allowed state. Frequent readers would otherwise rarely be stale."""
 
 KEPT_STATES = 32
-"""seq-kv may show a state so many changes old, as Maelstrom's."""
+"""Number of recent states that a seq-kv read may observe, as in Maelstrom."""
 
 REPLICAS = 2
-"""lww-kv's, as in Maelstrom's source."""
+"""Replicas of lww-kv, as in Maelstrom."""
 
 Body = dict[str, Any]
 
 
 class Service(Protocol):
-    """Something that answers requests at once, one after another."""
+    """Answers requests synchronously, one at a time."""
 
     def answer(self, src: str, body: Body) -> Body:
         """Return the answer, without in_reply_to."""
 
 
 def services(random: Callable[[], Random]) -> dict[str, Service]:
-    """Return each service of a run under its id."""
+    """Return new services by node id. `random` returns their seeded generator."""
     return {"lin-kv": LinKv(), "seq-kv": SeqKv(random), "lww-kv": LwwKv(random), "lin-tso": LinTso()}
 
 
 class LinKv:
-    """One map, one request at a time: linearizable."""
+    """A linearizable key-value store."""
 
     def __init__(self) -> None:
         self.values: dict[bytes, Any] = {}
 
     def answer(self, src: str, body: Body) -> Body:  # noqa: ARG002 - the sender makes no difference.
-        """Return what the request makes of the one map."""
-        reply, change = _apply(body, self.values.get(_key(body), _Nothing))
-        if change is not _Nothing:
+        reply, change = _apply(body, self.values.get(_key(body), _Absent))
+        if change is not _Absent:
             self.values[_key(body)] = change
         return reply
 
 
 class SeqKv:
-    """Sequentially consistent: a read may see an older state, but none that is older than the last one."""
+    """A sequentially consistent key-value store: reads may be stale, but never go back in time for one client."""
 
     def __init__(self, random: Callable[[], Random]) -> None:
         self._random = random
@@ -67,15 +63,15 @@ class SeqKv:
         self._seen: dict[str, int] = {}
 
     def answer(self, src: str, body: Body) -> Body:
-        """Return what the request makes of a state between the last that `src` saw and the newest."""
+        """Read any state since the last one that `src` saw. Changes always apply to the newest state."""
         lowest = max(self._seen.get(src, 0), self._newest - KEPT_STATES + 1, 0)
         random = self._random()
         state = lowest if random.random() < OLDEST_SHARE else random.randint(lowest, self._newest)
         reply, change = _apply(body, self._at(_key(body), state))
-        if change is not _Nothing:
+        if change is not _Absent:
             reply, change = _apply(body, self._at(_key(body), self._newest))
             state = self._newest
-        if change is not _Nothing:
+        if change is not _Absent:
             self._newest = state = self._newest + 1
             self._put(_key(body), change)
         self._seen[src] = state
@@ -83,7 +79,7 @@ class SeqKv:
 
     def _at(self, key: bytes, state: int) -> Any:
         values = [value for since, value in self._values.get(key, ()) if since <= state]
-        return values[-1] if values else _Nothing
+        return values[-1] if values else _Absent
 
     def _put(self, key: bytes, value: Any) -> None:
         history = self._values.setdefault(key, deque())
@@ -93,7 +89,7 @@ class SeqKv:
 
 
 class LwwKv:
-    """Replicas that tell each other now and then: of two writes the one with the higher Lamport time wins."""
+    """A replicated last-write-wins store, ordered by Lamport clocks."""
 
     def __init__(self, random: Callable[[], Random]) -> None:
         self._random = random
@@ -101,37 +97,36 @@ class LwwKv:
         self._replicas: list[dict[bytes, tuple[int, Any]]] = [{} for _ in range(REPLICAS)]
 
     def answer(self, src: str, body: Body) -> Body:  # noqa: ARG002 - the sender makes no difference.
-        """Return what the request makes of a random replica, after one random one was merged into another."""
-        giver, taker = self._random().sample(range(REPLICAS), 2)
-        for key, (time, value) in self._replicas[giver].items():
-            if key not in self._replicas[taker] or self._replicas[taker][key][0] <= time:
-                self._replicas[taker][key] = (time, value)
-        self._clocks[taker] = max(self._clocks[taker], self._clocks[giver])
+        """Merge one random replica into another, then apply the request to a random replica."""
+        source, target = self._random().sample(range(REPLICAS), 2)
+        for key, (time, value) in self._replicas[source].items():
+            if key not in self._replicas[target] or self._replicas[target][key][0] <= time:
+                self._replicas[target][key] = (time, value)
+        self._clocks[target] = max(self._clocks[target], self._clocks[source])
         chosen = self._random().randrange(REPLICAS)
         replica, key = self._replicas[chosen], _key(body)
-        reply, change = _apply(body, replica[key][1] if key in replica else _Nothing, may_create=False)
-        if change is not _Nothing:
+        reply, change = _apply(body, replica[key][1] if key in replica else _Absent, may_create=False)
+        if change is not _Absent:
             self._clocks[chosen] += 1
             replica[key] = (self._clocks[chosen], change)
         return reply
 
 
 class LinTso:
-    """Timestamps 0, 1, 2, ...: linearizable."""
+    """A linearizable timestamp oracle that counts from 0."""
 
     def __init__(self) -> None:
         self._next = 0
 
     def answer(self, src: str, body: Body) -> Body:  # noqa: ARG002 - the sender makes no difference.
-        """Return the next timestamp."""
         if body.get("type") != "ts":
             return _not_supported(body)
         self._next += 1
         return {"type": "ts_ok", "ts": self._next - 1}
 
 
-class _Nothing:
-    """Stands for: there is no value; a value may be null."""
+class _Absent:
+    """Sentinel for no value. None would not do, because null is a valid value."""
 
 
 def _key(body: Body) -> bytes:
@@ -139,32 +134,32 @@ def _key(body: Body) -> bytes:
 
 
 def _apply(body: Body, value: Any, *, may_create: bool = True) -> tuple[Body, Any]:
-    """Return the answer of a key with this value to a request, and what its value becomes; _Nothing: it stays."""
+    """Apply a request to a key's value. Return the reply, and the new value or `_Absent` if it is unchanged."""
     match body.get("type"):
         case "read":
-            return (_missing() if value is _Nothing else {"type": "read_ok", "value": value}), _Nothing
+            return (_missing() if value is _Absent else {"type": "read_ok", "value": value}), _Absent
         case "write":
             return {"type": "write_ok"}, body.get("value")
         case "cas":
             return _cas(body, value, may_create=may_create)
         case _:
-            return _not_supported(body), _Nothing
+            return _not_supported(body), _Absent
 
 
 def _cas(body: Body, value: Any, *, may_create: bool) -> tuple[Body, Any]:
     expected, new = body.get("from"), body.get("to")
-    if value is _Nothing:
+    if value is _Absent:
         if may_create and body.get("create_if_not_exists"):
             return {"type": "cas_ok"}, new
-        return _missing(), _Nothing
+        return _missing(), _Absent
     if not _are_equal(value, expected):
-        return _error(ErrorCode.PRECONDITION_FAILED, f"current value {value!r} is not {expected!r}"), _Nothing
+        return _error(ErrorCode.PRECONDITION_FAILED, f"current value {value!r} is not {expected!r}"), _Absent
     return {"type": "cas_ok"}, new
 
 
-def _are_equal(one: Any, other: Any) -> bool:
-    """Return whether two values are equal JSON: 1 is not true."""
-    return msgspec.json.encode(one, order="deterministic") == msgspec.json.encode(other, order="deterministic")
+def _are_equal(left: Any, right: Any) -> bool:
+    """Compare as JSON, in which 1 and true differ."""
+    return msgspec.json.encode(left, order="deterministic") == msgspec.json.encode(right, order="deterministic")
 
 
 def _missing() -> Body:

@@ -1,8 +1,9 @@
-"""From an experiment to what one run needs: the pattern's classes and placement, the workload, what is declared."""
+"""A `Plan` is an experiment resolved for one run: with its seed, pattern, role placement, workload and defaults."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
+from typing import NamedTuple
 
 from msgspec.structs import asdict
 
@@ -20,75 +21,95 @@ from chaosctl.systems.system import DEFAULT_FAILURE_TIMEOUT_S, LEADER_EVENTS, Sy
 from chaosctl.verdict.machine import SCRIPT
 from chaosctl.workloads.workload import Workload
 
-SCRIPT_STEP = 0.005
-"""Seconds. The steps of a script rely on the order of messages, which a few delays of this length change."""
+MAX_SCRIPT_DELAY_S = 0.005
+"""Scripts rely on the order of messages, which a few longer delays would change."""
 
-COMMAND_GRACE = 2.0
-"""Seconds of grace for a user's own nodes where the file does not say."""
+DEFAULT_GRACE_S = 2.0
+"""The grace period for the user's nodes."""
 
-RECOVERY_TIMEOUT_S, RECOVERY_MARGIN, MIN_RECOVERY_TRIES = 30.0, 3, 8
-"""The default `recovery_timeout`: for your own nodes, in recovery times of a pattern, and in timeouts of a client."""
+RECOVERY_TIMEOUT_S = 30.0
+"""The default `recovery_timeout` for the user's nodes."""
 
-EVENTS_OF_A_LINK = 3_000
+RECOVERY_MARGIN = 3
+"""A pattern's default `recovery_timeout` is this multiple of its recovery time."""
+
+MIN_RECOVERY_TRIES = 8
+"""The default `recovery_timeout` spans at least this many client timeouts."""
+
+MAX_EVENTS_PER_LINK = 3_000
 """Simulated events per second that a link between two nodes may cause: three messages per millisecond."""
 
-EVENTS_OF_A_REQUEST = 50
+MAX_EVENTS_PER_REQUEST = 50
 """Simulated events per node that a request may cause; the patterns need up to 15."""
 
-FASTEST_ANSWER = 0.005
-"""Seconds that a client waits for an answer at least, where no rate says how many requests there are."""
+MIN_ANSWER_TIME_S = 0.005
+"""Used to estimate the request rate of a closed-loop workload."""
 
-NO_DATABASES: Mapping[str, str] = {}
+NEVER_NS = 2**62
+
+
+class TimeLimit(NamedTuple):
+    """A time that delays must stay below, and its key in the experiment file ("" if chaosctl assumes the time)."""
+
+    seconds: float
+    key: str
 
 
 @dataclass(frozen=True)
 class Plan:
-    """All that one run needs. `pattern` is None for a user's command; `served` are the nodes that clients talk to."""
+    """Everything that one run needs. The workload has state, so use each plan only once."""
 
     experiment: Experiment
     seed: int
     pattern: Pattern | None
+    """None for a command or a service."""
     placement: dict[str, tuple[str, ...]]
+    """The nodes of each role."""
     served: tuple[str, ...]
+    """The nodes that clients talk to."""
     workload: Workload
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """The node names in order."""
         return tuple(self.experiment.system.node_names())
 
     @property
+    def faults_end_ns(self) -> int:
+        """The run time at which all faults end. A stepwise run has none, since it waits for each recovery."""
+        return NEVER_NS if self.experiment.stepwise else round(self.experiment.duration * 1e9)
+
+    @property
     def settle(self) -> float:
-        """Seconds without load between the grace and the final reads: the file's, the pattern's or the workload's."""
+        """Idle seconds between the grace period and the final reads."""
         if self.experiment.settle is not None:
             return self.experiment.settle
         if self.pattern is not None:
-            return self.pattern.settle and self.pattern.settle + self.longer
+            return self.pattern.settle and self.pattern.settle + self.extra_recovery_s
         return self.workload.settle
 
     @property
     def grace(self) -> float:
-        """Seconds with load after the last fault: the file's, or what the system needs."""
+        """Seconds for which the workload continues after the last fault."""
         if self.experiment.grace is not None:
             return self.experiment.grace
-        return self.recovery or COMMAND_GRACE
+        return self.recovery_s or DEFAULT_GRACE_S
 
     @property
-    def recovery(self) -> float:
-        """Seconds that the system may need to serve again after its last fault; 0 for your own nodes: nobody knows."""
-        return self.pattern.grace + self.longer if self.pattern else 0.0
+    def recovery_s(self) -> float:
+        """How long a pattern may need to recover from its last fault. Unknown for other systems, and therefore 0."""
+        return self.pattern.grace + self.extra_recovery_s if self.pattern else 0.0
 
     @property
     def recovery_timeout(self) -> float:
-        """Seconds that chaosctl waits at most for the system to serve again: the file's, or far more than it needs."""
+        """Seconds that chaosctl waits at most for the system to recover."""
         if self.experiment.recovery_timeout is not None:
             return self.experiment.recovery_timeout
-        usual = RECOVERY_MARGIN * self.recovery if self.pattern else RECOVERY_TIMEOUT_S
-        return max(usual, MIN_RECOVERY_TRIES * self.experiment.workload.timeout)
+        default_s = RECOVERY_MARGIN * self.recovery_s if self.pattern else RECOVERY_TIMEOUT_S
+        return max(default_s, MIN_RECOVERY_TRIES * self.experiment.workload.timeout)
 
     @property
-    def longer(self) -> float:
-        """Seconds that the system may need longer than usual, by its own timeouts, its network and its disks."""
+    def extra_recovery_s(self) -> float:
+        """Recovery time added by long timeouts, a slow network or slow disks."""
         return self.timeouts.extra_recovery_s
 
     @cached_property
@@ -98,22 +119,21 @@ class Plan:
 
     @property
     def check_names(self) -> tuple[str, ...]:
-        """The checks of this run."""
         return check_names(self.experiment, self.pattern)
 
     @property
-    def described(self) -> type[System] | None:
-        """The description of the system, for a `service.kind`."""
+    def system_class(self) -> type[System] | None:
+        """The class that `service.kind` names, if any."""
         service = self.experiment.system.service
         return load_system(service.kind) if service is not None and service.kind else None
 
     @property
     def leader_events(self) -> tuple[str | None, str | None]:
-        """The events that make a leader and end its term; None where there is no leader, or chaosctl cannot know it."""
+        """The names of the events that start and end a leader's term. Both are None if leaders are unknown."""
         if self.pattern is not None:
             return self.pattern.leader_event, self.pattern.stepped_down_event
         service = self.experiment.system.service
-        has_leader = self.described.has_leader() if self.described else service and service.leader
+        has_leader = self.system_class.has_leader() if self.system_class else service and service.leader
         return LEADER_EVENTS if has_leader else (None, None)
 
     @property
@@ -123,38 +143,35 @@ class Plan:
 
     @property
     def broker(self) -> BrokerSync | None:
-        """When the message broker has messages on disk; None where there is none."""
+        """The sync policy of the message broker, or None without a broker."""
         return self.pattern.broker(self.experiment.system.options) if self.pattern else None
 
     @property
     def server_kinds(self) -> list[str]:
-        """The kinds of servers beneath the pattern."""
+        """The kinds of backend servers that the run starts."""
         return sorted({*self.servers.values(), *(["redis"] if self.broker else [])})
 
     @property
     def can_run_slower(self) -> bool:
-        """Whether every process of the run keeps the run's time: foreign programs keep real time."""
+        """Whether slow motion is possible. External programs always keep real time."""
         return self.pattern is not None and not self.server_kinds
 
     @property
-    def shortest_timeout(self) -> tuple[float, str]:
-        """The shortest time (s) that a process of this run waits for anything, and its key in the experiment file.
-
-        Delays of that length change the run. The key is empty where chaosctl assumes the time.
-        """
-        waits: list[tuple[float, str]] = [(self.experiment.workload.timeout, "workload.timeout")]
+    def shortest_timeout(self) -> TimeLimit:
+        """The shortest timeout of any client or node."""
+        waits = [TimeLimit(self.experiment.workload.timeout, "workload.timeout")]
         if not self.can_run_slower:
-            return min(
-                [*waits, (self.described.failure_timeout_s if self.described else DEFAULT_FAILURE_TIMEOUT_S, "")]
-            )
-        waits += [(length, f"system.options.{name}") for name, length in self.timeouts.lengths.items()]
-        return min(wait for wait in waits if wait[0] > 0)
+            assumed_s = self.system_class.failure_timeout_s if self.system_class else DEFAULT_FAILURE_TIMEOUT_S
+            return min([*waits, TimeLimit(assumed_s, "")])
+        waits += [TimeLimit(length, f"system.options.{name}") for name, length in self.timeouts.lengths.items()]
+        return min(wait for wait in waits if wait.seconds > 0)
 
     @property
-    def shortest_delay(self) -> tuple[float, str]:
-        """The shortest delay (s) of a process that can change this run, and the key in the experiment file."""
-        is_scripted = self.can_run_slower and self.experiment.workload.script
-        return min([self.shortest_timeout, *([(SCRIPT_STEP, SCRIPT)] if is_scripted else [])])
+    def shortest_delay(self) -> TimeLimit:
+        """The shortest stall of a process that can change the outcome."""
+        if self.can_run_slower and self.experiment.workload.script:
+            return min(self.shortest_timeout, TimeLimit(MAX_SCRIPT_DELAY_S, SCRIPT))
+        return self.shortest_timeout
 
     @property
     def latency(self) -> float:
@@ -163,19 +180,19 @@ class Plan:
 
     @property
     def events_per_s(self) -> int:
-        """How many events per second a simulation of this run may have on average; with more its nodes run away."""
+        """The mean event rate above which a simulation counts as a runaway and is stopped."""
         workload = self.experiment.workload
         requests = (
-            workload.rate if workload.rate is not None else workload.client_count(len(self.served)) / FASTEST_ANSWER
+            workload.rate if workload.rate is not None else workload.client_count(len(self.served)) / MIN_ANSWER_TIME_S
         )
         nodes = len(self.nodes)
-        return min(10**9, round(nodes * (nodes * EVENTS_OF_A_LINK + EVENTS_OF_A_REQUEST * requests)))
+        return min(10**9, round(nodes * (nodes * MAX_EVENTS_PER_LINK + MAX_EVENTS_PER_REQUEST * requests)))
 
     @property
     def small_disks(self) -> frozenset[str]:
-        """Return the servers whose disks a fault is to fill."""
-        aims = [words_of(fault.target) for fault in self.experiment.faults if fault.kind == "disk"]
-        return frozenset(server_of(node) for node in self.servers) & {word for aim in aims for word in aim}
+        """The servers whose disks a fault will fill."""
+        targets = [words_of(fault.target) for fault in self.experiment.faults if fault.kind == "disk"]
+        return frozenset(server_of(node) for node in self.servers) & {word for target in targets for word in target}
 
     @property
     def loses_power(self) -> bool:
@@ -183,16 +200,16 @@ class Plan:
         cuts = any(getattr(fault, "disk", None) == POWER_CUT for fault in self.experiment.faults)
         return cuts and self.experiment.system.service is not None
 
-    def blueprint(
+    def launch_config(
         self,
         directory: Callable[[str], str],
         *,
         origin_ns: int,
-        slowdown: float = 1.0,
-        databases: Mapping[str, str] = NO_DATABASES,
-        broker: str = "",
+        slowdown: float,
+        databases: Mapping[str, str],
+        broker: str,
     ) -> LaunchConfig:
-        """Return how every node of this run is launched; `databases` and `broker` say where their servers are."""
+        """Return how nodes are launched. `databases` and `broker` are the addresses of their servers."""
         system = self.experiment.system
         settings = Settings(
             pattern=system.pattern or "",
@@ -228,8 +245,8 @@ class Plan:
             return command()
         return tuple(system.command) if system.command else None
 
-    def declared(self, load_end_ns: int, end_ns: int, *, is_simulated: bool) -> RunInfo:
-        """Return what checks and figures may know of the experiment, with when load and grace really ended."""
+    def run_info(self, load_end_ns: int, end_ns: int, *, is_simulated: bool) -> RunInfo:
+        """Return the facts that checks and metrics need, given when the faults and the grace period ended."""
         system, workload = self.experiment.system, self.experiment.workload
         pattern = self.pattern
         elect, decide = self._quorums()
@@ -247,7 +264,7 @@ class Plan:
             stepped_down_event=self.leader_events[1],
             timeout=workload.timeout,
             grace=self.grace,
-            settle_needed_ns=round((pattern.settle + self.longer) * 1e9) if pattern and pattern.settle else 0,
+            settle_needed_ns=round((pattern.settle + self.extra_recovery_s) * 1e9) if pattern and pattern.settle else 0,
             load_end_ns=load_end_ns,
             end_ns=end_ns,
             tolerates_exits=system.on_exit == "restart",
@@ -262,21 +279,21 @@ class Plan:
             is_closed_loop=workload.rate is None and not workload.script,
             states=dict(pattern.states) if pattern else {},
             is_simulated=is_simulated,
-            recovery=self.recovery,
-            extra_recovery_s=self.longer,
+            recovery=self.recovery_s,
+            extra_recovery_s=self.extra_recovery_s,
             short_timeouts=self.timeouts.too_short,
             timeout_advice=self.timeouts.advice,
             round_trip_s=self.timeouts.round_trip_s,
         )
 
     def _quorums(self) -> tuple[int | None, int | None]:
-        """Return how many members elect and how many decide, as the file has it; None where there is no such thing."""
+        """Return the sizes of the election quorum and the decision quorum, if the pattern has them."""
         if self.pattern is None or self._options is None or self.pattern.quorum is None:
             return None, None
         return self._options.quorums(self.pattern.quorum(len(self._members())))
 
     def _members(self) -> tuple[str, ...]:
-        """Return the nodes of which a quorum is a part."""
+        """Return the nodes that count towards a quorum."""
         role = self.pattern.quorum_role if self.pattern else None
         return self.placement[role] if role else self.nodes
 
@@ -287,11 +304,13 @@ class Plan:
 
 
 def check_names(experiment: Experiment, pattern: Pattern | None) -> tuple[str, ...]:
-    """Return what is checked: what the pattern always carries, what the file adds, and that your own nodes answer."""
+    """Return the checks of a run without duplicates: the implicit ones, and those that the file names."""
     expect = experiment.expect
     if pattern is None:
-        is_judged = expect.checks or expect.violates or expect.thresholds
-        return tuple(dict.fromkeys([*expect.checks, *expect.violates, *(["answers", "progress"] if is_judged else [])]))
+        has_expectations = expect.checks or expect.violates or expect.thresholds
+        return tuple(
+            dict.fromkeys([*expect.checks, *expect.violates, *(["answers", "progress"] if has_expectations else [])])
+        )
     always = (*pattern.checks, "durable-answers", "progress")
     return tuple(dict.fromkeys([*always, *expect.checks, *expect.violates]))
 
@@ -302,27 +321,29 @@ def make_plan(
     pattern: Pattern | None,
     workload: Callable[[str], type[Workload]],
 ) -> Plan:
-    """Return the plan for a checked experiment; `workload` finds the class for a name.
+    """Return the plan for a validated experiment. `workload` looks up a workload class by name.
 
-    Raises BadInput for what the loader can't know: a scripted value that the workload has no use for.
+    Raises BadInput if the workload rejects a scripted value, which the loader cannot check.
     """
     nodes = experiment.system.node_names()
     hosts = pattern.place(nodes, experiment.system.roles) if pattern else experiment.system.roles
     placement = {role: tuple(names) for role, names in hosts.items()}
     served = placement[pattern.serving_role] if pattern and pattern.serving_role else tuple(nodes)
     kind = experiment.workload.kind or (pattern.workloads[0] if pattern else "")
-    chosen = workload(kind)
-    has = pattern.options(**experiment.system.options) if pattern else None
-    follows = {name: getattr(has, name) for name in chosen.Options.of_pattern} if has else {}
-    made = chosen(chosen.Options(**(follows | experiment.workload.options)), served, placement)
-    _check_script(experiment, made)
+    workload_class = workload(kind)
+    pattern_options = pattern.options(**experiment.system.options) if pattern else None
+    inherited = (
+        {name: getattr(pattern_options, name) for name in workload_class.Options.of_pattern} if pattern_options else {}
+    )
+    instance = workload_class(workload_class.Options(**(inherited | experiment.workload.options)), served, placement)
+    _check_script(experiment, instance)
     return Plan(
         experiment=experiment,
         seed=seed,
         pattern=pattern,
         placement=placement,
         served=served,
-        workload=made,
+        workload=instance,
     )
 
 

@@ -21,7 +21,7 @@ from chaosctl.workloads.stores import Set
 from chaosctl.workloads.workload import Invocation, Workload
 
 MAX_SUCCESSES = 30
-"""The workload should have sent each operation after so many."""
+"""Stop after this many operations, even if the workload has not produced every kind."""
 
 MAX_DRAWS = 200
 """Operations that are drawn from the workload in search of unused values."""
@@ -36,7 +36,7 @@ OPERATIONS = "system.service.operations"
 
 
 class Preflight:
-    """Sends operations one by one. The conductor sets `last` to the outcome of the latest one."""
+    """Sends operations one at a time. The caller stores the outcome of each in `last`."""
 
     def __init__(
         self, service: Service, workload: Workload, clients: Clients, finish: Callable[[], Awaitable[None]]
@@ -112,6 +112,7 @@ class Preflight:
             raise RunError(f"{OPERATIONS}.cas: {row.error[-1]}, but the value has changed. Correct `success`.")
 
     async def _becomes(self, key: Any, value: Any) -> bool:
+        """Return whether a key shows this value within MAX_READS reads."""
         for _ in range(MAX_READS):
             row = await self._send(self._follow_up("read", key))
             if row is not None and row.type == "ok" and row.value[1] == value:
@@ -173,6 +174,7 @@ class Preflight:
         return "a table of numbers" if operation == "audit" else None
 
     def _explain(self, operation: str, error: str, after: str) -> str:
+        """Prefix an adapter's error with the key of the experiment file to correct, and add advice."""
         error += "" if error.endswith((".", "?")) else "."
         if self._service.kind:
             return f"system.service.kind: {error}"

@@ -20,19 +20,19 @@ from chaosctl.workloads.clients import Clients
 from chaosctl.workloads.workload import Invocation, Outcome, Workload
 
 MIN_ANSWERS = 2
-"""One answer may be luck."""
+"""Answers that prove a route has recovered. A single one may be luck."""
 
 MAX_REFUSALS = 5
 """After this many refusals in a row, such as conflicts, an operation must show again that it can succeed."""
 
 MAX_DRAWS, MAX_MISSED_ROUNDS = 100, 10
-"""The workload chooses its operations at random. A kind that it does not choose in so many tries cannot be probed."""
+"""The workload chooses operations at random. A kind that does not come up within these bounds is not probed."""
 
 MIN_PAUSE_NS, MAX_PAUSE_NS = 10_000_000, 250_000_000
 
-SILENCE = frozenset({"net-timeout", "connection-refused", "connection-broken"})
-PERMANENT = frozenset({"not-supported", "malformed"})
-"""Errors that no repetition cures."""
+NO_ANSWER_ERRORS = frozenset({"net-timeout", "connection-refused", "connection-broken"})
+PERMANENT_ERRORS = frozenset({"not-supported", "malformed"})
+"""Retrying does not help against these."""
 
 
 class Route(NamedTuple):
@@ -53,8 +53,9 @@ class RouteState(msgspec.Struct):
     served_before_faults: bool = False
     failed_before_faults: bool = False
     is_loaded: bool = False
-    """Whether more than final reads took it."""
+    """Whether any operation other than a final read used the route."""
     missed_rounds: int = 0
+    """Consecutive rounds of probing without an outcome on this route."""
 
     @property
     def error(self) -> str:
@@ -159,7 +160,7 @@ class Health:
             row = self._last_refusal.get(route.kind)
         if row is None:
             return None
-        always_refused = state.failed_before_faults and not state.has_served and state.error not in SILENCE
+        always_refused = state.failed_before_faults and not state.has_served and state.error not in NO_ANSWER_ERRORS
         may_refuse = (row.refused and row.f in self._workload.exclusive) or (always_refused and not self._all_serve)
         error = ": ".join(str(part) for part in row.error or () if part)
         return Unserved(route.node, route.kind, error, row.final, is_required=self.must_serve(route) and not may_refuse)
@@ -169,7 +170,7 @@ class Health:
         peers, error = self._of_kind(route.kind), self.routes[route].error
         served = sum(peer.served_before_faults for peer in peers.values())
         all_served = served > 1 and not any(peer.failed_before_faults for peer in peers.values())
-        if not error or error in SILENCE or all_served or route.kind in self._shared:
+        if not error or error in NO_ANSWER_ERRORS or all_served or route.kind in self._shared:
             return None
         serving = [node for node, peer in peers.items() if peer.answers and peer.failure is None]
         return serving[0] if len(serving) == 1 else None
@@ -179,7 +180,7 @@ class Health:
 
 
 class Recovery(msgspec.Struct, frozen=True):
-    """The ways to wait. Each returns what was not served within `timeout_ns`."""
+    """Probes the system until it recovers. Each method returns the routes that still fail after `timeout_ns`."""
 
     health: Health
     clients: Clients
@@ -187,7 +188,7 @@ class Recovery(msgspec.Struct, frozen=True):
     random: Random
     now_ns: Callable[[], int]
     pause: Callable[[int], Awaitable[None]]
-    """Sleeps for so many ns, and then until all probes have ended."""
+    """Sleeps for the given nanoseconds, then until all probes have ended."""
 
     async def wait(self, timeout_ns: int) -> list[Unserved]:
         """Wait until the system serves everything again. The probes change its data."""
@@ -213,31 +214,31 @@ class Recovery(msgspec.Struct, frozen=True):
 
     async def read_finally(self, timeout_ns: int) -> list[Unserved]:
         """Repeat the final reads until all are answered. Each answer starts the timeout again."""
-        left, pauses = self.workload.final(), _pauses()
+        pending, pauses = self.workload.final(), _backoff()
         deadline_ns = self.now_ns() + timeout_ns
-        while left:
+        while pending:
             answered = self.clients.tally.final_answers
-            self.clients.send_finals([self._redirected(read) for read in left])
+            self.clients.send_finals([self._redirected(read) for read in pending])
             await self.pause(next(pauses))
-            left = self.clients.unanswered_finals
+            pending = self.clients.unanswered_finals
             if self.clients.tally.final_answers > answered:
-                deadline_ns, pauses = self.now_ns() + timeout_ns, _pauses()
-            elif self.now_ns() >= deadline_ns or all(self._is_hopeless(read) for read in left):
+                deadline_ns, pauses = self.now_ns() + timeout_ns, _backoff()
+            elif self.now_ns() >= deadline_ns or all(self._fails_permanently(read) for read in pending):
                 break
-        routes = sorted({self._route(read) for read in left if read.f not in self.workload.exclusive})
+        routes = sorted({self._route(read) for read in pending if read.f not in self.workload.exclusive})
         return self._unserved(routes) or [Unserved(*route, "refused", is_final=True) for route in routes]
 
     async def _probe(self, routes: Callable[[], list[Route]], timeout_ns: int, *, may_write: bool) -> list[Unserved]:
-        deadline_ns, pauses = self.now_ns() + timeout_ns, _pauses()
+        deadline_ns, pauses = self.now_ns() + timeout_ns, _backoff()
         self.health.is_probing = True
-        while (left := routes()) and self.now_ns() < deadline_ns:
-            asked = list(dict.fromkeys([*left, *self.health.successors(left)]))
+        while (pending := routes()) and self.now_ns() < deadline_ns:
+            asked = list(dict.fromkeys([*pending, *self.health.successors(pending)]))
             self.random.shuffle(asked)
             for route in asked:
                 self._send_probe(route, may_write=may_write)
             await self.pause(next(pauses))
         self.health.is_probing = False
-        return self._unserved(left)
+        return self._unserved(pending)
 
     def _send_probe(self, route: Route, *, may_write: bool) -> None:
         """Send an operation on this route. One may depend on another: a release on an acquire, a cas on a read."""
@@ -259,14 +260,14 @@ class Recovery(msgspec.Struct, frozen=True):
     def _redirected(self, read: Invocation) -> Invocation:
         return replace(read, node=self.health.redirect(self._route(read)) or read.node)
 
-    def _is_hopeless(self, read: Invocation) -> bool:
-        return self.health.routes[self._route(read)].error in PERMANENT
+    def _fails_permanently(self, read: Invocation) -> bool:
+        return self.health.routes[self._route(read)].error in PERMANENT_ERRORS
 
     def _unserved(self, routes: list[Route]) -> list[Unserved]:
-        return [found for route in sorted(routes) if (found := self.health.unserved(route))]
+        return [unserved for route in sorted(routes) if (unserved := self.health.unserved(route))]
 
 
-def _pauses() -> Iterator[int]:
+def _backoff() -> Iterator[int]:
     pause_ns = MIN_PAUSE_NS
     while True:
         yield pause_ns

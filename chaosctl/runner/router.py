@@ -1,9 +1,9 @@
-"""The way of one message: from the line a process wrote, through the network, to the inbox it is meant for.
+"""Carries each message from its sender, through the network model, to a node, a client or a Maelstrom service.
 
-Every message of every runtime passes here, clients' too: so a cut, a delay, a trigger and the message log have one
-implementation. A link is known by the process that wrote the line and the destination; the `src` it wrote is kept.
+All messages of both runtimes pass through here, so partitions, delays, triggers and the message log have one
+implementation. The link is chosen by the process that wrote the line, not by `src`, since nodes may forward messages.
 
-The clock is read once a message, which is sent, routed, and where its link takes no time delivered, in that instant.
+This is the hot path: bodies stay encoded, and the clock is normally read once per message.
 """
 
 import re
@@ -13,7 +13,7 @@ from typing import Any, Protocol
 import msgspec
 
 from chaosctl.history.records import MessageRow
-from chaosctl.network.network import Delivery, Message, Network
+from chaosctl.network.network import Delivery, Effect, Message, Network
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.maelstrom_services import Service
@@ -22,19 +22,19 @@ from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
 
 NEVER_ASKED = "never-asked"
-"""Why an answer is dropped whose in_reply_to is no request's msg_id."""
+"""The reason for dropping an answer whose `in_reply_to` matches no request."""
 
-FIRST_LINE_SHOWN = 200
-"""Of a line that is no message so many characters are recorded."""
+MAX_QUOTED_BYTES = 200
+"""How much of a malformed line is recorded."""
 
-DEEPEST = 100
-"""Lists and objects inside one another in one line: deeper ones would end whatever reads them by recursion."""
+MAX_JSON_DEPTH = 100
+"""Deeper nesting could overflow the stack of code that walks a message recursively."""
 
 _BRACKET = re.compile(rb'"(?:[^"\\]|\\.)*"|([\[{])|([\]}])')
 
 
 class Envelope(msgspec.Struct, gc=False):
-    """Maelstrom's envelope; keys that we don't know are the node's own affair."""
+    """Maelstrom's envelope. Unknown keys are ignored."""
 
     src: str
     dest: str
@@ -42,7 +42,7 @@ class Envelope(msgspec.Struct, gc=False):
 
 
 class Header(msgspec.Struct, gc=False):
-    """What the runner reads of a body."""
+    """The fields of a body that routing needs."""
 
     type: str = ""
     msg_id: int | None = None
@@ -56,19 +56,19 @@ _encode = msgspec.json.Encoder().encode
 
 
 class Listener(Protocol):
-    """Who wants to see messages before they are routed, by type, and what nodes say to the runner."""
+    """Observes the messages whose type is in `wanted_types`, and receives those addressed to the runner."""
 
     wanted_types: set[str]
 
     def saw_message(self, process: str, dest: str, message_type: str) -> None:
-        """See a message at its send, before it is routed."""
+        """Called when a message is sent, before it is routed."""
 
-    def runner_line(self, node: str, body: msgspec.Raw) -> None:
-        """Take what a node said to the runner."""
+    def saw_report(self, node: str, body: msgspec.Raw) -> None:
+        """Called with each message to the runner."""
 
 
 class Router:
-    """Decodes, logs, routes and delivers."""
+    """Decodes, logs, routes and delivers messages."""
 
     def __init__(self, runtime: Runtime, network: Network, members: Members, journal: Journal) -> None:
         self.network = network
@@ -76,37 +76,39 @@ class Router:
         self.services: dict[str, Service] = {}
         self.listener: Listener | None = None
         self.count = 0
+        """Messages sent so far, which is also the id of the latest."""
         self._runtime, self._members, self._journal = runtime, members, journal
         self._nodes = members.members
         self._is_logged = journal.recorder.messages_wanted
         self._held: dict[int, bytes] = {}
         self.longest_silence_ns = 0
-        self._wrote_ns: dict[str, int] = {}
+        """The longest gap between two messages from an external node to its peers: about its gossip interval."""
+        self._last_sent_ns: dict[str, int] = {}
 
     def node_wrote(self, node: str, line: bytes) -> None:
-        """Take a line of a node's stdout: a message, a report to the runner, or an error, which is recorded."""
-        if self._members.are_strangers and _is_too_deep(line):
-            self._mistake(node, "malformed-line", line, f"lists and objects more than {DEEPEST} levels deep")
+        """Route a line from a node's stdout. An invalid line is recorded as a problem of the node."""
+        if self._members.is_external and _is_too_deep(line):
+            self._report(node, "malformed-line", line, f"lists and objects more than {MAX_JSON_DEPTH} levels deep")
             return
         try:
             envelope = _decode_envelope(line)
         except msgspec.MsgspecError as error:
-            self._mistake(node, "malformed-line", line, str(error))
+            self._report(node, "malformed-line", line, str(error))
             return
         if envelope.dest == RUNNER:
             if self.listener is not None:
-                self.listener.runner_line(node, envelope.body)
+                self.listener.saw_report(node, envelope.body)
             return
         try:
             header = _decode_header(envelope.body)
         except msgspec.MsgspecError as error:
             is_answer = self._is_client(envelope.dest) and bytes(envelope.body).startswith(b"{")
-            self._mistake(node, "malformed-answer" if is_answer else "malformed-line", line, str(error))
+            self._report(node, "malformed-answer" if is_answer else "malformed-line", line, str(error))
             return
         if envelope.src != node:
-            self._note_name(node, envelope.src, line)
+            self._report_wrong_source(node, envelope.src, line)
         if envelope.dest in self._nodes or envelope.dest in self.services:
-            if self._members.are_strangers:
+            if self._members.is_external:
                 self._note_silence(node)
             self._send(node, envelope, header, line)
         elif envelope.dest == INIT_CLIENT:
@@ -116,43 +118,41 @@ class Router:
         elif self._is_client(envelope.dest):
             self._send(node, envelope, header, line)
         else:
-            self._mistake(node, "unknown-destination", line, f"there is no node or client {envelope.dest!r}")
+            self._report(node, "unknown-destination", line, f"there is no node or client {envelope.dest!r}")
 
     def node_garbled(self, node: str, why: str, line: bytes) -> None:
-        """Take what was no whole line of a node's stdout."""
-        self._mistake(node, why, line, "the line is incomplete")
+        """Record output that was not a complete line."""
+        self._report(node, why, line, "the line is incomplete")
 
     def client_sent(self, client: str, dest: str, body: dict[str, Any]) -> None:
-        """Take a client's message."""
         raw = _encode(body)
         line = b'{"src":"%b","dest":"%b","body":%b}' % (client.encode(), dest.encode(), raw)
         header = Header(type=body["type"], msg_id=body.get("msg_id"))
         self._send(client, Envelope(client, dest, msgspec.Raw(raw)), header, line)
 
-    def release(self, released: list[tuple[Message, Delivery]]) -> None:
-        """Send what an effect had held on its way."""
-        for message, delivery in released:
-            self._follow(message, delivery, self._held.pop(message.id), self._runtime.now_ns())
+    def remove_effect(self, effect: Effect) -> None:
+        """Remove an effect from the network, and send the messages that it held back."""
+        for message, delivery in self.network.remove_effect(effect, self._runtime.now_ns()):
+            self._dispatch(message, delivery, self._held.pop(message.id), self._runtime.now_ns())
 
     def home(self, name: str) -> str | None:
-        """Return the node on whose side a node or client is."""
+        """Return the node itself, or the node that a client is attached to. None for an unknown name."""
         if name in self._nodes:
             return name
         client = self.clients.of(name) if self.clients else None
         return client.home if client else None
 
     def _note_silence(self, node: str) -> None:
-        """Keep the longest time between two messages of one node to others."""
         now_ns = self._runtime.now_ns()
-        self.longest_silence_ns = max(self.longest_silence_ns, now_ns - self._wrote_ns.get(node, now_ns))
-        self._wrote_ns[node] = now_ns
+        self.longest_silence_ns = max(self.longest_silence_ns, now_ns - self._last_sent_ns.get(node, now_ns))
+        self._last_sent_ns[node] = now_ns
 
-    def _note_name(self, node: str, name: str, line: bytes) -> None:
-        """Record a node that writes under another name: an error if this is unknown, else a remark. It may forward."""
+    def _report_wrong_source(self, node: str, name: str, line: bytes) -> None:
+        """Record a `src` that is not the sender. A known name is only a remark, since the node may be forwarding."""
         if self.home(name) is None and name not in self.services:
-            self._mistake(node, "unknown-source", line, f"there is no node or client {name!r}")
-        elif self._members.are_strangers:
-            self._mistake(
+            self._report(node, "unknown-source", line, f"there is no node or client {name!r}")
+        elif self._members.is_external:
+            self._report(
                 node, "foreign-source", line, f"src is {name}. This is correct only if the node forwards a message"
             )
 
@@ -164,8 +164,8 @@ class Router:
             self._log_sent(message, envelope, header, now_ns)
         if self.listener is not None and header.type in self.listener.wanted_types:
             self.listener.saw_message(process, envelope.dest, header.type)
-            now_ns = self._runtime.now_ns()  # Its row follows those of the faults that waited for it.
-        self._follow(message, self.network.route(message, now_ns), line, now_ns)
+            now_ns = self._runtime.now_ns()  # Log the delivery after the faults that this message triggered.
+        self._dispatch(message, self.network.route(message, now_ns), line, now_ns)
 
     def _log_sent(self, message: Message, envelope: Envelope, header: Header, now_ns: int) -> None:
         row = MessageRow(
@@ -182,14 +182,14 @@ class Router:
         )
         self._journal.message(row)
 
-    def _follow(self, message: Message, delivery: Delivery, line: bytes, now_ns: int) -> None:
+    def _dispatch(self, message: Message, delivery: Delivery, line: bytes, now_ns: int) -> None:
         if delivery.held:
             self._held[message.id] = line
             return
         if delivery.dropped:
             self._drop(message, delivery.dropped, list(delivery.faults))
             return
-        line = _changed(line, delivery) if delivery.changing else line
+        line = _apply_changes(line, delivery) if delivery.changing else line
         for due_ns in delivery.deliver_at:
             if due_ns <= now_ns:
                 self._arrive(message, line, delivery, now_ns)
@@ -220,7 +220,7 @@ class Router:
             )
 
     def _hand_over(self, message: Message, line: bytes) -> str:
-        """Hand a line to its receiver; return why this is not possible, or nothing."""
+        """Deliver a line. Return the reason if it must be dropped, otherwise ""."""
         dest = message.dest
         if dest in self._nodes:
             if not self._members.is_listening(dest):
@@ -234,7 +234,7 @@ class Router:
         return self._answer(message, line)
 
     def _answer(self, message: Message, line: bytes) -> str:
-        """Hand an answer to a client; returns why it does not take it, or nothing."""
+        """Like `_hand_over`, for a client."""
         assert self.clients is not None, "only a run with clients has messages to them"
         node, client = message.process, message.dest
         try:
@@ -243,21 +243,21 @@ class Router:
                 return ""
             if self.clients.has_asked(client, _decode_header(envelope.body).in_reply_to):
                 return "late"
-            self._mistake(node, NEVER_ASKED, line, f"{client} sent no request with this msg_id")
+            self._report(node, NEVER_ASKED, line, f"{client} sent no request with this msg_id")
             return NEVER_ASKED
         except msgspec.MsgspecError as error:
-            self._mistake(node, "malformed-answer", line, str(error))
+            self._report(node, "malformed-answer", line, str(error))
             return "malformed"
 
     def _serve(self, message: Message, line: bytes) -> str:
-        """Let a service answer over the network; return why no answer is sent, or nothing."""
+        """Like `_hand_over`, for a Maelstrom service. Its reply crosses the network too."""
         service, envelope = message.dest, _decode_envelope(line)
         if self.home(envelope.src) is None:
             return "nobody-asked"
         try:
             request = _decode_body(envelope.body)
         except msgspec.MsgspecError as error:
-            self._mistake(message.process, "malformed-line", line, str(error))
+            self._report(message.process, "malformed-line", line, str(error))
             return "malformed"
         msg_id = request.get("msg_id")
         reply = self.services[service].answer(envelope.src, request)
@@ -276,13 +276,13 @@ class Router:
     def _is_client(self, name: str) -> bool:
         return self.clients is not None and self.clients.of(name) is not None
 
-    def _mistake(self, node: str, problem: str, line: bytes, why: str) -> None:
-        shown = line[:FIRST_LINE_SHOWN].decode("utf-8", "replace")
+    def _report(self, node: str, problem: str, line: bytes, why: str) -> None:
+        shown = line[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
         self._journal.problem(node, problem, line=shown, why=why)
 
 
-def _changed(line: bytes, delivery: Delivery) -> bytes:
-    """Return a line with the body that faults make of it, and note those that really changed it."""
+def _apply_changes(line: bytes, delivery: Delivery) -> bytes:
+    """Return the line as faults have altered it, and credit each fault that made a difference."""
     envelope = _decode_body(line)
     for effect in delivery.changing:
         assert effect.change is not None, "the network chose those that change messages"
@@ -295,12 +295,11 @@ def _changed(line: bytes, delivery: Delivery) -> bytes:
 
 
 def _is_too_deep(line: bytes) -> bool:
-    """Return whether a line has more than DEEPEST lists and objects inside one another."""
-    if line.count(b"[") + line.count(b"{") <= DEEPEST:
+    if line.count(b"[") + line.count(b"{") <= MAX_JSON_DEPTH:
         return False
     depth = 0
     for bracket in _BRACKET.finditer(line):
         depth += bool(bracket[1]) - bool(bracket[2])
-        if depth > DEEPEST:
+        if depth > MAX_JSON_DEPTH:
             return True
     return False

@@ -9,7 +9,7 @@ The load keeps its rate throughout, so a slow recovery counts against availabili
 probes: checks see them, and metrics do not.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from itertools import cycle
 from pathlib import Path
 
@@ -22,10 +22,12 @@ from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.schedule import Schedule, fault_names
 from chaosctl.history.records import Unserved
 from chaosctl.node.messages import RUNNER
+from chaosctl.runner.clock import POLL_NS, RunClock
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recovery import Recovery
+from chaosctl.runner.recovery_timer import RecoveryTimer
 from chaosctl.verdict.coverage import STEADY_NS
 from chaosctl.workloads.workload import Invocation
 
@@ -35,7 +37,8 @@ RACERS = 4
 RACE_SHARE = 0.5
 """Races take this share of the time between two faults."""
 
-HOLD_NS, POLL_NS, READ_BACK_INTERVAL_NS = 200_000_000, 10_000_000, 1_000_000_000
+HOLD_NS = 200_000_000
+READ_BACK_INTERVAL_NS = 1_000_000_000
 
 MAX_WARM_UP_NS = 5_000_000_000
 
@@ -52,35 +55,35 @@ class Steps(msgspec.Struct):
     plan: Plan
     schedule: Schedule
     recovery: Recovery
+    timer: RecoveryTimer
     members: Members
     journal: Journal
-    directory: Callable[[str], str]
-    sleep_until: Callable[[int], Awaitable[None]]
-    wait_for: Callable[[Callable[[int], Awaitable[list[Unserved]]]], Awaitable[bool]]
-    """Calls a wait with `recovery_timeout`, records its result, and returns whether the system recovered."""
+    clock: RunClock
+    why_no_power_cut: str
+    """Why this machine cannot cut the power of a disk; empty if it can."""
 
-    async def run(self, why_no_power_cut: str) -> None:
+    async def run(self) -> None:
         """Run all faults while the load goes on. Record those that were not tried."""
         experiment, random = self.plan.experiment, self.recovery.random
         names = fault_names(experiment.faults)
-        usual = default_plan(
+        default = default_plan(
             self.plan.nodes, experiment.workload.timeout, experiment.expect.promises, experiment.duration
         )
-        is_default = names == [fault["name"] for fault in usual.faults]
-        for name, why in usual.left_out.items() if is_default else ():
+        is_default = names == [fault["name"] for fault in default.faults]
+        for name, why in default.left_out.items() if is_default else ():
             self._skip(name, why)
-        planned_ns = 0  # The time of the file, which stands still during a recovery.
+        planned_ns = 0  # Run time without the recoveries, which is what `at` refers to.
         for number, (name, fault) in enumerate(zip(names, experiment.faults, strict=True)):
             length = fault.length()
             assert length is not None, "the loader requires an end of each stepwise fault"
             calm_ns = max(0, round(fault.at.draw(random) * 1e9) - planned_ns) if fault.at else 0
-            is_late = self.journal.now_ns() - planned_ns > MAX_OVERTIME_NS
+            is_late = self.clock.now_ns() - planned_ns > MAX_OVERTIME_NS
             planned_ns += calm_ns + round(length.high * 1e9)
             if is_default and is_late and fault.target != "all":
                 self._skip(name, "earlier recoveries took too long")
                 continue
             changes = {"name": name, "at": None}
-            if getattr(fault, "disk", None) == POWER_CUT and (why := why_no_power_cut or self._why_no_data()):
+            if getattr(fault, "disk", None) == POWER_CUT and (why := self.why_no_power_cut or self._why_no_data()):
                 self._skip(name, why)
                 changes |= {"name": "crash-again", "disk": "keep"}
             await self._calm(calm_ns)
@@ -101,23 +104,23 @@ class Steps(msgspec.Struct):
             await self._finish_probes(HOLD_NS)
         if fault.kind == "crash":  # It comes just after some writes were acknowledged, and in the middle of others.
             self._send(workload.last_writes(RACERS, self.recovery.random), workload.nodes)
-            await self._wait_while(lambda: clients.probes > RACERS // 2, POLL_NS // 10)
+            await self.clock.wait_while(lambda: clients.probes > RACERS // 2, poll_ns=POLL_NS // 10)
         self.schedule.add(fault)
-        await self._wait_while(self.schedule.is_busy)
+        await self.clock.wait_while(self.schedule.is_busy)
         workload.preserve()
-        shed_ns, health = self.journal.now_ns() + SHED_AFTER_NS, self.recovery.health
-        clients.is_shed = lambda operation, node: self.journal.now_ns() > shed_ns and health.is_failing(operation, node)
-        has_recovered = await self.wait_for(self._recover)
+        shed_ns, health = self.clock.now_ns() + SHED_AFTER_NS, self.recovery.health
+        clients.is_shed = lambda operation, node: self.clock.now_ns() > shed_ns and health.is_failing(operation, node)
+        has_recovered = await self.timer.run(self._recover)
         workload.is_holding, clients.is_shed = False, None
         held_back = sorted(workload.held_back)
         self.journal.event(RUNNER, "step_ended", fault=fault.name, has_recovered=has_recovered, held_back=held_back)
         return has_recovered
 
     async def _recover(self, timeout_ns: int) -> list[Unserved]:
-        workload, now_ns = self.plan.workload, self.journal.now_ns
+        workload, now_ns = self.plan.workload, self.clock.now_ns
         recovery = replace(self.recovery, pause=self._finish_probes)
         await self._finish_earlier_operations()
-        await self._wait_while(self.members.is_any_starting)
+        await self.clock.wait_while(self.members.is_any_starting)
         if self.members.is_any_gone():
             return []
         deadline_ns = now_ns() + timeout_ns
@@ -126,7 +129,7 @@ class Steps(msgspec.Struct):
         while True:  # More than once, because a request that was still on its way may have taken a lock again.
             for operation, node in zip(workload.read_back(), cycle(recovery.health.serving() or workload.nodes)):
                 self._send([operation], [node])
-                await self._wait_while(lambda: recovery.clients.probes >= RACERS and now_ns() < deadline_ns)
+                await self.clock.wait_while(lambda: recovery.clients.probes >= RACERS and now_ns() < deadline_ns)
             await self._finish_probes()
             workload.is_holding = False
             unserved = await recovery.wait(READ_BACK_INTERVAL_NS)
@@ -135,41 +138,37 @@ class Steps(msgspec.Struct):
 
     async def _calm(self, length_ns: int) -> None:
         """Spend the time between faults. Races go to one node or to several: a mutex prevents only the first kind."""
-        workload, random, start_ns = self.plan.workload, self.recovery.random, self.journal.now_ns()
-        while self.journal.now_ns() < start_ns + RACE_SHARE * length_ns:
+        workload, random, start_ns = self.plan.workload, self.recovery.random, self.clock.now_ns()
+        while self.clock.now_ns() < start_ns + RACE_SHARE * length_ns:
             nodes = random.sample(workload.nodes, random.choice((1, len(workload.nodes))))
             self._send(workload.race(RACERS, random), nodes)
             await self._finish_probes(POLL_NS)
-        await self.sleep_until(start_ns + length_ns)
+        await self.clock.sleep_until(start_ns + length_ns)
 
     async def _become_steady(self) -> None:
         """Give a system that still fails operations more time. A run cannot pass if it did so just before a fault."""
         tally = self.recovery.clients.tally
-        failures, deadline_ns = 0, self.journal.now_ns() + MAX_WARM_UP_NS
+        failures, deadline_ns = 0, self.clock.now_ns() + MAX_WARM_UP_NS
         while failures < (latest := sum(tally.outcomes.values()) - tally.answered):
-            if self.journal.now_ns() >= deadline_ns:
+            if self.clock.now_ns() >= deadline_ns:
                 return
             failures = latest
-            await self.sleep_until(self.journal.now_ns() + STEADY_NS)
+            await self.clock.sleep(STEADY_NS)
 
     def _send(self, operations: Sequence[Invocation], nodes: Sequence[str]) -> None:
         for operation, node in zip(operations, cycle(nodes)):
             self.recovery.clients.probe(operation, node)
 
     async def _finish_probes(self, pause_ns: int = 0) -> None:
-        await self.sleep_until(self.journal.now_ns() + pause_ns)
-        await self._wait_while(lambda: self.recovery.clients.probes > 0)
+        await self.clock.sleep(pause_ns)
+        await self.clock.wait_while(lambda: self.recovery.clients.probes > 0)
 
     async def _finish_earlier_operations(self) -> None:
-        now_ns = self.journal.now_ns()
-        await self._wait_while(lambda: self.recovery.clients.waits_since(now_ns))
-
-    async def _wait_while(self, condition: Callable[[], bool], poll_ns: int = POLL_NS) -> None:
-        while condition():
-            await self.sleep_until(self.journal.now_ns() + poll_ns)
+        now_ns = self.clock.now_ns()
+        await self.clock.wait_while(lambda: self.recovery.clients.waits_since(now_ns))
 
     def _why_no_data(self) -> str:
-        has_data = any(any(Path(self.directory(node)).iterdir()) for node in self.plan.nodes)
+        has_data = any(any(Path(self.members.directory(node)).iterdir()) for node in self.plan.nodes)
         return "" if has_data else "no node has stored anything in {data}"
 
     def _skip(self, name: str, why: str) -> None:

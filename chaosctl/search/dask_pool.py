@@ -10,7 +10,7 @@ from threading import Lock
 from typing import Any, Generic, TypeVar
 
 from chaosctl.errors import BadInput
-from chaosctl.runner.run import source_digest
+from chaosctl.runner.source import source_digest
 from chaosctl.search.pool import Died
 
 J = TypeVar("J")

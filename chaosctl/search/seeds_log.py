@@ -11,7 +11,7 @@ import msgspec
 
 from chaosctl.errors import cannot_write
 from chaosctl.history.folder import below, safe_name
-from chaosctl.runner.run import source_digest
+from chaosctl.runner.source import source_digest
 from chaosctl.search.trial import Result
 
 SEEDS = "seeds.jsonl"

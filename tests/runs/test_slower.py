@@ -9,7 +9,7 @@ import pytest
 from chaosctl.cli import plans
 from chaosctl.errors import ExitCode
 from chaosctl.runner import run as running_plans
-from chaosctl.runner.plan import Plan
+from chaosctl.runner.plan import Plan, TimeLimit
 from chaosctl.runtimes import delays
 from tests.conftest import plan_of
 
@@ -84,7 +84,7 @@ def test_a_run_that_met_longer_delays_than_a_timeout_is_repeated_slower_unless_i
     monkeypatch, capsys, tmp_path
 ):
     monkeypatch.setattr(delays, "probe", lambda: delays.Stalls(0.0, 0.0))
-    monkeypatch.setattr(Plan, "shortest_timeout", (1e-6, "timeout"))  # Any machine is too busy for this.
+    monkeypatch.setattr(Plan, "shortest_timeout", TimeLimit(1e-6, "timeout"))  # Any machine is too busy for this.
     nothing_proven = ["expect.thresholds=[{metric = 'elections', min = 1e6}]"]
     finished = plans.run_one(plan_of(EXPERIMENT, overrides=nothing_proven), tmp_path, simulate=False)
     assert "repeating it 20 times slower" in capsys.readouterr().err

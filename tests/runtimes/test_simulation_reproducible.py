@@ -16,8 +16,9 @@ from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.experiment.load import load_file
 from chaosctl.history.recorder import Recorder
 from chaosctl.node.node import Node
-from chaosctl.runner.conductor import Conductor
+from chaosctl.runner.assembly import assemble
 from chaosctl.runner.plan import make_plan
+from chaosctl.runner.run import conduct
 from chaosctl.runtimes import guard
 from chaosctl.runtimes.simulation import Simulation, run_simulated
 
@@ -47,8 +48,7 @@ def digest(name: str, seed: int) -> str:
     written = Written()
 
     async def main(simulation: Simulation) -> None:
-        blueprint = plan.blueprint(lambda _: "", origin_ns=0)
-        await Conductor(plan, blueprint, simulation, written).conduct()
+        await conduct(assemble(plan, simulation, written))
 
     run_simulated(seed, main, lambda launch, host: Node(host, plan.pattern, launch.settings))
     assert written.rows > 20, f"{name}: nothing to compare"

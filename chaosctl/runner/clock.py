@@ -1,0 +1,36 @@
+"""Timers and waits in run time, which counts nanoseconds from the moment at which the nodes were ready."""
+
+from collections.abc import Callable
+from typing import Any
+
+from chaosctl.runner.journal import Journal
+from chaosctl.runtimes.runtime import Runtime
+
+POLL_NS = 10_000_000
+
+
+class RunClock:
+    """The runtime's clock, shifted to the journal's time 0."""
+
+    def __init__(self, runtime: Runtime, journal: Journal) -> None:
+        self.now_ns = journal.now_ns
+        self._runtime = runtime
+        self._journal = journal
+
+    def call_at(self, time_ns: int, action: Callable[[], object]) -> Any:
+        """Schedule `action`, and return a timer with a `cancel` method."""
+        return self._runtime.call_at(time_ns + (self._journal.zero_ns or 0), action)
+
+    async def sleep_until(self, time_ns: int) -> None:
+        await self._runtime.sleep_until(time_ns + (self._journal.zero_ns or 0))
+
+    async def sleep(self, duration_ns: int) -> None:
+        await self.sleep_until(self.now_ns() + duration_ns)
+
+    async def wait_while(
+        self, condition: Callable[[], bool], *, timeout_ns: int | None = None, poll_ns: int = POLL_NS
+    ) -> None:
+        """Poll until `condition` is false or the timeout has passed. A timeout is not an error."""
+        start_ns = self.now_ns()
+        while condition() and (timeout_ns is None or self.now_ns() - start_ns < timeout_ns):
+            await self.sleep(poll_ns)

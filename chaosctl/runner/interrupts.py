@@ -1,0 +1,46 @@
+"""Turns Ctrl-C and SIGTERM into an orderly end of the run, which keeps everything recorded so far."""
+
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import trio
+
+from chaosctl.runner.run_folder import Ending
+
+
+class Interrupts:
+    """A context manager that handles both signals. A second signal does not disturb the cleanup.
+
+    Enter it in the main thread around `trio.run`, so that no KeyboardInterrupt hits trio's startup or shutdown.
+    `trio.open_signal_receiver` would need a task, and an extra task changes the random order in a simulation.
+    """
+
+    def __init__(self, ending: Ending) -> None:
+        self._ending = ending
+        self._scope = trio.CancelScope()
+        self._token: trio.lowlevel.TrioToken | None = None
+
+    def __enter__(self) -> None:
+        self._previous = {number: signal.signal(number, self._stop) for number in (signal.SIGINT, signal.SIGTERM)}
+
+    def __exit__(self, *_error: object) -> None:
+        for number, handler in self._previous.items():
+            signal.signal(number, handler)
+
+    @contextmanager
+    def cancellable(self) -> Iterator[None]:
+        """Cancel the block at the first signal, or at once if a signal has already arrived."""
+        self._token = trio.lowlevel.current_trio_token()
+        try:
+            with self._scope:
+                yield
+        finally:
+            self._token = None
+
+    def _stop(self, _number: int, _frame: object) -> None:
+        self._ending.interrupted = True
+        if self._token is None:
+            self._scope.cancel()
+        else:
+            self._token.run_sync_soon(self._scope.cancel)

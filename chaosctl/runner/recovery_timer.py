@@ -1,0 +1,40 @@
+"""Applies `recovery_timeout` to each wait for recovery, and records the waits that were slow or failed."""
+
+from collections.abc import Awaitable, Callable
+
+import msgspec
+
+from chaosctl.history.records import Unserved
+from chaosctl.node.messages import RUNNER
+from chaosctl.runner.journal import Journal
+from chaosctl.runner.members import Members
+
+MIN_REPORTED_WAIT_NS = 1_000_000_000
+
+Wait = Callable[[int], Awaitable[list[Unserved]]]
+"""Takes a timeout in ns and returns the operations that still fail, like the methods of `Recovery`."""
+
+
+class RecoveryTimer:
+    """Gives up for good after the first timeout or the loss of a node, so a broken system costs only one timeout."""
+
+    def __init__(self, timeout_s: float, members: Members, journal: Journal) -> None:
+        self._timeout_ns = round(timeout_s * 1e9)
+        self._members = members
+        self._journal = journal
+        self._has_given_up = False
+
+    async def run(self, wait: Wait) -> bool:
+        """Call `wait`, and return whether the system recovered."""
+        since_ns, timeout_ns = self._journal.now_ns(), self._timeout_ns
+        self._has_given_up |= self._members.is_any_gone()
+        unserved = await wait(0 if self._has_given_up else timeout_ns)
+        if self._has_given_up:
+            return False
+        if unserved:
+            self._has_given_up = True
+            rows = msgspec.to_builtins(unserved)
+            self._journal.event(RUNNER, "not_recovered", since_ns=since_ns, timeout_ns=timeout_ns, unserved=rows)
+        elif (waited_ns := self._journal.now_ns() - since_ns) >= MIN_REPORTED_WAIT_NS:
+            self._journal.event(RUNNER, "recovered_late", waited_ns=waited_ns)
+        return not unserved and not self._members.is_any_gone()

@@ -1,0 +1,52 @@
+"""Sends the operations of `workload.script`, each at a fixed time or when its trigger fires."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+import msgspec
+
+from chaosctl.experiment.model import Step
+from chaosctl.faults.control import Control
+from chaosctl.faults.triggers import Trigger
+from chaosctl.history.records import Event
+from chaosctl.workloads.clients import Clients
+from chaosctl.workloads.workload import Workload
+
+
+class Script:
+    """Sends each step of `workload.script` once. `waiting` are the steps whose trigger has not fired."""
+
+    def __init__(self, steps: Sequence[Step], workload: Workload, control: Control, clients: Clients) -> None:
+        self.waiting: list[tuple[Step, Trigger]] = []
+        self._steps, self._control, self._clients = steps, control, clients
+        self._workload = workload
+
+    @property
+    def wanted_types(self) -> set[str]:
+        """The message types that the waiting steps need to see."""
+        return {trigger.message for _, trigger in self.waiting if trigger.message}
+
+    def begin(self) -> None:
+        """Arm the triggers and schedule the rest, at time 0."""
+        for step in self._steps:
+            if step.when is not None:
+                self.waiting.append((step, Trigger(step.when, self._control)))
+            else:
+                self._control.call_at(round((step.at or 0.0) * 1e9), partial(self._invoke, step))
+
+    def saw_message(self, process: str, dest: str, message_type: str) -> None:
+        """Send the steps that waited for this message, before the message itself is routed."""
+        self._fire(lambda trigger: trigger.saw_message(process, dest, message_type))
+
+    def saw_event(self, event: Event) -> None:
+        self._fire(lambda trigger: trigger.saw_event(event))
+
+    def _fire(self, has_fired: Callable[[Trigger], bool]) -> None:
+        fired = [(step, trigger) for step, trigger in self.waiting if has_fired(trigger)]
+        for step, trigger in fired:
+            self.waiting.remove((step, trigger))
+            self._invoke(step)
+
+    def _invoke(self, step: Step) -> None:
+        invocation = self._workload.scripted(step.f, step.value)
+        self._clients.script(msgspec.structs.replace(invocation, node=step.node))
