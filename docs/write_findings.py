@@ -22,7 +22,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.values import toml_text
 from chaosctl.history.folder import read_run
 from chaosctl.history.phases import Phases
-from chaosctl.reports.fault_text import deed
+from chaosctl.reports.fault_text import fault_clause
 from chaosctl.systems.system import load_system
 
 ROOT = Path(__file__).parents[1]
@@ -81,8 +81,8 @@ def _options(experiment: Experiment) -> dict[str, Any]:
 def _faults(folder: Path) -> str:
     """Return what the faults of a run did, each kind once."""
     run = read_run(ROOT / folder)
-    deeds = [deed(one.row, run.recording.declared.nodes) for one in Phases.of(run.recording).occurrences]
-    return "; ".join(dict.fromkeys(deeds)) or "none"
+    clauses = [fault_clause(one.row, run.recording.declared.nodes) for one in Phases.of(run.recording).occurrences]
+    return "; ".join(dict.fromkeys(clauses)) or "none"
 
 
 def _seen(report: dict[str, Any]) -> str:

@@ -36,7 +36,7 @@ from chaosctl.history.importing import Imported, import_history
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Operation
 from chaosctl.history.transactions import opened_with
-from chaosctl.reports.evidence import Judged, text_of
+from chaosctl.reports.history_text import CheckedHistory, text_of
 from chaosctl.verdict.decide import judge_check
 from chaosctl.verdict.result import CheckResult, Verdict
 
@@ -54,7 +54,7 @@ class HistoryOptions:
     null_is_unknown: bool = False
 
 
-def check_history(path: Path, options: HistoryOptions) -> Judged:
+def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
     """Import a history and run its checks. Raises BadInput if the file or the options are invalid."""
     for name in options.checks:
         _require_known("check", name, CHECKS)
@@ -72,10 +72,12 @@ def check_history(path: Path, options: HistoryOptions) -> Judged:
     notes = [*history.notes, *([f"Assumed: {'; '.join(history.assumed)}."] if history.assumed else [])]
     if any(check.valid == "fail" for check in results.values()):
         notes += _failure_hints(history)
-    return Judged(str(path), imported.format, history.kind, imported.has_times, history.recording, results, notes)
+    return CheckedHistory(
+        str(path), imported.format, history.kind, imported.has_times, history.recording, results, notes
+    )
 
 
-def show_history(judged: Judged, *, as_json: bool) -> None:
+def show_history(judged: CheckedHistory, *, as_json: bool) -> None:
     """Print the verdicts on a history."""
     if not as_json:
         for line in text_of(judged):

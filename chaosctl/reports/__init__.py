@@ -1,5 +1,5 @@
-"""Reports: a run for people (terminal, Markdown) and for programs (JSON), and the live display while one goes on.
+"""Render runs and searches for terminals, Markdown, HTML, JSON, JUnit and GitHub Actions.
 
-terminal, markdown -> summary, evidence -> words. They read what history, checkers and metrics left;
-they judge and measure nothing themselves.
+`story`, `evidence` and `summary` decide what a run's report says, and the other modules lay it out. Reports never
+decide a verdict. All untrusted text passes through `chaosctl.text.printable`.
 """

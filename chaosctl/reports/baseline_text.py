@@ -1,53 +1,54 @@
-"""What a baseline says of today's code, in words: what got worse, by how much, and what to do next."""
+"""A comparison with a baseline as text: what got worse, by how much, and what to do next."""
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.history.findings import BaselineComparison, Change
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import PHASES, SLICES, amount
-from chaosctl.text import printable
+from chaosctl.text import align_table, printable
 
-SHOWN = 10
+MAX_METRICS = 10
 """Metrics that are shown; --json has them all."""
 
-MOST_KEYS = 5
+MAX_KEYS = 5
 """Changed keys of the experiment file that are named."""
 
 COLUMNS = ("metric (median)", "baseline", "now", "change")
 
 
 class Step(NamedTuple):
-    """What a reader may want next: for what, the command, and what to do then."""
+    """A suggested next step: its purpose, the command, and any text that follows the command."""
 
     aim: str
     command: str
     then: str = ""
 
 
-def render(found: BaselineComparison, symbols: Symbols, *, quiet: bool = False) -> str:
-    """Return the text for a terminal; quiet: its first line alone."""
-    sign, word = (symbols.verdicts["fail"], "FAIL") if found.worse else (symbols.verdicts["pass"], "PASS")
-    lines = [f"{sign} {word}  {title(found)}"]
-    if found.worse and not quiet:
-        lines += [f"  {what_got_worse(found)}", "", *_aligned([COLUMNS, *rows(found)])]
-        lines += [f"  {rest}" for rest in not_shown(found)]
-        lines += ["", *(f"  {step.aim}: {step.command}{step.then}" for step in next_steps(found))]
+def render(comparison: BaselineComparison, symbols: Symbols, *, quiet: bool = False) -> str:
+    """Return the text for a terminal. With `quiet`, return only the headline."""
+    sign, word = (symbols.verdicts["fail"], "FAIL") if comparison.worse else (symbols.verdicts["pass"], "PASS")
+    lines = [f"{sign} {word}  {title(comparison)}"]
+    if comparison.worse and not quiet:
+        table = align_table([COLUMNS, *rows(comparison)])
+        lines += [f"  {what_got_worse(comparison)}", "", *(f"  {line}" for line in table)]
+        lines += [f"  {note}" for note in not_shown(comparison)]
+        lines += ["", *(f"  {step.aim}: {step.command}{step.then}" for step in next_steps(comparison))]
     elif not quiet:
-        lines += [*_tolerated(found), *(f"  {rest}" for rest in not_shown(found))]
+        lines += [*_tolerated(comparison), *(f"  {note}" for note in not_shown(comparison))]
     return "\n".join(lines)
 
 
-def title(found: BaselineComparison) -> str:
+def title(comparison: BaselineComparison) -> str:
     """Return the result in a sentence without its full stop."""
-    return f"{printable(found.experiment)} is {'worse' if found.worse else 'not worse'} than its baseline"
+    return f"{printable(comparison.experiment)} is {'worse' if comparison.worse else 'not worse'} than its baseline"
 
 
-def what_got_worse(found: BaselineComparison, *, briefly: bool = False) -> str:
-    """Return in one or two sentences what got worse: a verdict, availability, or else what changed most."""
-    first = _most_telling(found)
-    count = sum(each.what != "verdict" for each in _by_metric(found))
+def what_got_worse(comparison: BaselineComparison, *, briefly: bool = False) -> str:
+    """Describe the most important regression, and count the others."""
+    first = _main_regression(comparison)
+    count = sum(change.what != "verdict" for change in _regressions(comparison))
     if briefly:
         others = count - (first.what != "verdict")
         more = f" {others} other metric{'s' * (others > 1)} got worse." if others else ""
@@ -56,31 +57,33 @@ def what_got_worse(found: BaselineComparison, *, briefly: bool = False) -> str:
     return f"{_sentence(first)}{more}"
 
 
-def rows(found: BaselineComparison) -> list[tuple[str, str, str, str]]:
-    """Return the rows below COLUMNS, the worst metric first, one for each."""
+def rows(comparison: BaselineComparison) -> list[tuple[str, str, str, str]]:
+    """Return one row of COLUMNS per regressed metric, the worst first."""
     return [
-        (_name(each), _amount(each.before, each.unit), _amount(each.now, each.unit), _difference(each))
-        for each in _by_metric(found)
-        if each.what != "verdict"
-    ][:SHOWN]
+        (_name(change), _amount(change.before, change.unit), _amount(change.now, change.unit), _difference(change))
+        for change in _regressions(comparison)
+        if change.what != "verdict"
+    ][:MAX_METRICS]
 
 
-def not_shown(found: BaselineComparison) -> list[str]:
-    """Return what `rows` does not have: more metrics, and what could not be compared."""
-    more = sum(each.what != "verdict" for each in _by_metric(found)) - SHOWN
-    said = [f"{more} more metric{'s' * (more > 1)} got worse: --json shows all."] if more > 0 else []
-    if found.not_compared:
-        keys = ", ".join([*found.not_compared[:MOST_KEYS], *(["..."] if len(found.not_compared) > MOST_KEYS else [])])
-        said.append(f"The file has changed since the baseline was saved: {printable(keys)}.")
-        said.append("These changes were not compared. Today's code ran the experiment as it was saved.")
-    if any(key.startswith("expect") for key in found.not_compared):
-        said.append("Verdicts were not compared, because [expect] has changed.")
-    return said
+def not_shown(comparison: BaselineComparison) -> list[str]:
+    """Return notes on omitted metrics, and on edits to the experiment that were not compared."""
+    more = sum(change.what != "verdict" for change in _regressions(comparison)) - MAX_METRICS
+    notes = [f"{more} more metric{'s' * (more > 1)} got worse: --json shows all."] if more > 0 else []
+    if comparison.not_compared:
+        keys = ", ".join(
+            [*comparison.not_compared[:MAX_KEYS], *(["..."] if len(comparison.not_compared) > MAX_KEYS else [])]
+        )
+        notes.append(f"The file has changed since the baseline was saved: {printable(keys)}.")
+        notes.append("These changes were not compared. Today's code ran the experiment as it was saved.")
+    if any(key.startswith("expect") for key in comparison.not_compared):
+        notes.append("Verdicts were not compared, because [expect] has changed.")
+    return notes
 
 
-def next_steps(found: BaselineComparison) -> list[Step]:
+def next_steps(comparison: BaselineComparison) -> list[Step]:
     """Return the commands that help to understand the change, or to accept it."""
-    file, change = shlex.quote(printable(found.file)), _most_telling(found)
+    file, change = shlex.quote(printable(comparison.file)), _main_regression(comparison)
     return [
         Step(_aim(change), f"chaosctl run --simulate --seed {change.seed} {file}"),
         Step(
@@ -90,7 +93,7 @@ def next_steps(found: BaselineComparison) -> list[Step]:
 
 
 def _aim(change: Change) -> str:
-    """Return what the run of a change's seed shows: it may well pass, and be slower than before."""
+    """Say what the suggested run shows. It may pass although a metric got worse."""
     if change.what == "verdict":
         return "To see this verdict"
     if change.seed_before is None or change.seed_now is None:
@@ -99,15 +102,15 @@ def _aim(change: Change) -> str:
     return f"To see the largest change of {_name(change)} ({was} to {now})"
 
 
-def _most_telling(found: BaselineComparison) -> Change:
+def _main_regression(comparison: BaselineComparison) -> Change:
     """Return the change that a reader should know first: a verdict, availability, or else what changed most."""
-    metrics = _by_metric(found)
-    return next((each for each in metrics if each.what in ("verdict", "availability")), metrics[0])
+    metrics = _regressions(comparison)
+    return next((change for change in metrics if change.what in ("verdict", "availability")), metrics[0])
 
 
-def _by_metric(found: BaselineComparison) -> list[Change]:
-    """Return a change for each metric that got worse, by size: of the whole run if that is worse, else of a phase."""
-    worse = [change for change in found.changes if change.is_worse]
+def _regressions(comparison: BaselineComparison) -> list[Change]:
+    """Return one regression per metric, preferring that of the whole run to that of a phase or side."""
+    worse = [change for change in comparison.changes if change.is_worse]
     whole = [change for change in worse if change.phase == "all" and " " not in change.what]
     chosen = {change.what.split()[0]: change for change in [*reversed(worse), *reversed(whole)]}
     return [change for change in worse if chosen[change.what.split()[0]] is change]
@@ -124,7 +127,7 @@ def _sentence(change: Change) -> str:
 
 
 def _amount(value: float | None, unit: str) -> str:
-    """Return a value with three digits that count."""
+    """Format a value with three significant digits."""
     return amount(None if value is None else float(f"{value:.3g}"), unit)
 
 
@@ -143,25 +146,18 @@ def _difference(change: Change) -> str:
     return f"{100 * (change.now - change.before) / abs(change.before):+.3g} %" if change.before else "was 0"
 
 
-def _aligned(table: Sequence[tuple[str, ...]]) -> Iterator[str]:
-    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
-    for name, *values in table:
-        cells = [name.ljust(widths[0]), *(cell.rjust(width) for cell, width in zip(values, widths[1:], strict=True))]
-        yield "  " + "  ".join(cells).rstrip()
-
-
-def _tolerated(found: BaselineComparison) -> Iterator[str]:
-    """Yield what changed, and is not worse beyond what the experiment tolerates."""
-    if found.changes:
+def _tolerated(comparison: BaselineComparison) -> Iterator[str]:
+    """Yield lines for the changes that are not regressions."""
+    if comparison.changes:
         yield "  These metrics changed, but within the tolerance or for the better:"
-    for change in found.changes[:SHOWN]:
-        said = (
+    for change in comparison.changes[:MAX_METRICS]:
+        text = (
             printable(change.why)
             or f"{_amount(change.before, change.unit)} before, {_amount(change.now, change.unit)} now"
         )
         if change.spread:
             low, high = (_amount(end, change.unit) for end in change.spread)
-            said += f". Chance explains this: the seeds of the baseline gave {low} to {high}"
-        yield f"    {_name(change)}: {said}"
-    if len(found.changes) > SHOWN:
-        yield f"    {len(found.changes) - SHOWN} more changes: --json shows them."
+            text += f". Chance explains this: the seeds of the baseline gave {low} to {high}"
+        yield f"    {_name(change)}: {text}"
+    if len(comparison.changes) > MAX_METRICS:
+        yield f"    {len(comparison.changes) - MAX_METRICS} more changes: --json shows them."

@@ -1,4 +1,4 @@
-"""Likely causes of a verdict: what a program does not support, says on stderr, or sends without end."""
+"""Hints at why a user's program got its verdict, such as a broadcast storm or an error on stderr."""
 
 import json
 import re
@@ -11,20 +11,20 @@ from chaosctl.history.folder import StoredRun, below, last_lines
 from chaosctl.reports.run_summary import value_of
 from chaosctl.reports.words import brief
 
-ERROR = re.compile(r"^(?!\s).*(error|exception|panic|fatal|abort|killed)", re.IGNORECASE)
-"""A line of stderr that says why a program ended. Below it, some languages print where: those lines are indented."""
+ERROR_LINE = re.compile(r"^(?!\s).*(error|exception|panic|fatal|abort|killed)", re.IGNORECASE)
+"""Matches a line of stderr that names an error. Indented lines are stack frames, and do not match."""
 
-LONGEST_LINE = 200
+MAX_LINE_CHARS = 200
 
-STORM = 10
-"""So many times more messages per operation than there are links: no program needs them."""
+MAX_MESSAGES_PER_LINK = 10
+"""More messages than this per operation and link suggest a broadcast storm."""
 
-FINAL = ("set-full", "counter-sums", "eventual-reads")
-"""Checks of what nodes show in the end: they may have needed more time. (Kafka's clients poll until all has come.)"""
+FINAL_READ_CHECKS = ("set-full", "counter-sums", "eventual-reads")
+"""Checks of the final reads, which can fail because the nodes had too little time to converge."""
 
 
 def causes(run: StoredRun) -> Iterator[str]:
-    """Yield a sentence for each likely cause, for programs of the user."""
+    """Yield a sentence for each likely cause. Built-in patterns get none."""
     if run.recording.declared.pattern or run.verdict is None:
         return
     calls = calls_of(run.recording)
@@ -37,12 +37,14 @@ def causes(run: StoredRun) -> Iterator[str]:
         yield from _weaker_promises(run, run.verdict)
     links = len(run.recording.declared.nodes) ** 2
     sent = value_of(run, "messages-per-operation")
-    if sent is not None and (sent.value or 0) > STORM * links:
-        often = f"Nodes sent {brief(sent.value or 0, '')} messages per operation"
-        yield f"{often}. They may pass on the same messages without end (a broadcast storm)."
+    if sent is not None and (sent.value or 0) > MAX_MESSAGES_PER_LINK * links:
+        rate = f"Nodes sent {brief(sent.value or 0, '')} messages per operation"
+        yield f"{rate}. They may pass on the same messages without end (a broadcast storm)."
     may_lag = "counter-current" not in run.verdict.checks
-    if may_lag and any(run.verdict.checks[name].valid == "fail" for name in FINAL if name in run.verdict.checks):
-        yield from _outdated(run, calls)
+    if may_lag and any(
+        run.verdict.checks[name].valid == "fail" for name in FINAL_READ_CHECKS if name in run.verdict.checks
+    ):
+        yield from _stale_final_reads(run, calls)
     said = " ".join([run.verdict.why, *run.verdict.reasons])
     for node in run.recording.declared.nodes:
         if re.search(rf"\b{re.escape(node)} (exited|never answered)", said) and (line := _last_error(run, node)):
@@ -50,10 +52,10 @@ def causes(run: StoredRun) -> Iterator[str]:
 
 
 def _weaker_promises(run: StoredRun, verdict: Findings) -> Iterator[str]:
-    """Yield the lines with which a service can say that it does not promise what the failed checks require."""
+    """Suggest weaker `promise` values that would allow the behaviour which the checks rejected."""
     declared = run.recording.declared
     failed = {name for name, check in verdict.checks.items() if check.valid == "fail"}
-    times = [one.time_ns for name in failed for one in verdict.checks[name].evidence if one.time_ns]
+    times = [evidence.time_ns for name in failed for evidence in verdict.checks[name].evidence if evidence.time_ns]
     earlier = [row for row in run.recording.faults if not times or row.time <= max(times)]
     disks = {row.details.get("disk") for row in earlier if row.kind == "crash" and declared.is_stepwise}
     may_be_loss = bool(disks and failed - {"progress", "answers"})
@@ -72,12 +74,12 @@ def _weaker_promises(run: StoredRun, verdict: Findings) -> Iterator[str]:
         yield 'If the lock expires, write its time in [workload.options], such as lease = "2s".'
 
 
-def _outdated(run: StoredRun, calls: list[Call]) -> Iterator[str]:
-    """Yield why final reads may lack something: a service with old values, or too little time before them."""
+def _stale_final_reads(run: StoredRun, calls: list[Call]) -> Iterator[str]:
+    """Explain why final reads may be stale: seq-kv returns old values, or the settle time was short."""
     last_ns = max((call.last.time for call in calls if not call.invoked.final), default=0)
     first_ns = min((call.invoked.time for call in calls if call.invoked.final), default=0)
-    asked = (row for row in run.recording.messages() if row.dest == "seq-kv" and row.type == "read")
-    if first_ns and any(row.time >= first_ns for row in asked):
+    reads = (row for row in run.recording.messages() if row.dest == "seq-kv" and row.type == "read")
+    if first_ns and any(row.time >= first_ns for row in reads):
         yield "Nodes read from seq-kv, which may return old values. After a write there, a node reads the newest ones."
     elif first_ns > last_ns:
         yield f"Clients waited {(first_ns - last_ns) / 1e9:.1f} s before the final reads. To wait longer, use `settle`."
@@ -86,5 +88,5 @@ def _outdated(run: StoredRun, calls: list[Call]) -> Iterator[str]:
 def _last_error(run: StoredRun, node: str) -> str:
     """Return the last line that names an error, or else the last line; empty if there is none."""
     lines = [line for line in last_lines(below(run.folder, "nodes", node, "stderr.log")) if line.strip()]
-    named = [line for line in lines if ERROR.search(line)]
-    return (named or lines or [""])[-1].strip()[:LONGEST_LINE]
+    errors = [line for line in lines if ERROR_LINE.search(line)]
+    return (errors or lines or [""])[-1].strip()[:MAX_LINE_CHARS]

@@ -1,8 +1,8 @@
-"""A comparison in plain text and in Markdown: the verdict first, then a table with a column for each variant.
+"""Render a comparison's document as text or Markdown: a headline, then a table with one column per variant.
 
-The short table has one value per metric and variant. The detailed one adds changes, their confidence intervals, and
-how many seeds passed. Written from the comparison's JSON document (search/compare.py). If the columns are too
-many for the width, they stand under one another. The detailed table repeats the first, as changes are relative to it.
+The short table has one value per metric and variant. The detailed table adds differences, confidence intervals and
+verdict counts. A table that is too wide is split into blocks. Each detailed block repeats the first column, because the
+differences refer to it.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -42,7 +42,7 @@ SPECIFIC = (
 DURING_FAULTS = {"availability", "latency-p50", "latency-p95", "throughput"}
 """Shown for the time of the faults. The others cover the whole run: outages and losses can outlast their fault."""
 
-WORDS = {
+HEADLINES = {
     ExitCode.PASSED: ("pass", "AS EXPECTED"),
     ExitCode.UNKNOWN: ("unknown", "UNKNOWN"),
     ExitCode.RUN_ERROR: ("fail", "RUN ERROR"),
@@ -53,7 +53,7 @@ MAX_NAMES = 3
 """Experiments that the first line names; the columns name them all."""
 
 MAX_PERCENT = 1000
-"""Greater changes are told as a factor."""
+"""Larger changes are shown as a factor."""
 
 SIDES, OUTCOMES = {"majority", "minority"}, {"ok", "fail", "info"}
 GAP = 2
@@ -62,12 +62,12 @@ LEGEND = (
     " interval. Better and worse: significant at the 5 % level. [n]: only n seeds have a value. >: lasted to the end of"
     " the run. For each phase and side of a metric, use --metric NAME."
 )
-MORE = "To see changes with confidence intervals, and every check, add --all."
+DETAILS_HINT = "To see changes with confidence intervals, and every check, add --all."
 
 
 @dataclass(frozen=True)
 class Cell:
-    """A value, how it differs from the first column's, between what that lies, and whether it is better or worse."""
+    """A formatted value, its difference from the first column, the confidence interval, and "better" or "worse"."""
 
     value: str = ""
     difference: str = ""
@@ -76,13 +76,12 @@ class Cell:
 
     @property
     def parts(self) -> tuple[str, str, str, str]:
-        """The four in order."""
         return self.value, self.difference, self.interval, self.rating
 
 
 @dataclass(frozen=True)
 class Row:
-    """A label and a cell a column; none: a title of the rows below it, which are indented."""
+    """A table row. One without cells is a section heading, and the rows of that section have it as their `title`."""
 
     label: str
     cells: tuple[Cell, ...] = ()
@@ -97,19 +96,19 @@ def render(
     *,
     details: bool = False,
 ) -> str:
-    """Return the text; `metrics` are the ones to show, each slice of them, in place of the usual ones."""
+    """Return the text. If `metrics` are given, show all their slices instead of the default metrics."""
     table = list(rows(document, symbols, metrics) if details else short_rows(document, metrics))
     keys, heads = _heads(document["columns"])
     lines = [headline(document, symbols)]
     for block in _blocks(table, keys, heads, width, repeated=[0] if details else []):
         lines += ["", *_table(table, keys, heads, block)]
-    legend = LEGEND if details else f"{short_legend(document, table)} {MORE}"
-    lines += ["", *_wrapped(legend, width), *(line for why in whys(document) for line in _wrapped(why, width))]
+    legend = LEGEND if details else f"{short_legend(document, table)} {DETAILS_HINT}"
+    lines += ["", *_wrapped(legend, width), *(line for why in column_notes(document) for line in _wrapped(why, width))]
     return "\n".join(line.rstrip() for line in lines)
 
 
 def render_markdown(document: Mapping[str, Any], metrics: Collection[str] = (), *, details: bool = False) -> str:
-    """Return the same as Markdown, all columns in one table."""
+    """Return the comparison as one Markdown table. The arguments are those of `render`."""
     heads = [escape(" ".join(map(printable, column["label"]))) for column in document["columns"]]
     table = list(rows(document, UNICODE, metrics) if details else short_rows(document, metrics))
     lines = [f"**{escape(headline(document, UNICODE))}**", ""]
@@ -120,7 +119,7 @@ def render_markdown(document: Mapping[str, Any], metrics: Collection[str] = (), 
             cells = " | ".join(escape(" ".join(filter(None, cell.parts))) for cell in row.cells)
             lines.append(f"| {escape(label)} | {cells} |")
     legend = LEGEND if details else short_legend(document, table)
-    return "\n".join([*lines, "", escape(legend), *(f"\n- {escape(why)}" for why in whys(document))])
+    return "\n".join([*lines, "", escape(legend), *(f"\n- {escape(why)}" for why in column_notes(document))])
 
 
 def short_rows(document: Mapping[str, Any], metrics: Collection[str]) -> Iterator[Row]:
@@ -134,10 +133,10 @@ def short_rows(document: Mapping[str, Any], metrics: Collection[str]) -> Iterato
         measured for measured in shown(document["metrics"], metrics) if metrics or is_worth_showing(measured)
     ]
     for phase, title in PHASES.items():
-        there = [measured for measured in measurements if measured["phase"] == phase]
-        if there:
+        in_phase = [measured for measured in measurements if measured["phase"] == phase]
+        if in_phase:
             yield Row(title)
-        for measured in there:
+        for measured in in_phase:
             deadlines = {column["deadline"] for column in columns if not measured["slice"]}
             name = with_deadline(printable(measured["metric"]), deadlines)
             label = ", ".join([name, *(SLICES.get(part, printable(part)) for part in measured["slice"])])
@@ -146,7 +145,7 @@ def short_rows(document: Mapping[str, Any], metrics: Collection[str]) -> Iterato
 
 
 def short_legend(document: Mapping[str, Any], table: Sequence[Row]) -> str:
-    """Return what a reader must know about the values of the short table."""
+    """Explain the notation that occurs in the short table."""
     values = [cell.value for row in table for cell in row.cells]
     notes = [f"Each value is the median of {document['seeds']} seeds."] if document["seeds"] > 1 else []
     notes += ["-: not measured."] if "-" in values else []
@@ -156,7 +155,7 @@ def short_legend(document: Mapping[str, Any], table: Sequence[Row]) -> str:
 
 
 def _verdicts(column: Mapping[str, Any]) -> str:
-    """Return a column's verdict; where the seeds differ, how many have each."""
+    """Return a column's verdict, or a count per verdict if the seeds disagree."""
     words = {"broken": "run error"}
     counts = {words.get(word, word): number for word, number in column["verdicts"].items() if number}
     return next(iter(counts), "-") if len(counts) < 2 else ", ".join(f"{n} {word}" for word, n in counts.items())
@@ -169,8 +168,8 @@ def is_worth_showing(measured: Mapping[str, Any]) -> bool:
 
 
 def headline(document: Mapping[str, Any], symbols: Symbols) -> str:
-    """Return whether all is as expected, and what was compared, on one line."""
-    sign, word = WORDS[ExitCode(document["exit_code"])]
+    """Return one line with the overall result and the subject of the comparison."""
+    sign, word = HEADLINES[ExitCode(document["exit_code"])]
     names = list(dict.fromkeys(printable(column["experiment"]) for column in document["columns"]))
     count = len(document["columns"])
     what = f"{count} variants of {names[0]}" if len(names) == 1 and count > 1 else ", ".join(names)
@@ -181,13 +180,13 @@ def headline(document: Mapping[str, Any], symbols: Symbols) -> str:
     return f"{symbols.verdicts[sign]} {word}  {what}; {seeds}, {printable(document['runtime'])}{slower}"
 
 
-def whys(document: Mapping[str, Any]) -> Iterator[str]:
-    """Yield why a column's verdicts are not pass, one seed for each verdict, and whether its runs were disturbed."""
+def column_notes(document: Mapping[str, Any]) -> Iterator[str]:
+    """Yield notes for each column: an example of every verdict other than pass, disturbed runs, and worker crashes."""
     for column in document["columns"]:
         label = printable(" ".join(column["label"]))
-        for word, found in column["why"].items():
+        for word, example in column["why"].items():
             if word != "pass":
-                yield f"{label}: {word}, seed {found['seed']}: {printable(found['why'])}"
+                yield f"{label}: {word}, seed {example['seed']}: {printable(example['why'])}"
         if count := column["disturbed"]:
             yield f"{label}: a busy machine disturbed the metrics in {count} of {document['seeds']} runs."
         if died := column["died"]:
@@ -196,7 +195,7 @@ def whys(document: Mapping[str, Any]) -> Iterator[str]:
 
 
 def rows(document: Mapping[str, Any], symbols: Symbols, metrics: Collection[str]) -> Iterator[Row]:
-    """Yield the rows of the table."""
+    """Yield the rows of the detailed table."""
     columns = document["columns"]
     yield Row("verdicts (seeds)")
     for word in ("pass", "fail", "unknown", "broken"):
@@ -209,7 +208,7 @@ def rows(document: Mapping[str, Any], symbols: Symbols, metrics: Collection[str]
     for check in violated:
         counts = [str(column["violated"].get(check, 0)) if check in column["checked"] else "-" for column in columns]
         yield Row(printable(check), tuple(Cell(count) for count in counts), "failed checks (seeds)")
-    signs = [symbols.verdicts[WORDS[ExitCode(column["exit_code"])][0]] for column in columns]
+    signs = [symbols.verdicts[HEADLINES[ExitCode(column["exit_code"])][0]] for column in columns]
     yield Row(
         "expected", tuple(Cell(f"{column['expected']} {sign}") for column, sign in zip(columns, signs, strict=True))
     )
@@ -222,7 +221,7 @@ def rows(document: Mapping[str, Any], symbols: Symbols, metrics: Collection[str]
 
 
 def shown(measurements: Sequence[Mapping[str, Any]], metrics: Collection[str]) -> Iterator[Mapping[str, Any]]:
-    """Yield one value of each usual metric, and availability by side too. Of `metrics`, yield all phases and sides."""
+    """Select the measurements to show: all slices of `metrics`, or else the main slice of each default metric."""
     if metrics:
         named = (measured for measured in measurements if measured["metric"] in metrics)
         yield from (measured for measured in named if set(measured["slice"]) <= SIDES | OUTCOMES)
@@ -257,7 +256,7 @@ def _metric_rows(measurements: Sequence[Mapping[str, Any]], metric: str, seeds: 
 
 
 def cell(value: Mapping[str, Any] | None, unit: str, seeds: int) -> Cell:
-    """Return what the table says of a column's value of a metric."""
+    """Format one column's value of a metric. `seeds` is the number of seeds that ran."""
     if value is None:
         return Cell("-")
     text = (">= " if value["at_least"] else "") + _short(value["median"], unit)
@@ -269,9 +268,9 @@ def cell(value: Mapping[str, Any] | None, unit: str, seeds: int) -> Cell:
 
 
 def _interval(value: Mapping[str, Any], unit: str) -> str:
-    """Return between what a difference lies, in the metric's unit, of shares in percentage points; "" without one.
+    """Format a confidence interval in the metric's unit, or in percentage points for a share.
 
-    Not in percent of the first median: that is itself uncertain, and a fall of more than 100 % would come of it.
+    It is not relative to the first median. That median is uncertain too, so a fall could seem to exceed 100 %.
     """
     if value["interval"] is None or not value["difference"]:
         return ""
@@ -283,7 +282,7 @@ def _interval(value: Mapping[str, Any], unit: str) -> str:
 
 
 def _difference(value: Mapping[str, Any], unit: str) -> str:
-    """Return the change of a share in percentage points, of all else in percent."""
+    """Format a difference in percentage points for a share, otherwise in percent."""
     difference = value["difference"]
     if not difference:
         return "="
@@ -300,19 +299,22 @@ def _signed(number: float) -> str:
 
 
 def _short(value: float, unit: str) -> str:
-    """Return a value with three digits that count; a share as reports write it everywhere."""
+    """Format a value with three significant digits. Shares keep their usual precision."""
     if unit == "share":
         return amount(value, unit)
     return amount(float(f"{value:.3g}") if abs(value) < 1000 else round(value), unit)
 
 
 def _heads(columns: Sequence[Mapping[str, Any]]) -> tuple[list[str], list[list[str]]]:
-    """Return the lines above the table: a key that all columns vary, and its value for each column."""
+    """Return the key of each header line, and each column's header cells.
+
+    If all labels in a line are `key=value` with the same key, the key is shown only once, on the left.
+    """
     heads = [[printable(part) for part in column["label"]] for column in columns]
     keys = []
     for line in range(max(map(len, heads))):
-        found = {head[line].partition("=")[0] if "=" in "".join(head[line : line + 1]) else "" for head in heads}
-        keys.append(found.pop() if len(found) == 1 else "")
+        prefixes = {head[line].partition("=")[0] if "=" in "".join(head[line : line + 1]) else "" for head in heads}
+        keys.append(prefixes.pop() if len(prefixes) == 1 else "")
         if keys[line]:
             for head in heads:
                 head[line] = head[line].partition("=")[2]
@@ -322,11 +324,11 @@ def _heads(columns: Sequence[Mapping[str, Any]]) -> tuple[list[str], list[list[s
 def _blocks(
     rows: Sequence[Row], keys: Sequence[str], heads: Sequence[Sequence[str]], width: int, repeated: Sequence[int]
 ) -> Iterator[list[int]]:
-    """Yield the columns that stand beside one another; from the second block on, the repeated ones come first."""
+    """Split the column indexes into blocks that fit `width`. Later blocks start with the `repeated` columns."""
     room = width - _label_width(rows, keys)
     block: list[int] = []
     for column in range(len(heads)):
-        needed = sum(GAP + _column_width(rows, heads, each) for each in [*block, column])
+        needed = sum(GAP + _column_width(rows, heads, index) for index in [*block, column])
         if needed > room and len(block) > len(repeated):
             yield block
             block = [*repeated]
@@ -339,15 +341,17 @@ def _table(
 ) -> Iterator[str]:
     label, gap = _label_width(rows, keys), " " * GAP
     widths = [_column_width(rows, heads, column) for column in block]
-    side = "<" if any(cell.difference for row in rows for cell in row.cells) else ">"
+    alignment = "<" if any(cell.difference for row in rows for cell in row.cells) else ">"
     for line, key in enumerate(keys):
         parts = [heads[column][line] if line < len(heads[column]) else "" for column in block]
-        yield f"{key:<{label}}" + "".join(f"{gap}{part:{side}{wide}}" for part, wide in zip(parts, widths, strict=True))
+        yield f"{key:<{label}}" + "".join(
+            f"{gap}{part:{alignment}{width}}" for part, width in zip(parts, widths, strict=True)
+        )
     for row in rows:
         parts = [_aligned(row.cells[column], _part_widths(rows, column)) for column in block] if row.cells else []
         name = gap + row.label if row.title else row.label
         cells = zip(parts, widths, strict=False)
-        yield f"{name:<{label}}" + "".join(f"{gap}{part:{side}{wide}}" for part, wide in cells)
+        yield f"{name:<{label}}" + "".join(f"{gap}{part:{alignment}{width}}" for part, width in cells)
 
 
 def _label_width(rows: Sequence[Row], keys: Sequence[str]) -> int:
@@ -355,7 +359,7 @@ def _label_width(rows: Sequence[Row], keys: Sequence[str]) -> int:
 
 
 def _column_width(rows: Sequence[Row], heads: Sequence[Sequence[str]], column: int) -> int:
-    cells = sum(wide + 1 for wide in _part_widths(rows, column) if wide) - 1
+    cells = sum(width + 1 for width in _part_widths(rows, column) if width) - 1
     return max(cells, *(len(part) for part in heads[column]))
 
 

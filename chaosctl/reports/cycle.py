@@ -1,7 +1,7 @@
-"""A cycle of transactions as a picture: each in a box, and from each an arrow to the next, with why it came before.
+"""Draw a dependency cycle between transactions as a self-contained SVG.
 
-From top to bottom stand the transactions as each came before the next; the last arrow leads back up to the first, and
-closes the contradiction. Plain SVG without script, style sheet or anything from elsewhere: it can stand in a page.
+The transactions are boxes from top to bottom. Each arrow says why a transaction must precede the next one. The last
+arrow leads back to the first box, which shows that no serial order exists.
 """
 
 from html import escape
@@ -13,68 +13,71 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
 from chaosctl.text import printable
 
-MOST_DRAWN = 12
-"""Steps of one picture; a longer cycle is cut after them, and says so."""
+MAX_TRANSACTIONS = 12
+MAX_LABEL_CHARS = 150
 
-LEFT, TOP, BOX, GAP, LETTER, LEAST = 70, 44, 44, 46, 7, 640
-"""In pixels: room for the arrow back, where boxes begin, a box, the space between two, a letter, the least width."""
-
-MOST_LETTERS = 150
+# The layout, in pixels.
+LEFT = 70  # Leaves room for the arrow back to the top.
+TOP = 44
+BOX_HEIGHT = 44
+GAP = 46
+CHAR_WIDTH = 7
+MIN_WIDTH = 640
 
 COLOURS = {"ww": "#6a1b9a", "wr": "#1565c0", "rw": "#c62828", "time": "#5f6368"}
 """The colour of each kind of edge."""
 
 
 def draw(recording: Recording, cycle: Cycle) -> str:
-    """Return the picture as SVG."""
-    steps = cycle.steps[:MOST_DRAWN]
-    texts = _texts(recording, {step.before for step in steps})
-    numbers = {index: place for place, index in enumerate(dict.fromkeys(step.before for step in cycle.steps), 1)}
+    """Return the SVG. A cycle with more than MAX_TRANSACTIONS is truncated, with a note."""
+    steps = cycle.steps[:MAX_TRANSACTIONS]
+    texts = _box_labels(recording, {step.before for step in steps})
+    numbers = {index: position for position, index in enumerate(dict.fromkeys(step.before for step in cycle.steps), 1)}
     back = steps[-1]
-    longest = max(len(text) for text in [*texts.values(), *(_why(step) for step in cycle.steps), cycle.meaning])
-    width = max(LEAST, LEFT + 60 + LETTER * min(longest, MOST_LETTERS))
-    bottom = TOP + len(steps) * (BOX + GAP) - GAP
-    is_cut = len(steps) < len(cycle.steps)
+    longest = max(len(text) for text in [*texts.values(), *(_edge_label(step) for step in cycle.steps), cycle.meaning])
+    width = max(MIN_WIDTH, LEFT + 60 + CHAR_WIDTH * min(longest, MAX_LABEL_CHARS))
+    bottom = TOP + len(steps) * (BOX_HEIGHT + GAP) - GAP
+    is_truncated = len(steps) < len(cycle.steps)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{bottom + 50}" '
         f'viewBox="0 0 {width} {bottom + 50}" font-family="sans-serif" font-size="12" role="img">',
         f'<rect width="{width}" height="{bottom + 50}" fill="#ffffff"/>',
         _text(10, 20, f"{cycle.name}: {cycle.meaning}", weight="bold"),
     ]
-    for place, step in enumerate(steps):
-        top = TOP + place * (BOX + GAP)
+    for position, step in enumerate(steps):
+        top = TOP + position * (BOX_HEIGHT + GAP)
         parts += [
-            f'<rect x="{LEFT}" y="{top}" width="{width - LEFT - 20}" height="{BOX}" rx="5" fill="#f1f3f4" '
+            f'<rect x="{LEFT}" y="{top}" width="{width - LEFT - 20}" height="{BOX_HEIGHT}" rx="5" fill="#f1f3f4" '
             'stroke="#5f6368"/>',
             _text(LEFT + 10, top + 26, f"T{numbers[step.before]}  {texts.get(step.before, '')}"),
         ]
-        if place < len(steps) - 1:
-            x, y = LEFT + 24, top + BOX
+        if position < len(steps) - 1:
+            x, y = LEFT + 24, top + BOX_HEIGHT
             parts += [*_arrow(f"M {x} {y} L {x} {y + GAP - 8}", x, y + GAP, step.kind, is_down=True)]
-            parts.append(_text(x + 14, y + 27, _why(step), colour=COLOURS[step.kind]))
-    y = TOP + BOX // 2
-    last = bottom - BOX // 2
+            parts.append(_text(x + 14, y + 27, _edge_label(step), colour=COLOURS[step.kind]))
+    y = TOP + BOX_HEIGHT // 2
+    last = bottom - BOX_HEIGHT // 2
     parts += _arrow(f"M {LEFT} {last} H 30 V {y} H {LEFT - 8}", LEFT, y, back.kind, is_down=False)
-    why = f"and so on, {len(cycle.steps)} transactions in all" if is_cut else f"and back: {_why(back)}"
+    why = f"and so on, {len(cycle.steps)} transactions in all" if is_truncated else f"and back: {_edge_label(back)}"
     parts.append(_text(30, bottom + 26, why, colour=COLOURS[back.kind]))
     return "\n".join([*parts, "</svg>"]) + "\n"
 
 
-def _texts(recording: Recording, wanted: set[int]) -> dict[int, str]:
-    """Return each transaction in words, by the index of its invocation: whose it was, and what it was answered."""
-    found: dict[int, str] = {}
+def _box_labels(recording: Recording, wanted: set[int]) -> dict[int, str]:
+    """Describe the `wanted` transactions, which are identified by the index of their invocation."""
+    labels: dict[int, str] = {}
     for call in calls_of(recording):
         if call.invoked.index in wanted:
-            told = f" ({call.outcome if call.completed else 'no answer'})" if call.outcome != "ok" else ""
-            found[call.invoked.index] = _words(call.last) + told
-    return found
+            outcome = f" ({call.outcome if call.completed else 'no answer'})" if call.outcome != "ok" else ""
+            labels[call.invoked.index] = _transaction_text(call.last) + outcome
+    return labels
 
 
-def _words(row: Operation) -> str:
+def _transaction_text(row: Operation) -> str:
     return f"{row.client or f'process {row.process}'}: {parts_text(row.value or ())}"
 
 
-def _why(step: CycleStep) -> str:
+def _edge_label(step: CycleStep) -> str:
     return f"{step.kind}: {step.why}"
 
 
@@ -90,4 +93,4 @@ def _arrow(path: str, x: int, y: int, kind: str, *, is_down: bool) -> list[str]:
 
 def _text(x: int, y: int, text: str, *, colour: str = "#1a1a1a", weight: str = "normal") -> str:
     bold = f' font-weight="{weight}"' if weight != "normal" else ""
-    return f'<text x="{x}" y="{y}" fill="{colour}"{bold}>{escape(printable(text, MOST_LETTERS))}</text>'
+    return f'<text x="{x}" y="{y}" fill="{colour}"{bold}>{escape(printable(text, MAX_LABEL_CHARS))}</text>'

@@ -1,22 +1,25 @@
-"""An exploration in plain text: the verdict and what was tried first, then failures, then a table by place.
-
-Written from the exploration's JSON document (search/explore.py), so that both say the same.
-"""
+"""Render an exploration's document as text: the verdict and coverage, the failures, and a table by place."""
 
 from collections.abc import Iterator, Mapping
 from textwrap import fill
 from typing import Any
 
+from chaosctl.errors import ExitCode
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import as_expected
 from chaosctl.text import printable
 
-CONVICTIONS_SHOWN, SITES_SHOWN, REASONS_SHOWN = 5, 10, 5
+MAX_COUNTEREXAMPLES, MAX_SITES, MAX_REASONS = 5, 10, 5
 
 
 def render(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> str:
-    """Return the text, lines about `width` long."""
-    lines = [*verdict(document, symbols), *_convictions(document, width), *_rest(document, width), *_sites(document)]
+    """Return the report, wrapped to about `width` columns."""
+    lines = [
+        *verdict(document, symbols),
+        *_counterexamples(document, width),
+        *_without_verdict(document, width),
+        *_sites(document),
+    ]
     return "\n".join(lines)
 
 
@@ -30,14 +33,14 @@ def coverage(document: Mapping[str, Any]) -> str:
 
 
 def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
-    """Yield the lines that come first: the verdict, what was tried, and what came of it."""
-    without, failed = document["without_faults"], len(document["counterexamples"])
-    word = _word(document)
-    expected = as_expected(word) if document["exit_code"] == 0 else f"expected {document['expected']}"
+    """Yield the opening lines: the verdict, the coverage, and the number of schedules with each outcome."""
+    fault_free, failed = document["without_faults"], len(document["counterexamples"])
+    word = _overall_verdict(document)
+    expected = as_expected(word) if document["exit_code"] == ExitCode.PASSED else f"expected {document['expected']}"
     shown = "RUN ERROR" if word == "broken" else word.upper()
     yield f"{symbols.verdicts.get(word, '!')} {shown}  {printable(document['experiment'])}  ({expected})"
-    if without["verdict"] != "pass":
-        yield f"  Without any fault, the verdict is {without['verdict']}: {printable(without['why'])}"
+    if fault_free["verdict"] != "pass":
+        yield f"  Without any fault, the verdict is {fault_free['verdict']}: {printable(fault_free['why'])}"
         return
     counts = {
         "failed": failed,
@@ -52,48 +55,48 @@ def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
     yield f"  Tested: {printable(document['system'])}, simulation, seed {document['seed']}, {document['wall_s']:.1f} s"
 
 
-def _word(document: Mapping[str, Any]) -> str:
+def _overall_verdict(document: Mapping[str, Any]) -> str:
     if document["died"]:
         return "broken"
     if document["counterexamples"] or document["without_faults"]["verdict"] == "fail":
         return "fail"
-    return "pass" if document["passed"] and document["exit_code"] != 4 else "unknown"
+    return "pass" if document["passed"] and document["exit_code"] != ExitCode.UNKNOWN else "unknown"
 
 
-def _convictions(document: Mapping[str, Any], width: int) -> Iterator[str]:
-    found = document["counterexamples"]
-    for each in found[:CONVICTIONS_SHOWN]:
-        yield from ("", printable(each["faults"]))
-        yield f"  {printable(each['why'], width - 2)}"
-        yield f"  failed  {', '.join(each['violates'])}"
-        if each["file"]:
-            yield f"  next    chaosctl run --simulate {printable(each['file'])}"
-    if len(found) > CONVICTIONS_SHOWN:
-        yield from ("", f"{len(found) - CONVICTIONS_SHOWN:,} more failures: --json")
+def _counterexamples(document: Mapping[str, Any], width: int) -> Iterator[str]:
+    examples = document["counterexamples"]
+    for example in examples[:MAX_COUNTEREXAMPLES]:
+        yield from ("", printable(example["faults"]))
+        yield f"  {printable(example['why'], width - 2)}"
+        yield f"  failed  {', '.join(example['violates'])}"
+        if example["file"]:
+            yield f"  next    chaosctl run --simulate {printable(example['file'])}"
+    if len(examples) > MAX_COUNTEREXAMPLES:
+        yield from ("", f"{len(examples) - MAX_COUNTEREXAMPLES:,} more failures: --json")
 
 
-def _rest(document: Mapping[str, Any], width: int) -> Iterator[str]:
+def _without_verdict(document: Mapping[str, Any], width: int) -> Iterator[str]:
     if document["unknown"]:
         yield from ("", "no verdict")
-    for reason in document["unknown"][:REASONS_SHOWN]:
+    for reason in document["unknown"][:MAX_REASONS]:
         yield fill(
             printable(reason["why"]), width, initial_indent=f"  {reason['count']:>7,}  ", subsequent_indent=11 * " "
         )
     if document["died"]:
         yield from ("", f"schedules that ended their worker process: {len(document['died']):,}")
-        yield from (f"  {printable(each, width - 2)}" for each in document["died"][:REASONS_SHOWN])
+        yield from (f"  {printable(crash, width - 2)}" for crash in document["died"][:MAX_REASONS])
 
 
 def _sites(document: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a row for each place where a fault made the system fail, the worst first; the document has all places."""
+    """Yield a table of the places where a fault caused a failure, the worst first."""
     sites = sorted(
         (site for site in document["sites"] if site["counterexamples"]), key=lambda site: -site["counterexamples"]
     )
     if not sites:
         return
-    width = max(18, *(len(site["site"]) for site in sites[:SITES_SHOWN]))
+    width = max(18, *(len(site["site"]) for site in sites[:MAX_SITES]))
     yield from ("", f"{'place of the fault':<{width}}{'tried':>9}{'failed':>9}")
-    for site in sites[:SITES_SHOWN]:
+    for site in sites[:MAX_SITES]:
         yield f"{printable(site['site']):<{width}}{site['schedules']:>9,}{site['counterexamples']:>9,}"
-    if len(sites) > SITES_SHOWN:
-        yield f"{len(sites) - SITES_SHOWN:,} more places: --json"
+    if len(sites) > MAX_SITES:
+        yield f"{len(sites) - MAX_SITES:,} more places: --json"

@@ -1,6 +1,7 @@
-"""What a fault did, in words: "n2, the leader, was killed", "A partition isolated n2".
+"""Describe faults in English: "n2, the leader, was killed", "A partition isolated n2".
 
-One place for all reports, so that the story, the evidence and the pages name a fault in the same way.
+All reports use these functions, so they name a fault in the same way. Throughout, `nodes` lists all nodes of the run,
+and `leader` is the node that led when the fault started.
 """
 
 from collections.abc import Iterable, Sequence
@@ -11,13 +12,13 @@ from chaosctl.history.records import FaultRow
 from chaosctl.reports.words import spaced, time_text
 from chaosctl.text import printable
 
-MOST_NAMES = 5
-"""Nodes that a sentence names; of more it says how many there are."""
+MAX_NAMES = 5
+"""A sentence counts the nodes if there are more than this."""
 
-MOST_FAULTS = 3
+MAX_FAULTS = 3
 """Faults that evidence names: the last ones that began."""
 
-COUNTED = {
+NOUNS = {
     "crash": ("crash", "crashes"),
     "loss": ("message loss", "message losses"),
     "clock": ("clock fault", "clock faults"),
@@ -26,74 +27,14 @@ COUNTED = {
     "nemesis": ("fault", "faults"),
     "operator": ("operator command", "operator commands"),
 }
-"""One and several of a kind, where its name alone does not say it."""
-
-
-def counted(kind: str, count: int) -> str:
-    """Return "1 crash", "8 crashes"."""
-    one, several = COUNTED.get(kind, (kind, f"{kind}s"))
-    return printable(f"{count} {one if count == 1 else several}")
-
-
-def names(nodes: Sequence[str], leader: str | None = None) -> str:
-    """Return nodes as a sentence names them: "n2, the leader,", "n1 and n2", "n1, n2, n3", "7 nodes"."""
-    if len(nodes) > MOST_NAMES:
-        return f"{len(nodes)} nodes"
-    if len(nodes) == 1 and nodes[0] == leader:
-        return printable(f"{nodes[0]}, the leader,")
-    return printable(" and ".join(nodes) if len(nodes) == 2 else ", ".join(nodes))
-
-
-def sentence(occurrence: Occurrence, nodes: Sequence[str], end_ns: int, leader: str | None = None) -> str:
-    """Return what one application of a fault did and when; of a crash its beginning alone."""
-    row = occurrence.row
-    told = deed(row, nodes, leader)
-    if (row.details.get("match") or {}).get("count"):
-        return f"{told}."  # The fault waited for its messages: when they came is in the transcript.
-    if row.kind in ("crash", "command") or occurrence.end_ns <= occurrence.start_ns:
-        return f"{told} at {time_text(occurrence.start_ns)}."
-    until = "the end of the run" if occurrence.end_ns >= end_ns else time_text(occurrence.end_ns)
-    return f"{told} from {time_text(occurrence.start_ns)} to {until}."
-
-
-def deed(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> str:
-    """Return subject, verb and object, without a time and a full stop."""
-    targets, details = row.targets, row.details
-    who, were = names(targets, leader), "was" if len(targets) == 1 else "were"
-    match row.kind:
-        case "partition":
-            told = f"A {cut(row, nodes, leader)}"
-        case "crash":
-            how = "stopped with SIGTERM" if details.get("signal") == "TERM" else "killed"
-            told = f"{who} {were} {how}{AFTER_CRASH.get(str(details.get('disk')), '')}"
-        case "pause":
-            told = f"{who} {were} paused"
-        case "stall":
-            told = f"One task of {who} was stalled"
-        case "operator":
-            told = f'An operator sent "{details.get("command", "")}" to {who.rstrip(",")}'
-        case "command":
-            told = f'The command "{" ".join(details.get("start", ()))}" ran'
-        case "disconnect":
-            told = f"{who} lost {'its' if len(targets) == 1 else 'their'} connections"
-        case "clock":
-            told = f"The clock{'' if len(targets) == 1 else 's'} of {who} {_clock(row, were)}"
-        case "disk":
-            told = f"The disk of {who} {DISKS.get(str(details.get('mode')), 'failed')}"
-        case "delay" | "loss" | "duplicate" | "reorder" | "bandwidth":
-            told = _messages(row, nodes, leader)
-        case "reset":
-            told = f"Connections{_between(row, nodes, leader)} were reset"
-        case _:
-            told = f'The fault "{row.name or row.kind}" was active'
-    return printable(told)
-
+"""Singular and plural of each fault kind whose name is not a regular noun."""
 
 AFTER_CRASH = {
     "wipe": " and lost all data",
     "lose-tail": " and lost the last synced writes",
     "lose-unsynced": " and lost unsynced writes",
 }
+
 DISKS = {"slow": "was slow", "full": "was full", "fsync-error": "failed to sync"}
 
 SHAPES = {
@@ -104,6 +45,73 @@ SHAPES = {
 }
 
 
+def sentence(occurrence: Occurrence, nodes: Sequence[str], end_ns: int, leader: str | None = None) -> str:
+    """Describe one occurrence of a fault with its times. `end_ns` is the end of the run."""
+    row = occurrence.row
+    text = fault_clause(row, nodes, leader)
+    if (row.details.get("match") or {}).get("count"):
+        return f"{text}."  # The fault waited for its messages: when they came is in the transcript.
+    if row.kind in ("crash", "command") or occurrence.end_ns <= occurrence.start_ns:
+        return f"{text} at {time_text(occurrence.start_ns)}."
+    until = "the end of the run" if occurrence.end_ns >= end_ns else time_text(occurrence.end_ns)
+    return f"{text} from {time_text(occurrence.start_ns)} to {until}."
+
+
+def fault_clause(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> str:
+    """Describe a fault as a clause, without times or a full stop."""
+    targets, details = row.targets, row.details
+    who, were = names(targets, leader), "was" if len(targets) == 1 else "were"
+    match row.kind:
+        case "partition":
+            text = f"A {_partition(row, nodes, leader)}"
+        case "crash":
+            how = "stopped with SIGTERM" if details.get("signal") == "TERM" else "killed"
+            text = f"{who} {were} {how}{AFTER_CRASH.get(str(details.get('disk')), '')}"
+        case "pause":
+            text = f"{who} {were} paused"
+        case "stall":
+            text = f"One task of {who} was stalled"
+        case "operator":
+            text = f'An operator sent "{details.get("command", "")}" to {who.rstrip(",")}'
+        case "command":
+            text = f'The command "{" ".join(details.get("start", ()))}" ran'
+        case "disconnect":
+            text = f"{who} lost {'its' if len(targets) == 1 else 'their'} connections"
+        case "clock":
+            text = f"The clock{'' if len(targets) == 1 else 's'} of {who} {_clock(row, were)}"
+        case "disk":
+            text = f"The disk of {who} {DISKS.get(str(details.get('mode')), 'failed')}"
+        case "delay" | "loss" | "duplicate" | "reorder" | "bandwidth":
+            text = _messages(row, nodes, leader)
+        case "reset":
+            text = f"Connections{_between(row, nodes, leader)} were reset"
+        case _:
+            text = f'The fault "{row.name or row.kind}" was active'
+    return printable(text)
+
+
+def fault_line(active: Sequence[Occurrence], nodes: Sequence[str], end_ns: int) -> str:
+    """Return the "fault" line of the evidence: the name, nodes and times of each active fault."""
+    if not active:
+        return "none active"
+    return "; ".join(_labelled(occurrence, nodes, end_ns) for occurrence in active[-MAX_FAULTS:])
+
+
+def counted(kind: str, count: int) -> str:
+    """Return "1 crash", "8 crashes"."""
+    singular, plural = NOUNS.get(kind, (kind, f"{kind}s"))
+    return printable(f"{count} {singular if count == 1 else plural}")
+
+
+def names(nodes: Sequence[str], leader: str | None = None) -> str:
+    """Return nodes as a sentence names them: "n2, the leader,", "n1 and n2", "n1, n2, n3", "7 nodes"."""
+    if len(nodes) > MAX_NAMES:
+        return f"{len(nodes)} nodes"
+    if len(nodes) == 1 and nodes[0] == leader:
+        return printable(f"{nodes[0]}, the leader,")
+    return printable(" and ".join(nodes) if len(nodes) == 2 else ", ".join(nodes))
+
+
 def _clock(row: FaultRow, were: str) -> str:
     offset, drift = row.details.get("offset") or 0.0, row.details.get("drift") or 0.0
     parts = [f"{were} {abs(offset):g} s {'ahead' if offset > 0 else 'behind'}"] if offset else []
@@ -111,8 +119,8 @@ def _clock(row: FaultRow, were: str) -> str:
     return " and ".join(parts) or f"{were} wrong"
 
 
-def cut(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> str:
-    """Return what a partition did, in whichever form: "partition isolated n2"."""
+def _partition(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> str:
+    """Describe a partition of any shape, such as "partition isolated n2"."""
     shape = str(row.details.get("shape", ""))
     if shape in SHAPES:
         return f"partition {SHAPES[shape].format(names(row.targets[:1]))}"
@@ -125,21 +133,21 @@ def cut(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> str:
         return f"partition split the nodes into {' | '.join(', '.join(group) for group in groups)}"
     if shape == "one-way" and row.cuts:
         senders, receivers = (_sorted({link[end] for link in row.cuts}, nodes) for end in (0, 1))
-        return f"one-way partition blocked all messages{_way(senders, receivers, nodes, leader)}"
+        return f"one-way partition blocked all messages{_direction(senders, receivers, nodes, leader)}"
     return f"partition blocked {len({frozenset(link) for link in row.cuts})} links"
 
 
 def _sides(row: FaultRow, nodes: Sequence[str]) -> list[list[str]]:
-    """Return the two groups between which every link is cut, where some nodes are still connected to both."""
+    """Return two groups if the blocked links are exactly those between them. Other nodes may still reach both."""
     links = {(link[0], link[1]) for link in row.cuts}
-    one = _sorted({source for source, dest in links if dest == max(links)[1]}, nodes)
-    other = _sorted({dest for source, dest in links if source in one}, nodes)
-    whole = {(a, b) for a in one for b in other} | {(b, a) for a in one for b in other}
-    return [one, other] if links and links == whole else []
+    left = _sorted({source for source, dest in links if dest == max(links)[1]}, nodes)
+    right = _sorted({dest for source, dest in links if source in left}, nodes)
+    crossing = {(a, b) for a in left for b in right} | {(b, a) for a in left for b in right}
+    return [left, right] if links and links == crossing else []
 
 
-def _way(senders: Sequence[str], receivers: Sequence[str], nodes: Sequence[str], leader: str | None) -> str:
-    """Return " from n1 to n2"; an end that is everybody else is left out."""
+def _direction(senders: Sequence[str], receivers: Sequence[str], nodes: Sequence[str], leader: str | None) -> str:
+    """Return " from n1 to n2". An end that consists of all other nodes is omitted."""
     others_receive, others_send = {*nodes} - {*senders} <= {*receivers}, {*nodes} - {*receivers} <= {*senders}
     source = f" from {names(senders, leader)}" if senders and not (others_send and len(receivers) == 1) else ""
     dest = f" to {names(receivers, leader)}" if receivers and not (others_receive and len(senders) == 1) else ""
@@ -147,16 +155,16 @@ def _way(senders: Sequence[str], receivers: Sequence[str], nodes: Sequence[str],
 
 
 def _messages(row: FaultRow, nodes: Sequence[str], leader: str | None) -> str:
-    """Return what became of which messages."""
+    """Describe a link fault: which messages it affected, and how."""
     details = row.details
     match: dict[str, Any] = details.get("match") or {}
     kind, count, share = details.get("message") or match.get("message"), match.get("count"), details.get("probability")
-    several = count != 1
+    is_plural = count != 1
     what = f"{printable(kind)!r} message".replace("'", '"') if kind else "message"
-    what = f"{f'{count} ' if several and count else '' if several else 'one '}{what}{'s' if several else ''}"
+    what = f"{f'{count} ' if is_plural and count else '' if is_plural else 'one '}{what}{'s' if is_plural else ''}"
     what = f"{share * 100:g} % of the {what}" if isinstance(share, float) and share < 1 else what
-    told = f"{what}{_between(row, nodes, leader)} {'were' if several else 'was'} {_effect(row)}"
-    return f"{told[:1].upper()}{told[1:]}"
+    text = f"{what}{_between(row, nodes, leader)} {'were' if is_plural else 'was'} {_effect(row)}"
+    return f"{text[:1].upper()}{text[1:]}"
 
 
 def _between(row: FaultRow, nodes: Sequence[str], leader: str | None) -> str:
@@ -166,7 +174,7 @@ def _between(row: FaultRow, nodes: Sequence[str], leader: str | None) -> str:
         return " between nodes" if {*source} == {*nodes} else f" between {names(source)}"
     if source or dest:
         ends = (("from", source), ("to", dest))
-        return "".join(f" {word} {_end(end, nodes)}" for word, end in ends if end)
+        return "".join(f" {word} {_endpoint(end, nodes)}" for word, end in ends if end)
     return f" from and to {names(row.targets, leader)}" if row.targets else ""
 
 
@@ -202,32 +210,25 @@ def _delay_text(details: dict[str, Any]) -> str:
             return "varying times" if other else ""
 
 
-def _end(end: object, nodes: Sequence[str]) -> str:
-    """Return a sender or receiver; one that the file calls by its role may be another node each time."""
+def _endpoint(end: object, nodes: Sequence[str]) -> str:
+    """Name a sender or receiver. A role stays a role, because the node that has it can change."""
     if isinstance(end, list):
-        return names([str(each) for each in end])
+        return names([str(node) for node in end])
     return printable(f"the {end}" if end == "leader" else str(end) if end in nodes else f"{end} nodes")
 
 
-def _sorted(found: Iterable[str], nodes: Sequence[str]) -> list[str]:
-    """Return names as the run lists its nodes, others after them."""
-    places = {node: place for place, node in enumerate(nodes)}
-    return sorted(found, key=lambda name: (places.get(name, len(places)), name))
+def _sorted(unsorted: Iterable[str], nodes: Sequence[str]) -> list[str]:
+    """Sort names in the order of `nodes`, with other names last."""
+    positions = {node: position for position, node in enumerate(nodes)}
+    return sorted(unsorted, key=lambda name: (positions.get(name, len(positions)), name))
 
 
-def fault_line(active: Sequence[Occurrence], nodes: Sequence[str], end_ns: int) -> str:
-    """Return the faults that were active as evidence tells them: name, nodes, and from when to when."""
-    if not active:
-        return "none active"
-    return "; ".join(_labelled(one, nodes, end_ns) for one in active[-MOST_FAULTS:])
-
-
-def _labelled(one: Occurrence, nodes: Sequence[str], end_ns: int) -> str:
-    row, told = one.row, sentence(one, nodes, end_ns).removesuffix(".")
+def _labelled(occurrence: Occurrence, nodes: Sequence[str], end_ns: int) -> str:
+    row, text = occurrence.row, sentence(occurrence, nodes, end_ns).removesuffix(".")
     if row.kind == "crash":
-        restarted = f", restarted at {time_text(one.end_ns)}" if one.end_ns < end_ns else ""
-        return f"crash of {names(row.targets)} at {time_text(one.start_ns)}{restarted}"
+        restarted = f", restarted at {time_text(occurrence.end_ns)}" if occurrence.end_ns < end_ns else ""
+        return f"crash of {names(row.targets)} at {time_text(occurrence.start_ns)}{restarted}"
     name = printable(f' "{row.name}"') if row.name not in ("", row.kind) else ""
     if row.kind == "partition":
-        return told.removeprefix("A ").replace("partition", f"partition{name}", 1)
-    return f"{row.kind}{name}: {told if told.startswith(tuple(row.targets)) else told[:1].lower() + told[1:]}"
+        return text.removeprefix("A ").replace("partition", f"partition{name}", 1)
+    return f"{row.kind}{name}: {text if text.startswith(tuple(row.targets)) else text[:1].lower() + text[1:]}"

@@ -1,8 +1,7 @@
-"""A contradiction as a picture: one lane a client, the faults behind them, each operation from its call to its answer.
+"""Draw a linearizability violation as a self-contained SVG, with one lane per client and one bar per operation.
 
-From left to right stand the rows of the history in their order, as far apart as the words between them need, so that
-what overlapped is seen to. A number in an operation is its place in the last order that worked; its tip says which
-state it left. The picture is plain SVG without script, style sheet or anything from elsewhere: it can stand in a page.
+The horizontal axis shows the order of the history's rows, not time. Rows are spaced so that labels fit, which preserves
+overlaps. Bars are numbered in the longest valid order, and tooltips give the resulting state.
 """
 
 from bisect import bisect_left
@@ -19,24 +18,29 @@ from chaosctl.history.records import Operation
 from chaosctl.reports.words import time_text
 from chaosctl.text import printable, value_text
 
-MOST_DRAWN = 60
-"""Operations in one picture: those involved, and the last of all others that were under way."""
+MAX_OPERATIONS = 60
 
-LABEL, LANE, BAR, TOP, STEP, LETTER, LEAST = 110, 34, 24, 46, 22, 7, 760
-"""In pixels: a label, a lane, an operation, where lanes begin, the least from row to row, a letter, the least width."""
+MAX_LABEL_CHARS = 26
+"""The tooltip has the full text."""
 
-MOST_LETTERS = 26
-"""Of what an operation says so much is shown; all of it is in its tip."""
+# The layout, in pixels.
+LEFT = 110
+TOP = 46
+LANE_HEIGHT = 34
+BAR_HEIGHT = 24
+MIN_ROW_GAP = 22
+CHAR_WIDTH = 7
+MIN_WIDTH = 760
 
 FILLS = {"stuck": ("#c62828", "#ffffff"), "involved": ("#ffd54f", "#1a1a1a"), "other": ("#dfe3e8", "#1a1a1a")}
-"""What an operation is to the contradiction, the colour of it and of its text."""
+"""Background and text colour for each role of an operation in the contradiction."""
 
-FAULT = "#b39ddb"
+FAULT_COLOUR = "#b39ddb"
 
 
 @dataclass(frozen=True)
 class Bar:
-    """An operation: the rows where it was called and answered (None: not until the end), what it says, what it is."""
+    """An operation from row `begin` to row `end` (None if unanswered). `role` is a key of FILLS, `note` the tooltip."""
 
     begin: int
     end: int | None
@@ -47,7 +51,7 @@ class Bar:
 
 @dataclass(frozen=True)
 class Picture:
-    """What is drawn: lanes by client, faults as (name, first row, last row), the rows' times, and lines below."""
+    """The content of a drawing: bars by client, faults as (name, first row, last row), row times, and legend lines."""
 
     title: str
     lanes: dict[str, list[Bar]]
@@ -56,23 +60,25 @@ class Picture:
     lines: list[str]
 
     def places(self) -> list[int]:
-        """Return where each row stands, and after them the right edge, so that every operation's words have room."""
+        """Return the x coordinate of each row and of the right edge, spaced so that every label fits its bar."""
         ending: dict[int, list[Bar]] = {}
         for bar in (bar for lane in self.lanes.values() for bar in lane):
             ending.setdefault(len(self.times_ns) if bar.end is None else bar.end, []).append(bar)
-        found = [LABEL]
+        xs = [LEFT]
         for row in range(1, len(self.times_ns) + 1):
-            room = (found[bar.begin] + LETTER * min(len(bar.text), MOST_LETTERS) + 14 for bar in ending.get(row, ()))
-            found.append(max(found[-1] + STEP, *room, 0))
-        return found
+            room = (
+                xs[bar.begin] + CHAR_WIDTH * min(len(bar.text), MAX_LABEL_CHARS) + 14 for bar in ending.get(row, ())
+            )
+            xs.append(max(xs[-1] + MIN_ROW_GAP, *room, 0))
+        return xs
 
 
-def picture_of(recording: Recording, contradiction: Contradiction, most: int = MOST_DRAWN) -> Picture:
-    """Return the picture of why nothing explains an operation, with so many operations at most."""
-    calls = _drawn(list(_calls(recording, contradiction)), contradiction, most)
+def picture_of(recording: Recording, contradiction: Contradiction, max_operations: int = MAX_OPERATIONS) -> Picture:
+    """Select and label the operations that show a contradiction."""
+    calls = _select(list(_calls(recording, contradiction)), contradiction, max_operations)
     rows = sorted({row.index: row.time for call in calls for row in call if row is not None}.items())
-    places = {index: place for place, (index, _time) in enumerate(rows)}
-    effects = {effect.operation: (place, effect) for place, effect in enumerate(contradiction.order, 1)}
+    places = {index: position for position, (index, _time) in enumerate(rows)}
+    effects = {effect.operation: (position, effect) for position, effect in enumerate(contradiction.order, 1)}
     lanes: dict[str, list[Bar]] = {}
     for invoked, completed in calls:
         end = places[completed.index] if completed is not None and completed.type == "ok" else None
@@ -85,11 +91,10 @@ def picture_of(recording: Recording, contradiction: Contradiction, most: int = M
         lanes.setdefault(invoked.client or f"process {invoked.process}", []).append(bar)
     times = [time for _index, time in rows]
     title = f"Operations on {contradiction.key}: no order explains the one in red"
-    return Picture(title, lanes, list(_faults(recording, times)), times, list(lines_of(contradiction)))
+    return Picture(title, lanes, list(_faults(recording, times)), times, list(_legend(contradiction)))
 
 
-def lines_of(contradiction: Contradiction) -> Iterator[str]:
-    """Yield what is to be said below a picture."""
+def _legend(contradiction: Contradiction) -> Iterator[str]:
     if contradiction.order:
         yield f"Numbers: an order that explains the other operations. It ends with {contradiction.order[-1].state}."
     if contradiction.instead:
@@ -100,8 +105,8 @@ def lines_of(contradiction: Contradiction) -> Iterator[str]:
 def draw(picture: Picture) -> str:
     """Return the picture as SVG."""
     places = picture.places()
-    width = max(LEAST, places[-1] + STEP)
-    bottom = TOP + LANE * len(picture.lanes)
+    width = max(MIN_WIDTH, places[-1] + MIN_ROW_GAP)
+    bottom = TOP + LANE_HEIGHT * len(picture.lanes)
     height = bottom + 30 + 18 * len(picture.lines)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}" '
@@ -112,19 +117,20 @@ def draw(picture: Picture) -> str:
     for name, begin, end in picture.faults:
         left, right = places[begin], places[end]
         parts.append(
-            f'<rect x="{left}" y="{TOP - 22}" width="{right - left}" height="{bottom - TOP + 22}" fill="{FAULT}" '
-            f'fill-opacity="0.3">{_tip(name)}</rect>'
+            f'<rect x="{left}" y="{TOP - 22}" width="{right - left}" height="{bottom - TOP + 22}" fill="{FAULT_COLOUR}" '
+            f'fill-opacity="0.3">{_tooltip(name)}</rect>'
         )
-        parts.append(_label(left + 4, TOP - 10, name, limit=MOST_LETTERS, colour="#4527a0"))
+        parts.append(_label(left + 4, TOP - 10, name, limit=MAX_LABEL_CHARS, colour="#4527a0"))
     for lane, (client, bars) in enumerate(picture.lanes.items()):
-        y = TOP + LANE * lane
-        middle = y + LANE // 2
-        parts.append(f'<line x1="{LABEL}" y1="{middle}" x2="{width}" y2="{middle}" stroke="#9aa0a6"/>')
+        y = TOP + LANE_HEIGHT * lane
+        middle = y + LANE_HEIGHT // 2
+        parts.append(f'<line x1="{LEFT}" y1="{middle}" x2="{width}" y2="{middle}" stroke="#9aa0a6"/>')
         parts.append(_label(10, middle + 4, client, limit=14))
         parts += [_bar(bar, y, places) for bar in bars]
     parts += list(_axis(picture, places, bottom))
     parts += [
-        _label(10, bottom + 36 + 18 * place, line, limit=width // LETTER) for place, line in enumerate(picture.lines)
+        _label(10, bottom + 36 + 18 * position, line, limit=width // CHAR_WIDTH)
+        for position, line in enumerate(picture.lines)
     ]
     return "\n".join([*parts, "</svg>"]) + "\n"
 
@@ -137,17 +143,17 @@ def _calls(recording: Recording, contradiction: Contradiction) -> Iterator[tuple
             yield invoked, completed if completed and completed.index <= contradiction.until else None
 
 
-def _drawn(
-    calls: list[tuple[Operation, Operation | None]], contradiction: Contradiction, most: int
+def _select(
+    calls: list[tuple[Operation, Operation | None]], contradiction: Contradiction, max_operations: int
 ) -> list[tuple[Operation, Operation | None]]:
-    """Return the calls that fit in a picture: the last ones, and of those involved as many."""
+    """Choose the calls to draw: half are the latest involved in the contradiction, and half the latest overall."""
     involved = [call for call in calls if call[0].index in {*contradiction.involved, contradiction.stuck}]
-    kept = {call[0].index for call in (*involved[-most // 2 :], *calls[-most // 2 :])}
+    kept = {call[0].index for call in (*involved[-max_operations // 2 :], *calls[-max_operations // 2 :])}
     return [call for call in calls if call[0].index in kept]
 
 
 def _faults(recording: Recording, times: Sequence[int]) -> Iterator[tuple[str, int, int]]:
-    """Yield (name, place, place) of the faults that were in force while these rows were written."""
+    """Yield (name, first row, last row) for each fault that overlaps the row `times`."""
     healed = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
     for row in recording.faults:
         if row.phase == "applied":
@@ -157,18 +163,18 @@ def _faults(recording: Recording, times: Sequence[int]) -> Iterator[tuple[str, i
 
 
 def _text(invoked: Operation, completed: Operation | None, key: str) -> str:
-    """Return an operation in words, without the key that all have in common."""
-    asked = _bare(invoked.value, key)
-    words = invoked.f if asked is None else f"{invoked.f} {value_text(asked)}"
+    """Label an operation, omitting the key that all operations share."""
+    argument = _without_key(invoked.value, key)
+    label = invoked.f if argument is None else f"{invoked.f} {value_text(argument)}"
     if completed is None or completed.type != "ok":
-        return words
-    answer = _bare(completed.value, key)
-    if invoked.f not in ANSWERING and answer in (None, asked):
-        return words
+        return label
+    answer = _without_key(completed.value, key)
+    if invoked.f not in ANSWERING and answer in (None, argument):
+        return label
     return f"{invoked.f} = {value_text(answer)}"
 
 
-def _bare(value: Any, key: str) -> Any:
+def _without_key(value: Any, key: str) -> Any:
     return value[1] if isinstance(value, list | tuple) and len(value) == 2 and str(value[0]) == key else value
 
 
@@ -176,21 +182,21 @@ def _bar(bar: Bar, y: int, places: list[int]) -> str:
     left, right = places[bar.begin] + 2, places[-1 if bar.end is None else bar.end] - 2
     fill, ink = FILLS[bar.role]
     dashes = ' stroke-dasharray="4 3"' if bar.end is None else ""
-    top = y + (LANE - BAR) // 2
+    top = y + (LANE_HEIGHT - BAR_HEIGHT) // 2
     return (
-        f'<g><rect x="{left}" y="{top}" width="{right - left}" height="{BAR}" rx="4" fill="{fill}" '
-        f'stroke="#5f6368"{dashes}>{_tip(bar.note)}</rect>'
-        f"{_label(left + 5, top + 16, bar.text, limit=MOST_LETTERS, colour=ink)}</g>"
+        f'<g><rect x="{left}" y="{top}" width="{right - left}" height="{BAR_HEIGHT}" rx="4" fill="{fill}" '
+        f'stroke="#5f6368"{dashes}>{_tooltip(bar.note)}</rect>'
+        f"{_label(left + 5, top + 16, bar.text, limit=MAX_LABEL_CHARS, colour=ink)}</g>"
     )
 
 
 def _axis(picture: Picture, places: list[int], bottom: int) -> Iterator[str]:
-    """Yield a time under as many rows as there is room for."""
+    """Yield time labels, skipping those that would overlap."""
     free = 0
     for x, time_ns in zip(places, picture.times_ns, strict=False):
         if x >= free:
             yield _label(x, bottom + 14, time_text(time_ns), limit=12, colour="#5f6368")
-            free = x + 10 * LETTER
+            free = x + 10 * CHAR_WIDTH
 
 
 def _label(x: int, y: int, text: str, *, limit: int, colour: str = "#1a1a1a", weight: str = "normal") -> str:
@@ -198,5 +204,5 @@ def _label(x: int, y: int, text: str, *, limit: int, colour: str = "#1a1a1a", we
     return f'<text x="{x}" y="{y}" fill="{colour}"{bold}>{escape(printable(text, limit))}</text>'
 
 
-def _tip(text: str) -> str:
+def _tooltip(text: str) -> str:
     return f"<title>{escape(printable(text))}</title>"

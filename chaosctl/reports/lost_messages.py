@@ -1,7 +1,11 @@
-"""The lost message behind a failed check: it carried an update that the check names, and a fault dropped it."""
+"""Find the message behind a failed check: one that carried an update from the evidence, and that a fault dropped.
+
+The system's protocol is unknown, so this is a heuristic. A message carries an update if its body contains all the
+numbers and strings of the update's value.
+"""
 
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -9,56 +13,61 @@ from chaosctl.errors import BadInput
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.records import MessageRow, Operation
 
-MOST_DROPPED = 100_000
-"""Dropped messages that are looked at; the first ones explain most."""
+MAX_DROPPED_MESSAGES = 100_000
+"""Later losses are ignored, which bounds memory."""
 
 ENVELOPE = frozenset({"type", "msg_id", "in_reply_to"})
 """Fields that every message has, whatever it is about."""
 
 
-def lost_messages(run: StoredRun) -> list[tuple[MessageRow, set[Any], int]]:
-    """Return the messages between nodes that a fault dropped: the row as sent, what it carried, and the occurrence."""
+class LostMessage(NamedTuple):
+    """A dropped message: its "sent" row, the scalars in its body, and the occurrence of the fault that dropped it."""
+
+    sent: MessageRow
+    scalars: set[float | str]
+    occurrence: int
+
+
+def lost_messages(run: StoredRun) -> list[LostMessage]:
+    """Return the messages between nodes that a fault dropped."""
     nodes = {*run.recording.declared.nodes}
     dropped: dict[int, int] = {}
-    found = []
+    lost = []
     try:
         for row in run.recording.messages():
-            if row.fate == "dropped" and row.faults and len(dropped) < MOST_DROPPED:
+            if row.fate == "dropped" and row.faults and len(dropped) < MAX_DROPPED_MESSAGES:
                 dropped[row.id] = row.faults[-1]
         for row in run.recording.messages() if dropped else ():
             if row.fate == "sent" and row.id in dropped and row.process in nodes and row.dest in nodes:
                 body = msgspec.json.decode(row.body)
                 carried = {key: value for key, value in body.items() if key not in ENVELOPE}
-                found.append((row, {*_scalars(carried)}, dropped[row.id]))
+                lost.append(LostMessage(row, {*_scalars(carried)}, dropped[row.id]))
     except (BadInput, msgspec.DecodeError):  # A damaged log must not hide the verdict that was reached.
         return []
-    return found
+    return lost
 
 
-def lost_message(
-    lost: Sequence[tuple[MessageRow, set[Any], int]],
-    updates: Sequence[Operation],
-    last: Operation,
-) -> tuple[MessageRow, int] | None:
-    """Return the lost message that carried one of these updates, and the occurrence of the fault that dropped it.
+def lost_message(lost: Sequence[LostMessage], updates: Sequence[Operation], last: Operation) -> LostMessage | None:
+    """Return the earliest lost message that carried one of the updates before the operation `last`.
 
-    One to the node that completed `last` is preferred: that node lacked the update.
+    A message to the node that answered `last` is preferred, because that node lacked the update.
     """
-    wanted = [(update.time, {*_scalars(update.value)}) for update in updates]
+    written = [(update.time, set(_scalars(update.value))) for update in updates]
     carriers = [
-        (row, occurrence)
-        for row, carried, occurrence in lost
-        if any(values and values <= carried and time_ns <= row.time <= last.time for time_ns, values in wanted)
+        message
+        for message in lost
+        for time_ns, values in written
+        if values and values <= message.scalars and time_ns <= message.sent.time <= last.time
     ]
-    return min(carriers, key=lambda each: (each[0].dest != last.node, each[0].time), default=None)
+    return min(carriers, key=lambda message: (message.sent.dest != last.node, message.sent.time), default=None)
 
 
-def _scalars(value: Any) -> Iterator[Any]:
-    """Yield the numbers (without their sign: a withdrawal is booked as a negative amount) and texts in a JSON value."""
+def _scalars(value: Any) -> Iterator[float | str]:
+    """Yield the strings and numbers in a JSON value. Signs are dropped: a withdrawal may travel as a negative amount."""
     if isinstance(value, dict):
         value = list(value.values())
     if isinstance(value, list | tuple):
-        for each in value:
-            yield from _scalars(each)
+        for item in value:
+            yield from _scalars(item)
     elif value is not None:
         yield abs(value) if isinstance(value, int | float) else value

@@ -1,6 +1,6 @@
-"""What happened in a run, in a few sentences: what the faults did, who led after that, what clients noticed.
+"""Narrate a run in a few sentences: the faults, the changes of leader, and the effect on clients.
 
-Everything is derived from the recording and its metrics. A sentence for which a run has no data is left out.
+Everything is derived from the recording and its metrics. A sentence is omitted if the run has no data for it.
 """
 
 from collections import Counter
@@ -11,67 +11,69 @@ from chaosctl.history.findings import MeasuredValue
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import LeaderTerm, known_until_ns, leader_at, terms_of
 from chaosctl.history.phases import FAULTS, MAJORITY, Occurrence, Phases
-from chaosctl.reports.fault_text import counted, deed, names, sentence
+from chaosctl.reports.fault_text import counted, fault_clause, names, sentence
 from chaosctl.reports.words import span_text, time_text
 from chaosctl.text import printable
 
-MOST_TOLD = 3
-"""So many faults are told one by one; of more, each kind is counted."""
+MAX_NARRATED_FAULTS = 3
+"""With more faults than this, the summary only counts them by kind."""
 
-NEXT_TERM_NS = 10_000_000
-"""A leader that steps down and is leader again so soon only changed its term."""
+MAX_TERM_GAP_NS = 10_000_000
+"""A leader that steps down and leads again within this time has only changed its term."""
 
-TRIFLE_S = 0.1
+MIN_OUTAGE_S = 0.1
 """Shorter outages are not mentioned."""
 
 
-Told = tuple[int, str]
-"""When something happened (ns), and the sentence that tells it."""
+TimedSentence = tuple[int, str]
+"""A time in nanoseconds, and the sentence that describes what happened then."""
 
 
 def happened(run: StoredRun) -> str:
-    """Return the sentences as one text, in the order of their times."""
+    """Return the summary as one paragraph in chronological order."""
     phases = Phases.of(run.recording)
     if not phases.occurrences:
         return "No fault was active."
-    if len(phases.occurrences) > MOST_TOLD or _is_repeated(run, phases):
-        told = [*_faults_counted(run, phases), *_takeovers_counted(run), *_clients(run, phases)]
+    if len(phases.occurrences) > MAX_NARRATED_FAULTS or _is_repeated(run, phases):
+        sentences = [*_faults_counted(run, phases), *_takeovers_counted(run), *_outages(run, phases)]
         last_crashes = [
-            one for one in phases.occurrences if one.row.kind == "crash" and one.end_ns >= phases.duration_ns
+            fault for fault in phases.occurrences if fault.row.kind == "crash" and fault.end_ns >= phases.duration_ns
         ]
-        told += [f"{names(one.row.targets)} {_restart(one, phases)}." for one in last_crashes if run.recording.complete]
+        sentences += [
+            f"{names(fault.row.targets)} {_restart(fault, phases)}." for fault in last_crashes if run.recording.complete
+        ]
     else:
-        timed = [*_faults(run, phases), *((_worst_outage_end(run, phases), text) for text in _clients(run, phases))]
-        told = [text for _time_ns, text in sorted(timed, key=itemgetter(0))]
-    return " ".join([*told, *_losses(run, phases)])
+        timed = [*_faults(run, phases), *((_worst_outage_end(run, phases), text) for text in _outages(run, phases))]
+        sentences = [text for _time_ns, text in sorted(timed, key=itemgetter(0))]
+    return " ".join([*sentences, *_losses(run, phases)])
 
 
 def value_of(run: StoredRun, metric: str, phase: str = "all", side: str = "") -> MeasuredValue | None:
-    """Return a metric's value of a phase and a side, all nodes and operations together; None without a sample."""
-    found = run.metrics.get(metric) if run.metrics else None
+    """Return a metric's value over all nodes and operations, or None if it has no sample."""
+    measured = run.metrics.get(metric) if run.metrics else None
     wanted = phase, side, "", ""
-    for value in found.values if found is not None else ():
+    for value in measured.values if measured is not None else ():
         if (value.phase, value.side, value.f, value.node) == wanted and value.value is not None:
             return value
     return None
 
 
 def _is_repeated(run: StoredRun, phases: Phases) -> bool:
-    """Return whether the same was done to the same nodes more than twice, and nothing else."""
+    """Return whether the run had only one fault, repeated at least three times on the same nodes."""
     return (
         len(phases.occurrences) > 2
-        and len({deed(one.row, run.recording.declared.nodes) for one in phases.occurrences}) == 1
+        and len({fault_clause(fault.row, run.recording.declared.nodes) for fault in phases.occurrences}) == 1
     )
 
 
 def _faults_counted(run: StoredRun, phases: Phases) -> Iterator[str]:
-    found = phases.occurrences
+    faults = phases.occurrences
     if _is_repeated(run, phases):
-        span = f"from {time_text(found[0].start_ns)} to {time_text(max(one.end_ns for one in found))}"
-        yield f"{deed(found[0].row, run.recording.declared.nodes)} {len(found)} times {span}."
+        span = f"from {time_text(faults[0].start_ns)} to {time_text(max(fault.end_ns for fault in faults))}"
+        yield f"{fault_clause(faults[0].row, run.recording.declared.nodes)} {len(faults)} times {span}."
         return
-    kinds = Counter(one.row.kind for one in found)
-    yield f"{len(found)} faults ran: {', '.join(counted(kind, count) for kind, count in kinds.most_common())}."
+    kinds = Counter(fault.row.kind for fault in faults)
+    yield f"{len(faults)} faults ran: {', '.join(counted(kind, count) for kind, count in kinds.most_common())}."
 
 
 def _takeovers_counted(run: StoredRun) -> Iterator[str]:
@@ -84,24 +86,24 @@ def _takeovers_counted(run: StoredRun) -> Iterator[str]:
         yield f"After a fault hit the leader, a node took over within {span_text(longest.value)}."
 
 
-def _faults(run: StoredRun, phases: Phases) -> Iterator[Told]:
-    """Yield for each fault what it did, who led after it, and when a leader that was killed restarted."""
+def _faults(run: StoredRun, phases: Phases) -> Iterator[TimedSentence]:
+    """Describe each fault, the takeover that followed it, and the restart after a crash."""
     takeovers, terms = _takeovers(run), terms_of(run.recording)
     idle = {row.occurrence for row in run.recording.faults if row.phase == "healed" and not row.touched}
-    for one in phases.occurrences:
-        if one.row.occurrence in idle:
-            yield one.start_ns, printable(f'Fault "{one.row.name}" had no effect.')
+    for fault in phases.occurrences:
+        if fault.row.occurrence in idle:
+            yield fault.start_ns, printable(f'Fault "{fault.row.name}" had no effect.')
             continue
-        led = leader_at(terms, one.start_ns)
-        told = sentence(one, run.recording.declared.nodes, phases.end_ns, led.node if led else None)
-        is_restarted = one.row.kind == "crash" and (run.recording.complete or one.end_ns < phases.end_ns)
-        if is_restarted and one.row.occurrence not in takeovers:
-            told = f"{told.removesuffix('.')} and {_restart(one, phases)}."
-        yield one.start_ns, told
-        if led is not None and one.row.occurrence in takeovers:
-            yield from _after(run, phases, one, led, takeovers[one.row.occurrence])
-        if is_restarted and one.row.occurrence in takeovers:
-            yield one.end_ns, f"{names(one.row.targets)} {_restart(one, phases)}."
+        term = leader_at(terms, fault.start_ns)
+        text = sentence(fault, run.recording.declared.nodes, phases.end_ns, term.node if term else None)
+        is_restarted = fault.row.kind == "crash" and (run.recording.complete or fault.end_ns < phases.end_ns)
+        if is_restarted and fault.row.occurrence not in takeovers:
+            text = f"{text.removesuffix('.')} and {_restart(fault, phases)}."
+        yield fault.start_ns, text
+        if term is not None and fault.row.occurrence in takeovers:
+            yield from _succession(run, phases, fault, term, takeovers[fault.row.occurrence])
+        if is_restarted and fault.row.occurrence in takeovers:
+            yield fault.end_ns, f"{names(fault.row.targets)} {_restart(fault, phases)}."
 
 
 def _restart(crash: Occurrence, phases: Phases) -> str:
@@ -114,17 +116,17 @@ def _restart(crash: Occurrence, phases: Phases) -> str:
 
 
 def _takeovers(run: StoredRun) -> dict[int, tuple[float, bool]]:
-    """Return by the fault's occurrence how long it took until a node became leader, and whether none did."""
+    """Map each fault occurrence to its takeover time in seconds, and whether that is only a lower bound."""
     value = value_of(run, "takeover-time")
-    each = value.extra.get("each", []) if value is not None else []
-    return {one["occurrence"]: (one["seconds"], bool(one.get("at_least"))) for one in each}
+    takeovers = value.extra.get("each", []) if value is not None else []
+    return {takeover["occurrence"]: (takeover["seconds"], bool(takeover.get("at_least"))) for takeover in takeovers}
 
 
-def _after(
-    run: StoredRun, phases: Phases, fault: Occurrence, led: LeaderTerm, takeover: tuple[float, bool]
-) -> Iterator[Told]:
-    """Yield what became of the leader that a fault hit, and who led next."""
-    seconds, is_open = takeover
+def _succession(
+    run: StoredRun, phases: Phases, fault: Occurrence, old: LeaderTerm, takeover: tuple[float, bool]
+) -> Iterator[TimedSentence]:
+    """Describe what happened to the leader that a fault hit, and who succeeded it."""
+    seconds, is_lower_bound = takeover
     begin_ns = fault.start_ns + round(seconds * 1e9)
 
     def when(time_ns: int) -> str:
@@ -132,51 +134,53 @@ def _after(
         return f"after {span_text((time_ns - fault.start_ns) / 1e9)}" if is_clear else f"at {time_text(time_ns)}"
 
     terms = terms_of(run.recording)
-    is_partition, kept = fault.row.kind == "partition", _led_until(led, terms) >= fault.end_ns
-    if is_partition and not kept and _stepped_down(run, led):
-        yield led.end_ns, printable(f"{led.node} stepped down {when(led.end_ns)}.")
-    if is_open:
+    is_partition, kept_leading = fault.row.kind == "partition", _led_until(old, terms) >= fault.end_ns
+    if is_partition and not kept_leading and _stepped_down(run, old):
+        yield old.end_ns, printable(f"{old.node} stepped down {when(old.end_ns)}.")
+    if is_lower_bound:
         yield fault.start_ns, "No node became leader after that."
         return
     new = min((other for other in terms if other.start_ns > fault.start_ns), key=lambda other: other.start_ns)
-    if new.node == led.node:
+    if new.node == old.node:
         yield begin_ns, printable(f"{new.node} became leader again {when(begin_ns)}.")
-    elif is_partition and kept and known_until_ns(run.recording, led) < min(led.end_ns, fault.end_ns):
+    elif is_partition and kept_leading and known_until_ns(run.recording, old) < min(old.end_ns, fault.end_ns):
         yield (
             begin_ns,
-            printable(f"{new.node} took over {when(begin_ns)}. {led.node} could not be asked whether it led."),
+            printable(f"{new.node} took over {when(begin_ns)}. {old.node} could not be asked whether it led."),
         )
-    elif is_partition and kept and begin_ns < fault.end_ns:
-        is_other_side = any((led.node in group) != (new.node in group) for group in fault.row.groups)
-        yield begin_ns, printable(f"{led.node} kept leading{' its side' if is_other_side else ''}.")
+    elif is_partition and kept_leading and begin_ns < fault.end_ns:
+        is_other_side = any((old.node in group) != (new.node in group) for group in fault.row.groups)
+        yield begin_ns, printable(f"{old.node} kept leading{' its side' if is_other_side else ''}.")
         took_over = "took over the other side" if is_other_side else "also became leader"
         yield begin_ns, printable(f"{new.node} {took_over} {when(begin_ns)}.")
     else:
         yield begin_ns, printable(f"{new.node} took over {when(begin_ns)}.")
-    later = [one for one in terms if new.end_ns <= one.start_ns < fault.end_ns and one.node not in (led.node, new.node)]
+    later = [
+        term for term in terms if new.end_ns <= term.start_ns < fault.end_ns and term.node not in (old.node, new.node)
+    ]
     if later:
         yield later[-1].start_ns, printable(f"{later[-1].node} replaced {new.node} at {time_text(later[-1].start_ns)}.")
 
 
-def _led_until(led: LeaderTerm, terms: list[LeaderTerm]) -> int:
-    """Return when a node stopped leading: one that begins its next term within milliseconds has not stopped."""
-    end_ns = led.end_ns
+def _led_until(term: LeaderTerm, terms: list[LeaderTerm]) -> int:
+    """Return when a node stopped leading, counting back-to-back terms as one."""
+    end_ns = term.end_ns
     for other in terms:
-        if other.node == led.node and led.start_ns < other.start_ns <= end_ns + NEXT_TERM_NS:
+        if other.node == term.node and term.start_ns < other.start_ns <= end_ns + MAX_TERM_GAP_NS:
             end_ns = max(end_ns, other.end_ns)
     return end_ns
 
 
-def _stepped_down(run: StoredRun, led: LeaderTerm) -> bool:
+def _stepped_down(run: StoredRun, term: LeaderTerm) -> bool:
     """Return whether a leader ended its term itself: it was not killed, and did not begin another term."""
     event = run.recording.declared.stepped_down_event
-    return any(row.event == event and (row.node, row.time) == (led.node, led.end_ns) for row in run.recording.events)
+    return any(row.event == event and (row.node, row.time) == (term.node, term.end_ns) for row in run.recording.events)
 
 
-def _clients(run: StoredRun, phases: Phases) -> Iterator[str]:
-    """Yield how long no client had an answer, where that was longer than without a fault, and no trifle.
+def _outages(run: StoredRun, phases: Phases) -> Iterator[str]:
+    """Describe the longest outage, if it was noticeable and longer than any before the faults.
 
-    Where a partition had two sides, that is said of each: the clients of one may have noticed nothing.
+    The sides of a partition are described separately, because one side may have been unaffected.
     """
     share = value_of(run, "availability", FAULTS)
     if share is not None and share.value == 0:
@@ -184,37 +188,41 @@ def _clients(run: StoredRun, phases: Phases) -> Iterator[str]:
         return
     before, whole = (_outage(run, phase) for phase in ("before", "all"))
     if share is not None and share.value == 1:
-        if whole > max(TRIFLE_S, before):
+        if whole > max(MIN_OUTAGE_S, before):
             yield f"Clients waited up to {span_text(whole)} for answers."
         return
     sides = {side: _outage(run, "all", side) for side in phases.named_sides}
     if sides and whole <= max(sides.values()):
-        noticed = {side: span_text(seconds) for side, seconds in sides.items() if seconds > max(TRIFLE_S, before)}
-        told = [f"for up to {span} on the {side} side" for side, span in noticed.items()]
-        if len(told) > len({*noticed.values()}):
-            told = [f"for up to {noticed[MAJORITY]} on both sides"]
-        if told:
-            yield f"Clients got no successful answer{_worst_operation(run)} {' and '.join(told)}."
-    elif whole > max(TRIFLE_S, before):
+        noticed = {side: span_text(seconds) for side, seconds in sides.items() if seconds > max(MIN_OUTAGE_S, before)}
+        outages = [f"for up to {span} on the {side} side" for side, span in noticed.items()]
+        if len(outages) > len({*noticed.values()}):
+            outages = [f"for up to {noticed[MAJORITY]} on both sides"]
+        if outages:
+            yield f"Clients got no successful answer{_worst_operation(run)} {' and '.join(outages)}."
+    elif whole > max(MIN_OUTAGE_S, before):
         yield f"Clients got no successful answer{_worst_operation(run)} for up to {span_text(whole)}."
 
 
 def _worst_operation(run: StoredRun) -> str:
     """Return " to write" if another kind of operation had a far shorter outage; else nothing."""
     values = run.metrics["longest-unavailability"].values if run.metrics else []
-    by_f = {one.f: one.value or 0 for one in values if one.f and (one.phase, one.side, one.node) == ("all", "", "")}
+    by_f = {
+        entry.f: entry.value or 0
+        for entry in values
+        if entry.f and (entry.phase, entry.side, entry.node) == ("all", "", "")
+    }
     worst = [f for f, seconds in by_f.items() if 2 * seconds >= max(by_f.values())]
     return printable(f" to {' or '.join(sorted(worst))}") if len(worst) < len(by_f) else ""
 
 
 def _outage(run: StoredRun, phase: str, side: str = "") -> float:
-    """Return the longest time (s) without a successful answer; 0 where nothing is known of it."""
-    found = value_of(run, "longest-unavailability", phase, side)
-    return found.value or 0 if found is not None else 0
+    """Return the longest time without a successful answer in seconds, or 0 if it was not measured."""
+    longest = value_of(run, "longest-unavailability", phase, side)
+    return longest.value or 0 if longest is not None else 0
 
 
 def _worst_outage_end(run: StoredRun, phases: Phases) -> int:
-    """Return when the longest time without a successful answer during the faults ended; of sides, the partition."""
+    """Return when the longest outage ended. With a partition, return when that healed."""
     if phases.named_sides:
         return max(side.end_ns for side in phases.sides)
     longest = value_of(run, "longest-unavailability")
@@ -234,7 +242,9 @@ def _losses(run: StoredRun, phases: Phases) -> Iterator[str]:
         why = ", because concurrent writes replaced them" if is_replaced else ""
         yield f"{what} {'was' if count == 1 else 'were'} lost{why}."
         return
-    after = [one for one in phases.occurrences if one.row.kind == "partition" and one.end_ns <= discards[0].time]
+    after = [
+        fault for fault in phases.occurrences if fault.row.kind == "partition" and fault.end_ns <= discards[0].time
+    ]
     when = "After the partition, " if len(phases.occurrences) == len(after) == 1 else ""
     # Other nodes that discarded the same are replicas of the first one.
     nodes = [discards[0].node, *(event.node for event in discards if event.fields != discards[0].fields)]

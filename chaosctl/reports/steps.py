@@ -1,4 +1,4 @@
-"""The faults of a stepwise run in words: what clients saw of each, and what was not tried."""
+"""The fault table of a stepwise run, which applies one fault at a time and waits for the system to recover."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
@@ -32,14 +32,14 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
             continue
         calls = [call for call in demand.calls if fault.start_ns <= demand.charged_at(call) < end.time]
         counts = Counter(map(_result, calls))
-        saw = [
+        results = [
             f"{counts[word]} {word}" for word in ("ok", "refused", "late", "failed", "indeterminate") if counts[word]
         ]
         recovery = "recovered within" if end.fields.get("has_recovered") else "not recovered after"
         yield StepRow(
             printable(fault.row.name),
             f"{fault.start_ns / 1e9:.1f} s",
-            ", ".join(saw) or "no operation",
+            ", ".join(results) or "no operation",
             f"{recovery} {(end.time - fault.end_ns) / 1e9:.1f} s",
         )
 
@@ -59,6 +59,7 @@ def not_tried(recording: Recording) -> Iterator[str]:
 
 
 def _idle(recording: Recording) -> list[str]:
+    """Return the names of the faults that met no traffic."""
     return [row.name for row in recording.faults if recording.declared.is_stepwise and row.met_no_traffic]
 
 

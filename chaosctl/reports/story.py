@@ -1,6 +1,6 @@
-"""The opening of every report of a run: verdict, reason, what was tested, what happened, a few metrics, the next step.
+"""The opening of every run report: verdict, reasons, system under test, summary, key metrics, and next step.
 
-It is derived here once, as plain text; the terminal, the page and Markdown lay it out.
+It is derived here once, as plain text. The terminal, HTML and Markdown reports only lay it out.
 """
 
 import re
@@ -25,10 +25,11 @@ from chaosctl.text import printable
 from chaosctl.verdict.machine import slowdown_advised
 from chaosctl.verdict.result import in_report_order
 
-MOST_METRICS = 4
+MAX_METRICS = 4
+
 MOST_SENTENCES = 2
 
-MOST_REASONS = 3
+MAX_REASONS = 3
 """Reasons for an unknown verdict that a report shows; all are in verdict.json."""
 
 
@@ -72,12 +73,12 @@ class Story(msgspec.Struct, frozen=True):
 
 def story_of(run: StoredRun, view: str = "--html") -> Story:
     """Return the opening of a run's report; `view` is the option of `chaosctl report` that shows more of it."""
-    found, steps = run.verdict, tuple(step_rows(run.recording))
+    findings, steps = run.verdict, tuple(step_rows(run.recording))
     return Story(
-        word=found.verdict if found is not None else "broken",
+        word=findings.verdict if findings is not None else "broken",
         name=printable(run.recording.declared.experiment),
-        expectation=_expectation(found),
-        is_expected=found is not None and found.as_expected,
+        expectation=_expectation(findings),
+        is_expected=findings is not None and findings.as_expected,
         reasons=tuple(_reasons(run)),
         tested=_tested(run),
         description=_description(run.experiment.description),
@@ -89,46 +90,54 @@ def story_of(run: StoredRun, view: str = "--html") -> Story:
     )
 
 
-def _expectation(found: Findings | None) -> str:
+def run_argument(run: StoredRun) -> str:
+    """Return this run's argument for `chaosctl report`: the experiment if it is the latest run, else its folder."""
+    experiment = run.folder.parent
+    if (experiment / LATEST).resolve() != run.folder.resolve():
+        return printable(shlex.quote(str(run.folder)))
+    return printable(experiment.name if experiment.parent == Path("results") else shlex.quote(str(experiment)))
+
+
+def _expectation(findings: Findings | None) -> str:
     """Return how the verdict compares with what the experiment expects."""
-    if found is None:
+    if findings is None:
         return "not finished"
-    if found.as_expected:
-        return as_expected(found.verdict)
-    return "not as expected" if found.verdict == found.expected else f"expected {printable(found.expected)}"
+    if findings.as_expected:
+        return as_expected(findings.verdict)
+    return "not as expected" if findings.verdict == findings.expected else f"expected {printable(findings.expected)}"
 
 
 def _reasons(run: StoredRun) -> Iterator[str]:
-    """Yield why the verdict is what it is: the one thing to know first, and on a second line what else there is."""
-    found = run.verdict
-    if found is None:
+    """Yield the reasons for the verdict, the most important first."""
+    findings = run.verdict
+    if findings is None:
         yield from map(printable, run.recording.notes)
         return
-    failed = {name: check for name, check in found.checks.items() if check.valid == "fail"}
+    failed = {name: check for name, check in findings.checks.items() if check.valid == "fail"}
     unmet = [name for name in run.experiment.expect.violates if name not in failed]
-    missed = [name for name in unmet if found.checks[name].valid == "pass"]
-    if found.expected == "fail" and (missed or found.verdict == "pass"):
+    missed = [name for name in unmet if findings.checks[name].valid == "pass"]
+    if findings.expected == "fail" and (missed or findings.verdict == "pass"):
         yield printable(f"{', '.join(missed) or 'A check'} should have failed, but did not.")
-    elif found.verdict == "fail" and unmet:
-        yield printable(f"{unmet[0]} should have failed too: {found.checks[unmet[0]].why}")
-    match found.verdict:
+    elif findings.verdict == "fail" and unmet:
+        yield printable(f"{unmet[0]} should have failed too: {findings.checks[unmet[0]].why}")
+    match findings.verdict:
         case "fail":
             yield from _failures(run, in_report_order(failed, run.experiment.expect.violates))
         case "unknown":
-            yield from map(printable, found.reasons[:MOST_REASONS] or [found.why])
-            if (more := len(found.reasons) - MOST_REASONS) > 0:
+            yield from map(printable, findings.reasons[:MAX_REASONS] or [findings.why])
+            if (more := len(findings.reasons) - MAX_REASONS) > 0:
                 yield f"{more} more reason{'s' if more > 1 else ''}: chaosctl report --json {run_argument(run)}"
         case _:
-            yield _passed(found)
+            yield _passed(findings)
     yield from map(printable, causes(run))
-    if not any(found.disturbance in reason for reason in (found.why, *found.reasons[:MOST_REASONS])):
-        yield printable(f"Metrics are disturbed: they describe this machine. {found.disturbance}")
+    if not any(findings.disturbance in reason for reason in (findings.why, *findings.reasons[:MAX_REASONS])):
+        yield printable(f"Metrics are disturbed: they describe this machine. {findings.disturbance}")
 
 
 def _failures(run: StoredRun, failed: list[str]) -> Iterator[str]:
     assert run.verdict is not None, "only a verdict fails"
-    unmet = [limit for limit in run.verdict.thresholds if limit.valid == "fail"]
-    others = [*failed[1:], *(f"threshold {limit.metric}" for limit in (unmet if failed else unmet[1:]))]
+    unmet = [threshold for threshold in run.verdict.thresholds if threshold.valid == "fail"]
+    others = [*failed[1:], *(f"threshold {threshold.metric}" for threshold in (unmet if failed else unmet[1:]))]
     if failed:
         yield printable(f"{failed[0]}: {run.verdict.checks[failed[0]].why}")
     elif unmet:
@@ -143,11 +152,11 @@ def _failures(run: StoredRun, failed: list[str]) -> Iterator[str]:
         yield printable(f"Also failed: {', '.join(dict.fromkeys(others))}")
 
 
-def _passed(found: Findings) -> str:
+def _passed(findings: Findings) -> str:
     parts = []
-    for name, results in (("check", [*found.checks.values()]), ("threshold", found.thresholds)):
+    for name, results in (("check", [*findings.checks.values()]), ("threshold", findings.thresholds)):
         if results:
-            passed, verb = sum(one.valid == "pass" for one in results), "passed" if name == "check" else "met"
+            passed, verb = sum(result.valid == "pass" for result in results), "passed" if name == "check" else "met"
             parts.append(f"{passed} of {len(results)} {name}{'' if len(results) == 1 else 's'} {verb}.")
     return " ".join(parts)
 
@@ -173,7 +182,7 @@ def _tested(run: StoredRun) -> str:
 
 def _description(text: str) -> str:
     """Return the first sentences of a description; those that say where to look are followed, not shown."""
-    sentences = [one for one in _sentences(text) if not one.startswith(("Look at", "Compare"))]
+    sentences = [threshold for threshold in _sentences(text) if not threshold.startswith(("Look at", "Compare"))]
     return printable(" ".join(sentences[:MOST_SENTENCES]))
 
 
@@ -183,33 +192,39 @@ def _sentences(text: str) -> list[str]:
 
 def _highlights(run: StoredRun) -> Iterator[Highlight]:
     """Yield availability, the metrics that have a threshold, and those that the description names; a few at most."""
-    limits = run.verdict.thresholds if run.verdict else []
-    whole = {limit.metric: limit for limit in limits if _slice(limit) == ""}
+    thresholds = run.verdict.thresholds if run.verdict else []
+    whole = {threshold.metric: threshold for threshold in thresholds if _scope(threshold) == ""}
     names = dict.fromkeys([*whole, *described_metrics(run.experiment.description)])
-    found = [_highlight(run, "availability", whole.get("availability"))]
-    found += [_not_sent(run)]
-    found += [_stable_latency(run)]
-    found += [_highlight(run, limit.metric, limit) for limit in limits if _slice(limit) and not _is_by_phase(limit)]
-    found += [_highlight(run, name, whole.get(name)) for name in names if name != "availability"]
-    yield from [one for one in found if one is not None][:MOST_METRICS]
+    candidates = [_highlight(run, "availability", whole.get("availability"))]
+    candidates += [_not_sent(run)]
+    candidates += [_stable_latency(run)]
+    candidates += [
+        _highlight(run, threshold.metric, threshold)
+        for threshold in thresholds
+        if _scope(threshold) and not _is_by_phase(threshold)
+    ]
+    candidates += [_highlight(run, name, whole.get(name)) for name in names if name != "availability"]
+    yield from [highlight for highlight in candidates if highlight is not None][:MAX_METRICS]
 
 
-def _highlight(run: StoredRun, name: str, limit: ThresholdResult | None) -> Highlight | None:
+def _highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
     unit = _unit(run, name)
-    if limit is None:
+    if threshold is None:
         value = value_of(run, name)
-        number, is_open = (None, False) if value is None else (value.value, bool(value.extra.get("at_least")))
+        number, is_lower_bound = (None, False) if value is None else (value.value, bool(value.extra.get("at_least")))
     else:
-        number, is_open = limit.value, limit.is_lower_bound
+        number, is_lower_bound = threshold.value, threshold.is_lower_bound
     if number is None:
         return None
-    notes = [f"threshold{_slice(limit)}: {bounds(limit.min, limit.max, unit)}"] if limit else []
-    if name == "availability" and not limit:
-        is_one = (found := value_of(run, name)) is not None and found.samples == 1
+    notes = [f"threshold{_scope(threshold)}: {bounds(threshold.min, threshold.max, unit)}"] if threshold else []
+    if name == "availability" and not threshold:
+        is_one = (measured := value_of(run, name)) is not None and measured.samples == 1
         notes.append("of 1 operation" if is_one else _by_phase(run) or _start(run))
     if run.verdict is not None and run.verdict.disturbance and depends_on_time(name):
         notes = [f"disturbed{',' if any(notes) else ''}", *notes]
-    return Highlight(printable(name), (">= " if is_open else "") + brief(number, unit), printable(" ".join(notes)))
+    return Highlight(
+        printable(name), (">= " if is_lower_bound else "") + brief(number, unit), printable(" ".join(notes))
+    )
 
 
 def _not_sent(run: StoredRun) -> Highlight | None:
@@ -223,58 +238,64 @@ def _not_sent(run: StoredRun) -> Highlight | None:
 
 
 def _stable_latency(run: StoredRun) -> Highlight | None:
-    """Return how long elements took to be in all later reads: what the challenge of an efficient broadcast limits."""
+    """Return how long elements took to appear in all reads, which is Maelstrom's measure for broadcast."""
     check = run.verdict.checks.get("set-full") if run.verdict else None
     if run.recording.declared.pattern or check is None or "stable_ms_p50" not in check.counts:
         return None
-    half, longest = (check.counts[f"stable_ms_{name}"] for name in ("p50", "max"))
+    median, longest = (check.counts[f"stable_ms_{name}"] for name in ("p50", "max"))
     return Highlight(
-        "stable-latency", f"{half} ms", f"median time until all reads have an element; at most {longest} ms"
+        "stable-latency", f"{median} ms", f"median time until all reads have an element; at most {longest} ms"
     )
 
 
-def _slice(limit: ThresholdResult) -> str:
-    """Return which part of the run a threshold is for: " for the minority side during faults"; empty: the whole."""
-    what = f" for {limit.f}" if limit.f else f" for {limit.type}" if limit.type else ""
-    where = f" on the {limit.side} side" if limit.side in ("majority", "minority") else ""
-    where = where or (f" on {limit.side}" if limit.side else "")
-    when = {"before": " before faults", "faults": " during faults", "after": " after faults"}.get(limit.phase, "")
+def _scope(threshold: ThresholdResult) -> str:
+    """Describe a threshold's scope, such as " on the minority side during faults". Empty for the whole run."""
+    what = f" for {threshold.f}" if threshold.f else f" for {threshold.type}" if threshold.type else ""
+    where = f" on the {threshold.side} side" if threshold.side in ("majority", "minority") else ""
+    where = where or (f" on {threshold.side}" if threshold.side else "")
+    when = {"before": " before faults", "faults": " during faults", "after": " after faults"}.get(threshold.phase, "")
     return what + where + when
 
 
 def described_metrics(description: str) -> list[str]:
     """Return the metrics that a description names; one word alone counts only where readers are told to look at it."""
-    found = []
+    measured = []
     for sentence in _sentences(description):
         words = re.findall(r"[a-z0-9]+(?:-[a-z0-9]+)*", sentence)
-        found += [word for word in words if word in METRICS and ("-" in word or sentence.startswith("Look at"))]
-    return found
+        measured += [word for word in words if word in METRICS and ("-" in word or sentence.startswith("Look at"))]
+    return measured
 
 
-def _is_by_phase(limit: ThresholdResult) -> bool:
-    """Return whether a threshold stands in the line of availability, beside the phase or side that it is for."""
-    return limit.metric == "availability" and not limit.f and limit.side in (None, "", "majority", "minority")
+def _is_by_phase(threshold: ThresholdResult) -> bool:
+    """Return whether a threshold is shown in the availability line, next to its phase or side."""
+    return (
+        threshold.metric == "availability" and not threshold.f and threshold.side in (None, "", "majority", "minority")
+    )
 
 
 def _by_phase(run: StoredRun) -> str:
-    """Return availability by phase; where a partition had two sides, that of each; with the thresholds for them."""
-    limits = run.verdict.thresholds if run.verdict else []
-    asked = {(one.phase, one.side or ""): bounds(one.min, one.max, "share") for one in limits if _is_by_phase(one)}
+    """Describe availability by phase, or by side if there was a partition, with the matching thresholds."""
+    thresholds = run.verdict.thresholds if run.verdict else []
+    required = {
+        (threshold.phase, threshold.side or ""): bounds(threshold.min, threshold.max, "share")
+        for threshold in thresholds
+        if _is_by_phase(threshold)
+    }
     sides = [("majority side", "faults", "majority"), ("minority side", "faults", "minority")]
     phases = [("before", "before", ""), ("during faults", "faults", ""), ("after", "after", "")]
     has_sides = all(value_of(run, "availability", phase, side) for _name, phase, side in sides)
-    told = []
+    parts = []
     for name, phase, side in sides if has_sides else phases:
         value = value_of(run, "availability", phase, side)
         if value is not None and value.value is not None:
-            bound = asked.get((phase, side)) or asked.get(("all", side) if side else ("", ""))
+            bound = required.get((phase, side)) or required.get(("all", side) if side else ("", ""))
             notes = [_start(run) if phase == "before" else "", f"threshold: {bound}" if bound else ""]
-            told.append(
+            parts.append(
                 f"{name} {brief(value.value, 'share')}" + (f" ({', '.join(filter(None, notes))})" if any(notes) else "")
             )
-    if len(told) < 2:
+    if len(parts) < 2:
         return ""
-    return ("during faults: " if has_sides else "") + ", ".join(told)
+    return ("during faults: " if has_sides else "") + ", ".join(parts)
 
 
 def _start(run: StoredRun) -> str:
@@ -284,8 +305,8 @@ def _start(run: StoredRun) -> str:
 
 
 def _unit(run: StoredRun, metric: str) -> str:
-    found: Measured | None = (run.metrics or {}).get(metric)
-    return found.unit if found is not None else ""
+    measured: Measured | None = (run.metrics or {}).get(metric)
+    return measured.unit if measured is not None else ""
 
 
 def _next(run: StoredRun, view: str) -> str:
@@ -294,11 +315,3 @@ def _next(run: StoredRun, view: str) -> str:
         return f"chaosctl run --slowdown {factor:g} {printable(shlex.quote(str(run.folder / EXPERIMENT)))}"
     command = f"chaosctl report {view} {run_argument(run)}"
     return f"the evidence below, or {command}" if run.verdict is not None and run.verdict.verdict == "fail" else command
-
-
-def run_argument(run: StoredRun) -> str:
-    """Return what `chaosctl report` calls this run: its experiment, or its folder where a newer run exists."""
-    experiment = run.folder.parent
-    if (experiment / LATEST).resolve() != run.folder.resolve():
-        return printable(shlex.quote(str(run.folder)))
-    return printable(experiment.name if experiment.parent == Path("results") else shlex.quote(str(experiment)))

@@ -1,4 +1,4 @@
-"""What follows a report's opening, in words: checks, thresholds, metrics by phase, problems. No layout."""
+"""The content of a report after its opening: checks, thresholds, metrics by phase, and problems."""
 
 from collections.abc import Mapping, Sequence
 
@@ -13,15 +13,22 @@ from chaosctl.text import printable
 
 PHASES = ("before", "faults", "after", "all")
 
-MOST_METRICS = 8
-"""Metrics that a report shows where not all are asked for."""
+MAX_METRICS = 8
+"""The number of metrics in a report without `--all`."""
 
-MAIN = ("longest-unavailability", "takeover-time", "recovery-time", "latency-p50", "latency-p95", "throughput")
-"""What most readers want to know besides what the experiment names."""
+DEFAULT_METRICS = (
+    "longest-unavailability",
+    "takeover-time",
+    "recovery-time",
+    "latency-p50",
+    "latency-p95",
+    "throughput",
+)
+"""Shown by default, after the metrics that the experiment names."""
 
 
 class Statement(msgspec.Struct, frozen=True):
-    """One check or limit: pass, fail or unknown, its name, and what there is to say."""
+    """The result of one check or threshold. `valid` is pass, fail or unknown."""
 
     valid: str
     name: str
@@ -29,34 +36,36 @@ class Statement(msgspec.Struct, frozen=True):
 
 
 class MetricRow(msgspec.Struct, frozen=True):
-    """One metric of one side: its values in the order of the table's phases, "" where there was no sample."""
+    """One slice of a metric, with a formatted value per phase. A phase without a sample has ""."""
 
     name: str
     values: tuple[str, ...]
 
 
 def checks(run: StoredRun) -> list[Statement]:
-    """Return what each check said, the worst first."""
-    found = run.verdict.checks if run.verdict is not None else {}
-    statements = [Statement(check.valid, printable(name), printable(check.why)) for name, check in found.items()]
-    return sorted(statements, key=lambda statement: _badness(statement.valid))
+    """Return the result of each check, the worst first."""
+    results = run.verdict.checks if run.verdict is not None else {}
+    statements = [Statement(check.valid, printable(name), printable(check.why)) for name, check in results.items()]
+    return sorted(statements, key=lambda statement: _worst_first(statement.valid))
 
 
 def thresholds(run: StoredRun) -> list[Statement]:
-    """Return each threshold beside what was measured, the worst first."""
-    found = run.verdict.thresholds if run.verdict is not None else []
-    return sorted(thresholds_of(run, found), key=lambda statement: _badness(statement.valid))
+    """Return each threshold with its measured value, the worst first."""
+    results = run.verdict.thresholds if run.verdict is not None else []
+    return sorted(thresholds_of(run, results), key=lambda statement: _worst_first(statement.valid))
 
 
-def thresholds_of(run: StoredRun, found: Sequence[ThresholdResult]) -> list[Statement]:
-    """Return these thresholds beside what was measured, in their order."""
-    return [Statement(one.valid, _threshold_name(one), _threshold_text(run, one)) for one in found]
+def thresholds_of(run: StoredRun, results: Sequence[ThresholdResult]) -> list[Statement]:
+    """Return the given thresholds with their measured values, in the same order."""
+    return [
+        Statement(threshold.valid, _threshold_name(threshold), _threshold_text(run, threshold)) for threshold in results
+    ]
 
 
 def metric_table(run: StoredRun, *, is_whole: bool) -> tuple[tuple[str, ...], list[MetricRow]]:
-    """Return phases and rows: all metrics of the whole run and of its sides, or the main ones of the whole run.
+    """Return the phases and rows of the metrics table: the main metrics, or with `is_whole` all, also by side.
 
-    Those of nodes and operations are in --json. A run without faults has but one phase, which is the whole.
+    Values per node and per operation are only in `--json`. A run without faults has a single phase.
     """
     phases = PHASES if any(row.phase == "applied" for row in run.recording.faults) else PHASES[-1:]
     measured = run.metrics or {}
@@ -66,24 +75,25 @@ def metric_table(run: StoredRun, *, is_whole: bool) -> tuple[tuple[str, ...], li
         values = [value for value in metric.values if not value.f and not value.node and (is_whole or not value.side)]
         slices = dict.fromkeys((value.side, str(value.extra.get("type", ""))) for value in values)
         for side, kind in sorted(slices, key=_kind_order):
-            mine = {v.phase: v for v in values if v.side == side and str(v.extra.get("type", "")) == kind}
+            by_phase = {v.phase: v for v in values if v.side == side and str(v.extra.get("type", "")) == kind}
             rows.append(
-                MetricRow(_row_name(run, name, kind, side), tuple(_cell(metric, mine.get(phase)) for phase in phases))
+                MetricRow(
+                    _row_name(run, name, kind, side), tuple(_cell(metric, by_phase.get(phase)) for phase in phases)
+                )
             )
     return phases, rows
 
 
 def metrics_title(run: StoredRun) -> str:
-    """Return the heading of the table of metrics."""
     return "metrics (disturbed)" if run.verdict is not None and run.verdict.disturbance else "metrics"
 
 
 def main_metrics(run: StoredRun) -> list[str]:
     """Return the metrics that a report shows by default: those of its opening first."""
     measured = run.metrics or {}
-    limits = [limit.metric for limit in (run.verdict.thresholds if run.verdict else [])]
-    first = ["availability", *limits, *described_metrics(run.experiment.description), *MAIN]
-    return [name for name in dict.fromkeys([*first, *_all_metrics(measured)]) if name in measured][:MOST_METRICS]
+    bounded = [threshold.metric for threshold in (run.verdict.thresholds if run.verdict else [])]
+    first = ["availability", *bounded, *described_metrics(run.experiment.description), *DEFAULT_METRICS]
+    return [name for name in dict.fromkeys([*first, *_all_metrics(measured)]) if name in measured][:MAX_METRICS]
 
 
 def _all_metrics(measured: Mapping[str, Measured]) -> list[str]:
@@ -91,14 +101,14 @@ def _all_metrics(measured: Mapping[str, Measured]) -> list[str]:
 
 
 def thresholds_beside(run: StoredRun) -> dict[tuple[str, str], list[Statement]]:
-    """Return the thresholds that stand beside a cell of the table of metrics, by its row's name and its phase."""
-    found: dict[tuple[str, str], list[Statement]] = {}
-    for one in run.verdict.thresholds if run.verdict is not None else []:
-        if not one.f:
-            label = _row_name(run, one.metric, one.type, one.side)
-            statement = Statement(one.valid, label, bounds(one.min, one.max, _unit(run, one)))
-            found.setdefault((label, one.phase), []).append(statement)
-    return found
+    """Return the thresholds for each cell of the metrics table, keyed by row name and phase."""
+    by_cell: dict[tuple[str, str], list[Statement]] = {}
+    for threshold in run.verdict.thresholds if run.verdict is not None else []:
+        if not threshold.f:
+            label = _row_name(run, threshold.metric, threshold.type, threshold.side)
+            statement = Statement(threshold.valid, label, bounds(threshold.min, threshold.max, _unit(run, threshold)))
+            by_cell.setdefault((label, threshold.phase), []).append(statement)
+    return by_cell
 
 
 def _row_name(run: StoredRun, metric: str, *slices: str | None) -> str:
@@ -108,16 +118,16 @@ def _row_name(run: StoredRun, metric: str, *slices: str | None) -> str:
 
 
 def problems(run: StoredRun) -> list[str]:
-    """Return what makes the run less than whole: broken off, faults that never were, nodes that misbehaved."""
-    found = [printable(note) for note in run.recording.notes]
+    """List irregularities: an incomplete recording, faults without effect, and misbehaving nodes."""
+    lines = [printable(note) for note in run.recording.notes]
     for fault in run.recording.faults:
         if fault.phase == "never":
-            found.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
+            lines.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
         elif fault.phase == "healed" and not fault.touched and not run.recording.declared.is_stepwise:
-            found.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
-    counted = run.about.get("problems") or {}
-    if isinstance(counted, dict):
-        for node, kinds in counted.items():
+            lines.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
+    by_node = run.about.get("problems") or {}
+    if isinstance(by_node, dict):
+        for node, kinds in by_node.items():
             shown = (
                 ", ".join(
                     f"{'exited on its own' if kind == 'died' else kind} {count}x" for kind, count in kinds.items()
@@ -125,8 +135,8 @@ def problems(run: StoredRun) -> list[str]:
                 if isinstance(kinds, dict)
                 else kinds
             )
-            found.append(printable(f"{node}: {shown}"))
-    return found + [printable(text) for text in _first_of_each_problem(run)]
+            lines.append(printable(f"{node}: {shown}"))
+    return lines + [printable(text) for text in _first_of_each_problem(run)]
 
 
 def _first_of_each_problem(run: StoredRun) -> list[str]:
@@ -136,12 +146,12 @@ def _first_of_each_problem(run: StoredRun) -> list[str]:
         if event.fields.get("problem") and (event.node, event.event) not in first:
             details = [event.fields[key] for key in ("why", "line", "said") if event.fields.get(key)]
             if details:
-                told = ": ".join([event.event, *map(str, details)])
-                first[event.node, event.event] = f"{event.node} at {time_text(event.time)}: {told}"
+                text = ": ".join([event.event, *map(str, details)])
+                first[event.node, event.event] = f"{event.node} at {time_text(event.time)}: {text}"
     return list(first.values())
 
 
-def _badness(valid: str) -> int:
+def _worst_first(valid: str) -> int:
     return {"fail": 0, "unknown": 1}.get(valid, 2)
 
 
@@ -150,28 +160,28 @@ def _kind_order(side_and_kind: tuple[str, str]) -> tuple[str, int]:
     return side, {"ok": 0, "fail": 1, "info": 2}.get(kind, 3)
 
 
-def _cell(figure: Measured, value: MeasuredValue | None) -> str:
+def _cell(metric: Measured, value: MeasuredValue | None) -> str:
     if value is None:
         return ""
     at_least = ">= " if value.extra.get("at_least") else ""
-    return at_least + amount(value.value, figure.unit)
+    return at_least + amount(value.value, metric.unit)
 
 
-def _threshold_name(one: ThresholdResult) -> str:
-    slices = [one.phase if one.phase != "all" else "", one.side or "", one.f or ""]
-    inside, named = ", ".join(part for part in slices if part), f"{one.metric} {one.type or ''}".strip()
+def _threshold_name(threshold: ThresholdResult) -> str:
+    slices = [threshold.phase if threshold.phase != "all" else "", threshold.side or "", threshold.f or ""]
+    inside, named = ", ".join(part for part in slices if part), f"{threshold.metric} {threshold.type or ''}".strip()
     return printable(f"{named} ({inside})" if inside else named)
 
 
-def _threshold_text(run: StoredRun, one: ThresholdResult) -> str:
+def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
     """Return "94.2 %, threshold: at least 95 % (412 samples)"."""
-    unit = _unit(run, one)
-    asked = f"threshold: {bounds(one.min, one.max, unit)}"
-    if one.value is None:
-        return printable(f"not measured, {asked}" + (f": {one.why}" if one.why else ""))
-    samples = "1 sample" if one.samples == 1 else f"{one.samples} samples"
-    return f"{'>= ' * one.is_lower_bound}{amount(one.value, unit)}, {asked} ({samples})"
+    unit = _unit(run, threshold)
+    required = f"threshold: {bounds(threshold.min, threshold.max, unit)}"
+    if threshold.value is None:
+        return printable(f"not measured, {required}" + (f": {threshold.why}" if threshold.why else ""))
+    samples = "1 sample" if threshold.samples == 1 else f"{threshold.samples} samples"
+    return f"{'>= ' * threshold.is_lower_bound}{amount(threshold.value, unit)}, {required} ({samples})"
 
 
-def _unit(run: StoredRun, one: ThresholdResult) -> str:
-    return run.metrics[one.metric].unit if run.metrics and one.metric in run.metrics else ""
+def _unit(run: StoredRun, threshold: ThresholdResult) -> str:
+    return run.metrics[threshold.metric].unit if run.metrics and threshold.metric in run.metrics else ""

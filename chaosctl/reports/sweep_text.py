@@ -1,7 +1,4 @@
-"""A sweep in plain text: the verdict and what it proves first, what happened, then failures and metrics.
-
-Written from the sweep's JSON document (search/sweep.py), so that both say the same.
-"""
+"""Render a sweep's document as text: the verdict and failure rate, the failures, and the spread of the metrics."""
 
 from collections.abc import Collection, Iterator, Mapping
 from textwrap import fill
@@ -13,28 +10,31 @@ from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import amount, as_expected
 from chaosctl.text import printable
 
-SHARES, SHARES_NARROW = ("min", "p5", "median", "p95", "max"), ("min", "median", "max")
-REASONS_SHOWN = 8
-SEEDS_SHOWN = 10
+QUANTILES, NARROW_QUANTILES = ("min", "p5", "median", "p95", "max"), ("min", "median", "max")
+
+MAX_REASONS = 8
+
+MAX_SEEDS = 10
+
 LABELS = {"broken": "RUN ERROR"}
 
 
 def render(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> str:
-    """Return the text, lines about `width` long."""
+    """Return the report, wrapped to about `width` columns."""
     return "\n".join(
         [
             *verdict(document, symbols),
             *_groups(document, width),
             *_reasons("seeds that could not be run", document["broken"], width),
-            *_died(document["died"], width),
+            *_worker_crashes(document["died"], width),
             *_reasons("unknown", document["unknown"], width),
-            *_figures(document["metrics"], width),
+            *_metrics_table(document["metrics"], width),
         ]
     )
 
 
 def determinism(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> str:
-    """Return what a check of determinism found: how many seeds gave the same, and where the first did not."""
+    """Return the report of `--check-determinism`: how many seeds were repeatable, and the first difference."""
     differ, name = document["differ"], printable(document["experiment"])
     word = "fail" if differ else "pass" if document["seeds"] else "unknown"
     same = f"{document['seeds'] - len(differ):,} of {document['seeds']:,} seeds gave the same result twice"
@@ -43,19 +43,19 @@ def determinism(document: Mapping[str, Any], symbols: Symbols, width: int = 100)
         first = differ[0]
         lines.append(f"  seed {first['seed']} first differs in {printable(first['place'])}")
         lines += [f"    {title:<7} {printable(first[title], width - 12)}" for title in ("before", "first", "second")]
-        lines.append(f"  seeds that differ: {', '.join(str(each['seed']) for each in differ[:SEEDS_SHOWN])}")
+        lines.append(f"  seeds that differ: {', '.join(str(entry['seed']) for entry in differ[:MAX_SEEDS])}")
     return "\n".join(lines)
 
 
 def progress_line(experiment: str, counts: Mapping[str, int], seeds_per_s: float, simulated_s_per_s: float) -> str:
-    """Return how far a sweep has come, on one line; `counts` are numbers by what they count."""
-    told = ", ".join(f"{count:,} {what}" for what, count in counts.items())
-    return f"{experiment}: {told}; {seeds_per_s:,.1f} seeds/s, {simulated_s_per_s:,.0f} simulated s per second"
+    """Return one line for the progress display. `counts` maps labels to numbers."""
+    totals = ", ".join(f"{count:,} {what}" for what, count in counts.items())
+    return f"{experiment}: {totals}; {seeds_per_s:,.1f} seeds/s, {simulated_s_per_s:,.0f} simulated s per second"
 
 
 def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
-    """Yield the lines that come first: the verdict, what it proves, what was run, and what happened in it."""
-    word, seeds = _word(document), document["seeds"]
+    """Yield the opening lines: the verdict, the failure rate, the system under test, and the median run."""
+    word, seeds = _overall_verdict(document), document["seeds"]
     expected = as_expected(word) if document["as_expected"] else f"expected {document['expected']}"
     sign, shown = symbols.verdicts.get(word, "!"), LABELS.get(word, word.upper())
     yield f"{sign} {shown}  {printable(document['experiment'])}  ({expected})"
@@ -65,15 +65,16 @@ def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
         low, high = map(_percent, document["rate_between"])
         bound = f" The failure rate is between {low} and {high} (95 % confidence)."
     yield f"  {document['failed']:,} of {seeds:,} seeds failed.{bound}"
-    for doubt in document["unknown_reasons"]:
-        yield f"  No verdict: {printable(doubt)}."
+    for reason in document["unknown_reasons"]:
+        yield f"  No verdict: {printable(reason)}."
     if document["is_interrupted"]:
         yield "  Interrupted. To resume, run the same command again."
     faults = " with random faults" if document["swarm"] else ""
     earlier = f", {document['earlier']:,} of them earlier" if document["earlier"] else ""
     speed = f", {document['seeds_per_s']:,.1f} seeds per second" if (document["seeds_per_s"] or 0) >= 0.1 else ""
     first = document["first_seed"]
-    yield f"  Tested: {printable(document['system'])}, {document['runtime']}, seeds from {first}{faults}{earlier}{speed}"
+    system = printable(document["system"])
+    yield f"  Tested: {system}, {document['runtime']}, seeds from {first}{faults}{earlier}{speed}"
     if document["choices"] and document["swarm"]:
         chosen = "; ".join(
             f"{key} = {' or '.join(map(toml_text, values))}" for key, values in document["choices"].items()
@@ -81,10 +82,28 @@ def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
         yield f"  Each seed chose: {printable(chosen)}"
     elif document["choices"]:
         yield "  The table [swarm] of the file had no effect. It needs --swarm."
-    yield from _happened(document)
+    yield from _median_run(document)
 
 
-def _word(document: Mapping[str, Any]) -> str:
+def main_metrics(metrics: Collection[str]) -> list[str]:
+    """Select the whole-run keys of the default metrics, in display order."""
+    return [name for metric in COMMON + SPECIFIC if (name := f"{metric}/all") in metrics]
+
+
+def is_shown(name: str) -> bool:
+    """Return whether the HTML report shows this key: a metric of the whole run, or of a partition's side."""
+    metric, phase, *rest = name.split("/")
+    if phase == "all":
+        return len(rest) == (metric == "operations")
+    return phase == "faults" and rest in (["majority"], ["minority"])
+
+
+def label(name: str) -> str:
+    """Turn a key such as "availability/faults/majority" into a row label."""
+    return name.replace("/all", "").replace("/", " ")
+
+
+def _overall_verdict(document: Mapping[str, Any]) -> str:
     if document["died"] or document["broken"]:
         return "broken"
     if document["failed"]:
@@ -94,7 +113,7 @@ def _word(document: Mapping[str, Any]) -> str:
 
 def _groups(document: Mapping[str, Any], width: int) -> Iterator[str]:
     for group in document["groups"]:
-        seeds = ", ".join(map(str, group["seeds"][:SEEDS_SHOWN])) + (", ..." if group["count"] > SEEDS_SHOWN else "")
+        seeds = ", ".join(map(str, group["seeds"][:MAX_SEEDS])) + (", ..." if group["count"] > MAX_SEEDS else "")
         yield from ("", f"{printable(group['violates'])}: {group['count']:,} seeds failed")
         yield f"  {printable(group['why'], width - 2)}"
         yield f"  seeds  {seeds}"
@@ -105,67 +124,51 @@ def _groups(document: Mapping[str, Any], width: int) -> Iterator[str]:
 def _reasons(title: str, reasons: list[Mapping[str, Any]], width: int) -> Iterator[str]:
     if reasons:
         yield from ("", f"{title}: {sum(reason['count'] for reason in reasons):,}")
-    for reason in reasons[:REASONS_SHOWN]:
+    for reason in reasons[:MAX_REASONS]:
         text = f"{printable(reason['why'])}  (seed {reason['seeds'][0]})"  # Not shortened: it ends with advice.
         yield fill(text, width, initial_indent=f"  {reason['count']:>6,}  ", subsequent_indent=10 * " ")
-    if len(reasons) > REASONS_SHOWN:
-        yield f"          and {len(reasons) - REASONS_SHOWN} more reasons: --json has them all"
+    if len(reasons) > MAX_REASONS:
+        yield f"          and {len(reasons) - MAX_REASONS} more reasons: --json has them all"
 
 
-def _died(died: Mapping[str, str], width: int) -> Iterator[str]:
+def _worker_crashes(died: Mapping[str, str], width: int) -> Iterator[str]:
     if died:
         yield from ("", f"seeds that ended their worker process: {len(died):,}")
-    for seed, why in list(died.items())[:SEEDS_SHOWN]:
+    for seed, why in list(died.items())[:MAX_SEEDS]:
         yield f"  seed {seed}: {printable(why, width - 10)}"
 
 
-def _happened(document: Mapping[str, Any]) -> Iterator[str]:
-    """Yield what the typical run had, and which rare events no run had."""
+def _median_run(document: Mapping[str, Any]) -> Iterator[str]:
+    """Describe the median run, and list the rare events that never happened."""
     medians = document["medians"]
     if medians["hit"] is None:
         return
     names = {"hit": "fault", "lost": "lost message", "leaders": "new leader"}
-    told = [(medians[name], text) for name, text in names.items() if medians[name]]
-    counts = (f"{count:g} {text}{'' if count == 1 else 's'}" for count, text in told)
+    nonzero = [(medians[name], text) for name, text in names.items() if medians[name]]
+    counts = (f"{count:g} {text}{'' if count == 1 else 's'}" for count, text in nonzero)
     yield f"  Median run: {', '.join(counts) or 'no fault'}"
     never = [printable(name) for name, rare in document["sometimes"].items() if document["swarm"] and not rare["seeds"]]
     if never:
         yield f"  Never happened: {', '.join(never)}"
 
 
-def _figures(figures: Mapping[str, Mapping[str, Any]], room: int) -> Iterator[str]:
-    """Yield a row for each of the main metrics of the whole run; the document has all of them, with every slice."""
-    shown = main_metrics(figures)
+def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], room: int) -> Iterator[str]:
+    """Yield a table with the quantiles of the main metrics."""
+    shown = main_metrics(metrics)
     if not shown:
         return
     yield ""
     width = max(len("metrics"), *(len(label(name)) for name in shown))
-    shares, column = (SHARES, 13) if width + 13 * len(SHARES) <= room else (SHARES_NARROW, 11)
-    yield f"{'metrics':<{width}}" + "".join(f"{share:>{column}}" for share in shares)
+    quantiles, column = (QUANTILES, 13) if width + 13 * len(QUANTILES) <= room else (NARROW_QUANTILES, 11)
+    yield f"{'metrics':<{width}}" + "".join(f"{quantile:>{column}}" for quantile in quantiles)
     for name in shown:
-        values = "".join(f"{amount(figures[name][share], figures[name]['unit']):>{column}}" for share in shares)
+        values = "".join(
+            f"{amount(metrics[name][quantile], metrics[name]['unit']):>{column}}" for quantile in quantiles
+        )
         yield f"{label(name):<{width}}{values}"
-    more = sum(name.endswith("/all") for name in figures) - len(shown)
+    more = sum(name.endswith("/all") for name in metrics) - len(shown)
     if more:
         yield f"{more} more metrics: --json or --html"
-
-
-def main_metrics(figures: Collection[str]) -> list[str]:
-    """Return the names of those that most readers want to know, of the whole run."""
-    return [name for metric in COMMON + SPECIFIC if (name := f"{metric}/all") in figures]
-
-
-def is_shown(name: str) -> bool:
-    """Return whether the figure of this name is in the table."""
-    metric, phase, *rest = name.split("/")
-    if phase == "all":
-        return len(rest) == (metric == "operations")
-    return phase == "faults" and rest in (["majority"], ["minority"])
-
-
-def label(name: str) -> str:
-    """Return a figure's name as the table has it."""
-    return name.replace("/all", "").replace("/", " ")
 
 
 def _percent(share: float) -> str:

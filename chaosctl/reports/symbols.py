@@ -1,27 +1,28 @@
-"""Numbers, times and foreign text as people read them; the same in the terminal and in Markdown.
-
-What nodes and users wrote is shown by `plain` only: a terminal must not obey an escape sequence in a node's message.
-"""
+"""The characters that text reports draw with, in Unicode and in an ASCII fallback."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True)
 class Symbols:
-    """One set of signs. `levels` are shares from just above none to all."""
+    """A character set for verdicts and timelines."""
 
     verdicts: dict[str, str]
     levels: str
+    """Availability, from just above 0 up to 100 %."""
     none: str
+    """No operation succeeded."""
     nothing: str
+    """No operation was due."""
     held: str
+    """A fault is active."""
     leads: str
     several_lead: str
     rule: str
     arrow: str
 
     def level(self, share: float | None) -> str:
-        """Return the sign for an availability; the highest level means all and nothing less."""
+        """Return the symbol for an availability. The highest level is reserved for exactly 100 %."""
         if share is None:
             return self.nothing
         if share <= 0:
@@ -55,7 +56,7 @@ ASCII = Symbols(
 
 
 def symbols_for(encoding: str) -> Symbols:
-    """Return the richest set that an encoding can show."""
+    """Return UNICODE if the encoding supports it, otherwise ASCII."""
     signs = "".join(str(part) for part in vars(UNICODE).values())
     try:
         signs.encode(encoding)

@@ -1,12 +1,11 @@
-"""A run told as text, one line a step in the run's time, to be read from the top and compared by `diff`.
+"""A run as a chronological transcript with one line per step, for reading and for `diff`.
 
     0.012208  n1    sent       prepare n1>n2#1  ballot [1,"n1"]
     0.013208  n2    delivered  prepare n1>n2#1
 
-A message is called by its type, its link, and which of that type it is on that link: the words by which a trigger
-aims at it, and more messages elsewhere do not change them. A run's rows lie in four files and do not say in which
-order those of one instant came: messages are told in theirs, and what else a node did before the next it sent. That an
-answer reached its client is told by how the operation ended.
+A message is named by its type, its link, and its number among messages of that type on that link. Fault triggers use
+the same terms, and traffic on other links does not change them. The delivery of a reply to a client is omitted,
+because the operation's completion already shows it.
 """
 
 from collections import Counter, defaultdict
@@ -27,29 +26,29 @@ from chaosctl.text import printable, value_text
 
 Row = Operation | Event | MessageRow | FaultRow
 
-LONGEST = 72
-"""Signs that are shown of a body, of an event's fields, of an operation's value."""
+MAX_VALUE_CHARS = 72
+"""Applies to message bodies, event fields and operation values."""
 
 MAX_VERDICT_COLUMNS = 120
 
 _HEADER = ("type", "msg_id", "in_reply_to")
-_FAULT, _END = "a fault", "an end"
+_FAULT, _EXIT = "a fault", "an end"
 
 
 def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None = None) -> Iterator[str]:
-    """Yield the lines, of the whole run or of what happened from `start_ns` up to `end_ns`."""
+    """Yield the lines for the whole run, or for the time from `start_ns` up to but excluding `end_ns`."""
     recording = run.recording
     yield f"# {story_of(run).name}: {story_of(run).tested}"
-    teller = _Teller(recording)
+    formatter = _Formatter(recording)
     rows: Iterator[Row] = merge(
         recording.faults, recording.operations, recording.events, recording.messages(), key=lambda row: row.time
     )
     for time_ns, instant in groupby(rows, key=lambda row: row.time):
         if end_ns is not None and time_ns >= end_ns:
             break
-        told = [line for row in _in_order(instant) if (line := teller.line(row))]
+        lines = [line for row in _in_order(instant) if (line := formatter.line(row))]
         if start_ns is None or time_ns >= start_ns:
-            yield from told
+            yield from lines
     if run.verdict is not None:
         yield from wrap(
             f"# {run.verdict.verdict}: {printable(run.verdict.why)}", MAX_VERDICT_COLUMNS, subsequent_indent="# "
@@ -57,7 +56,11 @@ def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None =
 
 
 def _in_order(instant: Iterator[Row]) -> Iterator[Row]:
-    """Yield an instant's rows: what a node or client did before the next that it sent, faults before what they took."""
+    """Put rows with the same time into a plausible causal order.
+
+    They come from four files, so their real order is lost. Messages keep their order. An actor's other rows go before
+    the next message that it sends, and faults go before the messages that they drop.
+    """
     waiting: defaultdict[str, list[Row]] = defaultdict(list)
     for row in instant:
         if not isinstance(row, MessageRow):
@@ -72,23 +75,23 @@ def _in_order(instant: Iterator[Row]) -> Iterator[Row]:
 
 
 def _actor(row: Operation | Event | FaultRow) -> str:
-    """Return who did it: a client, a node, a fault; or an end, of a node that does nothing after it."""
+    """Return the client or node behind a row. Faults and exits have pseudo-actors, which send no messages."""
     if isinstance(row, Operation):
         return row.client
     if isinstance(row, FaultRow):
         return _FAULT
-    return _END if row.role == RUNNER and row.event in ("killed", "exited") else row.node
+    return _EXIT if row.role == RUNNER and row.event in ("killed", "exited") else row.node
 
 
 def _rank(row: Row) -> int:
-    """Order what is left of an instant: what nodes did, the faults that this brought about, what the runner saw."""
+    """Order the remaining rows of an instant: actions of nodes, the faults they triggered, then runner events."""
     if isinstance(row, FaultRow):
         return 1
     return 2 if isinstance(row, Event) and row.role == RUNNER else 0
 
 
-class _Teller:
-    """Turns rows into lines; remembers what messages are called."""
+class _Formatter:
+    """Formats rows as lines. It numbers the messages, so it must see all of them in order."""
 
     def __init__(self, recording: Recording) -> None:
         self._faults = {fault.occurrence: fault.name for fault in recording.faults}
@@ -97,15 +100,15 @@ class _Teller:
         self._messages: dict[int, tuple[str, str]] = {}
 
     def line(self, row: Row) -> str:
-        """Return a row's line, or nothing where another tells the same; messages must come in order."""
+        """Return the line for a row, or "" if it is omitted."""
         match row:
             case MessageRow(fate="sent"):
-                parts = row.process, "sent", self._called(row) + _spaced(_body(row))
+                parts = row.process, "sent", self._name_message(row) + _spaced(_body(row))
             case MessageRow():
-                called, dest = self._messages.get(row.id, (f"message {row.id}", ""))
+                name, dest = self._messages.get(row.id, (f"message {row.id}", ""))
                 if row.fate == "delivered" and dest in self._clients:
                     return ""
-                parts = dest, "lost" if row.fate == "dropped" else row.fate, called + self._because(row)
+                parts = dest, "lost" if row.fate == "dropped" else row.fate, name + self._cause(row)
             case Operation(type="invoke"):
                 parts = row.client, "invoked", f"{row.f}{_value(row.value)} at {row.node}"
             case Operation():
@@ -117,21 +120,21 @@ class _Teller:
                     f"{row.name}{_kind(row)}{_spaced(_fault(row))}",
                 )
             case Event(role="runner"):
-                seen = {key: value for key, value in row.fields.items() if value and key != "duration_ns"}
-                parts = row.node, row.event, _fields(seen)
+                fields = {key: value for key, value in row.fields.items() if value and key != "duration_ns"}
+                parts = row.node, row.event, _fields(fields)
             case Event():
                 parts = row.node, "emitted", row.event + _spaced(_fields(row.fields))
         actor, verb, what = parts
         return f"{row.time / 1e9:10.6f}  {printable(actor):<4}  {printable(verb):<9}  {printable(what)}".rstrip()
 
-    def _called(self, row: MessageRow) -> str:
+    def _name_message(self, row: MessageRow) -> str:
         link = row.type, row.process, row.dest
         self._sent[link] += 1
-        called = f"{row.type} {row.process}>{row.dest}#{self._sent[link]}"
-        self._messages[row.id] = called, row.dest
-        return called
+        name = f"{row.type} {row.process}>{row.dest}#{self._sent[link]}"
+        self._messages[row.id] = name, row.dest
+        return name
 
-    def _because(self, row: MessageRow) -> str:
+    def _cause(self, row: MessageRow) -> str:
         names = dict.fromkeys(self._faults.get(fault, str(fault)) for fault in row.faults)
         by = f"by {', '.join(names)}" if names else ""
         return _spaced(" ".join(filter(None, (row.why, by))))
@@ -143,11 +146,11 @@ def _body(row: MessageRow) -> str:
 
 
 def _fields(fields: Mapping[str, Any]) -> str:
-    return printable(", ".join(f"{key} {value_text(value)}" for key, value in fields.items()), LONGEST)
+    return printable(", ".join(f"{key} {value_text(value)}" for key, value in fields.items()), MAX_VALUE_CHARS)
 
 
 def _value(value: Any) -> str:
-    return "" if value is None else f" {value_text(value, LONGEST)}"
+    return "" if value is None else f" {value_text(value, MAX_VALUE_CHARS)}"
 
 
 def _kind(row: FaultRow) -> str:

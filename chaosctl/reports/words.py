@@ -1,6 +1,6 @@
-"""Numbers, times and foreign text as people read them; the same in the terminal and in Markdown.
+"""Format numbers, durations and metric names in the same way for all reports.
 
-What nodes and users wrote is shown by `plain` only: a terminal must not obey an escape sequence in a node's message.
+Shares are always rounded down, so that 99.999 % never appears as 100 %.
 """
 
 import math
@@ -8,21 +8,21 @@ import re
 from collections.abc import Collection
 
 SLICES = {"majority": "majority side", "minority": "minority side", "fail": "failed", "info": "indeterminate"}
-"""How tables name the slices of a metric, where it is not by the name in the document."""
+"""Display names of the slices of a metric. Other slices are shown by their key."""
 
 PHASES = {"before": "before faults", "faults": "during faults", "after": "after faults", "all": "whole run"}
-"""How tables name the phases of a run."""
+"""Display names of the phases of a run."""
 
 
 def as_expected(verdict: str) -> str:
-    """Return what stands beside a verdict that was expected. A failure says its exit code, which might surprise."""
+    """Return the note for an expected verdict. It mentions that an expected failure exits with 0."""
     return "as expected, exit code 0" if verdict == "fail" else "as expected"
 
 
 def with_deadline(metric: str, deadlines: Collection[float]) -> str:
-    """Return a figure's name, with the deadline (s) that it means, where it means one and there is but one."""
-    means_one = metric == "availability" and len(deadlines) == 1
-    return f"{metric} in {next(iter(deadlines)):g} s" if means_one else metric
+    """Return a metric's label. Availability includes the client timeout in seconds, if there is only one."""
+    has_deadline = metric == "availability" and len(deadlines) == 1
+    return f"{metric} in {next(iter(deadlines)):g} s" if has_deadline else metric
 
 
 def time_text(time_ns: int) -> str:
@@ -31,7 +31,7 @@ def time_text(time_ns: int) -> str:
 
 
 def amount(value: float | None, unit: str) -> str:
-    """Return a figure's value with its unit; a share as a percentage that never rounds up to what it is not."""
+    """Format a metric's value for a table: "94.25 %", "1.234 s"."""
     if value is None:
         return "no value"
     if unit == "share":
@@ -42,45 +42,44 @@ def amount(value: float | None, unit: str) -> str:
 
 
 def exact(bound: float, unit: str) -> str:
-    """Return a threshold as the file means it: never rounded."""
+    """Format a threshold's bound. Unlike `amount`, this does not round a share down."""
     return f"{float(f'{bound * 100:.10g}'):g} %" if unit == "share" else amount(bound, unit)
 
 
-def bounds(least: float | None, most: float | None, unit: str) -> str:
+def bounds(minimum: float | None, maximum: float | None, unit: str) -> str:
     """Return what a threshold asks for: "at least 95 %", "at most 1 s"."""
-    asked = (("at least", least), ("at most", most))
-    return " and ".join(f"{word} {exact(bound, unit)}" for word, bound in asked if bound is not None)
+    sides = (("at least", minimum), ("at most", maximum))
+    return " and ".join(f"{word} {exact(bound, unit)}" for word, bound in sides if bound is not None)
 
 
 def number(value: float) -> str:
-    """Return a number with four digits that count, whole ones as they are."""
+    """Format a number with four significant digits. Integers are shown in full."""
     if value == int(value) and abs(value) < 1e15:
         return str(int(value))
     return f"{value:.4g}"
 
 
 def spaced(durations: str) -> str:
-    """Return durations of an experiment file as sentences write them: "10ms to 2s" is "10 ms to 2 s"."""
+    """Put a space before duration units: "10ms to 2s" becomes "10 ms to 2 s"."""
     return re.sub(r"(\d)(?=(ns|us|ms|s|m|h)\b)", r"\1 ", durations)
 
 
 def span_text(seconds: float) -> str:
-    """Return how long something took, as a sentence says it: 7.5 ms, 119 ms, 1.25 s."""
-    return f"{_three(seconds)} s" if seconds >= 1 else f"{_three(seconds * 1000)} ms"
+    """Format a duration for a sentence: "7.50 ms", "119 ms", "1.25 s"."""
+    return f"{_three_digits(seconds)} s" if seconds >= 1 else f"{_three_digits(seconds * 1000)} ms"
 
 
 def brief(value: float, unit: str) -> str:
-    """Return a metric's value with three digits that count; a share is never rounded up."""
+    """Format a metric's value for a sentence, with three significant digits."""
     if unit == "share":
         percent = math.floor(round(value * 1e6) / 1000) / 10
         return f"{percent:.0f} %" if percent in {0, 100} else f"{percent:.1f} %"
     if unit == "s" and 0 < value < 0.1:
-        return f"{_three(value * 1000)} ms"
-    return f"{_three(value)} {unit}" if unit in {"s", "ms", "1/s"} else _three(value)
+        return f"{_three_digits(value * 1000)} ms"
+    return f"{_three_digits(value)} {unit}" if unit in {"s", "ms", "1/s"} else _three_digits(value)
 
 
-def _three(value: float) -> str:
-    """Return a number with three digits that count; whole ones as they are."""
+def _three_digits(value: float) -> str:
     if value == int(value):
         return str(int(value))
     return f"{value:.{max(0, 2 - math.floor(math.log10(abs(value))))}f}"

@@ -37,7 +37,7 @@ class DaskPool(Generic[J, R]):
         """
         waiting = iter(jobs)
         with self._connect() as client:
-            from distributed import as_completed  # noqa: PLC0415 - `_connect` has checked that it is installed.
+            from distributed import as_completed  # noqa: PLC0415 - `_connect` has checked for it.
 
             completed, in_flight = as_completed(loop=client.loop, timeout=seconds), dict[str, J]()
             while True:

@@ -1,6 +1,6 @@
 """Words beside arrows: each near its own arrow, none over another one, and equal ones in one place said once."""
 
-from chaosctl.reports.html.messages import placed
+from chaosctl.reports.html.labels import placed
 
 
 def test_words_of_arrows_that_leave_together_do_not_stand_over_one_another():

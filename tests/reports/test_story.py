@@ -11,7 +11,7 @@ from chaosctl.reports import terminal
 from chaosctl.reports.evidence import evidence
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.reports.terminal import timeline
+from chaosctl.reports.text_timeline import timeline
 from tests.metrics.written import Written
 
 PASS = {"verdict": "pass", "expected": "pass", "as_expected": True, "exit_code": 0}

@@ -1,7 +1,7 @@
 import pytest
 
 from chaosctl.reports.symbols import ASCII, UNICODE, symbols_for
-from chaosctl.reports.terminal import timeline
+from chaosctl.reports.text_timeline import timeline
 from tests.metrics.written import Written
 
 

@@ -49,6 +49,6 @@ def test_a_job_that_raises_on_a_cluster_is_named(address):
 
 
 def test_an_address_where_no_scheduler_is_is_the_users_mistake(monkeypatch):
-    monkeypatch.setattr("chaosctl.search.dask_pool.PATIENCE_S", 0.2)
+    monkeypatch.setattr("chaosctl.search.dask_pool.CONNECT_TIMEOUT_S", 0.2)
     with pytest.raises(BadInput, match="no scheduler answers"):
         list(DaskPool(jobs.square, "tcp://127.0.0.1:9").run([1]))

@@ -78,7 +78,7 @@ def test_a_sweep_of_something_else_begins_afresh(change, experiment, tmp_path, m
     if change == "text":
         experiment = experiment.model_copy(update={"duration": 0.7})
     if change == "code":
-        monkeypatch.setattr("chaosctl.search.sweep.source_digest", lambda: "other")
+        monkeypatch.setattr("chaosctl.search.seeds_log.source_digest", lambda: "other")
     assert swept(experiment, search, workers, tmp_path).earlier == 0
     assert workers.begun == [0, 1, 2]
 

@@ -1,12 +1,11 @@
-"""The messages around what a check found, as Lamport drew them: a lane a process, time rightwards, arrows for messages.
+"""Space-time diagrams of the messages around a check's evidence: one lane per process, and one arrow per message.
 
-Leslie Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System" (1978). A message that was lost ends
-in a cross at its receiver, one that came late is dotted; what the finding rests on is thick. Of messages that nobody
-named, those are drawn that are nearest in time to the finding, between nodes and the clients that it names; the picture
-says how many there were.
+The form is from Leslie Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System" (1978). A lost
+message ends in a cross, a late one is dotted, and one that the evidence names is thick. Other messages are drawn for
+context, those closest in time first.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from heapq import nsmallest
 from statistics import median
@@ -17,69 +16,41 @@ from chaosctl.history.findings import CheckResult, Evidence
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Phases
 from chaosctl.history.records import MessageRow, Operation
+from chaosctl.reports.html.labels import Label, placed
 from chaosctl.reports.html.timeline import Band, Scale, bands, operation_text, outcome_of
 from chaosctl.reports.words import time_text
 from chaosctl.text import printable
 
-# Where the words beside arrows stand: a third of the way on, and none over another one.
-#
-# Arrows that meet do so at their ends, and in the middle they cross; a third of the way each is by itself most often.
+MAX_DIAGRAMS = 3
+MAX_CONTEXT_MESSAGES = 250
+MAX_EVENTS = 200
+MAX_EVIDENCE_ROWS = 100
 
+MAX_LABELLED_ARROWS = 40
+"""With more arrows, only those of the evidence get a label."""
 
-LETTER, HEIGHT = 5.6, 10
-"""In units of the picture: a letter's width, and a line's height."""
+LATE_FACTOR = 3
+"""A message is late if its delay exceeds this multiple of the median."""
 
-TRIES = (0, HEIGHT, -HEIGHT, 2 * HEIGHT)
-"""How far up and down a free place is looked for; where none is found the tip of the arrow says it alone."""
+MIN_MARGIN_NS = 5_000_000
+"""The time shown before and after the evidence."""
 
+MAX_GAP_NS = 150_000_000
+"""Evidence that is further apart goes into separate diagrams."""
 
-@dataclass(frozen=True)
-class Label:
-    """A word, from its left end on its line."""
-
-    x: float
-    y: float
-    text: str
-
-    def is_over(self, other: "Label") -> bool:
-        """Return whether two words would stand in one place."""
-        first, second = sorted((self, other), key=lambda each: each.x)
-        return first.x + LETTER * len(first.text) + 3 > second.x and abs(self.y - other.y) < HEIGHT
-
-
-def placed(wanted: Iterable[tuple[float, float, float, float, str]]) -> Iterator[Label]:
-    """Yield a label for each (x1, y1, x2, y2, word) that there is room for; equal words in one place are one."""
-    there: list[Label] = []
-    for x1, y1, x2, y2, text in wanted:
-        x, y = round(x1 + (x2 - x1) / 3 + 4, 1), round(y1 + (y2 - y1) / 3, 1)
-        tried = [Label(x, y + down, text) for down in TRIES]
-        if any(other.text == text and other.is_over(tried[0]) for other in there):
-            continue
-        free = next((label for label in tried if not any(label.is_over(other) for other in there)), None)
-        if free is not None:
-            there.append(free)
-            yield free
-
-
-MOST_MESSAGES, MOST_EVENTS, MOST_NAMED, MOST_TYPES = 250, 200, 100, 40
-"""In one picture: messages that nobody named, events, rows that findings name, and messages that all say their type."""
-
-LANE, TOP, LATE = 44, 34, 3
-"""In units of the picture: from lane to lane, above the first; so many times the median delay is late."""
-
-AROUND_NS, APART_NS, MOST_PICTURES = 5_000_000, 150_000_000, 3
-"""So much time at least is shown before and after; what is so far apart gets pictures of its own, so many at most."""
+LANE_HEIGHT, TOP = 44, 34
+"""In SVG units."""
 
 
 @dataclass(frozen=True)
 class Arrow:
-    """A message's way; `fate` is delivered, late, lost or under-way, `is_named` where the finding rests on it."""
+    """One message. `status` is delivered, late, lost or under-way. `is_named` means that the evidence names it."""
 
     x1: float
     y1: float
     x2: float
     y2: float
-    fate: str
+    status: str
     is_named: bool
     type: str
     text: str
@@ -98,7 +69,7 @@ class Spot:
 
 @dataclass
 class Lamport:
-    """One picture; `names` are (process, y)."""
+    """One diagram. `names` has (process, y) for each lane, and `ticks` has (x, label)."""
 
     height: float
     names: list[tuple[str, float]]
@@ -111,16 +82,16 @@ class Lamport:
 
     @property
     def kinds(self) -> set[str]:
-        """What the picture shows and its legend must explain: fates of messages, outcomes of operations, events."""
+        """The styles that occur in the diagram, for its legend."""
         messages = {"thick" if arrow.is_named else "thin" for arrow in self.arrows} | {
-            arrow.fate for arrow in self.arrows
+            arrow.status for arrow in self.arrows
         }
         return messages | {word for spot in self.spots for word in spot.kind.split()}
 
 
 @dataclass
-class _Named:
-    """The rows that the findings of a check rest on."""
+class _EvidenceRows:
+    """The rows that a check's evidence names, and their times in nanoseconds."""
 
     operations: dict[int, tuple[Operation, Operation | None]]
     events: set[str]
@@ -129,53 +100,53 @@ class _Named:
 
 
 def lamports(run: StoredRun, check: CheckResult, phases: Phases, decisive_ns: int) -> list[Lamport]:
-    """Return pictures of a check's evidence, one for each time at which messages were sent: the decisive one first.
+    """Return a diagram for each cluster of evidence, starting with the one around `decisive_ns`.
 
-    None where it names no moment, or where the message log can't be read (the report says what is wrong with it).
+    The list is empty if the evidence has no times or the message log is unreadable.
     """
-    named = _named(run, check)
+    named = _evidence_rows(run, check)
     try:
-        fates = _fates(run, named.messages)
-        named.moments += [row.time for rows in fates.values() for row in rows]
-        groups = _groups(named.moments)
+        messages = _message_rows(run, named.messages)
+        named.moments += [row.time for rows in messages.values() for row in rows]
+        groups = _clusters(named.moments)
         groups.sort(key=lambda group: not group[0] <= decisive_ns <= group[-1])
-        pictures = [_picture(run, named, group, phases) for group in groups[:MOST_PICTURES]]
+        pictures = [_picture(run, named, group, phases) for group in groups[:MAX_DIAGRAMS]]
     except BadInput:
         return []
     pictures = [picture for picture in pictures if picture.arrows]
-    if pictures and len(groups) > MOST_PICTURES:
-        pictures[-1].notes.append(f"{len(groups) - MOST_PICTURES:,} other moments of this evidence are not shown")
+    if pictures and len(groups) > MAX_DIAGRAMS:
+        pictures[-1].notes.append(f"{len(groups) - MAX_DIAGRAMS:,} other moments of this evidence are not shown")
     return pictures
 
 
-def _picture(run: StoredRun, named: _Named, moments: list[int], phases: Phases) -> Lamport:
+def _picture(run: StoredRun, named: _EvidenceRows, moments: list[int], phases: Phases) -> Lamport:
     scale = _window(moments, phases.end_ns)
-    wanted, there = _near(run, scale, named, moments)
-    fates = _fates(run, wanted | named.messages)
-    inside = {number: rows for number, rows in fates.items() if scale.start_ns <= rows[0].time <= scale.end_ns}
+    wanted, total = _context_messages(run, scale, named, moments)
+    messages = _message_rows(run, wanted | named.messages)
+    inside = {number: rows for number, rows in messages.items() if scale.start_ns <= rows[0].time <= scale.end_ns}
     calls = {i: call for i, call in named.operations.items() if _is_inside(call, scale)}
     lanes = _lanes(run, inside, calls)
     picture = Lamport(
-        TOP + LANE * len(lanes) + 10,
+        TOP + LANE_HEIGHT * len(lanes) + 10,
         [(printable(name, 14), y) for name, y in lanes.items()],
         bands(phases, scale),
         list(scale.ticks()),
     )
     picture.arrows = list(_arrows(inside, lanes, scale, named))
-    said = (arrow for arrow in picture.arrows if arrow.is_named or len(picture.arrows) <= MOST_TYPES)
-    picture.labels = list(placed((arrow.x1, arrow.y1, arrow.x2, arrow.y2, arrow.type) for arrow in said))
+    labelled = (arrow for arrow in picture.arrows if arrow.is_named or len(picture.arrows) <= MAX_LABELLED_ARROWS)
+    picture.labels = list(placed((arrow.x1, arrow.y1, arrow.x2, arrow.y2, arrow.type) for arrow in labelled))
     picture.spots = [*_operations(calls, lanes, scale), *_events(run, lanes, scale, named)]
-    if there > len(wanted):
-        text = f"{len(wanted):,} of {there:,} other messages are shown, those closest to the evidence"
+    if total > len(wanted):
+        text = f"{len(wanted):,} of {total:,} other messages are shown, those closest to the evidence"
         picture.notes.append(text)
     return picture
 
 
-def _groups(moments: list[int]) -> list[list[int]]:
-    """Return the moments in groups that are apart."""
+def _clusters(moments: list[int]) -> list[list[int]]:
+    """Split times into clusters at each gap longer than MAX_GAP_NS."""
     groups: list[list[int]] = []
     for moment in sorted(moments):
-        if groups and moment - groups[-1][-1] <= APART_NS:
+        if groups and moment - groups[-1][-1] <= MAX_GAP_NS:
             groups[-1].append(moment)
         else:
             groups.append([moment])
@@ -187,14 +158,14 @@ def _is_inside(call: tuple[Operation, Operation | None], scale: Scale) -> bool:
     return invoked.time <= scale.end_ns and (completed is None or completed.time >= scale.start_ns)
 
 
-def _named(run: StoredRun, check: CheckResult) -> _Named:
-    found = list(check.evidence)
+def _evidence_rows(run: StoredRun, check: CheckResult) -> _EvidenceRows:
+    findings = list(check.evidence)
     if check.contradiction is not None:
         wanted = [*check.contradiction.involved, check.contradiction.stuck]
-        found.append(Evidence(text="", operations=tuple(wanted)))
-    wanted_calls = {index for finding in found for index in finding.operations[:MOST_NAMED]}
-    events = {name for finding in found for name in finding.events[:MOST_NAMED]}
-    messages = {number for finding in found for number in finding.messages[:MOST_NAMED]}
+        findings.append(Evidence(text="", operations=tuple(wanted)))
+    wanted_calls = {index for finding in findings for index in finding.operations[:MAX_EVIDENCE_ROWS]}
+    events = {name for finding in findings for name in finding.events[:MAX_EVIDENCE_ROWS]}
+    messages = {number for finding in findings for number in finding.messages[:MAX_EVIDENCE_ROWS]}
     operations = {
         call.invoked.index: call[:2]
         for call in calls_of(run.recording)
@@ -202,19 +173,19 @@ def _named(run: StoredRun, check: CheckResult) -> _Named:
     }
     moments = [row.time for call in operations.values() for row in call if row is not None]
     moments += [event.time for event in run.recording.events if event.id in events]
-    moments += [finding.time_ns for finding in found if finding.time_ns is not None]
-    return _Named(operations, events, set(sorted(messages)[:MOST_NAMED]), moments)
+    moments += [finding.time_ns for finding in findings if finding.time_ns is not None]
+    return _EvidenceRows(operations, events, set(sorted(messages)[:MAX_EVIDENCE_ROWS]), moments)
 
 
 def _window(moments: list[int], end_ns: int) -> Scale:
     first, last = min(moments), max(moments)
-    around = max(AROUND_NS, (last - first) // 10)
-    return Scale(max(0, first - around), min(max(end_ns, last), last + around))
+    margin_ns = max(MIN_MARGIN_NS, (last - first) // 10)
+    return Scale(max(0, first - margin_ns), min(max(end_ns, last), last + margin_ns))
 
 
-def _near(run: StoredRun, scale: Scale, named: _Named, moments: list[int]) -> tuple[set[int], int]:
-    """Return the messages nearest in time to what is named, and how many there are in the window."""
-    there = 0
+def _context_messages(run: StoredRun, scale: Scale, named: _EvidenceRows, moments: list[int]) -> tuple[set[int], int]:
+    """Return the IDs of the context messages closest to the evidence, and the number of candidates."""
+    total = 0
     shown = {*run.recording.declared.nodes, *(invoked.client for invoked, _completed in named.operations.values())}
 
     def distances() -> Iterator[tuple[int, int]]:
@@ -222,55 +193,55 @@ def _near(run: StoredRun, scale: Scale, named: _Named, moments: list[int]) -> tu
         for row in run.recording.messages():
             inside = row.fate == "sent" and scale.start_ns <= row.time <= scale.end_ns
             if inside and row.id not in named.messages and row.process != row.dest and {row.process, row.dest} <= shown:
-                there += 1
-                yield min(abs(row.time - moment) for moment in moments[:MOST_NAMED]), row.id
+                total += 1
+                yield min(abs(row.time - moment) for moment in moments[:MAX_EVIDENCE_ROWS]), row.id
 
-    near = {number for _distance, number in nsmallest(MOST_MESSAGES, distances())}
-    return near, there
+    near = {number for _distance, number in nsmallest(MAX_CONTEXT_MESSAGES, distances())}
+    return near, total
 
 
-def _fates(run: StoredRun, wanted: set[int]) -> dict[int, list[MessageRow]]:
-    fates: dict[int, list[MessageRow]] = {}
+def _message_rows(run: StoredRun, wanted: set[int]) -> dict[int, list[MessageRow]]:
+    messages: dict[int, list[MessageRow]] = {}
     for row in run.recording.messages() if wanted else ():
         if row.id in wanted:
-            fates.setdefault(row.id, []).append(row)
-    return {number: rows for number, rows in fates.items() if rows[0].fate == "sent"}
+            messages.setdefault(row.id, []).append(row)
+    return {number: rows for number, rows in messages.items() if rows[0].fate == "sent"}
 
 
 def _lanes(
-    run: StoredRun, fates: dict[int, list[MessageRow]], calls: dict[int, tuple[Operation, Operation | None]]
+    run: StoredRun, messages: dict[int, list[MessageRow]], calls: dict[int, tuple[Operation, Operation | None]]
 ) -> dict[str, float]:
-    """Return where each process stands: nodes in their order, then whoever else sent, received or asked."""
-    ends = {end for rows in fates.values() for end in (rows[0].process, rows[0].dest)}
+    """Return the y coordinate of each process: nodes first, then clients and services."""
+    ends = {end for rows in messages.values() for end in (rows[0].process, rows[0].dest)}
     ends |= {invoked.client for invoked, _completed in calls.values() if invoked.client}
     nodes = run.recording.declared.nodes
     order = [*nodes, *sorted(ends - set(nodes), key=lambda name: (len(name), name))]
-    return {name: TOP + LANE * place + LANE / 2 for place, name in enumerate(order)}
+    return {name: TOP + LANE_HEIGHT * index + LANE_HEIGHT / 2 for index, name in enumerate(order)}
 
 
 def _arrows(
-    fates: dict[int, list[MessageRow]], lanes: dict[str, float], scale: Scale, named: _Named
+    messages: dict[int, list[MessageRow]], lanes: dict[str, float], scale: Scale, named: _EvidenceRows
 ) -> Iterator[Arrow]:
-    delays = [row.time - rows[0].time for rows in fates.values() for row in rows if row.fate == "delivered"]
-    late_ns = LATE * median(delays) if delays else 0
-    for number, (sent, *rest) in fates.items():
+    delays = [row.time - rows[0].time for rows in messages.values() for row in rows if row.fate == "delivered"]
+    late_ns = LATE_FACTOR * median(delays) if delays else 0
+    for number, (sent, *rest) in messages.items():
         y1, y2 = lanes[sent.process], lanes[sent.dest]
         route = f"message {number}: {sent.type} from {sent.process} to {sent.dest}, sent {time_text(sent.time)}"
         is_named = number in named.messages
         steps: list[MessageRow | None] = [*rest] or [None]
         for row in steps:
             if row is None:
-                x2, y, fate, end = scale.end_ns, y2, "under-way", "not delivered before the run ended"
+                x2, y, status, end = scale.end_ns, y2, "under-way", "not delivered before the run ended"
             elif row.fate == "dropped":
-                x2, y, fate = row.time, y2, "lost"
+                x2, y, status = row.time, y2, "lost"
                 end = f"lost at {time_text(row.time)}: {row.why}"
             else:
-                fate = "late" if row.time - sent.time > late_ns else "delivered"
-                x2, y, end = row.time, y2, f"{fate} {time_text(row.time)}"
+                status = "late" if row.time - sent.time > late_ns else "delivered"
+                x2, y, end = row.time, y2, f"{status} {time_text(row.time)}"
             left, right = scale.x(sent.time), scale.x(x2)
-            if fate == "lost":  # Where the loss is at the send, the arrow still needs a length to be seen.
+            if status == "lost":  # A message that was dropped at once still needs a visible arrow.
                 right = max(right, left + 14)
-            yield Arrow(left, y1, right, y, fate, is_named, printable(sent.type, 16), printable(f"{route}, {end}"))
+            yield Arrow(left, y1, right, y, status, is_named, printable(sent.type, 16), printable(f"{route}, {end}"))
 
 
 def _operations(
@@ -284,14 +255,14 @@ def _operations(
             yield Spot(left, lanes[invoked.client], max(4.0, right - left), outcome_of(completed), text)
 
 
-def _events(run: StoredRun, lanes: dict[str, float], scale: Scale, named: _Named) -> Iterator[Spot]:
+def _events(run: StoredRun, lanes: dict[str, float], scale: Scale, named: _EvidenceRows) -> Iterator[Spot]:
     inside = [
         event
         for event in run.recording.events
         if event.node in lanes and scale.start_ns <= event.time <= scale.end_ns and event.event != "synced"
     ]
     inside.sort(key=lambda event: event.id not in named.events)
-    for event in inside[:MOST_EVENTS]:
+    for event in inside[:MAX_EVENTS]:
         fields = ", ".join(f"{key} {value}" for key, value in event.fields.items())
         kind = "event named" if event.id in named.events else "event"
         text = printable(f"{event.node} {event.event} {fields} at {time_text(event.time)}")

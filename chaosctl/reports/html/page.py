@@ -2,7 +2,7 @@
 
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
@@ -11,23 +11,22 @@ from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Phases
 from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.drawing import drawing_of
-from chaosctl.reports.evidence import evidence
+from chaosctl.reports.evidence import Explanation, evidence
 from chaosctl.reports.html import plots, timeline
-from chaosctl.reports.html.messages import lamports
+from chaosctl.reports.html.messages import Lamport, lamports
 from chaosctl.reports.html.timeline import MAX_BANDS, Scale, bands
-from chaosctl.reports.lanes import MOST_DRAWN
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.text import printable
 
 HERE = Path(__file__).parent
 
-MOST_AT_ONCE = 8
-"""Operations of a contradiction that a page, or a sheet of paper, has room for; the picture of more is folded away."""
+MAX_PREVIEW_OPERATIONS = 8
+"""A drawing of this size fits on the page. The full drawing is in a collapsed section."""
 
 
 def render(run: StoredRun) -> str:
-    """Return the page of a run, whole: whatever a node or a file wrote stays text in it."""
+    """Return the self-contained HTML page of a run."""
     phases = Phases.of(run.recording)
     scale = Scale(0, max(1, phases.end_ns))
     story = story_of(run, view="--transcript")
@@ -48,13 +47,13 @@ def render(run: StoredRun) -> str:
         operations=plots.latency_plot(run.recording, scale),
         availability=plots.availability_rows(run.recording, scale),
         nodes=timeline.nodes(run, phases, scale),
-        evidence=_evidence(run, phases),
+        evidence=[_check_section(run, phases, check) for check in evidence(run, UNICODE)],
         folder=printable(str(run.folder)),
     )
 
 
 def fill(template: str, **values: Any) -> str:
-    """Return a template filled in; every text is escaped but what this package itself brings along."""
+    """Render a template. All values are escaped, unless they are `Markup`."""
     return _environment().get_template(template).render(**values)
 
 
@@ -79,17 +78,21 @@ def _markup(svg: str | None) -> Markup | None:
     return None if svg is None else Markup(svg)  # noqa: S704 - a drawing escapes all that it shows.
 
 
-def _evidence(run: StoredRun, phases: Phases) -> list[dict[str, Any]]:
-    """Return what there is to see of each check that did not pass: sentences, the contradiction, the messages."""
-    found = []
-    for one in evidence(run, UNICODE):
-        drawn, whole = (drawing_of(run.recording, one.result, most) for most in (MOST_AT_ONCE, MOST_DRAWN))
-        found.append(
-            {
-                "told": one,
-                "drawing": _markup(drawn),
-                "whole": _markup(whole) if whole != drawn else None,
-                "lamports": lamports(run, one.result, phases, one.decisive_ns) if one.valid == "fail" else [],
-            }
-        )
-    return found
+class _CheckSection(NamedTuple):
+    """The part of the page for a check that did not pass. `whole` is set if `drawing` omits operations."""
+
+    explanation: Explanation
+    drawing: Markup | None
+    whole: Markup | None
+    lamports: list[Lamport]
+
+
+def _check_section(run: StoredRun, phases: Phases, check: Explanation) -> _CheckSection:
+    preview = drawing_of(run.recording, check.result, MAX_PREVIEW_OPERATIONS)
+    whole = drawing_of(run.recording, check.result)
+    return _CheckSection(
+        explanation=check,
+        drawing=_markup(preview),
+        whole=_markup(whole) if whole != preview else None,
+        lamports=lamports(run, check.result, phases, check.decisive_ns) if check.valid == "fail" else [],
+    )

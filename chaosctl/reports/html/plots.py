@@ -107,7 +107,11 @@ def availability_rows(recording: Recording, scale: Scale) -> list[tuple[str, lis
     # Faults mostly begin at round times. With a round window length, an outage does not seem to precede its fault.
     lengths_ns = (size * 10**power for power in range(12) for size in (10, 25, 50))
     counts = (max(1, round(scale.end_ns / length_ns)) for length_ns in lengths_ns)
-    count = min((each for each in counts if each <= MAX_WINDOWS), key=lambda each: abs(each - wanted), default=1)
+    count = min(
+        (candidate for candidate in counts if candidate <= MAX_WINDOWS),
+        key=lambda candidate: abs(candidate - wanted),
+        default=1,
+    )
     rows = [(printable(node), _steps(availability_windows(recording, count, node=node), scale)) for node in nodes]
     if len(rows) > MAX_LANES:
         rows.sort(key=lambda row: sum((step.share - 1) * step.width for step in row[1]))

@@ -22,12 +22,22 @@ from chaosctl.reports.words import PHASES, SLICES, amount
 from chaosctl.text import printable
 
 MAX_ROWS = 300
-"""Rows of one table or picture; the document has all, and the page says how many there are."""
+"""Per table or picture. The JSON document has all rows."""
+
+WORST_RUN_NOTE = "The worst run has the worst verdict, and among those the lowest availability."
+
+SPREAD_NOTE = "Line: minimum to maximum. Box: 5th to 95th percentile. Blue mark: median."
+
+PLACES_NOTE = "A place is a message, or a step of a node: pre is before the step, and post after it."
+
+BOX_PLOT_NOTE = "Box: minimum to maximum of all seeds. Blue mark: median. The last table has the differences."
+
+RATING_NOTE = " Worse and better: than the first row, by more than chance."
 
 
 @dataclass(frozen=True)
 class Bar:
-    """How many of how many, and what is said of it; `is_bad` where these are failures."""
+    """A bar that shows `count` out of `of`. `is_bad` colours it as a failure."""
 
     label: str
     count: int
@@ -37,13 +47,13 @@ class Bar:
 
     @property
     def width(self) -> float:
-        """In percent of the picture's."""
+        """In percent of the picture's width."""
         return round(100 * self.count / max(1, self.of), 2)
 
 
 @dataclass(frozen=True)
 class Spread:
-    """Where the values of a metric lie, in percent of the picture's width; `inner` is p5 to p95, or all there is."""
+    """A box plot, in percent of the picture's width. The box spans `inner_low` to `inner_high`."""
 
     label: str
     low: float
@@ -58,7 +68,7 @@ class Spread:
 
 @dataclass(frozen=True)
 class Picture:
-    """Bars or spreads under a title, and what is to be said of them."""
+    """A titled chart. `kind` is "bars" or "spreads", and `is_folded` collapses it at first."""
 
     title: str
     rows: Sequence[Bar] | Sequence[Spread]
@@ -101,10 +111,7 @@ class Overlay:
 
 @dataclass(frozen=True)
 class Table:
-    """Rows under heads; the first cell of each is its label, and one alone the title of the rows below it.
-
-    `commands` has for each row what shows more of it, or nothing.
-    """
+    """A titled table. A row with a single cell is a section heading. `commands` may have a command for each row."""
 
     title: str
     heads: Sequence[str]
@@ -127,22 +134,22 @@ def sweep_page(document: Mapping[str, Any], runs: Mapping[str, RunLink]) -> str:
     """Return the page of a sweep. `runs` has one run per kind of failure, or the worst run if none failed."""
     failures = [
         (
-            printable(each["violates"]),
-            f"{each['count']:,}",
-            _seeds(each["seeds"]),
-            runs[each["violates"]],
-            printable(each["why"]),
+            printable(entry["violates"]),
+            f"{entry['count']:,}",
+            _seeds(entry["seeds"]),
+            runs[entry["violates"]],
+            printable(entry["why"]),
         )
-        for each in document["groups"]
+        for entry in document["groups"]
     ]
-    commands = [f"chaosctl report {printable(each['run'])}" if each["run"] else "" for each in document["groups"]]
+    commands = [f"chaosctl report {printable(entry['run'])}" if entry["run"] else "" for entry in document["groups"]]
     reasons = [
-        (f"{each['count']:,}", _seeds(each["seeds"]), printable(each["why"]))
+        (f"{entry['count']:,}", _seeds(entry["seeds"]), printable(entry["why"]))
         for kind in ("broken", "unknown")
-        for each in document[kind]
+        for entry in document[kind]
     ]
-    rare = [_bar(printable(name), each["seeds"], document["seeds"]) for name, each in document["sometimes"].items()]
-    measurements = {name: each for name, each in document["metrics"].items() if sweep_text.is_shown(name)}
+    rare = [_bar(printable(name), entry["seeds"], document["seeds"]) for name, entry in document["sometimes"].items()]
+    measurements = {name: entry for name, entry in document["metrics"].items() if sweep_text.is_shown(name)}
     main = sweep_text.main_metrics(measurements)
     spreads = [
         _distribution(name, measurements[name])
@@ -154,40 +161,32 @@ def sweep_page(document: Mapping[str, Any], runs: Mapping[str, RunLink]) -> str:
         list(sweep_text.verdict(document, UNICODE)),
         [
             Table("Failures", ("failed checks", "number", "seeds", "report", "reason"), failures, commands=commands),
-            Table("Single run", (), [] if failures else list(runs.items()), WORST),
+            Table("Single run", (), [] if failures else list(runs.items()), WORST_RUN_NOTE),
             Table("Seeds without a verdict", ("number", "seeds", "reason"), reasons),
-            Picture("Metrics: spread over the seeds", spreads[: len(main)], "spreads", SPREAD),
-            Picture("More metrics", spreads[len(main) :], "spreads", SPREAD, is_folded=True),
+            Picture("Metrics: spread over the seeds", spreads[: len(main)], "spreads", SPREAD_NOTE),
+            Picture("More metrics", spreads[len(main) :], "spreads", SPREAD_NOTE, is_folded=True),
             Picture("Events: number of seeds in which they happened", rare, "bars", is_folded=True),
         ],
     )
 
 
-WORST = "The worst run has the worst verdict, and among those the lowest availability."
-
-SPREAD = "Line: minimum to maximum. Box: 5th to 95th percentile. Blue mark: median."
-
-
-PLACES = "A place is a message, or a step of a node: pre is before the step, and post after it."
-
-
 def explore_page(document: Mapping[str, Any]) -> str:
     """Return the page of an exploration: its failures, and how many faults were tried and failed at each place."""
-    sites = sorted(document["sites"], key=lambda each: -each["counterexamples"])[:MAX_ROWS]
-    most = max((each["schedules"] for each in sites), default=1)
-    found = document["counterexamples"][:MAX_ROWS]
+    sites = sorted(document["sites"], key=lambda entry: -entry["counterexamples"])[:MAX_ROWS]
+    axis_end = max((entry["schedules"] for entry in sites), default=1)
+    examples = document["counterexamples"][:MAX_ROWS]
     failures = [
-        (printable(each["faults"]), ", ".join(map(printable, each["violates"])), printable(each["why"]))
-        for each in found
+        (printable(entry["faults"]), ", ".join(map(printable, entry["violates"])), printable(entry["why"]))
+        for entry in examples
     ]
-    commands = [f"chaosctl run --simulate {printable(each['file'])}" if each["file"] else "" for each in found]
-    tried = [Bar(printable(each["site"]), each["schedules"], most, f"{each['schedules']:,}") for each in sites]
+    commands = [f"chaosctl run --simulate {printable(entry['file'])}" if entry["file"] else "" for entry in examples]
+    tried = [Bar(printable(entry["site"]), entry["schedules"], axis_end, f"{entry['schedules']:,}") for entry in sites]
     bad = [
-        _bar(printable(each["site"]), each["counterexamples"], each["schedules"], is_bad=True)
-        for each in sites
-        if each["counterexamples"]
+        _bar(printable(entry["site"]), entry["counterexamples"], entry["schedules"], is_bad=True)
+        for entry in sites
+        if entry["counterexamples"]
     ]
-    note = f"{len(sites):,} of {len(document['sites']):,} places, those with failures first. {PLACES}"
+    note = f"{len(sites):,} of {len(document['sites']):,} places, those with failures first. {PLACES_NOTE}"
     return _page(
         "exploration",
         document,
@@ -196,7 +195,9 @@ def explore_page(document: Mapping[str, Any]) -> str:
             Table(
                 "Failures, the fewest faults first", ("faults", "failed checks", "reason"), failures, commands=commands
             ),
-            Picture("Failures by place of the fault", bad, "bars", f"How many of the tried faults failed. {PLACES}"),
+            Picture(
+                "Failures by place of the fault", bad, "bars", f"How many of the tried faults failed. {PLACES_NOTE}"
+            ),
             Picture("Tried faults by place", tried, "bars", note, is_folded=bool(bad)),
         ],
     )
@@ -210,10 +211,10 @@ def compare_page(document: Mapping[str, Any], metrics: Sequence[str], runs: Mapp
     short, detailed = list(compare_text.short_rows(document, metrics)), compare_text.rows(document, UNICODE, metrics)
     shown = compare_text.shown(document["metrics"], metrics)
     differing = [measured for measured in shown if compare_text.is_worth_showing(measured) and _differs(measured)]
-    is_judged = any(value and value.get("rating") for measured in differing for value in measured["values"])
-    note = BESIDE + JUDGED * is_judged
-    pictures = [_beside(measured, heads[1:], "" if at else note) for at, measured in enumerate(differing)]
-    lines = [compare_text.headline(document, UNICODE), *compare_text.whys(document)]
+    is_rated = any(value and value.get("rating") for measured in differing for value in measured["values"])
+    note = BOX_PLOT_NOTE + RATING_NOTE * is_rated
+    pictures = [_box_plots(measured, heads[1:], "" if index else note) for index, measured in enumerate(differing)]
+    lines = [compare_text.headline(document, UNICODE), *compare_text.column_notes(document)]
     return _page(
         "comparison",
         document,
@@ -224,7 +225,7 @@ def compare_page(document: Mapping[str, Any], metrics: Sequence[str], runs: Mapp
                 "Variants",
                 heads,
                 [links, *_cells(short)],
-                f"{compare_text.short_legend(document, short)} {WORST}",
+                f"{compare_text.short_legend(document, short)} {WORST_RUN_NOTE}",
                 "numbers",
             ),
             *pictures[:MAX_ROWS],
@@ -315,7 +316,7 @@ def _distribution(name: str, measured: Mapping[str, Any]) -> Spread:
     low, text, high = (amount(measured[share], unit) for share in ("min", "median", "max"))
     text += f" ({low} to {high})" if low != high else ""
     end = _axis_end(max(places), unit)
-    return Spread(printable(sweep_text.label(name)), *_shares(places, end), text, _axis(end, unit))
+    return Spread(printable(sweep_text.label(name)), *_percentages(places, end), text, _axis(end, unit))
 
 
 def _axis_end(highest: float, unit: str) -> float:
@@ -330,34 +331,29 @@ def _axis(end: float, unit: str) -> tuple[str, ...]:
     return tuple(amount(value, unit) for value in (0, end / 2, end))
 
 
-def _beside(measured: Mapping[str, Any], heads: Sequence[str], note: str) -> Picture:
-    """Return the columns of one metric under one another, on one scale."""
+def _box_plots(measured: Mapping[str, Any], heads: Sequence[str], note: str) -> Picture:
+    """Return a box plot of one metric for each variant, all on the same axis."""
     values = [value for value in measured["values"] if value is not None]
-    most = _axis_end(max(value["max"] for value in values), measured["unit"])
+    axis_end = _axis_end(max(value["max"] for value in values), measured["unit"])
     slices = (SLICES.get(part, part) for part in measured["slice"])
     title = printable(", ".join([measured["metric"], *slices, PHASES.get(measured["phase"], measured["phase"])]))
-    return Picture(title, list(_spreads(measured, heads, most)), "spreads", note)
+    return Picture(title, list(_spreads(measured, heads, axis_end)), "spreads", note)
 
 
-BESIDE = "Box: minimum to maximum of all seeds. Blue mark: median. The last table has the differences."
-
-JUDGED = " Worse and better: than the first row, by more than chance."
-
-
-def _spreads(measured: Mapping[str, Any], heads: Sequence[str], most: float) -> Iterator[Spread]:
+def _spreads(measured: Mapping[str, Any], heads: Sequence[str], axis_end: float) -> Iterator[Spread]:
     for head, value in zip(heads, measured["values"], strict=True):
         if value is not None:
             low, middle, high = value["min"], value["median"], value["max"]
             rating, text = value.get("rating", ""), compare_text.cell(value, measured["unit"], value["seeds"]).value
             yield Spread(
                 head,
-                *_shares([low, low, middle, high, high], most),
+                *_percentages([low, low, middle, high, high], axis_end),
                 ", ".join(filter(None, (text, rating))),
-                _axis(most, measured["unit"]),
+                _axis(axis_end, measured["unit"]),
                 rating,
             )
 
 
-def _shares(values: Sequence[float], most: float) -> tuple[float, float, float, float, float]:
-    low, inner_low, middle, inner_high, high = (round(100 * max(0.0, value) / (most or 1), 2) for value in values)
+def _percentages(values: Sequence[float], axis_end: float) -> tuple[float, float, float, float, float]:
+    low, inner_low, middle, inner_high, high = (round(100 * max(0.0, value) / (axis_end or 1), 2) for value in values)
     return low, inner_low, middle, inner_high, high
