@@ -189,7 +189,7 @@ def _context_messages(run: StoredRun, scale: Scale, named: _EvidenceRows, moment
     shown = {*run.recording.declared.nodes, *(invoked.client for invoked, _completed in named.operations.values())}
 
     def distances() -> Iterator[tuple[int, int]]:
-        nonlocal there
+        nonlocal total
         for row in run.recording.messages():
             inside = row.fate == "sent" and scale.start_ns <= row.time <= scale.end_ns
             if inside and row.id not in named.messages and row.process != row.dest and {row.process, row.dest} <= shown:
