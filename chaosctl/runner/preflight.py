@@ -17,7 +17,7 @@ from chaosctl.experiment.model import Service
 from chaosctl.history.records import OWN_RULES, Operation
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.workloads.clients import Clients
-from chaosctl.workloads.stores import Set
+from chaosctl.workloads.mergeable import Set
 from chaosctl.workloads.workload import Invocation, Workload
 
 MAX_SUCCESSES = 30

@@ -1,4 +1,7 @@
-"""The workload `echo`: clients send something and want it back (Maelstrom's first workload)."""
+"""Maelstrom's simple workloads: `echo`, `unique-ids`, `broadcast`, `g-set`, `g-counter` and `pn-counter`.
+
+The messages follow Maelstrom's doc/workloads.md, so a node that was written for Maelstrom runs unchanged.
+"""
 
 from itertools import count
 from math import ceil, sqrt
@@ -8,99 +11,64 @@ from typing import Any, ClassVar, Literal
 import msgspec
 
 from chaosctl.workloads import workload
-from chaosctl.workloads.workload import Invocation, Outcome
+from chaosctl.workloads.workload import (
+    Invocation,
+    Options,
+    Outcome,
+    Share,
+    Workload,
+)
+
+Topology = Literal["line", "grid", "tree", "tree2", "tree3", "tree4", "total"]
+
+TREE_FANOUT = {"tree": 2, "tree2": 2, "tree3": 3, "tree4": 4}
 
 
-class Echo(workload.Workload):
+class Echo(Workload):
     """Clients send `echo` with a text, and the node returns the same text.
 
     Use it to try a new node: the node only has to run and answer.
     """
 
-    operations: ClassVar[tuple[str, ...]] = ("echo",)
-    idempotent: ClassVar[frozenset[str]] = frozenset({"echo"})
+    operations = ("echo",)
+    idempotent = frozenset({"echo"})
 
-    def __init__(
-        self, options: workload.Options, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]
-    ) -> None:
-        super().__init__(options, nodes, placement)
+    def __post_init__(self) -> None:
         self._sent = 0
 
-    def next(self, client: int, random: Random) -> Invocation | None:  # noqa: ARG002 (texts are counted, not drawn)
-        """Return an echo of a text that no operation had before, so that answers can't be mistaken."""
+    def next(self, client: int, random: Random) -> Invocation | None:
+        """Use a new text each time, so that the reply to another request cannot pass as correct."""
         self._sent += 1
         return Invocation("echo", f"Please echo {self._sent}")
 
     def scripted(self, f: str, value: Any) -> Invocation:
-        """Return an echo of any value."""
         return Invocation(f, value)
 
     def request(self, invocation: Invocation) -> dict[str, Any]:
-        """Return the text as a message."""
         return {"type": "echo", "echo": invocation.value}
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:  # noqa: ARG002 (the check compares)
-        """Return what came back, right or wrong."""
+    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
         if "echo" not in reply:
             raise ValueError("an echo_ok without `echo`")
         return Outcome("ok", reply["echo"])
 
 
-# The workload `unique-ids`: clients ask for ids, and no two may be equal (Maelstrom's second workload).
-
-
-class UniqueIds(workload.Workload):
+class UniqueIds(Workload):
     """Clients send `generate`, and the node returns an `id` that it never returned before."""
 
-    operations: ClassVar[tuple[str, ...]] = ("generate",)
+    operations = ("generate",)
 
-    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:  # noqa: ARG002 - there is one question.
-        """Return the id."""
+    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
         return Outcome("ok", reply["id"])
 
 
-# The neighbours that Maelstrom's broadcast offers each node: line, grid, trees, total (workload/broadcast.clj).
-
-
-Topology = Literal["line", "grid", "tree", "tree2", "tree3", "tree4", "total"]
-
-BRANCHES = {"tree": 2, "tree2": 2, "tree3": 3, "tree4": 4}
-
-
-def neighbours(topology: Topology, nodes: tuple[str, ...]) -> dict[str, list[str]]:
-    """Return each node's neighbours, itself left out: a grid is ceil(sqrt N) wide, a tree is in level order."""
-    if topology == "total":
-        return {node: [other for other in nodes if other != node] for node in nodes}
-    found: dict[str, list[str]] = {node: [] for node in nodes}
-    for one, other in _edges(topology, len(nodes)):
-        found[nodes[one]].append(nodes[other])
-        found[nodes[other]].append(nodes[one])
-    return found
-
-
-def _edges(topology: Topology, count: int) -> list[tuple[int, int]]:
-    if topology == "line":
-        return [(i, i + 1) for i in range(count - 1)]
-    if topology == "grid":
-        width = ceil(sqrt(count))
-        across = [(i, i + 1) for i in range(count - 1) if (i + 1) % width]
-        return across + [(i, i + width) for i in range(count - width)]
-    return [((i - 1) // BRANCHES[topology], i) for i in range(1, count)]
-
-
-# The workloads `broadcast`, `g-set`, `g-counter`, `pn-counter`: Maelstrom's, whose updates merge into one object.
-#
-# In the end, when nothing has been added for a while, the object is read through every node.
-
-
-class GrowingOptions(workload.Options, frozen=True):
+class GrowingOptions(Options, frozen=True):
     """What clients do."""
 
-    reads: workload.Share = 0.5
+    reads: Share = 0.5
     """Share of reads."""
 
     def shares(self) -> dict[str, float]:
-        """Return the share of each operation in the load."""
         return {"read": self.reads, "add": 1 - self.reads, "broadcast": 1 - self.reads}
 
 
@@ -111,24 +79,25 @@ class BroadcastOptions(GrowingOptions, frozen=True):
     """Neighbours of each node: line, grid, tree2, tree3, tree4 or total."""
 
 
-class Growing(workload.Workload):
-    """What the four have in common: an update and a read, and in the end a read through every node."""
+class Growing(Workload):
+    """Base class for one replicated object whose updates commute. `operations` is ("read", the update)."""
 
     Options: ClassVar[type[workload.Options]] = GrowingOptions
-    operations: ClassVar[tuple[str, ...]] = ("read", "add")
-    idempotent: ClassVar[frozenset[str]] = frozenset({"read"})
-    settle: ClassVar[float] = 10.0
-    """Seconds that updates have to spread once all has healed and the load is over: Maelstrom's."""
+    options: GrowingOptions
+    operations = ("read", "add")
+    idempotent = frozenset({"read"})
+    settle = 10.0
+    """Maelstrom's default."""
 
-    field: ClassVar[str] = "element"
-    shown: ClassVar[str] = "value"
+    update_field: ClassVar[str] = "element"
+    """The field of a request that carries the update."""
+    read_field: ClassVar[str] = "value"
+    """The field of `read_ok` that carries the result."""
 
-    def __init__(self, options: Any, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
-        super().__init__(options, nodes, placement)
+    def __post_init__(self) -> None:
         self._next_element = count()
 
-    def next(self, client: int, random: Random) -> Invocation | None:  # noqa: ARG002 - all clients do the same.
-        """Return a read or an update."""
+    def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.reads:
             return Invocation("read")
         return Invocation(self.operations[1], self.update(random))
@@ -137,8 +106,8 @@ class Growing(workload.Workload):
         """Return only updates."""
         return [Invocation(self.operations[1], self.update(random)) for _ in range(count)]
 
-    def update(self, random: Random) -> Any:  # noqa: ARG002 - elements are counted, not drawn.
-        """Return what is added: an element that never was there."""
+    def update(self, random: Random) -> Any:
+        """Return the argument of the next update."""
         return next(self._next_element)
 
     def scripted(self, f: str, value: Any) -> Invocation:
@@ -148,26 +117,23 @@ class Growing(workload.Workload):
         return Invocation(f, value)
 
     def request(self, invocation: Invocation) -> dict[str, Any]:
-        """Return the operation as Maelstrom's message."""
-        return {"type": invocation.f} | ({} if invocation.f == "read" else {self.field: invocation.value})
+        return {"type": invocation.f} | ({} if invocation.f == "read" else {self.update_field: invocation.value})
 
     def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
-        """Return what was read, or that it was added; raises ValueError where it is another answer."""
         if invocation.f != "read":
             return Outcome("ok", invocation.value)
-        value = reply[self.shown]
-        if value is None and self.is_whole([]):  # Go writes an empty slice as null. Maelstrom takes it for a list, too.
+        value = reply[self.read_field]
+        if value is None and self.is_valid_read([]):  # Go encodes an empty slice as null. Maelstrom accepts it.
             value = []
-        if not self.is_whole(value):
-            raise ValueError(f"a read_ok whose `{self.shown}` is {msgspec.json.encode(value).decode()[:60]}")
+        if not self.is_valid_read(value):
+            raise ValueError(f"a read_ok whose `{self.read_field}` is {msgspec.json.encode(value).decode()[:60]}")
         return Outcome("ok", value)
 
-    def is_whole(self, value: Any) -> bool:
-        """Return whether a read may show such a thing at all."""
+    def is_valid_read(self, value: Any) -> bool:
+        """Return whether a read's result has the right type."""
         return isinstance(value, list)
 
     def final(self) -> list[Invocation]:
-        """Return a read through every node."""
         return [Invocation("read", node=node, final=True) for node in self.nodes]
 
 
@@ -182,31 +148,50 @@ class Broadcast(Growing):
     """
 
     Options = BroadcastOptions
-    operations: ClassVar[tuple[str, ...]] = ("read", "broadcast")
-    field, shown = "message", "messages"
+    options: BroadcastOptions
+    operations = ("read", "broadcast")
+    update_field, read_field = "message", "messages"
 
-    def greeting(self, node: str) -> dict[str, Any]:  # noqa: ARG002 - each is told the neighbours of all.
-        """Return who neighbours whom."""
+    def greeting(self, node: str) -> dict[str, Any]:
         return {"type": "topology", "topology": neighbours(self.options.topology, self.nodes)}
 
 
 class GCounter(Growing):
     """Clients `add` 0 to 4 to one counter, and `read` it."""
 
-    field = "delta"
-    ambiguous: ClassVar[frozenset[str]] = frozenset({"add"})
-    lowest: ClassVar[int] = 0
+    update_field = "delta"
+    ambiguous = frozenset({"add"})
+    min_delta: ClassVar[int] = 0
 
     def update(self, random: Random) -> int:
-        """Return a small amount."""
-        return random.randint(self.lowest, 4)
+        return random.randint(self.min_delta, 4)
 
-    def is_whole(self, value: Any) -> bool:
-        """Return whether it is a whole number."""
+    def is_valid_read(self, value: Any) -> bool:
         return type(value) is int
 
 
 class PnCounter(GCounter):
     """Clients `add` -5 to 4 to one counter, and `read` it."""
 
-    lowest = -5
+    min_delta = -5
+
+
+def neighbours(topology: Topology, nodes: tuple[str, ...]) -> dict[str, list[str]]:
+    """Return each node's neighbours. A grid is ceil(sqrt(N)) wide, and a tree is filled level by level."""
+    if topology == "total":
+        return {node: [other for other in nodes if other != node] for node in nodes}
+    adjacent: dict[str, list[str]] = {node: [] for node in nodes}
+    for first, other in _edges(topology, len(nodes)):
+        adjacent[nodes[first]].append(nodes[other])
+        adjacent[nodes[other]].append(nodes[first])
+    return adjacent
+
+
+def _edges(topology: Topology, count: int) -> list[tuple[int, int]]:
+    if topology == "line":
+        return [(i, i + 1) for i in range(count - 1)]
+    if topology == "grid":
+        width = ceil(sqrt(count))
+        across = [(i, i + 1) for i in range(count - 1) if (i + 1) % width]
+        return across + [(i, i + width) for i in range(count - width)]
+    return [((i - 1) // TREE_FANOUT[topology], i) for i in range(1, count)]

@@ -1,18 +1,19 @@
-"""What a workload is: the operations that clients invoke, the messages they become, and what an answer means.
+"""The base class of workloads, and the types that it exchanges with the clients.
 
-A client has one operation outstanding. Written values are unique by design, so that checkers can tell them apart.
+A workload chooses operations (`next`), turns them into messages (`request`) and interprets the replies (`outcome`).
+Timing, timeouts and recording are left to `clients.py`.
 """
 
+from dataclasses import dataclass
 from random import Random
 from typing import Annotated, Any, ClassVar
 
 import msgspec
 
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
-"""Which share of the operations are of some kind."""
+"""A fraction of all operations."""
 
 Count = Annotated[int, msgspec.Meta(ge=1)]
-"""How many there are of something that clients can't do without."""
 
 CONDITION_FAILED = ("precondition-failed", "key-does-not-exist", "key-already-exists", "txn-conflict")
 """Errors that say that the data did not allow an operation."""
@@ -25,7 +26,7 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
     """Options of a workload with their defaults. The text below each option says what it does."""
 
     of_pattern: ClassVar[tuple[str, ...]] = ()
-    """Options that tell how much a pattern has of something: its own options of these names are their defaults."""
+    """Names of options that default to the pattern's option of the same name."""
 
     retry: str = "no"
     """"elsewhere": a refused client asks the leader or the next node, within the timeout. "no": the operation fails."""
@@ -36,73 +37,85 @@ class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=T
 
 
 class Invocation(msgspec.Struct, frozen=True):
-    """An operation to be invoked: its name, its value; `node` where it must go to a certain one."""
+    """An operation that a client is about to send."""
 
     f: str
+    """The operation's name, as in Jepsen."""
     value: Any = None
     node: str | None = None
+    """The node that must receive it. None leaves the choice to the client."""
     final: bool = False
+    """Whether it is a final read."""
     extra: dict[str, Any] | None = None
     """More fields of the request, which the history does not record."""
     probe: bool = False
+    """Whether it is sent in addition to the workload. Metrics ignore probes."""
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """How an operation ended: ok with its value, fail (surely did not happen), or info (nobody knows)."""
+    """The result of an operation."""
 
     type: str
+    """One of ok, fail (it had no effect) and info (it may have had one)."""
     value: Any = None
     error: list[Any] | None = None
+    """The error's name, optionally followed by a text."""
 
 
 def whole(value: Any) -> int:
-    """Return a number of an answer unchanged; raises ValueError for what is none, such as 9.5 or "9"."""
+    """Return an integer from a reply. Raises ValueError for anything else, such as 9.5, "9" or true."""
     if type(value) is not int:
         raise ValueError(f"{str(value)[:60]!r} is not a whole number")
     return value
 
 
+@dataclass(eq=False)
 class Workload:
-    """What clients do in one run; its docstring is what `chaosctl list` says of it.
+    """Generates the operations of one run. `chaosctl list` prints the docstring of each subclass.
 
-    `operations` are the names it generates (f). `idempotent` are those that change nothing: they fail if no answer
-    comes, while others are indeterminate. `nodes` are those that clients talk to, `placement` the nodes of each role.
-    What stands here is right for one operation without a value.
+    A workload with one operation that takes no argument needs only `operations` and `outcome`.
     """
+
+    options: Options
+    """An instance of `Options`. A subclass with options of its own narrows this type."""
+    nodes: tuple[str, ...]
+    """The nodes that serve clients."""
+    placement: dict[str, tuple[str, ...]]
+    """The nodes of each role."""
 
     Options: ClassVar[type[Options]] = Options
     operations: ClassVar[tuple[str, ...]]
     idempotent: ClassVar[frozenset[str]] = frozenset()
+    """Operations that change nothing. Without an answer they fail, while others are indeterminate."""
     refusals: ClassVar[dict[str, tuple[str, ...]]] = {}
-    """By operation, the errors with which a healthy system refuses it. They are answers, and no outage."""
+    """By operation, the errors with which a healthy system refuses it. They count as available."""
     ambiguous: ClassVar[frozenset[str]] = frozenset()
     """Operations whose effect no later read can identify. Each one without an answer weakens the checks, so clients
     send only one at a time to a node that has stopped answering."""
     exhaustible: ClassVar[frozenset[str]] = frozenset()
     """Operations that a healthy system may refuse for ever, because money or stock is used up."""
     exclusive: ClassVar[frozenset[str]] = frozenset()
-    """Operations on something that one client holds. A refusal is their last word, and may be due to a lost answer."""
+    """Operations on something that one client holds. A refusal is final, and may be due to a lost answer."""
 
-    def __init__(self, options: Any, nodes: tuple[str, ...], placement: dict[str, tuple[str, ...]]) -> None:
-        self.options = options
-        self.nodes, self.placement = nodes, placement
+    def __post_init__(self) -> None:
+        """Set up the state of a subclass."""
 
-    def next(self, client: int, random: Random) -> Invocation | None:  # noqa: ARG002 - all clients do the same.
-        """Return the client's next operation; None where it has no more to do."""
+    def next(self, client: int, random: Random) -> Invocation | None:
+        """Return the client's next operation, or None if it has nothing to do."""
         return Invocation(self.operations[0])
 
     def scripted(self, f: str, value: Any) -> Invocation:
-        """Return the operation that a step of a file's script means; raises ValueError where the value can't be."""
+        """Return the operation for a step of `workload.script`. Raises ValueError if the value is invalid."""
         if value is not None:
             raise ValueError(f"{f} takes no value")
         return Invocation(f)
 
     def request(self, invocation: Invocation) -> dict[str, Any]:
-        """Return the message body (type and fields, without msg_id) of an operation; changes nothing."""
+        """Return the message body of an operation, without msg_id. Must have no side effects."""
         return {"type": invocation.f.replace("-", "_")}
 
     def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
-        """Return what an answer other than an error means. If it raises an error, the answer is malformed."""
+        """Interpret a reply that is not an error. KeyError, TypeError or ValueError mark it as malformed."""
         raise NotImplementedError
 
     def final(self) -> list[Invocation]:
@@ -130,23 +143,23 @@ class Workload:
         """Return the operations that show what the last fault left."""
         return [msgspec.structs.replace(read, final=False) for read in self.final() if read.f in self.idempotent]
 
-    # What few workloads need.
+    # Optional hooks.
 
     settle: ClassVar[float] = 0.0
-    """Seconds without load before the final reads, where neither the file nor the pattern says."""
+    """Default idle time before the final reads, in seconds."""
 
     def kind_of(self, invocation: Invocation) -> str:
         """Return the name under which an operation must work again after a fault."""
         return invocation.f
 
-    def greeting(self, node: str) -> dict[str, Any] | None:  # noqa: ARG002 - most have nothing to say.
+    def greeting(self, node: str) -> dict[str, Any] | None:
         """Return a message body, without msg_id, that a node must answer after each start, before any operation."""
         return None
 
-    def absent(self, invocation: Invocation) -> Outcome | None:  # noqa: ARG002 - most count it as an error.
-        """Return what "there is no such key" (error 20) means to a read, where it is an answer and no error."""
+    def absent(self, invocation: Invocation) -> Outcome | None:
+        """Return the result of a read that got `key-does-not-exist`, or None to treat that as an error."""
         return None
 
-    def ended(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:  # noqa: ARG002 - most need not know.
-        """Take note of how an operation ended; return what a final read must ask next, if there is more to read."""
+    def ended(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
+        """Observe the result of an operation. Return a further final read, if this result calls for one."""
         return None

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.workloads.coordination import FencedWork
+from chaosctl.workloads.consensus import FencedWork
 from chaosctl.workloads.workload import Invocation, Options, Outcome
 
 NODES = ("n1", "n2")

@@ -8,21 +8,14 @@ import pytest
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.experiment.load import load
 from chaosctl.runner.plan import make_plan
-from chaosctl.workloads.business import Bank, BankOptions
-from chaosctl.workloads.coordination import Consensus, Leadership, Queue, QueueOptions
+from chaosctl.workloads.bank import Bank, BankOptions
+from chaosctl.workloads.consensus import Consensus, Leadership
 from chaosctl.workloads.kafka import Kafka
+from chaosctl.workloads.key_value import KeyValue, KeyValueOptions
 from chaosctl.workloads.maelstrom import Broadcast, BroadcastOptions, GrowingOptions, PnCounter, neighbours
-from chaosctl.workloads.stores import (
-    Counter,
-    KeyValue,
-    KeyValueOptions,
-    MergeableOptions,
-    Set,
-    SetOptions,
-    TxnListAppend,
-    TxnOptions,
-    TxnRwRegister,
-)
+from chaosctl.workloads.mergeable import Counter, MergeableOptions, Set, SetOptions
+from chaosctl.workloads.queue import Queue, QueueOptions
+from chaosctl.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
 from chaosctl.workloads.workload import Invocation, Options, Outcome
 
 NODES = ("n1", "n2", "n3")

@@ -1,0 +1,93 @@
+"""The `account` workload: deposits and withdrawals on one replicated account.
+
+It shows the cost of a split brain: if both sides pay out, the account is overdrawn or entries are lost.
+"""
+
+from itertools import count
+from random import Random
+from typing import Any, ClassVar, Literal
+
+from chaosctl.workloads.workload import (
+    BUSINESS_REFUSAL,
+    Count,
+    Invocation,
+    Options,
+    Outcome,
+    Share,
+    Workload,
+    whole,
+)
+
+
+class AccountOptions(Options, frozen=True):
+    """What clients do with the account. All other operations are withdrawals."""
+
+    deposits: Share = 0.3
+    """Share of deposits."""
+    reads: Share = 0.1
+    """Share of requests for the balance."""
+    most: Count = 20
+    """Highest amount. The lowest is 1."""
+    opening: int | None = None
+    """Opening balance of your own nodes."""
+    retry: Literal["no", "elsewhere"] = "no"
+
+    def shares(self) -> dict[str, float]:
+        return {
+            "balance": self.reads,
+            "deposit": self.deposits,
+            "withdraw": 1 - self.reads - self.deposits,
+            "statement": 0,
+        }
+
+
+class Account(Workload):
+    """Clients `deposit` and `withdraw`, and ask for the `balance`. Each account entry has a unique number.
+
+    The answer contains the position in the statement. A withdrawal without cover fails. At the end, clients request the
+    whole statement from every node.
+    """
+
+    Options = AccountOptions
+    options: AccountOptions
+    operations = ("deposit", "withdraw", "balance", "statement")
+    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"withdraw": BUSINESS_REFUSAL}
+    exhaustible = frozenset({"withdraw"})
+    idempotent = frozenset({"balance", "statement"})
+
+    def __post_init__(self) -> None:
+        self._next_number = count(1)
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        roll = random.random()
+        if roll < self.options.reads:
+            return Invocation("balance")
+        f = "deposit" if roll < self.options.reads + self.options.deposits else "withdraw"
+        return self.scripted(f, random.randint(1, self.options.most))
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Accept an amount for a deposit or withdrawal, and no value otherwise."""
+        if f in self.idempotent:
+            if value is not None:
+                raise ValueError(f"a {f} takes no value")
+            return Invocation(f)
+        if not isinstance(value, int) or value < 1:
+            raise ValueError(f"a {f} takes an amount, from 1")
+        return Invocation(f, {"number": next(self._next_number), "amount": value})
+
+    def request(self, invocation: Invocation) -> dict[str, Any]:
+        """Send deposits and withdrawals as `book`, with a signed amount."""
+        if invocation.f in self.idempotent:
+            return {"type": invocation.f}
+        sign = 1 if invocation.f == "deposit" else -1
+        return {"type": "book", "number": invocation.value["number"], "amount": sign * invocation.value["amount"]}
+
+    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+        """Return a statement as [number, amount] pairs. Other results get the entry's position and the balance."""
+        if invocation.f == "statement":
+            return Outcome("ok", [[whole(number), whole(amount)] for number, amount in reply["entries"]])
+        booked = {"place": whole(reply["place"]), "balance": whole(reply["balance"])}
+        return Outcome("ok", (invocation.value or {}) | booked)
+
+    def final(self) -> list[Invocation]:
+        return [Invocation("statement", node=node, final=True) for node in self.nodes]

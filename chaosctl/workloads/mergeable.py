@@ -1,0 +1,114 @@
+"""The `set` and `counter` workloads, for stores that merge concurrent updates instead of overwriting them."""
+
+from itertools import count
+from random import Random
+from typing import Any, ClassVar
+
+from chaosctl.workloads import workload
+from chaosctl.workloads.workload import (
+    CONDITION_FAILED,
+    Count,
+    Invocation,
+    Options,
+    Outcome,
+    Share,
+    Workload,
+)
+
+
+class MergeableOptions(Options, frozen=True):
+    """What clients do. All other operations are changes."""
+
+    keys: Count = 3
+    """Number of keys."""
+    reads: Share = 0.4
+    """Share of reads."""
+
+    def shares(self) -> dict[str, float]:
+        return {"read": self.reads, "increment": 1 - self.reads}
+
+
+class SetOptions(MergeableOptions, frozen=True):
+    """What clients do. All other operations add an element."""
+
+    removes: Share = 0.2
+    """Share of removals. Clients remove elements that they have read."""
+
+    def shares(self) -> dict[str, float]:
+        """Return the highest share of each operation: with nothing to remove, clients add."""
+        return {"read": self.reads, "remove": self.removes, "add": 1 - self.reads}
+
+
+class Mergeable(Workload):
+    """Base class for one mergeable object per key. At the end, clients read every key through every node."""
+
+    Options: ClassVar[type[workload.Options]] = MergeableOptions
+    options: MergeableOptions
+    operations: ClassVar[tuple[str, ...]]
+    idempotent = frozenset({"read"})
+
+    def __post_init__(self) -> None:
+        self._next_element = count(1)
+        self._last_read: dict[Any, list[Any]] = {}
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return a read of `value = KEY`, or an update of `[KEY, ELEMENT or AMOUNT]`."""
+        if f == "read" and isinstance(value, int | str):
+            return Invocation(f, [value, None])
+        if f != "read" and isinstance(value, list) and len(value) == 2:
+            return Invocation(f, value)
+        raise ValueError(f"a {f} takes {'a key' if f == 'read' else '[key, element or amount]'}")
+
+    def request(self, invocation: Invocation) -> dict[str, Any]:
+        key, value = invocation.value
+        if invocation.f == "read":
+            return {"type": "read", "key": key}
+        return {"type": invocation.f, "key": key, "amount" if invocation.f == "increment" else "element": value}
+
+    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+        key, value = invocation.value
+        if invocation.f != "read":
+            return Outcome("ok", [key, value])
+        if isinstance(reply["value"], list):
+            self._last_read[key] = list(
+                reply["value"]
+            )  # A copy: `next` pops from it, and the history keeps the answer.
+        return Outcome("ok", [key, reply["value"]])
+
+    def final(self) -> list[Invocation]:
+        keys = range(self.options.keys)
+        return [Invocation("read", [key, None], node=node, final=True) for node in self.nodes for key in keys]
+
+
+class Set(Mergeable):
+    """Clients `add` each element once, `remove` elements that they have read, and `read` whole sets.
+
+    Values are `[key, element]`. A read returns `[key, [element, ...]]`.
+    """
+
+    Options = SetOptions
+    options: SetOptions
+    operations = ("read", "add", "remove")
+    refusals: ClassVar[dict[str, tuple[str, ...]]] = {"remove": CONDITION_FAILED}
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        key, roll = random.randrange(self.options.keys), random.random()
+        if roll < self.options.reads:
+            return Invocation("read", [key, None])
+        removable = self._last_read.get(key)
+        if roll < self.options.reads + self.options.removes and removable:
+            return Invocation("remove", [key, removable.pop(random.randrange(len(removable)))])
+        return Invocation("add", [key, next(self._next_element)])
+
+
+class Counter(Mergeable):
+    """Clients `increment` counters up and down, and `read` them."""
+
+    operations = ("read", "increment")
+    ambiguous = frozenset({"increment"})
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        key = random.randrange(self.options.keys)
+        if random.random() < self.options.reads:
+            return Invocation("read", [key, None])
+        return Invocation("increment", [key, random.choice((-2, -1, 1, 2, 3))])

@@ -1,0 +1,84 @@
+"""The `queue` workload: clients enqueue unique messages, dequeue them, and drain the queue at the end."""
+
+from collections import Counter
+from itertools import count
+from random import Random
+from typing import Any
+
+from chaosctl.workloads.workload import (
+    Invocation,
+    Options,
+    Outcome,
+    Workload,
+)
+
+MAX_DRAINS = 30
+"""Maximum number of extra final dequeues while messages may be left. A single one could come too early."""
+
+MAX_DELIVERIES = 20
+"""Clients stop emptying a queue that returns one message this often."""
+
+
+class QueueOptions(Options, frozen=True):
+    """What clients do. All other operations enqueue a message."""
+
+    dequeues: float = 0.55
+    """Share of dequeues. With more than half, the queue stays short."""
+
+    def shares(self) -> dict[str, float]:
+        return {"dequeue": self.dequeues, "enqueue": 1 - self.dequeues}
+
+
+class Queue(Workload):
+    """Clients `enqueue` each message once, and `dequeue` messages until the queue is empty.
+
+    A dequeue that finds no message is ok, with the value null.
+    """
+
+    Options = QueueOptions
+    options: QueueOptions
+    operations = ("enqueue", "dequeue")
+    ambiguous = frozenset({"dequeue"})
+    held_back = ambiguous
+
+    def __post_init__(self) -> None:
+        self._next_message = count(1)
+        self._left = 0  # Upper bound on the distinct messages in the queue.
+        self._deliveries: Counter[str] = Counter()
+
+    def next(self, client: int, random: Random) -> Invocation | None:
+        if random.random() < self.options.dequeues and not self.is_holding:
+            return Invocation("dequeue")
+        self._left += 1
+        return Invocation("enqueue", next(self._next_message))
+
+    def scripted(self, f: str, value: Any) -> Invocation:
+        """Return an enqueue of the value, or a dequeue, which takes none."""
+        if (f == "dequeue") != (value is None):
+            raise ValueError("a dequeue takes no value" if f == "dequeue" else "an enqueue takes a message")
+        self._left += f == "enqueue"
+        return Invocation(f, value)
+
+    def request(self, invocation: Invocation) -> dict[str, Any]:
+        if invocation.f == "dequeue":
+            return {"type": "dequeue"}
+        return {"type": "enqueue", "value": invocation.value}
+
+    def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
+        if invocation.f == "enqueue":
+            return Outcome("ok", invocation.value)
+        return Outcome("ok", reply["value"])
+
+    def ended(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
+        """Count a message that came out. A final dequeue is repeated until it finds the queue empty."""
+        if invocation.f != "dequeue" or outcome.value is None:
+            return None
+        self._deliveries[str(outcome.value)] += 1
+        deliveries = self._deliveries[str(outcome.value)]
+        self._left -= deliveries == 1
+        return invocation if invocation.final and self._left >= 0 and deliveries < MAX_DELIVERIES else None
+
+    def final(self) -> list[Invocation]:
+        """Return the dequeues that empty the queue, at least one through every node."""
+        others = [self.nodes[number % len(self.nodes)] for number in range(min(self._left, MAX_DRAINS))]
+        return [Invocation("dequeue", node=node, final=True) for node in (*others, *self.nodes)]
