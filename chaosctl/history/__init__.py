@@ -1,5 +1,6 @@
-"""A run's rows: what they are (records), recorded as the run goes (recorder), found and read again (read, folder).
+"""The recording of a run: how it is written, read back and interpreted.
 
-Imports run downwards: recorder -> read -> rows, findings, folder -> recording -> records. Nothing here knows of
-patterns, faults or checks.
+`records` defines the rows, `recorder` writes them and `folder` reads them into a `Recording`. `importing` does the same
+for histories of other tools. The remaining modules derive facts that checks, metrics and reports share, such as who led
+or which node was down.
 """

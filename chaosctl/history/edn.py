@@ -1,24 +1,18 @@
-"""Reads EDN, the notation of Clojure's data, as far as histories need it: all of it but ratios.
+"""A parser for EDN, the notation of Jepsen's histories (https://github.com/edn-format/edn).
 
-https://github.com/edn-format/edn. What it makes are JSON's values: nil, true, false, numbers, strings; lists, vectors
-and sets become lists, maps become dicts with texts as keys, keywords and symbols their names, and a tagged value is the
-value without its tag. A map in a namespace, `#:op{:type :ok}`, is that map: its keys have no other names to be confused
-with.
-
-Jepsen writes one map per line, with a comma between its pairs. Such lines are turned into JSON without a step of Python
-per value (`entries_by_line`). What is written in any other way makes no JSON there, and is read value by value.
+It produces JSON values. Lists, vectors and sets become lists, maps become dicts with string keys, and keywords and
+symbols become strings. Tags and the namespace of `#:op{:type :ok}` are dropped. Ratios are left as text.
 """
 
-import math
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
 import msgspec
 
-DEEPEST = 100
-"""Collections within collections, at most: a hostile text must not exhaust the stack."""
+MAX_DEPTH = 100
+"""Limit on nested collections, so that hostile input cannot exhaust the stack."""
 
 TOKEN = re.compile(
     r"""[\s,]+ | ;[^\n]*
@@ -32,17 +26,17 @@ TOKEN = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 
-CLOSES = {"{": "}", "#{": "}", "(": ")", "[": "]"}
+CLOSING_BRACKETS = {"{": "}", "#{": "}", "(": ")", "[": "]"}
 ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f", '"': '"', "\\": "\\", "/": "/"}
 CHARACTERS = {"newline": "\n", "space": " ", "tab": "\t", "return": "\r"}
-WORDS = {"nil": None, "true": True, "false": False}
+LITERALS = {"nil": None, "true": True, "false": False}
 INTEGER = re.compile(r"[+-]?\d{1,400}N?")
 FLOAT = re.compile(r"[+-]?\d{1,400}(?:\.\d*)?(?:[eE][+-]?\d{1,4})?M?")
 ESCAPE = re.compile(r"\\(u[0-9a-fA-F]{4}|.)", re.DOTALL)
 
 
 class EdnError(Exception):
-    """What is wrong, and at which character of the text."""
+    """A syntax error. `position` is its offset in the text, in characters."""
 
     def __init__(self, what: str, position: int) -> None:
         super().__init__(what)
@@ -57,7 +51,7 @@ class _Token:
 
 
 def read_all(text: str) -> Iterator[tuple[int, Any]]:
-    """Yield (position, value) of every value that stands in a text; raises EdnError where one is none."""
+    """Yield the offset and value of each top-level value. Raises EdnError."""
     tokens = _tokens(text)
     for token in tokens:
         if token.kind == "discard":
@@ -67,7 +61,7 @@ def read_all(text: str) -> Iterator[tuple[int, Any]]:
 
 
 def entries(text: str) -> Iterator[tuple[int, Any]]:
-    """Yield (position, value) of what a text lists: its values, or where it is one vector or list, what is in that."""
+    """Like `read_all`, but if the text starts with a vector or list, yield its elements."""
     tokens = _tokens(text)
     first = next((token for token in tokens if token.kind != "tag"), None)
     if first is None:
@@ -77,7 +71,7 @@ def entries(text: str) -> Iterator[tuple[int, Any]]:
         return
     for token in tokens:
         if token.kind == "close":
-            if token.text != CLOSES[first.text]:
+            if token.text != CLOSING_BRACKETS[first.text]:
                 raise EdnError(f'"{token.text}" closes what "{first.text}" opened', token.position)
             yield from ((token.position, _value(token, tokens, 0)) for token in tokens)
             return
@@ -91,13 +85,13 @@ def entries(text: str) -> Iterator[tuple[int, Any]]:
 def _tokens(text: str) -> Iterator[_Token]:
     position = 0
     while position < len(text):
-        found = TOKEN.match(text, position)
-        if found is None:
+        match = TOKEN.match(text, position)
+        if match is None:
             what = "a string is never closed" if text[position] == '"' else f"unexpected {text[position]!r}"
             raise EdnError(what, position)
-        if found.lastgroup is not None:
-            yield _Token(found.lastgroup, found.group(), position)
-        position = found.end()
+        if match.lastgroup is not None:
+            yield _Token(match.lastgroup, match.group(), position)
+        position = match.end()
 
 
 def _next(tokens: Iterator[_Token], after: _Token) -> _Token:
@@ -108,14 +102,14 @@ def _next(tokens: Iterator[_Token], after: _Token) -> _Token:
 
 
 def _value(token: _Token, tokens: Iterator[_Token], depth: int) -> Any:
-    """Return the value that begins with a token."""
+    """Parse the value that starts with `token`."""
     match token.kind:
         case "open":
             return _collection(token, tokens, depth)
         case "string":
             return _string(token)
         case "atom":
-            return _atom(token.text)
+            return parse_atom(token.text)
         case "tag":
             return _value(_next(tokens, token), tokens, depth)
         case "character":
@@ -126,12 +120,12 @@ def _value(token: _Token, tokens: Iterator[_Token], depth: int) -> Any:
 
 
 def _collection(opening: _Token, tokens: Iterator[_Token], depth: int) -> Any:
-    if depth >= DEEPEST:
-        raise EdnError(f"more than {DEEPEST} nested collections", opening.position)
+    if depth >= MAX_DEPTH:
+        raise EdnError(f"more than {MAX_DEPTH} nested collections", opening.position)
     parts: list[Any] = []
     for token in tokens:
         if token.kind == "close":
-            if token.text != CLOSES[opening.text]:
+            if token.text != CLOSING_BRACKETS[opening.text]:
                 raise EdnError(f'"{token.text}" closes what "{opening.text}" opened', token.position)
             return _mapping(opening, parts) if opening.text == "{" else parts
         if token.kind == "discard":
@@ -151,11 +145,12 @@ def _mapping(opening: _Token, parts: list[Any]) -> dict[Any, Any]:
     return dict(zip(texts, parts[1::2], strict=True))
 
 
-def _atom(text: str) -> Any:
+def parse_atom(text: str) -> Any:
+    """Parse a keyword, symbol, number, nil, true or false."""
     if text.startswith(":"):
         return text[1:]
-    if text in WORDS:
-        return WORDS[text]
+    if text in LITERALS:
+        return LITERALS[text]
     if INTEGER.fullmatch(text):
         return int(text.removesuffix("N"))
     if FLOAT.fullmatch(text):
@@ -164,7 +159,7 @@ def _atom(text: str) -> Any:
 
 
 def _string(token: _Token) -> str:
-    """Return a string; a sign beyond the first 65,536 may be written as two halves."""
+    """Resolve the escapes of a string literal, including surrogate pairs."""
     text = ESCAPE.sub(lambda escape: _unescaped(escape, token), token.text[1:-1])
     try:
         return text if text.isascii() else text.encode("utf-16", "surrogatepass").decode("utf-16")
@@ -179,95 +174,3 @@ def _unescaped(escape: re.Match[str], token: _Token) -> str:
     if name not in ESCAPES:
         raise EdnError(f"unknown escape \\{name} in a string", token.position)
     return ESCAPES[name]
-
-
-# Lines as JSON: one expression cuts them into pieces, and a table has those that JSON writes otherwise.
-
-
-PIECE = re.compile(
-    r"""[{,][ ]*(?::[^\s,"(){}\[\];#\\]+|0|-?[1-9]\d*|"[^"\\]*")[ ]+(?=[^\s,}])  # A key, with what stands before it.
-      | "(?:[^"\\]|\\.)*"
-      | \#[A-Za-z:][^\s,"(){}\[\];#]*[ ]*(?=[{(\[])
-      | [(\[][ ]* | [ ]*[)\]}] | [ ,]+
-      | [^\s,"(){}\[\];#\\]+
-      | [\s\S]""",
-    re.VERBOSE,
-)
-
-SET = re.compile(r'"(?:[^"\\]|\\.)*"|#\{([^"(){}\[\];#\\]*)\}')
-"""A set of plain values; or a string, which may contain what looks like one."""
-
-MOST_LINES = 1000
-"""So many lines are turned into JSON at once: their pieces take some ten times the space of the text."""
-
-BRACKETS = {"(": "[", ")": "]", "[": "[", "]": "]", "{": "{", "}": "}"}
-
-WRONG = "#"
-"""Stands where a text has what JSON has not, so that it makes no JSON."""
-
-NONE: Any = object()
-"""What a line holds that is not one value."""
-
-
-def entries_by_line(lines: Sequence[str]) -> list[tuple[int, Any]] | None:
-    """Return (line, value) of a text with one value per line; None where a line is none by itself."""
-    written = [(number, line.strip(" ,\r")) for number, line in enumerate(lines, 1) if not line.startswith(";")]
-    written = [(number, line) for number, line in written if line]
-    table = {'"': WRONG}
-    found: list[tuple[int, Any]] = []
-    for place in range(0, len(written), MOST_LINES):
-        numbers, texts = zip(*written[place : place + MOST_LINES], strict=True)
-        values = _by_json("\n".join(texts), table) or []
-        if len(values) != len(texts) or any(map(_may_be_deep, texts)):
-            values = [_alone(text, table) for text in texts]
-        if any(value is NONE for value in values):
-            return None
-        found += zip(numbers, values, strict=True)
-    return found
-
-
-def _alone(line: str, table: dict[str, str]) -> Any:
-    """Return the value of a line, or NONE."""
-    values = None if _may_be_deep(line) else _by_json(line, table)
-    try:
-        values = [value for _position, value in read_all(line)] if values is None else values
-    except EdnError:
-        return NONE
-    return values[0] if len(values) == 1 else NONE
-
-
-def _may_be_deep(line: str) -> bool:
-    return line.count("[") + line.count("{") + line.count("(") > DEEPEST
-
-
-def _by_json(text: str, table: dict[str, str]) -> list[Any] | None:
-    """Return the values of a text by way of JSON, one per line; None where it makes none. `table` has known pieces."""
-    if "#{" in text:
-        text = SET.sub(lambda found: found[0] if found[1] is None else f"[{found[1]}]", text)
-    pieces = PIECE.findall(text)
-    for piece in set(pieces).difference(table):
-        if not piece.isdigit() and piece[0] != '"':
-            table[piece] = _as_json(piece)
-    try:
-        values: list[Any] = msgspec.json.Decoder().decode_lines("".join(map(table.get, pieces, pieces)))
-    except (msgspec.MsgspecError, RecursionError):
-        return None
-    return values
-
-
-def _as_json(piece: str) -> str:
-    """Return a piece as JSON has it, or WRONG."""
-    bare = piece.strip(" ,")
-    if not bare:
-        return ","
-    if piece[0] in "{," and (key := bare.lstrip("{ ")):
-        return f"{piece[0]}{key}:" if key[0] == '"' else f'{piece[0]}"{key.removeprefix(":")}":'
-    if bare in BRACKETS:
-        return BRACKETS[bare]
-    if bare.isspace():
-        return bare
-    if bare[0] == "#" and len(bare) > 1:
-        return ""
-    value = _atom(bare)
-    is_none = bare in ("\\", ";", "#") or (isinstance(value, float) and not math.isfinite(value))
-    return WRONG if is_none else msgspec.json.encode(value).decode()

@@ -1,7 +1,6 @@
-"""What was found in a run, as verdict.json and metrics.json say it: the form that reports read.
+"""The schemas of verdict.json (`Findings`), baseline.json (`BaselineComparison`) and metrics.json (`Measured`).
 
-Both files are written by others (the checkers' verdict and `metrics.measure_all`); keys that are not known here
-are passed over, so that a newer writer can say more.
+Operations are identified by the `index` of their rows in history.jsonl.
 """
 
 from collections.abc import Sequence
@@ -14,7 +13,7 @@ from chaosctl.errors import ExitCode
 
 
 class Verdict(StrEnum):
-    """Of several the worst counts: fail, then unknown, then pass."""
+    """The result of a check or a run. When combined, fail outranks unknown, and unknown outranks pass."""
 
     PASS = "pass"  # noqa: S105 (a verdict, not a password)
     FAIL = "fail"
@@ -22,12 +21,12 @@ class Verdict(StrEnum):
 
     @classmethod
     def worst(cls, verdicts: Sequence["Verdict"]) -> "Verdict":
-        """Return the verdict that outranks the others; PASS where there is none."""
+        """Return the verdict that outranks the others, or PASS for an empty sequence."""
         return min(verdicts, key=[cls.FAIL, cls.UNKNOWN, cls.PASS].index, default=cls.PASS)
 
 
 class Evidence(msgspec.Struct, frozen=True):
-    """One thing that was seen: a sentence for people, and the rows it rests on."""
+    """One fact behind a result: a sentence, and the rows that support it."""
 
     text: str
     operations: tuple[int, ...] = ()
@@ -42,46 +41,46 @@ class Evidence(msgspec.Struct, frozen=True):
 
 
 class Effect(msgspec.Struct, kw_only=True):
-    """An operation (the index of its invocation) that took effect, and the state that it left, as text."""
+    """One step of a linearization."""
 
     operation: int
+    """Index of the invocation."""
     state: str
+    """The object's state afterwards, as JSON."""
 
 
 class Contradiction(msgspec.Struct, kw_only=True):
-    """Why no order of effects explains what one object did: the shortest history that has none.
-
-    Operations are named by the index of their invocation. The history up to the row `until` has no order, the one up
-    to the row before it has one: `order`, with the state after each effect, the last of them the last state that still
-    worked. `stuck` is the operation with the wrong answer: the one that ended with that row, or a stale read before it.
-    `involved` are those that can't be left out (or all of the last ones, where leaving out was not tried), `instead`
-    is what `stuck` could have answered, `missed` the write that it should have seen.
-    """
+    """A counterexample to linearizability: the shortest prefix of one object's history that has no valid order."""
 
     key: str
     model: str
+    """Class name of the model, such as "Register"."""
     until: int
+    """Index of the last row of the prefix."""
     stuck: int
+    """Invocation of the operation with the wrong answer: the one that ends at `until`, or an earlier stale read."""
     involved: list[int] = []
+    """Invocations that remain after shrinking the prefix."""
     order: list[Effect] = []
+    """A valid order of the prefix without its last row."""
     instead: list[str] = []
+    """Answers that would have been valid for `stuck`, as JSON."""
     missed: int | None = None
+    """Invocation of the write that `stuck` should have seen."""
 
 
 class CycleStep(msgspec.Struct, kw_only=True):
-    """A transaction that came before another, named by the index of its invocation: by which kind of edge, and why.
-
-    Kinds are Adya's: ww, wr, rw; or time, the order of a session or of real time.
-    """
+    """A dependency between two transactions, each given by the index of its invocation."""
 
     before: int
     after: int
     kind: str
+    """Adya's ww, wr or rw, or "time" for session order and real-time order."""
     why: str
 
 
 class Cycle(msgspec.Struct, kw_only=True):
-    """Transactions each of which came before the next, and the last before the first: an anomaly by its name."""
+    """A cycle of dependencies. `name` is the anomaly, such as "G1c", and `meaning` explains it."""
 
     name: str
     meaning: str
@@ -106,7 +105,7 @@ class Overdue(msgspec.Struct, frozen=True):
 
 
 class CheckResult(msgspec.Struct, frozen=True):
-    """What one check says about one recording: the verdict, why in one sentence, and the shortest evidence."""
+    """The result of one check: its verdict, the reason in one sentence, and the evidence."""
 
     valid: Verdict
     why: str = ""
@@ -126,7 +125,7 @@ class CheckResult(msgspec.Struct, frozen=True):
 
 
 class ThresholdResult(msgspec.Struct, kw_only=True):
-    """One limit beside what was measured."""
+    """A threshold of the experiment file, with the measured `value` and the verdict (`valid`)."""
 
     metric: str
     valid: str
@@ -144,10 +143,7 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
 
 
 class Findings(msgspec.Struct, kw_only=True):
-    """The whole of verdict.json.
-
-    `disturbance` says what a busy machine did, if that changed a result or chaosctl could not keep the rate.
-    """
+    """The content of verdict.json."""
 
     verdict: str
     expected: str = "pass"
@@ -158,6 +154,7 @@ class Findings(msgspec.Struct, kw_only=True):
     checks: dict[str, CheckResult] = {}
     thresholds: list[ThresholdResult] = []
     disturbance: str = ""
+    """The effect of a busy machine, if it changed a result or chaosctl could not keep the rate."""
 
     @property
     def has_suspected_check(self) -> bool:
@@ -167,46 +164,46 @@ class Findings(msgspec.Struct, kw_only=True):
     @property
     def is_suspected(self) -> bool:
         """Whether the run is not as expected because of a suspected check or threshold. No search tolerates that."""
-        is_open = self.has_suspected_check or any(limit.is_suspected for limit in self.thresholds)
+        is_open = self.has_suspected_check or any(threshold.is_suspected for threshold in self.thresholds)
         return is_open and self.exit_code == ExitCode.UNKNOWN
 
 
 class Change(msgspec.Struct, kw_only=True):
-    """What is not as in the baseline: `what` (a metric with its side, or "verdict"), its phase, and a seed to look at.
-
-    `before` and `now` are medians over the seeds, `seed_before` and `seed_now` what this seed gave; None where there is
-    no value. `spread` is the range of the baseline's seeds, where that excuses the change.
-    """
+    """One difference from the baseline."""
 
     what: str
+    """A metric with its side, or "verdict"."""
     phase: str
     is_worse: bool
     seed: int
+    """A seed that shows the change. `seed_before` and `seed_now` are its values."""
     why: str = ""
     before: float | None = None
+    """Median over the baseline's seeds."""
     now: float | None = None
+    """Median over the same seeds with the current code."""
     unit: str = ""
     seed_before: float | None = None
     seed_now: float | None = None
     spread: tuple[float, float] | None = None
+    """Range of the baseline's seeds, if it explains the change."""
 
 
 class BaselineComparison(msgspec.Struct, kw_only=True):
-    """The whole of baseline.json: what today's code changes in an experiment, the worst first.
-
-    `file` is the experiment as the user named it. `worse` counts the metrics that got worse, and the verdict as one.
-    `not_compared` are the keys of the file that have changed since: the comparison ran the experiment without them.
-    """
+    """The content of baseline.json: how an experiment differs from its baseline, worst change first."""
 
     experiment: str
     file: str
+    """The experiment as the user named it."""
     worse: int
+    """Number of metrics that got worse, plus one if the verdict did."""
     changes: list[Change]
     not_compared: list[str] = []
+    """Keys of the experiment file that changed after the baseline was saved. The comparison ignored these changes."""
 
 
 class MeasuredValue(msgspec.Struct, kw_only=True):
-    """One number of a figure and the slice of the run it is of; None where there was no sample."""
+    """A metric's value for one phase, side, operation or node. It is None if there was no sample."""
 
     value: float | None
     samples: int = 0
@@ -218,7 +215,7 @@ class MeasuredValue(msgspec.Struct, kw_only=True):
 
 
 class Measured(msgspec.Struct, kw_only=True):
-    """One figure of metrics.json."""
+    """One metric in metrics.json."""
 
     unit: str
     better: str = ""

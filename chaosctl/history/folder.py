@@ -1,6 +1,7 @@
-"""Creates, finds and reads the folders of runs: results/<experiment>/<UTC time>-<seed>/, and `latest` beside it.
+"""Creates, finds and reads run folders: results/<experiment>/<UTC time>-<seed>/.
 
-Results may come from somebody else. So the only link that is followed in them is `latest`, to a folder beside it.
+Results are untrusted, because they may come from another machine. The only link that chaosctl follows is `latest`, and
+only to a sibling folder. Functions that read raise BadInput for a damaged folder. Those that write raise RunError.
 """
 
 import difflib
@@ -23,7 +24,7 @@ from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import FaultRow, MessageRow, Operation, is_torn, read_events, read_rows
 
 FORMAT = 1
-"""The version of these files, as `format` in run.json; raised when a reader of the old form would misread the new."""
+"""The version of the folder's layout, stored as `format` in run.json."""
 
 EXPERIMENT, RUN, VERDICT, METRICS = "experiment.toml", "run.json", "verdict.json", "metrics.json"
 HISTORY, EVENTS, MESSAGES, FAULTS = "history.jsonl", "events.jsonl", "messages.jsonl", "faults.jsonl"
@@ -33,15 +34,90 @@ LATEST = "latest"
 LAST_COMMAND = ".last-command.json"
 
 
-LOG_BYTES = 65_536
-"""So much of the end of a log is read."""
+MAX_LOG_TAIL_BYTES = 65_536
+
+T = TypeVar("T")
+
+
+class ServiceText(msgspec.Struct):
+    """The `[system.service]` table of a stored experiment."""
+
+    start: list[str] = []
+    endpoints: list[str] = []
+    kind: str = ""
+    options: dict[str, Any] = {}
+
+
+class SystemText(msgspec.Struct):
+    """The `[system]` table of a stored experiment."""
+
+    broken: str = ""
+    command: list[str] = []
+    service: ServiceText | None = None
+    options: dict[str, Any] = {}
+
+    @property
+    def yours(self) -> str:
+        """The user's program, in a few words."""
+        if self.service is not None:
+            return service_text(self.service.start, self.service.endpoints, self.service.kind)
+        return f"your node {' '.join(self.command)}".strip()
+
+
+class ExpectText(msgspec.Struct):
+    """The `[expect]` table of a stored experiment."""
+
+    violates: list[str] = []
+
+
+class ExperimentText(msgspec.Struct):
+    """The parts of experiment.toml that reports show."""
+
+    description: str = ""
+    system: SystemText = msgspec.field(default_factory=SystemText)
+    expect: ExpectText = msgspec.field(default_factory=ExpectText)
+
+
+class StoredRun(msgspec.Struct, frozen=True):
+    """The content of a run folder. `verdict` and `metrics` are None if the run did not finish."""
+
+    folder: Path
+    about: dict[str, Any]
+    """The content of run.json."""
+    recording: Recording
+    verdict: Findings | None
+    metrics: dict[str, Measured] | None
+    experiment: ExperimentText = msgspec.field(default_factory=ExperimentText)
+    baseline: BaselineComparison | None = None
+    """None if the run was not compared with a baseline."""
+
+    @property
+    def is_worse(self) -> bool:
+        """Whether the experiment is worse than its baseline. This is a failure even if the run passed."""
+        return self.baseline is not None and self.baseline.worse > 0
+
+
+class CommandRuns(msgspec.Struct):
+    """What one command did, so that the reports for CI agree with its exit code."""
+
+    runs: list[tuple[str, str]] = []
+    """The folder of each run, as its two names below the results."""
+    errors: dict[str, str] = {}
+    """By experiment, why it gave no run."""
+    newest: str = ""
+    """The newest run of all when the command ended. Another one shows that a later command has run."""
+
+    def add(self, folder: Path) -> None:
+        self.runs.append((folder.parent.name, folder.name))
+
+    def folders(self, results: Path) -> list[Path]:
+        return [below(results, experiment, run) for experiment, run in self.runs]
 
 
 def create(results: Path, experiment: str, seed: int, started: str) -> Path:
-    """Make the folder of a new run and point `latest` at it; raises RunError where that can't be done.
+    """Create the folder of a new run, and point `latest` at it.
 
-    `started` is the UTC time as text ("2026-07-01T12:00:00Z"). Runs that start in the same second with the same seed
-    get folders of their own: a number follows.
+    `started` is a UTC time such as "2026-07-01T12:00:00Z". If the name is taken, a number is appended.
     """
     parent = below(results, safe_name(experiment))
     stem = f"{safe_name(started.replace(':', ''))}-{seed}"
@@ -55,7 +131,7 @@ def create(results: Path, experiment: str, seed: int, started: str) -> Path:
 
 
 def below(folder: Path, *names: str) -> Path:
-    """Return a path inside results, which need not exist; raises BadInput where it may lead somewhere else."""
+    """Join untrusted names to a folder. Raises BadInput if the path leaves it or meets a link or a special file."""
     for name in names:
         if name == ".." or "/" in name or "\0" in name:
             raise BadInput(f"{folder}: invalid run file: {name!r} names something outside this folder.")
@@ -72,39 +148,118 @@ def below(folder: Path, *names: str) -> Path:
 
 
 def safe_name(name: str) -> str:
-    """Return the name as one that can be a folder's and leads nowhere else: letters, digits, and . _ - between."""
+    """Reduce a name to letters, digits, dots, underscores and hyphens, for use as a file name."""
     return re.sub(r"[^A-Za-z0-9._-]+", "-", name).strip(".-")[:100] or "unnamed"
 
 
 def write_json(path: Path, content: Any) -> None:
-    """Write a JSON file for people and programs, whole or not at all; raises RunError where it can't be written."""
-    _write(path, msgspec.json.format(msgspec.json.encode(content), indent=2) + b"\n")
+    """Write indented JSON atomically."""
+    _write_atomically(path, msgspec.json.format(msgspec.json.encode(content), indent=2) + b"\n")
 
 
 def write_text(path: Path, text: str) -> None:
-    """Write a text file, whole or not at all; raises RunError where it can't be written."""
-    _write(path, text.encode())
-
-
-def _write(path: Path, data: bytes) -> None:
-    half = path.with_name(f".{path.name}.half")
-    try:
-        half.unlink(missing_ok=True)
-        with half.open("xb") as file:  # Neither this nor `replace` follows a link.
-            file.write(data)
-        half.replace(path)
-    except OSError as error:
-        raise cannot_write(path, error) from error
+    """Write UTF-8 text atomically."""
+    _write_atomically(path, text.encode())
 
 
 def last_lines(log: Path) -> list[str]:
-    """Return the last lines of what a node wrote to stderr, which may be more than fits into memory."""
+    """Return the tail of a log of any size, or no lines if it cannot be read."""
     try:
         with log.open("rb") as file:
-            file.seek(max(0, file.seek(0, os.SEEK_END) - LOG_BYTES))
+            file.seek(max(0, file.seek(0, os.SEEK_END) - MAX_LOG_TAIL_BYTES))
             return file.read().decode(errors="replace").splitlines()
     except OSError:
         return []
+
+
+def read_run(folder: Path) -> StoredRun:
+    """Read a run folder. For an interrupted run, `recording.complete` is false and its notes say what is missing."""
+    for name in (EXPERIMENT, RUN, VERDICT, METRICS, BASELINE, HISTORY, EVENTS, MESSAGES, FAULTS):
+        below(folder, name)
+    about = _read_run_json(folder)
+    recording = read_recording(folder, _convert(folder / RUN, about.get("declared"), RunInfo))
+    torn = [name for name in (HISTORY, EVENTS, FAULTS, MESSAGES) if is_torn(folder / name)]
+    recording.notes.extend(f"The last line of {name} is incomplete." for name in torn)
+    recording.complete = not torn and bool(about.get("complete", False))
+    if not about.get("complete", False):
+        recording.notes.append("The run did not finish. The report shows what was recorded.")
+    verdict, metrics, baseline = (_read_json(folder / name) for name in (VERDICT, METRICS, BASELINE))
+    findings = None if verdict is None else _convert(folder / VERDICT, verdict, Findings)
+    measured = None if metrics is None else _convert(folder / METRICS, metrics, dict[str, Measured])
+    return StoredRun(
+        folder,
+        about,
+        recording,
+        findings,
+        measured,
+        _read_experiment(folder / EXPERIMENT),
+        None if baseline is None else _convert(folder / BASELINE, baseline, BaselineComparison),
+    )
+
+
+def read_recording(folder: Path, declared: RunInfo) -> Recording:
+    """Read the rows of a run folder. The message log is read only on demand."""
+    return Recording(
+        declared,
+        list(read_rows(folder / HISTORY, Operation)),
+        list(read_events(folder / EVENTS)),
+        list(read_rows(folder / FAULTS, FaultRow)),
+        lambda: read_rows(folder / MESSAGES, MessageRow),
+    )
+
+
+def find_runs(names: Sequence[str], results: Path) -> list[Path]:
+    """Return the run folder for each name, or the newest run if there are no names.
+
+    A name is a path (also relative to `results`), `latest`, or an experiment such as "bully/leader-crash", which means
+    its newest run. BadInput lists all names that were not found.
+    """
+    if not names:
+        return [_newest_of_all(results)]
+    runs, diagnostics = [], []
+    for name in names:
+        try:
+            runs.append(_find_run(name, results))
+        except BadInput as error:
+            diagnostics.extend(error.diagnostics)
+    if diagnostics:
+        raise BadInput(diagnostics)
+    return runs
+
+
+def save_command(results: Path, command: CommandRuns) -> None:
+    """Record the runs and errors of a command. A single run needs no record, since it is the newest."""
+    if not results.is_dir():
+        return
+    if command.errors or len(command.runs) > 1:
+        write_json(results / LAST_COMMAND, msgspec.structs.replace(command, newest=_newest_name(results)))
+    else:
+        (results / LAST_COMMAND).unlink(missing_ok=True)
+
+
+def last_command(results: Path) -> CommandRuns:
+    """Return the runs and errors of the last command. Raises BadInput if there are none."""
+    file = below(results, LAST_COMMAND)
+    if file.is_file():
+        command = _convert(file, _read_json(file), CommandRuns)
+        if any(name == ".." or "/" in name for names in command.runs for name in names):
+            raise BadInput(f"{file}: invalid run file: it names a folder outside {results}.")
+        if command.newest == _newest_name(results):
+            return command
+    command = CommandRuns()
+    command.add(_newest_of_all(results))
+    return command
+
+
+def _write_atomically(path: Path, data: bytes) -> None:
+    temporary = path.with_name(f".{path.name}.half")
+    try:
+        temporary.unlink(missing_ok=True)
+        with temporary.open("xb") as file:  # Neither this nor `replace` follows a link.
+            file.write(data)
+        temporary.replace(path)
+    except OSError as error:
+        raise cannot_write(path, error) from error
 
 
 def _make_unique(parent: Path, stem: str) -> Path:
@@ -119,7 +274,7 @@ def _make_unique(parent: Path, stem: str) -> Path:
 
 
 def _point_latest_at(folder: Path) -> None:
-    """Replace `latest` in one step, so that nobody ever finds none; a text file with the name where links fail."""
+    """Replace `latest` atomically. On file systems without links, it is a text file with the folder's name."""
     latest, new = folder.parent / LATEST, folder.parent / f".{LATEST}-{folder.name}"
     try:
         new.unlink(missing_ok=True)
@@ -130,172 +285,6 @@ def _point_latest_at(folder: Path) -> None:
         os.replace(new, latest)
     except OSError:  # A copy of the results may hold a real folder of this name: a convenience must not stop the run.
         new.unlink(missing_ok=True)
-
-
-# Finds runs and reads them again. Whatever is wrong with a folder is told as BadInput, never as a traceback.
-
-
-Kind = TypeVar("Kind")
-
-
-class ServiceText(msgspec.Struct):
-    """How a service was started, or where it ran."""
-
-    start: list[str] = []
-    endpoints: list[str] = []
-    kind: str = ""
-    options: dict[str, Any] = {}
-
-
-class SystemText(msgspec.Struct):
-    """What was tested, as the experiment file says it."""
-
-    broken: str = ""
-    command: list[str] = []
-    service: ServiceText | None = None
-    options: dict[str, Any] = {}
-
-    @property
-    def yours(self) -> str:
-        """The user's program, in a few words."""
-        if self.service is not None:
-            return service_text(self.service.start, self.service.endpoints, self.service.kind)
-        return f"your node {' '.join(self.command)}".strip()
-
-
-class ExpectText(msgspec.Struct):
-    """What the experiment file expects of the checks."""
-
-    violates: list[str] = []
-
-
-class ExperimentText(msgspec.Struct):
-    """What a report needs of the run's experiment.toml; a run without this file has the defaults."""
-
-    description: str = ""
-    system: SystemText = msgspec.field(default_factory=SystemText)
-    expect: ExpectText = msgspec.field(default_factory=ExpectText)
-
-
-class StoredRun(msgspec.Struct, frozen=True):
-    """A run as its folder tells it. `about` is run.json; verdict and metrics are None where the run never got there.
-
-    `baseline` says what is not as in the experiment's baseline; None where the run was not compared with it.
-    """
-
-    folder: Path
-    about: dict[str, Any]
-    recording: Recording
-    verdict: Findings | None
-    metrics: dict[str, Measured] | None
-    experiment: ExperimentText = msgspec.field(default_factory=ExperimentText)
-    baseline: BaselineComparison | None = None
-
-    @property
-    def is_worse(self) -> bool:
-        """Return whether the experiment is worse than its baseline: a failure, whatever this run's verdict is."""
-        return self.baseline is not None and self.baseline.worse > 0
-
-
-def read_run(folder: Path) -> StoredRun:
-    """Return the run in a folder; raises BadInput where it is none, is broken, or of a newer chaosctl.
-
-    A run that died is read as far as it came: `recording.complete` is false and its notes say what is missing.
-    """
-    for name in (EXPERIMENT, RUN, VERDICT, METRICS, BASELINE, HISTORY, EVENTS, MESSAGES, FAULTS):
-        below(folder, name)
-    about = _about(folder)
-    recording = read_recording(folder, _convert(folder / RUN, about.get("declared"), RunInfo))
-    torn = [name for name in (HISTORY, EVENTS, FAULTS, MESSAGES) if is_torn(folder / name)]
-    recording.notes.extend(f"The last line of {name} is incomplete." for name in torn)
-    recording.complete = not torn and bool(about.get("complete", False))
-    if not about.get("complete", False):
-        recording.notes.append("The run did not finish. The report shows what was recorded.")
-    verdict, metrics, baseline = (_json(folder / name) for name in (VERDICT, METRICS, BASELINE))
-    findings = None if verdict is None else _convert(folder / VERDICT, verdict, Findings)
-    measured = None if metrics is None else _convert(folder / METRICS, metrics, dict[str, Measured])
-    return StoredRun(
-        folder,
-        about,
-        recording,
-        findings,
-        measured,
-        _experiment(folder / EXPERIMENT),
-        None if baseline is None else _convert(folder / BASELINE, baseline, BaselineComparison),
-    )
-
-
-def read_recording(folder: Path, declared: RunInfo) -> Recording:
-    """Return the rows of a run's folder; raises BadInput where they can't be read (messages: when they are)."""
-    return Recording(
-        declared,
-        list(read_rows(folder / HISTORY, Operation)),
-        list(read_events(folder / EVENTS)),
-        list(read_rows(folder / FAULTS, FaultRow)),
-        lambda: read_rows(folder / MESSAGES, MessageRow),
-    )
-
-
-def find_runs(names: Sequence[str], results: Path) -> list[Path]:
-    """Return the folders of runs that a user names; of none the newest of all. Raises BadInput with all diagnostics.
-
-    A name is a run's folder, an experiment (its newest run; also by its built-in name, "bully/leader-crash"),
-    `latest` (the newest of all), or such a path below `results`.
-    """
-    if not names:
-        return [_newest_of_all(results)]
-    found, diagnostics = [], []
-    for name in names:
-        try:
-            found.append(_find_run(name, results))
-        except BadInput as error:
-            diagnostics.extend(error.diagnostics)
-    if diagnostics:
-        raise BadInput(diagnostics)
-    return found
-
-
-class CommandRuns(msgspec.Struct):
-    """What one command did, so that the reports for CI agree with its exit code."""
-
-    runs: list[tuple[str, str]] = []
-    """The folder of each run, as its two names below the results."""
-    errors: dict[str, str] = {}
-    """By experiment, why it gave no run."""
-    newest: str = ""
-    """The newest run of all when the command ended. Another one shows that a later command has run."""
-
-    def add(self, folder: Path) -> None:
-        """Add a run."""
-        self.runs.append((folder.parent.name, folder.name))
-
-    def folders(self, results: Path) -> list[Path]:
-        """Return the folders of the runs."""
-        return [below(results, experiment, run) for experiment, run in self.runs]
-
-
-def save_command(results: Path, command: CommandRuns) -> None:
-    """Record what a command did, unless the newest run says it all; raises RunError where it can't be written."""
-    if not results.is_dir():
-        return
-    if command.errors or len(command.runs) > 1:
-        write_json(results / LAST_COMMAND, msgspec.structs.replace(command, newest=_newest_name(results)))
-    else:
-        (results / LAST_COMMAND).unlink(missing_ok=True)
-
-
-def last_command(results: Path) -> CommandRuns:
-    """Return what the last command did; raises BadInput where there is nothing, or it can't be read."""
-    file = below(results, LAST_COMMAND)
-    if file.is_file():
-        command = _convert(file, _json(file), CommandRuns)
-        if any(name == ".." or "/" in name for names in command.runs for name in names):
-            raise BadInput(f"{file}: invalid run file: it names a folder outside {results}.")
-        if command.newest == _newest_name(results):
-            return command
-    command = CommandRuns()
-    command.add(_newest_of_all(results))
-    return command
 
 
 def _newest_name(results: Path) -> str:
@@ -310,23 +299,23 @@ def _find_run(name: str, results: Path) -> Path:
         return _newest_of_all(results)
     for candidate in (Path(name), results / name, results / name.replace("/", "-")):
         try:
-            candidate = _checked(candidate, results)  # noqa: PLW2901
+            candidate = _resolve(candidate, results)  # noqa: PLW2901
             if (candidate / RUN).is_file():
                 return candidate
             if runs := _runs_in(candidate):
-                return max(runs, key=_age)
+                return max(runs, key=_start_order)
         except (OSError, ValueError) as error:  # ValueError: a null byte in the name, or a `latest` that is no text.
             raise BadInput(f"{name}: cannot be read: {error}") from error
     if Path(name).exists():
         raise BadInput(f"{name}: not a run folder. It has no {RUN}.")
     experiments = [path.name for path in results.glob("*") if path.is_dir()]
-    near = difflib.get_close_matches(name, experiments, 1)
-    hint = f'; did you mean "{near[0]}"?' if near else ""
+    similar = difflib.get_close_matches(name, experiments, 1)
+    hint = f'; did you mean "{similar[0]}"?' if similar else ""
     raise BadInput(f"{name}: no such run in {results}{hint}")
 
 
-def _checked(path: Path, results: Path) -> Path:
-    """Return the folder that a path means; raises BadInput where a link in results leads elsewhere."""
+def _resolve(path: Path, results: Path) -> Path:
+    """Return the folder that a path refers to. Raises BadInput if a link leads out of the results."""
     folder = path.parent if path.name == LATEST else path
     if (inside := Path(os.path.relpath(folder, results))).parts[:1] != ("..",):
         below(results, *inside.parts)
@@ -344,23 +333,23 @@ def _newest_of_all(results: Path) -> Path:
         raise cannot_read(results, error) from error
     if not runs:
         raise BadInput(f"{results}: contains no runs. Run `chaosctl run EXPERIMENT` first.")
-    return max(runs, key=_age)
+    return max(runs, key=_start_order)
 
 
 def _runs_in(experiment: Path) -> list[Path]:
-    """Return the runs' folders in an experiment's, `latest` being none of its own."""
+    """Return an experiment's run folders, without the link `latest`."""
     return [path.parent for path in experiment.glob(f"*/{RUN}") if not path.parent.is_symlink()]
 
 
-def _age(run: Path) -> tuple[str, int]:
-    """Order runs by the time in their names; those of one second by when they ended."""
+def _start_order(run: Path) -> tuple[str, int]:
+    """Sort key: the start time in the folder's name, then the time at which the run ended."""
     return run.name.partition("Z-")[0], (run / RUN).lstat().st_mtime_ns
 
 
-def _about(folder: Path) -> dict[str, Any]:
+def _read_run_json(folder: Path) -> dict[str, Any]:
     if not folder.is_dir():
         raise BadInput(f"{folder}: {'not a folder' if folder.exists() else 'no such folder'}")
-    about = _json(folder / RUN)
+    about = _read_json(folder / RUN)
     if about is None:
         raise BadInput(f"{folder}: not a run folder. It has no {RUN}.")
     if not isinstance(about, dict) or "declared" not in about:
@@ -372,7 +361,7 @@ def _about(folder: Path) -> dict[str, Any]:
     return about
 
 
-def _experiment(path: Path) -> ExperimentText:
+def _read_experiment(path: Path) -> ExperimentText:
     try:
         return msgspec.convert(tomli.loads(path.read_text(encoding="utf-8")), ExperimentText)
     except FileNotFoundError:
@@ -383,8 +372,8 @@ def _experiment(path: Path) -> ExperimentText:
         raise BadInput(f"{path}: invalid run file: {error}") from error
 
 
-def _json(path: Path) -> Any:
-    """Return a JSON file's content; None where there is no such file."""
+def _read_json(path: Path) -> Any:
+    """Return a JSON file's content, or None if the file does not exist."""
     try:
         return json.loads(path.read_bytes())
     except FileNotFoundError:
@@ -397,7 +386,7 @@ def _json(path: Path) -> Any:
         raise BadInput([Diagnostic(str(path), 1, 1, "", f"not JSON: {error}")]) from error
 
 
-def _convert(path: Path, content: Any, kind: type[Kind]) -> Kind:
+def _convert(path: Path, content: Any, kind: type[T]) -> T:
     try:
         return msgspec.convert(content, kind)
     except msgspec.ValidationError as error:

@@ -43,12 +43,11 @@ class Side(msgspec.Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        """Majority or minority."""
         return MAJORITY if self.is_majority else MINORITY
 
 
 class Phases(msgspec.Struct, frozen=True):
-    """Tells to which phase a time belongs, and on which side a node was."""
+    """Maps a time to its phase, and a node to its side of a partition."""
 
     duration_ns: int
     """End of the experiment's `duration`."""
@@ -144,10 +143,10 @@ def merged(spans: Iterable[Span]) -> list[Span]:
 
 def _sides(nodes: tuple[str, ...], partitions: list[Occurrence]) -> list[Side]:
     """Return the sides in order. Where partitions overlap, a side is a group that none of them splits."""
-    edges = sorted({time for one in partitions for time in (one.start_ns, one.end_ns)})
+    edges = sorted({time for fault in partitions for time in (fault.start_ns, fault.end_ns)})
     spans: dict[frozenset[str], list[Span]] = {}
     for start_ns, end_ns in pairwise(edges):
-        active = [one.row.groups for one in partitions if one.start_ns <= start_ns and end_ns <= one.end_ns]
+        active = [fault.row.groups for fault in partitions if fault.start_ns <= start_ns and end_ns <= fault.end_ns]
         for node in nodes if active else ():
             spans.setdefault(_reachable(node, nodes, active), []).append((start_ns, end_ns))
     sides = [Side(group, 2 * len(group) > len(nodes), *span) for group in spans for span in merged(spans[group])]

@@ -1,7 +1,7 @@
-"""Records a run as it goes: rows to the files of a run's folder, or to memory where a run is judged and forgotten.
+"""Records the rows of a run, to the files of its folder or to memory.
 
-Rows for a folder are encoded a few at a time into one buffer a file, which `flush` writes out, so a run of hours needs
-no more memory than one of seconds. Faults are written through: a fault stands in faults.jsonl before it is applied.
+Files are written through bounded buffers, so memory does not grow with the length of a run. Faults are not buffered:
+each is in faults.jsonl before it is applied.
 """
 
 import os
@@ -17,75 +17,28 @@ from chaosctl.history.folder import EVENTS, FAULTS, HISTORY, MESSAGES, read_reco
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 
-# Which events were seen before: a durable event is sent again after a restart where it may not have been sent.
+MAX_BUFFER_BYTES = 1 << 20
+"""A file's buffer is flushed when it reaches this size."""
+
+ROWS_PER_BATCH = 32
+"""Encoding rows in batches is about four times as fast as one by one."""
 
 
-REMEMBERED = 10_000
-"""Numbers that may be missing of one incarnation, and ids of another form than ours that are remembered."""
-
-
-class Once:
-    """Remembers event ids in bounded memory.
-
-    Ids are `node/incarnation/number`. The numbers of one incarnation come nearly in order (a durable event waits for
-    its sync), so what is remembered of it is how far it came and which numbers it skipped.
-    """
-
-    def __init__(self) -> None:
-        self._incarnations: dict[str, _Numbers] = {}
-        self._others: OrderedDict[str, None] = OrderedDict()
-
-    def is_new(self, identity: str) -> bool:
-        """Return whether this id comes for the first time, and remember it."""
-        incarnation, _, number = identity.rpartition("/")
-        if incarnation and number.isascii() and number.isdecimal() and len(number) <= 18:
-            numbers = self._incarnations.get(incarnation) or self._incarnations.setdefault(incarnation, _Numbers())
-            return numbers.is_new(int(number))
-        if identity in self._others:
-            return False
-        self._others[identity] = None
-        if len(self._others) > REMEMBERED:
-            self._others.popitem(last=False)
-        return True
-
-
-class _Numbers:
-    """How far one incarnation came, and what it skipped; of more than REMEMBERED gaps the oldest are given up."""
-
-    __slots__ = ("_missing", "_next")
-
-    def __init__(self) -> None:
-        self._next = 0
-        self._missing: OrderedDict[int, None] = OrderedDict()
-
-    def is_new(self, number: int) -> bool:
-        if number < self._next:
-            return self._missing.pop(number, self) is None
-        for skipped in range(max(self._next, number - REMEMBERED), number):
-            self._missing[skipped] = None
-        while len(self._missing) > REMEMBERED:
-            self._missing.popitem(last=False)
-        self._next = number + 1
-        return True
-
-
-BUFFER_LIMIT = 1 << 20
-"""Bytes that a file's buffer may hold before it is written out without being asked."""
-
-ROWS_AT_ONCE = 32
-"""So many rows are encoded in one go: a quarter of the time of one by one. Each may be as long as a line."""
+MAX_REMEMBERED_IDS = 10_000
+"""Limit on the gaps in one incarnation's event numbers, and on ids of any other form."""
 
 
 class Recorder:
-    """Takes what the conductor sees, in the order it sees it; rows must not be changed afterwards.
+    """Collects the rows of one run. Rows are encoded later, so callers must not change them.
 
-    `message` records a step in a message's fate, where the message log is wanted. It is the hot path.
+    `message(row)` records a row of the message log if `messages_wanted`. It is a bound `append`, because it is called
+    several times per message. Methods that write raise RunError if that fails.
     """
 
     def __init__(self, folder: Path | None, *, messages_wanted: bool) -> None:
         self.messages_wanted = messages_wanted
         self._folder = folder
-        self._once = Once()
+        self._seen_events = SeenEvents()
         self._files: list[RowsFile] = []
         self._operations = self._rows(HISTORY)
         self._events = self._rows(EVENTS)
@@ -95,12 +48,11 @@ class Recorder:
 
     @classmethod
     def to_folder(cls, path: Path, *, messages_wanted: bool = True) -> "Recorder":
-        """Return a recorder that writes files in the folder; raises RunError where it can't."""
         return cls(path, messages_wanted=messages_wanted)
 
     @classmethod
     def in_memory(cls, *, messages_wanted: bool = True) -> "Recorder":
-        """Return a recorder that keeps everything, for simulations by the thousand."""
+        """Return a recorder that writes no files, for searches with thousands of runs."""
         return cls(None, messages_wanted=messages_wanted)
 
     def operation(self, row: Operation) -> None:
@@ -109,22 +61,22 @@ class Recorder:
 
     def event(self, row: Event) -> None:
         """Record an event, unless its id was seen before."""
-        if not row.id or self._once.is_new(row.id):
+        if not row.id or self._seen_events.is_new(row.id):
             self._events.append(row)
 
     def fault(self, row: FaultRow) -> None:
-        """Record a fault, on disk when this returns."""
+        """Record a fault, and flush it to its file."""
         self._faults.append(row)
         if isinstance(self._faults, RowsFile):
             self._faults.flush()
 
     def flush(self) -> None:
-        """Write out what is buffered; raises RunError once where it fails, and what was written stays."""
+        """Write all buffered rows."""
         for file in self._files:
             file.flush()
 
     def close(self) -> None:
-        """Flush and close; what comes later is lost."""
+        """Flush and close the files. Later rows are dropped."""
         try:
             self.flush()
         finally:
@@ -132,7 +84,7 @@ class Recorder:
                 file.close()
 
     def recording(self, declared: RunInfo) -> Recording:
-        """Return what was recorded, so that it can be judged; from a folder it is read back."""
+        """Return the rows so far, read back from the folder if there is one."""
         if self._folder is None:
             kept = list(self._messages)
             return Recording(declared, self._operations, self._events, self._faults, lambda: iter(kept))
@@ -140,7 +92,7 @@ class Recorder:
         return read_recording(self._folder, declared)
 
     def _rows(self, name: str) -> Any:
-        """Return where the rows of one kind go: both a list and a file have `append`."""
+        """Return a `RowsFile`, or a list if there is no folder."""
         if self._folder is None:
             return []
         file = RowsFile(self._folder / name)
@@ -149,11 +101,11 @@ class Recorder:
 
 
 def _ignore(_row: MessageRow) -> None:
-    """Forget a message that nobody wants to read about."""
+    """Drop a row of the message log."""
 
 
 class RowsFile:
-    """One JSONL file. After a failed write it takes no more: what was written stays, and is not followed by a gap."""
+    """A buffered JSONL file. After a failed write it drops all rows, so that the file has no gap."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -167,11 +119,10 @@ class RowsFile:
         self._is_open = True
 
     def append(self, row: object) -> None:
-        """Take a row."""
         self._rows.append(row)
-        if len(self._rows) >= ROWS_AT_ONCE:
+        if len(self._rows) >= ROWS_PER_BATCH:
             self._encode()
-            if len(self._buffer) >= BUFFER_LIMIT:
+            if len(self._buffer) >= MAX_BUFFER_BYTES:
                 self.flush()
 
     def flush(self) -> None:
@@ -197,6 +148,52 @@ class RowsFile:
             os.close(self._file)
 
     def _encode(self) -> None:
-        """Encode the rows into the buffer."""
         self._buffer += self._encode_lines(self._rows)
         self._rows.clear()
+
+
+class SeenEvents:
+    """Detects duplicate events in bounded memory. A node may send a durable event again after a restart.
+
+    Ids are `node/incarnation/number`. The numbers of one incarnation arrive almost in order, so it is enough to keep
+    the highest one and the gaps below it.
+    """
+
+    def __init__(self) -> None:
+        self._incarnations: dict[str, _SeenNumbers] = {}
+        self._others: OrderedDict[str, None] = OrderedDict()
+
+    def is_new(self, event_id: str) -> bool:
+        """Return whether this id comes for the first time, and remember it."""
+        incarnation, _, number = event_id.rpartition("/")
+        if incarnation and number.isascii() and number.isdecimal() and len(number) <= 18:
+            numbers = self._incarnations.get(incarnation) or self._incarnations.setdefault(incarnation, _SeenNumbers())
+            return numbers.is_new(int(number))
+        if event_id in self._others:
+            return False
+        self._others[event_id] = None
+        if len(self._others) > MAX_REMEMBERED_IDS:
+            self._others.popitem(last=False)
+        return True
+
+
+class _SeenNumbers:
+    """The event numbers of one incarnation. If there are too many gaps, the oldest count as seen."""
+
+    __slots__ = ("_missing", "_next")
+
+    def __init__(self) -> None:
+        self._next = 0
+        self._missing: OrderedDict[int, None] = OrderedDict()
+
+    def is_new(self, number: int) -> bool:
+        if number < self._next:
+            was_missing = number in self._missing
+            self._missing.pop(number, None)
+            return was_missing
+        for skipped in range(max(self._next, number - MAX_REMEMBERED_IDS), number):
+            self._missing[skipped] = None
+        while len(self._missing) > MAX_REMEMBERED_IDS:
+            self._missing.popitem(last=False)
+        self._next = number + 1
+        return True

@@ -1,4 +1,4 @@
-"""A run as checks and figures see it: rows in order, and what the experiment declared."""
+"""`Recording`, the input of every check and metric: the rows of a run, and facts about its experiment."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -13,94 +13,106 @@ T = TypeVar("T")
 
 
 class RunInfo(msgspec.Struct, frozen=True):
-    """What the experiment says about the system: who is there, who plays what, how many make a quorum.
-
-    `timeout` is an operation's deadline in seconds; `load_end_ns` and `end_ns` are when the load and the grace ended.
-    `tolerates_exits`: a node of the user's that ends by itself is started again, and that is no accident.
-    `election_messages`: the types of message that nodes send for an election and nothing else.
-    `quorum` decides; `election_quorum` elects, or answers Paxos's phase 1 (None: as many). `members` are those of whom
-    a quorum is one (none: all nodes). `lingers`: so long after a cut the smaller side may serve (a lease runs out).
-    `states`: what a node may say of a transaction or a message, and all that may ever follow that.
-    `is_closed_loop`: the workload has no rate and no script.
-    `initial` is what every object holds before the first operation; `initial_by_key` what some hold instead.
-    `is_simulated`: the run had virtual time, so no busy machine delayed anything.
-    `recovery`: seconds that the system may need to serve again after the last fault (0: not known). `longer` of them
-    are due to its own long timeouts, a slow network or slow disks. `answer`: seconds until another node can answer.
-    `short_timeouts` are the options whose timeouts are too short for that.
-    """
+    """Facts about the experiment that the rows do not show. run.json stores them as `declared`."""
 
     experiment: str
     nodes: tuple[str, ...]
     pattern: str
+    """Name of the built-in pattern; empty for any other system."""
     placement: dict[str, tuple[str, ...]]
+    """The nodes of each role."""
     options: dict[str, Any]
+    """The options of the pattern."""
     workload: str
     workload_options: dict[str, Any]
     quorum: int | None
+    """Number of members that a decision needs; None if the system has no quorums."""
     leader_event: str | None
+    """Name of the event with which a node reports that it leads."""
     stepped_down_event: str | None
+    """Name of the event with which a node reports that it no longer leads."""
     timeout: float
+    """Timeout of an operation, in seconds."""
     grace: float
+    """Length of the grace period, in seconds."""
     load_end_ns: int
+    """End of the experiment's `duration`, and start of the grace period."""
     end_ns: int
+    """End of the grace period."""
     tolerates_exits: bool = False
+    """Whether a node may exit on its own. chaosctl then restarts it."""
     election_messages: tuple[str, ...] = ()
+    """Message types that serve only elections."""
     election_quorum: int | None = None
+    """Quorum of an election or of Paxos's phase 1; None if it equals `quorum`."""
     members: tuple[str, ...] = ()
+    """The nodes that count towards a quorum; empty if all do."""
     lingers: float = 0.0
+    """Seconds for which a minority may still serve after a partition starts, for example under a lease."""
     is_closed_loop: bool = False
+    """Whether each client sends as fast as it gets answers, without a rate or a script."""
     states: dict[str, tuple[str, ...]] = msgspec.field(default_factory=dict)
+    """For each state of a transaction or message, all states that may follow it."""
     initial: Any = None
+    """The value of every object before the first operation."""
     initial_by_key: dict[str, Any] = msgspec.field(default_factory=dict)
+    """Exceptions to `initial`."""
     is_simulated: bool = False
+    """Whether the run was simulated, so that a busy machine cannot have delayed it."""
     settle_needed_ns: int = 0
-    """How long the last write may need to reach all copies; 0 if that is not known."""
+    """Time that the last write may need to reach all replicas; 0 if unknown."""
     recovery: float = 0.0
+    """Seconds that the system may need to serve again after the last fault; 0 if unknown."""
     extra_recovery_s: float = 0.0
-    round_trip_s: float = 0.0
+    """The part of `recovery` that is due to long timeouts, a slow network or slow disks."""
     short_timeouts: tuple[str, ...] = ()
+    """Options whose timeouts are too short for the network."""
     timeout_advice: str = ""
-    """Which timeouts of the file are too short for its network, with values that work; empty if none is."""
+    """A sentence for the user with better values for `short_timeouts`."""
     is_lossy: bool = False
     """Whether the network loses messages even when no fault is active."""
     is_service: bool = False
     """Whether the nodes are servers, whose messages to each other are not in the log."""
     is_stepwise: bool = False
+    """Whether the faults ran one at a time, each followed by a wait for recovery."""
     promises: tuple[str, ...] = ()
     """The weaker promises of `expect.promise`."""
 
     def held_at_first(self, key: Any) -> Any:
-        """Return what an object holds before the first operation; None where nothing is known of it."""
+        """Return an object's value before the first operation, or None if it is unknown."""
         return self.initial_by_key.get(str(key), self.initial)
 
     @property
     def electors(self) -> int | None:
-        """How many members elect; None where there is no quorum."""
+        """Number of votes that an election needs; None if the system has no quorums."""
         return self.quorum if self.election_quorum is None else self.election_quorum
 
 
 @dataclass
 class Recording:
-    """Everything that was seen of one run. `messages()` reads the log anew each time: it may not fit in memory."""
+    """The rows of one run, each list in order of time."""
 
     declared: RunInfo
     operations: list[Operation] = field(default_factory=list)
     events: list[Event] = field(default_factory=list)
     faults: list[FaultRow] = field(default_factory=list)
     messages: Callable[[], Iterator[MessageRow]] = lambda: iter(())
+    """Reads the message log from its start on each call, because it may not fit in memory."""
     complete: bool = True
+    """False if the run was interrupted or a file is truncated."""
     notes: list[str] = field(default_factory=list)
+    """Sentences for the user about what is missing."""
     cache: dict[object, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
 
-def cached_per_recording(work: Callable[[Recording], T]) -> Callable[[Recording], T]:
-    """Return a function whose first call on a recording does the work, for several checks ask; nobody changes it."""
+def cached_per_recording(derive: Callable[[Recording], T]) -> Callable[[Recording], T]:
+    """Decorate a function so that it runs once per recording. Callers share the result and must not change it."""
 
-    @wraps(work)
-    def of(recording: Recording) -> T:
-        if work not in recording.cache:
-            recording.cache[work] = work(recording)
-        known: T = recording.cache[work]
-        return known
+    @wraps(derive)
+    def cached(recording: Recording) -> T:
+        if derive not in recording.cache:
+            recording.cache[derive] = derive(recording)
+        value: T = recording.cache[derive]
+        return value
 
-    return of
+    return cached

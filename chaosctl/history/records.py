@@ -1,6 +1,6 @@
-"""The rows of a run's files: operations, events, messages' fates, faults. Times are int nanoseconds since time 0.
+"""The row types of a run's JSONL files, and functions that read them one row at a time.
 
-Time 0 is when every node had answered init, or was given up. Operations follow Jepsen's form.
+Times are nanoseconds since time 0, the moment when every node had answered `init` or timed out.
 """
 
 import os
@@ -20,50 +20,54 @@ OWN_RULES = frozenset(error_name(code) for code in ErrorCode if code not in INDE
 NOT_SENT = "not-sent"
 """The error of an operation that was due, but that no client sent."""
 
+Row = TypeVar("Row")
+
 
 class Operation(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """A row of history.jsonl: an invocation or its completion. `type` is invoke, ok, fail or info.
-
-    `process` is the logical client (retired after an `info`), `client` its id on the network, `node` whom it asked.
-    `value` is the argument at invoke and the result at ok. `final` marks the final reads and audits.
-    `waited` (ns, at invoke) is how long the operation had been due when it was sent.
-    `refused` marks a failure by the system's rules, such as a lack of funds.
-    `probe` marks an operation that chaosctl sent beside the load. It does not count for availability or latency.
-    """
+    """A row of history.jsonl: the invocation or completion of an operation, as in Jepsen."""
 
     index: int
     time: int
     process: int
+    """A sequential client. After an indeterminate operation, the client continues as a new process."""
     type: str
+    """One of invoke, ok, fail (had no effect) and info (indeterminate)."""
     f: str
+    """The operation's name."""
     value: Any = None
+    """The result in an ok row, otherwise the argument."""
     error: list[Any] | None = None
+    """The error's name, optionally followed by a text."""
     node: str = ""
     client: str = ""
+    """The client's address on the network."""
     final: bool = False
+    """Whether this is a final read."""
     waited: int = 0
+    """In an invocation, nanoseconds between when it was due and when it was sent."""
     refused: bool = False
+    """Whether it failed by a rule of the application, such as a lack of funds."""
     probe: bool = False
+    """Whether it was sent in addition to the workload. Probes do not count for availability or latency."""
 
     @property
     def is_answer(self) -> bool:
-        """Whether this row shows a system that serves."""
+        """Whether this row shows that the system was available."""
         return self.type == "ok" or self.refused
 
 
 class Event(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """A row of events.jsonl: what a node emitted, or what the runner saw of it (then `role` is "runner").
-
-    The runner's own: started, exited {status, expected}, killed, synced {writes, duration_ns}, point_reached {point},
-    malformed {line, why, count}, unsteady, and whatever `problem` is named.
-    """
+    """A row of events.jsonl: an event that a node emitted, or that the runner observed, such as a node's exit."""
 
     time: int
     node: str
     event: str
     role: str = ""
+    """The role that emitted it, or "runner"."""
     incarnation: int = 0
+    """How often the node had restarted."""
     id: str = ""
+    """`node/incarnation/number`, by which duplicates are dropped."""
     fields: dict[str, Any] = {}
 
 
@@ -79,17 +83,17 @@ class Unserved(msgspec.Struct, frozen=True):
 
 
 class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):  # Millions of them, and none in a cycle.
-    """A row of messages.jsonl: one step in the fate of the message `id`.
+    """A row of messages.jsonl: the message `id` was sent, delivered or dropped.
 
-    `fate` is sent, delivered or dropped. Only `sent` rows carry process (who wrote the line), src, dest, type, msg_id,
-    in_reply_to and body; `dropped` rows say `why` (loss, cut, dest-dead, inbox-full, ...). A duplicate is delivered
-    more than once. `faults` are indexes of the fault occurrences that touched it.
+    Only `sent` rows have the fields from `process` to `body`. A duplicated message has several `delivered` rows.
     """
 
     time: int
     id: int
     fate: str
+    """One of sent, delivered and dropped."""
     process: str = ""
+    """The process that wrote the message, whatever it put into `src`."""
     src: str = ""
     dest: str = ""
     type: str = ""
@@ -97,70 +101,80 @@ class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):  #
     in_reply_to: int | None = None
     body: msgspec.Raw = msgspec.Raw(b"")
     why: str = ""
+    """Why it was dropped, such as loss, cut, dest-dead or inbox-full."""
     faults: list[int] = []
+    """The fault occurrences that affected it."""
 
 
 class FaultRow(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """A row of faults.jsonl. `phase` is armed, applied, healed or never (with `why`).
-
-    `occurrence` numbers every application of any fault in the run, from 0; an applied row and its healed row share it.
-    `targets` are node names as resolved; `groups` the sides of a partition where links are cut into clean groups;
-    `cuts` every cut link as [from, to]; `touched` (healed) how many messages or nodes it really hurt.
-    """
+    """A row of faults.jsonl: a change in the state of a fault."""
 
     time: int
     occurrence: int
+    """Numbers all applications of faults in the run, from 0. An applied row and its healed row share it."""
     name: str
     kind: str
     phase: str
+    """One of armed, applied, healed and never. `why` explains a fault that never started."""
     targets: list[str] = []
+    """The nodes that the fault chose."""
     groups: list[list[str]] = []
+    """The sides of a partition, if it forms separate groups."""
     cuts: list[list[str]] = []
+    """Each blocked link as [from, to]."""
     touched: int = 0
+    """In a healed row, the number of messages or nodes that the fault affected."""
     why: str = ""
     details: dict[str, Any] = {}
 
     @property
     def met_no_traffic(self) -> bool:
-        """Whether this is the end of a fault of connections that no node used."""
+        """Whether this row ends a network fault that affected nothing."""
         return self.phase == "healed" and not self.touched and self.kind in ("partition", "delay", "reset")
 
 
-# Reads the rows of one JSONL file in order, one at a time: a message log may be larger than memory.
-
-
-Row = TypeVar("Row")
-
-
 def read_rows(path: Path, kind: type[Row]) -> Iterator[Row]:
-    """Yield the file's rows; raises BadInput with the line where one is no row of this kind.
+    """Yield the rows of a file, or none if it does not exist. Raises BadInput for an invalid row.
 
-    A file that isn't there has no rows. A last line without its newline was cut short when the run died: it is a row
-    if it is whole, else it is left out (`is_torn` tells).
+    A truncated last line is skipped. Use `is_torn` to detect it.
     """
     return _rows(path, msgspec.json.Decoder(kind).decode)
 
 
 def read_events(path: Path) -> Iterator[Event]:
-    """Yield the rows of events.jsonl, as `read_rows` does. Equal fields are one object, which nobody may change.
+    """Like `read_rows`, but events with equal fields share one dict, which callers must not change.
 
-    What all nodes say of a log entry then takes the memory of one: a quarter of it all, where 40 replicate a log.
+    This saves three quarters of the memory when 40 nodes report the same log entries.
     """
     decode, decode_fields = msgspec.json.Decoder(_EventLine).decode, msgspec.json.Decoder(dict[str, Any]).decode
-    known: dict[bytes, dict[str, Any]] = {}
+    shared: dict[bytes, dict[str, Any]] = {}
 
     def event_of(line: bytes) -> Event:
         row = decode(line)
-        written = bytes(row.fields)
-        fields = known.get(written)
+        raw = bytes(row.fields)
+        fields = shared.get(raw)
         if fields is None:
-            fields = known[written] = decode_fields(written)
+            fields = shared[raw] = decode_fields(raw)
         node, event, role = intern(row.node), intern(row.event), intern(row.role)
         return Event(
             time=row.time, node=node, event=event, role=role, incarnation=row.incarnation, id=row.id, fields=fields
         )
 
     return _rows(path, event_of)
+
+
+def is_torn(path: Path) -> bool:
+    """Return whether the file ends in the middle of a line."""
+    try:
+        with path.open("rb") as file:
+            if file.seek(0, os.SEEK_END) == 0:
+                return False
+            file.seek(-1, os.SEEK_END)
+            return file.read(1) != b"\n"
+    except FileNotFoundError:
+        return False
+    except OSError as error:
+        raise cannot_read(path, error) from error
 
 
 class _EventLine(Event):
@@ -182,20 +196,6 @@ def _rows(path: Path, decode: Callable[[bytes], Row]) -> Iterator[Row]:
                 yield row
     except FileNotFoundError:
         return
-    except OSError as error:
-        raise cannot_read(path, error) from error
-
-
-def is_torn(path: Path) -> bool:
-    """Return whether the file's last line was cut short: a run that died in the middle of writing it."""
-    try:
-        with path.open("rb") as file:
-            if file.seek(0, os.SEEK_END) == 0:
-                return False
-            file.seek(-1, os.SEEK_END)
-            return file.read(1) != b"\n"
-    except FileNotFoundError:
-        return False
     except OSError as error:
         raise cannot_read(path, error) from error
 

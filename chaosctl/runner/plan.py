@@ -283,7 +283,6 @@ class Plan:
             extra_recovery_s=self.extra_recovery_s,
             short_timeouts=self.timeouts.too_short,
             timeout_advice=self.timeouts.advice,
-            round_trip_s=self.timeouts.round_trip_s,
         )
 
     def _quorums(self) -> tuple[int | None, int | None]:

@@ -11,7 +11,7 @@ from chaosctl.history.recorder import Recorder
 from chaosctl.history.recording import RunInfo
 from chaosctl.history.records import Event, MessageRow, Operation
 
-DECLARED = RunInfo("x", ("n1", "n2"), "p", {"voter": ("n1",)}, {}, "w", {}, 1, None, None, True, 1.0, 1.0, 1, 2)
+DECLARED = RunInfo("x", ("n1", "n2"), "p", {"voter": ("n1",)}, {}, "w", {}, 1, None, None, 1.0, 1.0, 1, 2)
 
 
 def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", **about):

@@ -5,11 +5,11 @@ import pytest
 
 from chaosctl.errors import RunError
 from chaosctl.history import recorder as recorder_module
-from chaosctl.history.recorder import REMEMBERED, ROWS_AT_ONCE, Once, Recorder, RowsFile
+from chaosctl.history.recorder import MAX_REMEMBERED_IDS, ROWS_PER_BATCH, Recorder, RowsFile, SeenEvents
 from chaosctl.history.recording import RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 
-DECLARED = RunInfo("x", ("n1",), "p", {}, {}, "w", {}, 1, None, None, True, 1.0, 1.0, 1, 2)
+DECLARED = RunInfo("x", ("n1",), "p", {}, {}, "w", {}, 1, None, None, 1.0, 1.0, 1, 2)
 
 
 def operation(index=0, **row):
@@ -48,7 +48,9 @@ def test_a_recorder_writes_buffered_rows_when_it_is_flushed(tmp_path):
 
 def test_a_recorder_writes_every_row_as_the_bytes_it_has_alone_and_in_order(tmp_path):
     recorder = Recorder.to_folder(tmp_path)
-    rows = [message(number, msg_id=number, faults=[number] if number % 3 else []) for number in range(ROWS_AT_ONCE + 1)]
+    rows = [
+        message(number, msg_id=number, faults=[number] if number % 3 else []) for number in range(ROWS_PER_BATCH + 1)
+    ]
     rows.append(MessageRow(time=5, id=1, fate="dropped", why="cut"))
     for row in rows:
         recorder.message(row)
@@ -63,7 +65,7 @@ def test_a_recorder_has_a_fault_on_disk_before_it_returns(tmp_path):
 
 
 def test_a_recorder_bounds_its_memory_without_being_flushed(tmp_path, monkeypatch):
-    monkeypatch.setattr(recorder_module, "BUFFER_LIMIT", 1000)
+    monkeypatch.setattr(recorder_module, "MAX_BUFFER_BYTES", 1000)
     recorder = Recorder.to_folder(tmp_path)
     for number in range(100):
         recorder.message(message(number))
@@ -91,19 +93,19 @@ def test_a_recorder_drops_a_durable_event_that_is_sent_again_after_a_restart(tmp
 
 @pytest.mark.parametrize("identity", ["n1/0/x", "/5", "", "n1/0/-1", "n1/0/9" + "9" * 40, "n1/0/²"])
 def test_ids_of_another_form_are_remembered_too(identity):
-    once = Once()
+    once = SeenEvents()
     assert [once.is_new(identity), once.is_new(identity)] == [True, False]
 
 
 def test_remembering_ids_takes_bounded_memory_however_they_are_numbered():
-    once = Once()
-    for number in range(3 * REMEMBERED):
+    once = SeenEvents()
+    for number in range(3 * MAX_REMEMBERED_IDS):
         once.is_new(f"n1/0/{2 * number}")
         once.is_new(f"odd {number}")
     once.is_new("n1/0/999999999999")
-    assert len(once._incarnations["n1/0"]._missing) <= REMEMBERED
-    assert len(once._others) <= REMEMBERED
-    assert not once.is_new(f"n1/0/{6 * REMEMBERED - 2}")
+    assert len(once._incarnations["n1/0"]._missing) <= MAX_REMEMBERED_IDS
+    assert len(once._others) <= MAX_REMEMBERED_IDS
+    assert not once.is_new(f"n1/0/{6 * MAX_REMEMBERED_IDS - 2}")
 
 
 def full_disk(_file, _data):

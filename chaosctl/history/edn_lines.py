@@ -1,0 +1,101 @@
+"""A fast path for EDN with one value per line, as Jepsen writes it.
+
+One regular expression splits the text into pieces, a table translates each distinct piece to JSON, and msgspec parses
+the result. So no Python code runs per value. A line that does not become valid JSON goes to the parser in `edn`.
+"""
+
+import math
+import re
+from collections.abc import Sequence
+from typing import Any
+
+import msgspec
+
+from chaosctl.history.edn import MAX_DEPTH, EdnError, parse_atom, read_all
+
+PIECE = re.compile(
+    r"""[{,][ ]*(?::[^\s,"(){}\[\];#\\]+|0|-?[1-9]\d*|"[^"\\]*")[ ]+(?=[^\s,}])  # A key, with what stands before it.
+      | "(?:[^"\\]|\\.)*"
+      | \#[A-Za-z:][^\s,"(){}\[\];#]*[ ]*(?=[{(\[])
+      | [(\[][ ]* | [ ]*[)\]}] | [ ,]+
+      | [^\s,"(){}\[\];#\\]+
+      | [\s\S]""",
+    re.VERBOSE,
+)
+
+SET = re.compile(r'"(?:[^"\\]|\\.)*"|#\{([^"(){}\[\];#\\]*)\}')
+"""A set of plain values; or a string, which may contain what looks like one."""
+
+LINES_PER_BATCH = 1000
+"""Bounds memory: the pieces take about ten times the space of the text."""
+
+BRACKETS = {"(": "[", ")": "]", "[": "[", "]": "]", "{": "{", "}": "}"}
+
+INVALID_JSON = "#"
+"""Replaces a piece that has no translation, so that the JSON parser rejects the line."""
+
+NO_VALUE: Any = object()
+
+
+def entries_by_line(lines: Sequence[str]) -> list[tuple[int, Any]] | None:
+    """Return the number and value of each line, or None unless every line holds exactly one value."""
+    numbered = [(number, line.strip(" ,\r")) for number, line in enumerate(lines, 1) if not line.startswith(";")]
+    numbered = [(number, line) for number, line in numbered if line]
+    translations = {'"': INVALID_JSON}
+    parsed: list[tuple[int, Any]] = []
+    for start in range(0, len(numbered), LINES_PER_BATCH):
+        numbers, texts = zip(*numbered[start : start + LINES_PER_BATCH], strict=True)
+        values = _parse_as_json("\n".join(texts), translations) or []
+        if len(values) != len(texts) or any(map(_may_be_deep, texts)):
+            values = [_parse_line(text, translations) for text in texts]
+        if any(value is NO_VALUE for value in values):
+            return None
+        parsed += zip(numbers, values, strict=True)
+    return parsed
+
+
+def _parse_line(line: str, translations: dict[str, str]) -> Any:
+    """Return the line's only value, or NO_VALUE."""
+    values = None if _may_be_deep(line) else _parse_as_json(line, translations)
+    try:
+        values = [value for _position, value in read_all(line)] if values is None else values
+    except EdnError:
+        return NO_VALUE
+    return values[0] if len(values) == 1 else NO_VALUE
+
+
+def _may_be_deep(line: str) -> bool:
+    return line.count("[") + line.count("{") + line.count("(") > MAX_DEPTH
+
+
+def _parse_as_json(text: str, translations: dict[str, str]) -> list[Any] | None:
+    """Return the values, or None if the translation is not JSON. Caches new pieces in `translations`."""
+    if "#{" in text:
+        text = SET.sub(lambda match: match[0] if match[1] is None else f"[{match[1]}]", text)
+    pieces = PIECE.findall(text)
+    for piece in set(pieces).difference(translations):
+        if not piece.isdigit() and piece[0] != '"':
+            translations[piece] = _translate(piece)
+    try:
+        values: list[Any] = msgspec.json.Decoder().decode_lines("".join(map(translations.get, pieces, pieces)))
+    except (msgspec.MsgspecError, RecursionError):
+        return None
+    return values
+
+
+def _translate(piece: str) -> str:
+    """Return the JSON for one piece, or INVALID_JSON."""
+    bare = piece.strip(" ,")
+    if not bare:
+        return ","
+    if piece[0] in "{," and (key := bare.lstrip("{ ")):
+        return f"{piece[0]}{key}:" if key[0] == '"' else f'{piece[0]}"{key.removeprefix(":")}":'
+    if bare in BRACKETS:
+        return BRACKETS[bare]
+    if bare.isspace():
+        return bare
+    if bare[0] == "#" and len(bare) > 1:
+        return ""
+    value = parse_atom(bare)
+    is_invalid = bare in ("\\", ";", "#") or (isinstance(value, float) and not math.isfinite(value))
+    return INVALID_JSON if is_invalid else msgspec.json.encode(value).decode()

@@ -1,0 +1,251 @@
+"""Turns the rows of an imported history into operations and faults, whatever the file's format was.
+
+Other tools may omit times, processes, invocations or operation names. The builder fills them in without adding an order
+that the file does not state.
+"""
+
+import difflib
+import json
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from chaosctl.errors import BadInput, Diagnostic
+from chaosctl.history.nemesis import NEMESIS, Nemesis
+from chaosctl.history.records import Operation
+
+MAX_DIAGNOSTICS = 20
+TYPES = ("invoke", "ok", "fail", "info")
+
+ROW_NS = 1_000_000
+"""Time between two rows of a history without times."""
+
+MAX_TIME_NS = 1 << 62
+
+READS = frozenset({"r", "read"})
+MICRO_OPERATIONS = READS | {"w", "write", "append"}
+
+MICRO_OPERATION_LENGTH = 3
+
+
+@dataclass(frozen=True)
+class RawRow:
+    """A parsed row that is not validated yet, with its line number in the file."""
+
+    line: int
+    process: Any
+    type: Any
+    f: Any
+    value: Any
+    time: Any = None
+    error: Any = None
+    index: int | None = None
+    optional_fields: dict[str, Any] = field(default_factory=dict)
+    """The `node`, `client` and `final` of the operation, if the row has them."""
+    has_key: bool = False
+    """Whether the row had a separate key. Then `value` is [key, value]."""
+
+
+@dataclass
+class HistoryBuilder:
+    """Collects the operations, faults and errors of one file. `lines` is its text, for error messages."""
+
+    path: Path
+    lines: list[str]
+    operations: list[Operation] = field(default_factory=list)
+    nemesis: Nemesis = field(default_factory=Nemesis)
+    diagnostics: list[Diagnostic] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    under_way: dict[int, Operation] = field(default_factory=dict)
+    numbers: dict[str, int] = field(default_factory=dict)
+    """Negative numbers for processes that have a name. `names` is the inverse."""
+    names: dict[int, str] = field(default_factory=dict)
+    anonymous: set[int] = field(default_factory=set)
+    """Processes without a name that have an operation under way."""
+
+    min_process: int = 0
+    """The lowest process number in the file. Named processes get lower ones."""
+
+    has_times: bool = False
+
+    def add_rows(self, rows: list[RawRow]) -> None:
+        rows = self._normalize_transactions(rows)
+        clients = [row for row in rows if not _is_nemesis(row.process)]
+        self.has_times = bool(rows) and all(type(row.time) is int and abs(row.time) < MAX_TIME_NS for row in rows)
+        if clients and all(row.type != "invoke" for row in clients):
+            rows = self._with_invocations(rows)
+        self.min_process = min([0, *(row.process for row in rows if type(row.process) is int)])
+        for row in rows:
+            self._add_row(row)
+
+    def report(self, line: int, what: str, column: int = 1) -> None:
+        """Record an error. Raises BadInput once there are MAX_DIAGNOSTICS."""
+        source = excerpt(self.lines[line - 1] if 0 < line <= len(self.lines) else "")
+        column = min(column, len(source) or 1)
+        self.diagnostics.append(Diagnostic(str(self.path), line, column, "", what, source, len(source) - column + 1))
+        if len(self.diagnostics) >= MAX_DIAGNOSTICS:
+            raise BadInput(self.diagnostics)
+
+    def _normalize_transactions(self, rows: list[RawRow]) -> list[RawRow]:
+        """Complete Elle's short form, in which a transaction has no `f` and a read may have no value."""
+        clients = [row for row in rows if not _is_nemesis(row.process)]
+        values = [row.value for row in clients if row.value is not None]
+        if not any(map(_is_transaction, values)) or not all(value == [] or _is_transaction(value) for value in values):
+            return rows
+        is_named = all(row.f == "txn" for row in clients)
+        if is_named and all(len(part) == MICRO_OPERATION_LENGTH for value in values for part in value):
+            return rows
+        if not is_named:
+            self.notes.append("Every value is a list of reads and writes, so each operation counts as a transaction.")
+        return [row if _is_nemesis(row.process) else replace(row, f="txn", value=_pad_reads(row.value)) for row in rows]
+
+    def _with_invocations(self, rows: list[RawRow]) -> list[RawRow]:
+        """Insert an invocation for each completion, at the earliest possible position."""
+        self.notes.append(
+            "The history has no invocations. Each operation counts from the end of the previous one of its process."
+        )
+        rows = [row if row.process is not None else replace(row, process=_anonymous_name(row)) for row in rows]
+        ended: dict[str, int] = {}
+        invocations: dict[int, list[RawRow]] = {}
+        for position, row in enumerate(rows):
+            if not _is_nemesis(row.process):
+                since = ended.get(_process_name(row.process), 0)
+                time = rows[max(0, since - 1)].time
+                invocations.setdefault(since, []).append(replace(row, type="invoke", time=time, error=None, index=None))
+                ended[_process_name(row.process)] = position + 1
+        merged = []
+        for position, row in enumerate(rows):
+            merged += [*invocations.get(position, ()), replace(row, index=None)]
+        return merged
+
+    def _add_row(self, row: RawRow) -> None:
+        if row.type is None:
+            self.report(row.line, f"row has no type. Valid types: {', '.join(TYPES)}.")
+        elif row.type not in TYPES:
+            near = difflib.get_close_matches(str(row.type), TYPES, 1)
+            hint = f'Did you mean "{near[0]}"?' if near else f"Valid types: {', '.join(TYPES)}."
+            self.report(row.line, f"unknown type {quote(row.type)}. {hint}")
+        elif _is_nemesis(row.process):
+            if isinstance(row.f, str) and row.type != "invoke":
+                self.nemesis.take(row.f, row.value, self._time(row))
+        elif row.type == "invoke":
+            self._invoke(row)
+        else:
+            self._complete(row)
+
+    def _invoke(self, row: RawRow) -> None:
+        if not isinstance(row.f, str) or not row.f:
+            self.report(row.line, f"f must be the name of the operation, not {quote(row.f)}.")
+            return
+        process = self._process(_anonymous_name(row) if row.process is None else row.process)
+        if row.process is None:
+            self.anonymous.add(process)
+        self.under_way[process] = self._add(row, process, row.f)
+
+    def _complete(self, row: RawRow) -> None:
+        process = self._match_anonymous(row) if row.process is None else self._process(row.process)
+        if process is None:
+            return
+        if process not in self.under_way:
+            self.report(row.line, f"process {_process_name(row.process)} completes {row.f}, but started no operation.")
+        elif row.f is not None and (begun := self.under_way[process].f) != row.f:
+            self.report(row.line, f"process {_process_name(row.process)} completes {row.f}, but started {begun}.")
+        else:
+            self.anonymous.discard(process)
+            invoked = self.under_way.pop(process)
+            completed = self._add(row, process, invoked.f)
+            invoked.final = completed.final = invoked.final or completed.final  # One of the two rows may say it.
+            invoked.node, completed.node = invoked.node or completed.node, completed.node or invoked.node
+
+    def _process(self, process: Any) -> int:
+        """Return the number of a process: its own, or one below zero for a name."""
+        if type(process) is int:
+            return process
+        name = _process_name(process)
+        number = self.numbers.setdefault(name, self.min_process - 1 - len(self.numbers))
+        self.names[number] = name
+        return number
+
+    def _match_anonymous(self, row: RawRow) -> int | None:
+        """Return the process of the only open operation that the row can complete. Otherwise report an error."""
+        candidates = [process for process in self.anonymous if row.f in (None, self.under_way[process].f)]
+        if len(candidates) == 1:
+            return candidates[0]
+        what = (
+            f"and could complete any of {len(candidates)} operations"
+            if candidates
+            else "and no started operation fits it"
+        )
+        self.report(row.line, f"row has no process, {what}.")
+        return None
+
+    def _add(self, row: RawRow, process: int, f: str) -> Operation:
+        if self.operations and row.index is not None and row.index <= self.operations[-1].index:
+            before = self.operations[-1].index
+            self.report(row.line, f"index {row.index} follows {before}, but indexes must increase.")
+        optional_fields = dict(row.optional_fields)
+        if process in self.names:
+            optional_fields.setdefault("client", self.names[process])
+        error = row.error if isinstance(row.error, list) or row.error is None else [row.error]
+        index = len(self.operations) if row.index is None else row.index
+        operation = Operation(
+            index=index,
+            time=self._time(row),
+            process=process,
+            type=row.type,
+            f=f,
+            value=row.value,
+            error=error,
+            **optional_fields,
+        )
+        self.operations.append(operation)
+        return operation
+
+    def _time(self, row: RawRow) -> int:
+        """Return the row's time in nanoseconds. Times never decrease, even if the clients' clocks disagree."""
+        last = self.operations[-1].time if self.operations else -MAX_TIME_NS
+        return max(last, int(row.time)) if self.has_times else len(self.operations) * ROW_NS
+
+
+def _is_nemesis(process: Any) -> bool:
+    return isinstance(process, str) and process == NEMESIS
+
+
+def _is_transaction(value: Any) -> bool:
+    """Return whether a value is a list of parts such as ["r", key, value]."""
+    return isinstance(value, list) and bool(value) and all(map(_is_part, value))
+
+
+def _is_part(part: Any) -> bool:
+    if not isinstance(part, list) or not part or not isinstance(part[0], str):
+        return False
+    return (
+        part[0] in MICRO_OPERATIONS
+        if len(part) == MICRO_OPERATION_LENGTH
+        else len(part) == MICRO_OPERATION_LENGTH - 1 and part[0] in READS
+    )
+
+
+def _pad_reads(value: Any) -> Any:
+    """Turn each ["r", key] into ["r", key, None]."""
+    return value and [part if len(part) == MICRO_OPERATION_LENGTH else [*part, None] for part in value]
+
+
+def _anonymous_name(row: RawRow) -> str:
+    return f"the client of line {row.line}"
+
+
+def _process_name(process: Any) -> str:
+    """Return a name for a process that keeps 1 and "1" apart."""
+    return process if isinstance(process, str) and not process.isdecimal() else json.dumps(process, default=str)
+
+
+def quote(value: Any) -> str:
+    """Return an untrusted value in a short form for an error message."""
+    return excerpt(repr(value), 40)
+
+
+def excerpt(text: str, limit: int = 100) -> str:
+    """Shorten untrusted text to `limit` characters, and replace unprintable ones."""
+    shown = "".join(char if char.isprintable() else "?" for char in text[: limit + 1])
+    return shown if len(shown) <= limit else shown[: limit - 3] + "..."
