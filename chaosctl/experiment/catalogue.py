@@ -1,9 +1,4 @@
-"""The experiment file as a model: every table, every key, its type and default.
-
-There are no unions: a fault's or a latency's model is found by its `kind` or `distribution` first, and validated
-against that model alone, so that one misspelling hides no other mistake. Loading, and the place of each mistake in
-the file, are load.py's and diagnostics.py's.
-"""
+"""The interface through which the loader looks up names without importing the packages that define them."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -15,26 +10,30 @@ from chaosctl.node.pattern import Pattern
 
 @dataclass(frozen=True)
 class Catalogue:
-    """Names that a file may use, and how to load what stands behind one (only when a file uses it).
+    """The names that an experiment may use, with functions that load their definitions on demand.
 
-    `system` loads a description (systems/system.py) by its name, or from a file of the user. `workload_options`:
-    workload name to its options struct; `workload_operations`: to its operation names (f);
-    `metrics`: metric name to the dimensions that it has (phase, side, f); `metric_unit`: to its unit.
+    `chaosctl.catalogue.catalogue()` returns the real one. Tests build smaller ones.
     """
 
     systems: tuple[str, ...]
     system: Callable[[str], Any]
+    """Loads a `System` subclass by its name, or from the path of a Python file."""
     patterns: tuple[str, ...]
     pattern: Callable[[str], Pattern]
     faults: tuple[str, ...]
     fault: Callable[[str], type[FaultTable]]
     workloads: tuple[str, ...]
     workload_options: Callable[[str], type[Any]]
+    """Returns the msgspec struct of a workload's options."""
     workload_operations: Callable[[str], tuple[str, ...]]
+    """Returns the names of a workload's operations, such as "read"."""
     checks: tuple[str, ...]
     metrics: Callable[[], Mapping[str, tuple[str, ...]]]
+    """Returns the dimensions of each metric, such as "phase", "side" and "f"."""
     metric_unit: Callable[[str], str]
     metric_needs: Callable[[str], tuple[str, ...]]
+    """Returns the preconditions of a metric, in the notation of measurable.py."""
     metric_types: Callable[[str], tuple[str, ...]]
+    """Returns the values that the `type` of a threshold may have for a metric."""
     workload_sends: Callable[[str, Mapping[str, Any], str], bool]
-    """Whether a workload with these options has an operation in its load."""
+    """Given a workload, its options and an operation, returns whether clients send that operation."""

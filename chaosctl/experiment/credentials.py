@@ -1,6 +1,6 @@
-"""Finds the secrets of an experiment file: each `${NAME}`, and passwords and tokens that are written out.
+"""Finds the secrets in an experiment file: `${NAME}` references, and literal passwords and tokens.
 
-Those that are written out move to the environment while the file is loaded. So no loaded experiment holds a secret.
+Literal secrets are moved to environment variables during loading, so a loaded experiment never contains one.
 """
 
 import re
@@ -28,12 +28,13 @@ IN_TEXT = [
         r"://[^/:@\s]*:(?P<value>[^/@\s]+)@",  # postgresql://user:x@host
     )
 ]
+"""Secrets inside a longer string. The group `value` is the secret."""
 
 
 def hide_secrets(data: dict[str, Any]) -> None:
     """Replace the secrets in a parsed file's service and command faults by references, and have all of them masked."""
     for table in tables_with_secrets(data):
-        table.update(_hidden(table))
+        table.update(_with_references(table))
         for name in masking.references(table):
             masking.register(name)
 
@@ -42,28 +43,29 @@ def tables_with_secrets(data: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the tables of a parsed file in which `${NAME}` has a meaning."""
     system, faults = data.get("system"), data.get("faults")
     service = system.get("service") if isinstance(system, dict) else None
-    commands = [fault for fault in faults if isinstance(fault, dict)] if isinstance(faults, list) else []
-    return [fault for fault in commands if fault.get("kind") == "command"] + (
-        [service] if isinstance(service, dict) else []
-    )
+    fault_tables = [fault for fault in faults if isinstance(fault, dict)] if isinstance(faults, list) else []
+    commands = [fault for fault in fault_tables if fault.get("kind") == "command"]
+    return [*commands, service] if isinstance(service, dict) else commands
 
 
-def _hidden(value: Any, key: str = "") -> Any:
+def _with_references(value: Any, key: str = "") -> Any:
+    """Replace the secrets in a TOML value. `key` is its key, or in a list the option before it, such as `--token`."""
     if isinstance(value, dict):
-        return {name: _hidden(item, name) for name, item in value.items()}
+        return {name: _with_references(item, name) for name, item in value.items()}
     if isinstance(value, list):
-        before = ["", *map(str, value)]
+        preceding = ["", *map(str, value)]
         return [
-            _hidden(item, word if re.fullmatch(r"-[\w.-]+", word) else "")
-            for word, item in zip(before, value, strict=False)
+            _with_references(item, word if re.fullmatch(r"-[\w.-]+", word) else "")
+            for word, item in zip(preceding, value, strict=False)
         ]
     if isinstance(value, str):
         for pattern in [WHOLE_VALUE] if SECRET_KEY.search(key) else IN_TEXT:
-            value = pattern.sub(lambda match: _with_reference(match, key), value)
+            value = pattern.sub(lambda match: _replace_secret(match, key), value)
     return value
 
 
-def _with_reference(match: re.Match[str], key: str) -> str:
+def _replace_secret(match: re.Match[str], key: str) -> str:
+    """Return the matched text with a reference instead of the secret. Templates stay unchanged."""
     secret = match["value"]
     if "${" in secret or "{{" in secret or "\0" in secret or any(placeholders(secret)):
         return match[0]

@@ -12,6 +12,7 @@ from chaosctl.experiment.fault_validation import POWER_CUT
 from chaosctl.experiment.values import duration_text
 
 DEFAULT_RATE = 30
+"""Operations per second."""
 
 START_S, CALM_S = 1.5, 0.4
 """Time without a fault before the first one, and after the recovery from each."""
@@ -24,7 +25,7 @@ MAX_PARTITIONS = 3
 
 
 class DefaultPlan(NamedTuple):
-    """Fault tables as a file would have them, the time that they need, and the reason for each one that is left out."""
+    """The generated `[[faults]]` tables, the duration that they need, and the reason for each omitted fault."""
 
     faults: list[dict[str, Any]]
     duration_s: float
@@ -34,7 +35,7 @@ class DefaultPlan(NamedTuple):
 class _Step(NamedTuple):
     name: str
     priority: int
-    """If not all faults fit into `duration`, low numbers stay."""
+    """If not all faults fit into `duration`, those with the lowest numbers are kept."""
     length_s: float
     keys: dict[str, Any]
 
@@ -62,7 +63,7 @@ def default_plan(
 
     faults, at_s, stretch = [], START_S, (duration_s or needed_s) / needed_s
     for step in steps:
-        times = {"at": _text(stretch * at_s), "duration": _text(stretch * step.length_s)}
+        times = {"at": _rounded_duration(stretch * at_s), "duration": _rounded_duration(stretch * step.length_s)}
         faults.append({"name": step.name, **step.keys, **times})
         at_s += step.length_s + CALM_S
     return DefaultPlan(faults, duration_s or round(needed_s, 3), left_out)
@@ -74,7 +75,9 @@ def _network_faults(nodes: list[str], late_s: float) -> Iterator[_Step]:
     for name, priority, senders, receivers in ((first, 2, [first], others), ("others", 6, others, nodes)):
         ends = {"from": senders, "to": receivers}
         yield _Step(f"reset-from-{name}", priority, RESET_S, {"kind": "reset", **ends})
-        yield _Step(f"delay-from-{name}", priority, late_s, {"kind": "delay", "amount": _text(late_s), **ends})
+        yield _Step(
+            f"delay-from-{name}", priority, late_s, {"kind": "delay", "amount": _rounded_duration(late_s), **ends}
+        )
     # Every node is on the smaller side once, and so the leader is too.
     for number in range(MAX_PARTITIONS if others[1:] else 1):
         group = nodes[number::MAX_PARTITIONS]
@@ -97,5 +100,5 @@ def _crashes(nodes: Sequence[str], promises: Collection[str]) -> Iterator[_Step]
         yield _Step("power-cut", 0, RESTART_S, everything | {"disk": POWER_CUT})
 
 
-def _text(seconds: float) -> str:
+def _rounded_duration(seconds: float) -> str:
     return duration_text(round(seconds, 3))

@@ -1,41 +1,42 @@
-"""The fault schedule over the run's duration, drawn in plain text for `chaosctl validate`.
+"""Draws the fault schedule as a text chart for `chaosctl validate`.
 
-A full block is where a fault surely holds, a light one where it may (its times are drawn from a range), dots where it
-waits for something that only the run will show. Below each bar stands the fault as the file says it.
+Each fault has a bar over the duration of the run, with its keys below. A full block means that the fault is certainly
+active, and a light block that this depends on random times. Dots mean that it is started by a trigger.
 """
 
 from dataclasses import dataclass
+from math import ceil
 from textwrap import wrap
 
 from chaosctl.experiment.dump import as_written
-from chaosctl.experiment.fault_validation import begins
+from chaosctl.experiment.fault_validation import start_times
 from chaosctl.experiment.model import Experiment, FaultTable
 from chaosctl.experiment.values import Range, duration_text, toml_key, toml_text
 
-MOST_DRAWN = 500
-"""Repetitions of one fault that are drawn one by one; more would fill every column anyway."""
+MAX_REPETITIONS = 500
+"""More repetitions of a fault are not drawn: they would fill every column anyway."""
 
-NARROWEST = 40
+MIN_WIDTH_CHARS = 40
 
 
 @dataclass(frozen=True)
 class Glyphs:
-    """What a column of the drawing may be."""
+    """The characters of the chart."""
 
-    holds: str = "█"
-    may_hold: str = "░"
-    waits: str = "·"
+    active: str = "█"
+    maybe_active: str = "░"
+    waiting: str = "·"
     instant: str = "◆"
     tick: str = "┬"
     line: str = "─"
 
 
 UNICODE = Glyphs()
-ASCII = Glyphs(holds="#", may_hold="~", waits=".", instant="*", tick="+", line="-")
+ASCII = Glyphs(active="#", maybe_active="~", waiting=".", instant="*", tick="+", line="-")
 
 
 def glyphs_for(encoding: str) -> Glyphs:
-    """Return the richest set that an encoding can show."""
+    """Return the Unicode glyphs if the encoding supports them, and otherwise ASCII."""
     try:
         "".join(vars(UNICODE).values()).encode(encoding)
     except (UnicodeEncodeError, LookupError):
@@ -44,35 +45,35 @@ def glyphs_for(encoding: str) -> Glyphs:
 
 
 def draw_schedule(experiment: Experiment, *, width: int = 80, glyphs: Glyphs = UNICODE) -> str:
-    """Return the drawing, no line longer than `width` (40 at least); a caption alone where there are no faults."""
-    width = max(width, NARROWEST)
+    """Return the chart, at most `width` characters wide. Without faults, it is only a caption."""
+    width = max(width, MIN_WIDTH_CHARS)
     names = [fault.name or fault.kind for fault in experiment.faults]
-    label = min(max((len(name) for name in names), default=0), width // 4)
-    track = width - label - 2
+    label_width = min(max((len(name) for name in names), default=0), width // 4)
+    track = width - label_width - 2
     lines = [_clipped(line, width) for line in wrap(_caption(experiment), width)]
     if not experiment.faults:
         return "\n".join([*lines, "No faults."])
-    lines += ["", *(" " * (label + 2) + row for row in _axis(experiment.duration, track, glyphs))]
-    first = begins(experiment.faults)
+    lines += ["", *(" " * (label_width + 2) + row for row in _axis(experiment.duration, track, glyphs))]
+    starts = start_times(experiment.faults)
     for number, fault in enumerate(experiment.faults):
-        bar = _bar(fault, first[number], experiment.duration, glyphs, track)
-        lines.append(f"{_clipped(names[number], label):<{label}}  {bar}".rstrip())
-        lines += wrap(_sentence(fault), width, initial_indent="  ", subsequent_indent="    ")
+        bar = _bar(fault, starts[number], experiment.duration, glyphs, track)
+        lines.append(f"{_clipped(names[number], label_width):<{label_width}}  {bar}".rstrip())
+        lines += wrap(_settings_text(fault), width, initial_indent="  ", subsequent_indent="    ")
     return "\n".join(lines)
 
 
 def _caption(experiment: Experiment) -> str:
     system, workload = experiment.system, experiment.workload
-    what = system.subject if system.service else system.pattern or " ".join(system.command or [])
+    subject = system.subject if system.service else system.pattern or " ".join(system.command or [])
     variant = f" ({system.broken})" if system.broken else ""
     nodes, steps = len(system.node_names()), len(workload.script)
     load = f"{steps} scripted operations" if steps else f"{workload.clients or ''} clients".lstrip()
     time = duration_text(experiment.duration)
-    return f"{experiment.name}: {what}{variant} on {nodes} nodes, {load}, workload for {time}"
+    return f"{experiment.name}: {subject}{variant} on {nodes} nodes, {load}, workload for {time}"
 
 
 def _axis(duration: float, track: int, glyphs: Glyphs) -> list[str]:
-    """Return the times at every quarter and the line below them."""
+    """Return the two rows of the time axis: labels at every quarter, and the line with its ticks."""
     times, line = [" "] * (track + 1), [glyphs.line] * track
     for quarter in range(5):
         column = round(quarter * (track - 1) / 4)
@@ -85,31 +86,31 @@ def _axis(duration: float, track: int, glyphs: Glyphs) -> list[str]:
 
 
 def _bar(fault: FaultTable, begin: Range | None, end: float, glyphs: Glyphs, track: int) -> str:
-    """Return one fault's row, a column a slice of the duration."""
+    """Return the bar of one fault, `track` columns wide, for a run of `end` seconds."""
     if begin is None:
-        return glyphs.waits * track
+        return glyphs.waiting * track
     cells = [" "] * track
     for start, stop in _occurrences(fault, begin, end):
-        surely_until = max(start.high, min(stop.low, end))
+        certain_until = max(start.high, min(stop.low, end))
         for column in range(_column(start.low, end, track), _column(min(stop.high, end), end, track, up=True)):
-            if cells[column] != glyphs.holds:
-                cells[column] = glyphs.may_hold
-        surely = range(_column(start.high, end, track), _column(surely_until, end, track, up=True))
-        for column in surely if surely_until > start.high else ():
-            cells[column] = glyphs.holds
+            if cells[column] != glyphs.active:
+                cells[column] = glyphs.maybe_active
+        certain = range(_column(start.high, end, track), _column(certain_until, end, track, up=True))
+        for column in certain if certain_until > start.high else ():
+            cells[column] = glyphs.active
         if stop == start:
             cells[_column(start.low, end, track)] = glyphs.instant
     return "".join(cells)
 
 
 def _occurrences(fault: FaultTable, begin: Range, end: float) -> list[tuple[Range, Range]]:
-    """Return (start, stop) of each repetition, both as the range in which they lie."""
-    once = fault.length()
+    """Return the possible start and stop times of each repetition."""
+    length = fault.length()
     occurrences: list[tuple[Range, Range]] = []
     start = begin
-    most = min(fault.count or MOST_DRAWN, MOST_DRAWN) if fault.every is not None else 1
-    while len(occurrences) < most and start.low < end:
-        stop = Range(end, end) if once is None else Range(start.low + once.low, start.high + once.high)
+    limit = min(fault.count or MAX_REPETITIONS, MAX_REPETITIONS) if fault.every is not None else 1
+    while len(occurrences) < limit and start.low < end:
+        stop = Range(end, end) if length is None else Range(start.low + length.low, start.high + length.high)
         occurrences.append((start, stop))
         if fault.every is not None:
             start = Range(start.low + fault.every.low, start.high + fault.every.high)
@@ -117,13 +118,12 @@ def _occurrences(fault: FaultTable, begin: Range, end: float) -> list[tuple[Rang
 
 
 def _column(time: float, end: float, track: int, *, up: bool = False) -> int:
-    """Return the column in which a time lies; `up`: the one after it, as the end of a range."""
+    """Return the column of a time. With `up`, round up to get the exclusive end of a range."""
     position = time / end * track
-    column = int(position)
-    return min(track, column + 1 if up and position > column else column) if up else min(track - 1, column)
+    return min(track, ceil(position)) if up else min(track - 1, int(position))
 
 
-def _sentence(fault: FaultTable) -> str:
+def _settings_text(fault: FaultTable) -> str:
     keys = {key: value for key, value in as_written(fault).items() if key not in {"name", "kind"}}
     return f"{fault.kind}: " + ", ".join(f"{toml_key(key)} = {toml_text(value)}" for key, value in keys.items())
 

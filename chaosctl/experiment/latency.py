@@ -1,7 +1,7 @@
-"""How long a message takes: a sampler and a mean for every distribution of the experiment file.
+"""Samplers and means for the latency distributions of experiment files.
 
-Samplers draw in seconds from the generator they are given and keep no state (so `normalvariate`, never `gauss`, which
-remembers every second draw): equal generators give equal draws.
+Samplers keep no state, so equal generators give equal samples. That is why they use `normalvariate` and not `gauss`,
+which caches every second value.
 """
 
 from bisect import bisect_right
@@ -37,17 +37,16 @@ Sampler = Callable[[Random], float]
 
 
 class Fixed(msgspec.Struct, frozen=True):
-    """Draws nothing: the delay is always the same, and a link that knows it need not ask."""
+    """The sampler of a constant latency. Links recognize it and skip sampling."""
 
     seconds: float
 
     def __call__(self, _random: Random) -> float:
-        """Return the delay."""
         return self.seconds
 
 
 def sampler(latency: Latency) -> Sampler:
-    """Return what draws from this distribution."""
+    """Return a picklable sampler for a distribution."""
     match latency:
         case Constant(mean=mean):
             return Fixed(mean)
@@ -64,7 +63,7 @@ def mean_ns(latency: Latency) -> float:
 
 
 def typical_s(latency: Latency) -> float:
-    """Return the mean, at least MIN_LATENCY_S. Where it is infinite, the slowest tenth of messages is left out."""
+    """Return the mean, at least MIN_LATENCY_S. If it is infinite, estimate it without the slowest tenth."""
     mean = mean_ns(latency) / 1e9
     if mean == inf:
         draw, random = sampler(latency), Random(0)
@@ -100,7 +99,7 @@ def _mixture_sampler(mixture: Mixture) -> Sampler:
     return partial(_mixture, samplers, list(accumulate(share.weight for share in mixture.of)))
 
 
-# Functions of this module, and no closures, so that a sampler can be sent to another process.
+# These are module-level functions and not closures, so that samplers can be pickled.
 
 
 def _uniform(low: float, high: float, random: Random) -> float:
@@ -135,7 +134,7 @@ def _mean(latency: Latency) -> float:
         case Uniform(min=low, max=high):
             return (low + high) / 2
         case Normal(mean=mean, deviation=deviation):
-            return _mean_of_cut_normal(mean, deviation)
+            return _rectified_normal_mean(mean, deviation)
         case Lognormal(median=median, sigma=sigma):
             return median * exp(sigma**2 / 2)
         case Pareto(min=low, alpha=alpha):
@@ -145,7 +144,7 @@ def _mean(latency: Latency) -> float:
     raise ValueError(f"unknown distribution {latency.distribution!r}")
 
 
-def _mean_of_cut_normal(mean: float, deviation: float) -> float:
+def _rectified_normal_mean(mean: float, deviation: float) -> float:
     """Return the mean of a normal distribution whose negative draws count as zero."""
     if not deviation:
         return mean

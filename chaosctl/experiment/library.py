@@ -1,7 +1,7 @@
 """The built-in experiments, and how `chaosctl run raft-election/leader-crash` finds one from any folder.
 
 In a checkout they are in `experiments/`, in an installed wheel in `chaosctl/_experiments`. One experiment per folder
-begins with the line `# Start here.`. `replaced.txt` says what to use in place of names that earlier versions had.
+begins with the line `# Start here.`.
 """
 
 from pathlib import Path
@@ -9,8 +9,31 @@ from pathlib import Path
 from chaosctl.errors import BadInput
 from chaosctl.experiment.suggestions import nearest
 
-START = "# Start here."
+START_MARKER = "# Start here."
+
 _PACKAGE = Path(__file__).resolve().parent.parent
+
+
+def find(name_or_path: str) -> Path:
+    """Resolve a path or the name of a built-in experiment. Raises BadInput, with the closest name, if neither exists.
+
+    An existing path takes precedence, then `pattern/stem`, then a stem that is unique among the built-in experiments.
+    """
+    path = Path(name_or_path)
+    if not name_or_path.isprintable() or not name_or_path:
+        raise BadInput(f"{name_or_path!r}: this is not a file name.")
+    if path.is_file() or path.is_fifo():
+        return path
+    wanted = name_or_path.removesuffix(".toml").removeprefix("experiments/")
+    known = names()
+    matches = [name for name in known if wanted == name] or [name for name in known if wanted == _stem(name)]
+    if len(matches) == 1:
+        return folder() / f"{matches[0]}.toml"
+    if matches:
+        raise BadInput(f"{name_or_path}: several experiments have this name. Use {' or '.join(matches)}.")
+    if path.is_dir():
+        raise BadInput(f"{name_or_path}: this is a folder. {_example(path)}")
+    raise BadInput(f"{name_or_path}: no such file or built-in experiment. {_hint(path, wanted, known)}")
 
 
 def folder() -> Path:
@@ -27,52 +50,19 @@ def names() -> list[str]:
 
 def is_start(name: str) -> bool:
     """Return whether a built-in experiment is the one of its folder to start with."""
-    return (folder() / f"{name}.toml").read_text(encoding="utf-8").startswith(START)
-
-
-def replaced() -> dict[str, str]:
-    """Return the names that earlier versions had, each with the experiment to use instead."""
-    path = folder() / "replaced.txt"
-    lines = path.read_text(encoding="utf-8").splitlines() if path.is_file() else []
-    rows = [line.partition(": ") for line in lines if not line.startswith("#")]
-    return {old: new for new, _, olds in rows for old in olds.split()}
-
-
-def find(name_or_path: str) -> Path:
-    """Return the file that a path or a built-in experiment's name means; raises BadInput with the nearest name.
-
-    A path that exists comes first; then `pattern/stem`, then a stem that only one built-in experiment has.
-    """
-    path = Path(name_or_path)
-    if not name_or_path.isprintable() or not name_or_path:
-        raise BadInput(f"{name_or_path!r}: this is not a file name.")
-    if path.is_file() or path.is_fifo():
-        return path
-    wanted = name_or_path.removesuffix(".toml").removeprefix("experiments/")
-    known = names()
-    matches = [name for name in known if wanted == name] or [name for name in known if wanted == _stem(name)]
-    if len(matches) == 1:
-        return folder() / f"{matches[0]}.toml"
-    if matches:
-        raise BadInput(f"{name_or_path}: several experiments have this name. Use {' or '.join(matches)}.")
-    if path.is_dir():
-        raise BadInput(f"{name_or_path}: this is a folder. {_example(path)}")
-    successors = {new for old, new in replaced().items() if wanted in {old, _stem(old)}}
-    if len(successors) == 1:
-        raise BadInput(f"{name_or_path}: this experiment was removed. Use {successors.pop()}.")
-    raise BadInput(f"{name_or_path}: no such file or built-in experiment. {_hint(path, wanted, known)}")
+    return (folder() / f"{name}.toml").read_text(encoding="utf-8").startswith(START_MARKER)
 
 
 def _hint(path: Path, wanted: str, known: list[str]) -> str:
     if starts := [name for name in known if name.startswith(f"{wanted}/") and is_start(name)]:
         return f"Start with {starts[0]}."
-    beside = {str(each): each for each in path.parent.glob("*.toml")} if path.parent.is_dir() else {}
-    near = nearest(str(path), beside) if path.suffix == ".toml" else None
-    near = near or (None if path.is_absolute() else nearest(wanted, known))
-    if near is None and not path.is_absolute():
+    beside = [str(file) for file in path.parent.glob("*.toml")] if path.parent.is_dir() else []
+    closest = nearest(str(path), beside) if path.suffix == ".toml" else None
+    closest = closest or (None if path.is_absolute() else nearest(wanted, known))
+    if closest is None and not path.is_absolute():
         stem = nearest(_stem(wanted), [_stem(name) for name in known])
-        near = next((name for name in known if _stem(name) == stem), None)
-    return f"Did you mean {near}?" if near else "To list experiments, run `chaosctl list experiments`."
+        closest = next((name for name in known if _stem(name) == stem), None)
+    return f"Did you mean {closest}?" if closest else "To list experiments, run `chaosctl list experiments`."
 
 
 def _example(path: Path) -> str:

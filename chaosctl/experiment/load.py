@@ -1,8 +1,8 @@
-"""Loading an experiment file: text in, Experiment out, or BadInput with every mistake at once.
+"""Loads an experiment file: returns an `Experiment`, or raises BadInput with all errors at once.
 
-In order: bytes to text, text to TOML and overrides (toml.py), TOML to tables, options against their structs, then what
-the tables mean together (validation.py, fault_validation.py, service.py). Each stage after the parser notes what is
-wrong and goes on.
+Loading parses the text (toml.py), applies overrides and defaults, builds the tables (tables.py), checks options
+(options.py), and then checks the tables against each other (validation.py, fault_validation.py, service_validation.py).
+Every step after parsing reports its errors and continues.
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,114 +21,138 @@ from chaosctl.experiment.model import (
 )
 from chaosctl.experiment.options import check_options, durations
 from chaosctl.experiment.overrides import apply_overrides
-from chaosctl.experiment.scope import Known, Named
+from chaosctl.experiment.scope import Scope, Selection
 from chaosctl.experiment.service_defaults import add_defaults
 from chaosctl.experiment.service_validation import check_service
-from chaosctl.experiment.tables import Tables
+from chaosctl.experiment.tables import TableBuilder
 from chaosctl.experiment.thresholds import convert_thresholds
 from chaosctl.experiment.timeouts import Timeouts
-from chaosctl.experiment.toml import decode, parse, read_text
+from chaosctl.experiment.toml import decode, parse, read_file
 from chaosctl.experiment.toml_positions import locate, path_text
-from chaosctl.experiment.validation import check_expect, check_network, check_system, check_whole, check_workload
+from chaosctl.experiment.validation import check_expect, check_network, check_system, check_top_level, check_workload
 from chaosctl.experiment.values import duration_text, toml_text
 
-NO_CHOICE = ("name", "description", "seed", "expect", "swarm")
+NOT_SWARMABLE = ("name", "description", "seed", "expect", "swarm")
 """These keys do not change what happens in a run: `[swarm]` cannot vary them."""
 
 
 def load_file(path: Path | str, catalogue: Catalogue, overrides: Sequence[str] = ()) -> Experiment:
-    """Return the experiment in a file; raises BadInput with all diagnostics."""
-    return load(read_text(Path(path)), catalogue, file=str(path), overrides=overrides)
+    """Read a file and `load` it."""
+    return load(read_file(Path(path)), catalogue, file=str(path), overrides=overrides)
 
 
 def load(text: str | bytes, catalogue: Catalogue, *, file: str = "<text>", overrides: Sequence[str] = ()) -> Experiment:
-    """Return the experiment in a text; raises BadInput with all diagnostics. Options are checked, durations in seconds.
+    """Parse and validate an experiment. All durations in the result are in seconds.
 
-    `file` is what diagnostics call it; `overrides` are texts such as `workload.clients=16`.
+    `file` names the text in error messages. `overrides` are `--set` arguments such as `workload.clients=16`. Raises
+    BadInput with all errors.
     """
     text = decode(text, file)
     diagnostics = Diagnostics(file, text)
     data = parse(text, diagnostics)
-    diagnostics.overridden, wrong = apply_overrides(data, overrides)
-    if wrong:
-        raise BadInput(wrong)
+    diagnostics.overridden, override_errors = apply_overrides(data, overrides)
+    if override_errors:
+        raise BadInput(override_errors)
     diagnostics.positions = locate(text)
-    _check_choices(data, diagnostics)
+
+    _check_swarm_keys(data, diagnostics)
     hide_secrets(data)
     add_defaults(data, catalogue, diagnostics)
     convert_thresholds(data, catalogue, diagnostics)
-    named = Named.of(data, catalogue)
-    keys = {table: struct.__struct_fields__ for table, struct in named.options.items()}
-    experiment = Tables(catalogue, diagnostics, keys).build(Experiment, data)
-    checked = {table: _configured(getattr(experiment, table), named, table, diagnostics) for table in named.options}
-    _check_sizes(experiment, named, checked, diagnostics)
-    known = Known.of(experiment, catalogue, diagnostics, named)
-    for check in (check_whole, check_system, check_network, check_workload, check_service, check_faults, check_expect):
-        check(known)
+
+    selection = Selection.of(data, catalogue)
+    keys = {table: struct.__struct_fields__ for table, struct in selection.options.items()}
+    experiment = TableBuilder(catalogue, diagnostics, keys).build(Experiment, data)
+    checked = {
+        table: _with_checked_options(getattr(experiment, table), selection, table, diagnostics)
+        for table in selection.options
+    }
+    _check_sizes(experiment, selection, checked, diagnostics)
+
+    scope = Scope.of(experiment, catalogue, diagnostics, selection)
+    for check in (
+        check_top_level,
+        check_system,
+        check_network,
+        check_workload,
+        check_service,
+        check_faults,
+        check_expect,
+    ):
+        check(scope)
     for number, step in enumerate(experiment.workload.script):
         if step.when is not None:
-            check_when(known, step.when, ("workload", "script", number, "when"))
+            check_when(scope, step.when, ("workload", "script", number, "when"))
     diagnostics.raise_if_any()
-    for key, values in experiment.swarm.items():
-        for written in map(toml_text, values):
-            try:
-                load(text, catalogue, file=file, overrides=[*overrides, "swarm={}", f"{key}={written}"])
-            except BadInput as error:
-                diagnostics.add(("swarm", key), f"{written} does not work: {error.diagnostics[0].what}", at_key=True)
+    _check_swarm_values(experiment, text, catalogue, overrides, diagnostics)
     diagnostics.raise_if_any()
+
     experiment = experiment.model_copy(update=checked)
-    _check_ranges(experiment, named, diagnostics)
+    _check_ranges(experiment, selection, diagnostics)
     diagnostics.raise_if_any()
     return experiment.model_copy(update={"workload": experiment.workload.for_network(timeout_factor(experiment))})
 
 
-def _check_choices(data: dict[str, Any], diagnostics: Diagnostics) -> None:
-    """Remove from `[swarm]` what the command line sets, and what no seed can choose. That is a mistake."""
+def _check_swarm_keys(data: dict[str, Any], diagnostics: Diagnostics) -> None:
+    """Report and remove invalid keys of `[swarm]`. Silently remove those that `--set` overrides."""
     choices = data["swarm"] if isinstance(data.get("swarm"), dict) else {}
     fixed = set(map(path_text, diagnostics.overridden))
     for key, values in [*choices.items()]:
-        wrong = ""
-        if key.partition(".")[0] in NO_CHOICE:
-            wrong = "has no effect on a run, so seeds cannot choose it."
+        problem = ""
+        if key.partition(".")[0] in NOT_SWARMABLE:
+            problem = "has no effect on a run, so seeds cannot choose it."
         elif isinstance(values, dict) and values:  # TOML reads `system.nodes = [3, 5]` as a table.
-            wrong = f'must be in quotes as a whole, such as "{key}.{next(iter(values))}" = [...].'
-        if wrong and key not in fixed:
-            diagnostics.add(("swarm", key), wrong, at_key=True)
-        if wrong or key in fixed:
+            problem = f'must be in quotes as a whole, such as "{key}.{next(iter(values))}" = [...].'
+        if problem and key not in fixed:
+            diagnostics.add(("swarm", key), problem, at_key=True)
+        if problem or key in fixed:
             del choices[key]
 
 
-def _check_sizes(
-    experiment: Experiment, named: Named, checked: Mapping[str, Configured], diagnostics: Diagnostics
+def _check_swarm_values(
+    experiment: Experiment, text: str, catalogue: Catalogue, overrides: Sequence[str], diagnostics: Diagnostics
 ) -> None:
-    """Note a workload that uses more accounts than the pattern has, or needs some where there are none; items too."""
-    doubted = any(diagnostics.touches(table, "options") for table in ("system", "workload"))
-    if named.pattern is None or named.workload not in named.pattern.workloads or doubted:
+    """Load the file once with each value in `[swarm]`, and report the values that make it invalid."""
+    for key, values in experiment.swarm.items():
+        for value in map(toml_text, values):
+            try:
+                load(text, catalogue, file=diagnostics.file, overrides=[*overrides, "swarm={}", f"{key}={value}"])
+            except BadInput as error:
+                diagnostics.add(("swarm", key), f"{value} does not work: {error.diagnostics[0].what}", at_key=True)
+
+
+def _check_sizes(
+    experiment: Experiment, selection: Selection, checked: Mapping[str, Configured], diagnostics: Diagnostics
+) -> None:
+    """Check that the pattern has as many accounts or items as the workload needs."""
+    has_errors = any(diagnostics.has_error_at(table, "options") for table in ("system", "workload"))
+    if selection.pattern is None or selection.workload not in selection.pattern.workloads or has_errors:
         return
-    has, struct = named.pattern.options(**checked["system"].options), named.options["workload"]
+    system_options, struct = selection.pattern.options(**checked["system"].options), selection.options["workload"]
     for name in struct.of_pattern:
-        there, used = getattr(has, name), checked["workload"].options.get(name)
-        if used is not None and used > there:
-            diagnostics.add(("workload", "options", name), f"must be at most {there}, as system.options.{name} says.")
+        available, used = getattr(system_options, name), checked["workload"].options.get(name)
+        if used is not None and used > available:
+            diagnostics.add(
+                ("workload", "options", name), f"must be at most {available}, as system.options.{name} says."
+            )
         elif used is None and not experiment.workload.script:
-            check_options(struct, {name: there}, ("system", "options"), diagnostics)
+            check_options(struct, {name: available}, ("system", "options"), diagnostics)
 
 
-def _check_ranges(experiment: Experiment, named: Named, diagnostics: Diagnostics) -> None:
-    """Note a time `x_min` that is above `x_max`. One of them may be a default, which depends on the network."""
-    names = durations(named.pattern.options) if named.pattern else frozenset()
+def _check_ranges(experiment: Experiment, selection: Selection, diagnostics: Diagnostics) -> None:
+    """Check that no duration `x_min` exceeds `x_max`. Either may be a default that depends on the network."""
+    names = durations(selection.pattern.options) if selection.pattern else frozenset()
     for high in sorted(names):
         if high.endswith("_max") and (low := f"{high.removesuffix('max')}min") in names:
-            lengths = Timeouts(experiment, named.pattern).lengths
+            lengths = Timeouts(experiment, selection.pattern).lengths
             if lengths[low] > lengths[high]:
                 values = f"{duration_text(lengths[low])} and {duration_text(lengths[high])}"
                 path = ("system", "options", high if high in experiment.system.options else low)
                 diagnostics.add(path, f"{low} must not be above {high}, but they are {values}.")
 
 
-def _configured(table: Configured, named: Named, name: str, diagnostics: Diagnostics) -> Configured:
-    """Return the system or the workload with its options checked."""
-    struct = named.options[name]
+def _with_checked_options(table: Configured, selection: Selection, name: str, diagnostics: Diagnostics) -> Configured:
+    struct = selection.options[name]
     checked = check_options(struct, table.options, (name, "options"), diagnostics)
     configured = table.model_copy(update={"options": checked})
     times = durations(struct)  # type: ignore[arg-type]  # Every class is hashable.

@@ -1,10 +1,8 @@
-"""The experiment that a Maelstrom command line stands for: `chaosctl test` writes it as a file would have it.
+"""Translates the Maelstrom options of `chaosctl test` into an experiment file.
 
-Options are Maelstrom's (its core.clj), and most defaults (docs/your-system.md lists the differences). The window of
-a fault is laid out beforehand, not drawn, so that each kind happens at least once: nothing passes because chance had
-left a fault out. How long it holds there is drawn from the run's seed: nothing passes because all outages were equally
-long. The last fault holds until the workload ends, and no operation follows but the final reads: what a node has missed
-then, no later message repairs by chance.
+Most defaults are Maelstrom's, and docs/your-system.md lists the differences. Unlike Maelstrom's random nemesis, each
+fault gets a fixed window, so that every kind happens at least once. Only the lengths are random. The last fault lasts
+until the workload ends, so that later traffic cannot accidentally repair what a node has missed.
 """
 
 from dataclasses import dataclass
@@ -16,7 +14,7 @@ from chaosctl.experiment.service import CHECKS
 from chaosctl.experiment.suggestions import unknown
 from chaosctl.experiment.values import duration_text, parse_duration, toml_key, toml_text
 
-Tables = dict[str, Any]
+TomlTable = dict[str, Any]
 
 WORKLOADS = (
     "bank",
@@ -33,46 +31,48 @@ WORKLOADS = (
 )
 """Maelstrom's workloads and a bank. Experiment files call them the same, except for lin-kv."""
 
-OPTIONAL: dict[str, dict[str, Tables]] = {
+OPTIONAL: dict[str, dict[str, TomlTable]] = {
     "lin-kv": {"cas": {"cas": 0.0}},
     "kafka": {key: {"commits": False} for key in ("commit_offsets", "list_committed_offsets")},
 }
 """Operations that a program may lack, and the options of the workload that leave them out."""
 
+ROUNDING_TOLERANCE = 1.0001
+"""Lets windows that fill the time limit exactly fit in spite of floating-point error."""
+
 NEMESES = ("pause", "kill", "partition")
-LONGEST_INTERVAL = 10.0
-LONGEST_TIMEOUT = 5.0
-FEWEST_FOR_GROUPS = 3
+MAX_INTERVAL_S = 10.0
+MAX_TIMEOUT_S = 5.0
+MIN_NODES_FOR_GROUPS = 3
 """With fewer nodes, a minority is empty, and there is no ring."""
 
-HELD_SHARES = (1.05, 1.3)
-"""A fault holds a bit longer than its window, drawn from between these shares of it."""
+LENGTH_FACTORS = (1.05, 1.3)
+"""The range of a fault's random length, relative to its window."""
 
-FINALLY_READ = frozenset({"broadcast", "g-set", "g-counter", "pn-counter", "lin-kv", "bank", "kafka"})
-"""Workloads that end with a read through every node. The others go on for a while after the last fault."""
+WITH_FINAL_READS = frozenset({"broadcast", "g-set", "g-counter", "pn-counter", "lin-kv", "bank", "kafka"})
+"""Workloads that end with a read through every node. The others get a grace period instead."""
 
 RATE_PER_NODE = 10.0
-"""Operations per second and node where the command line does not say."""
+"""Default number of operations per second and node."""
 
-BURSTS = 10.0
-"""Operations start together in so many groups per second, or one by one at lower rates: conflicts need company."""
+BURSTS_PER_SECOND = 10.0
+"""Operations start in bursts, because only concurrent operations can conflict."""
 
 RESTART_SHARES = (0.0, 0.05, 0.15, 0.35)
-"""Where in its window a node is killed and started again at once: at growing distances, for clocks coarse and fine."""
+"""Times of the quick restarts, as shares of the window. The gaps grow to suit clocks of any resolution."""
 
-ABSENT_FROM = 0.55
-"""From here on in that window it is away."""
+OUTAGE_SHARE = 0.55
+"""Start of the long outage, as a share of the window."""
 
-SOON = 0.1
-"""At once: so many seconds later at most."""
+MAX_QUICK_RESTART_S = 0.1
 
-APART = 0.1
-"""So many seconds are between two kills, or a sixth of a shorter window: what is not yet up again can't be killed."""
+MIN_KILL_GAP_S = 0.1
+"""A node must be up before it can be killed again. Short windows use a sixth of their length instead."""
 
 
 @dataclass(frozen=True)
 class Options:
-    """What the command line said; durations in seconds, words as they were written."""
+    """The options of `chaosctl test`. Durations are in seconds. Names are not yet validated."""
 
     workload: str
     command: list[str]
@@ -88,23 +88,23 @@ class Options:
     settle: float | None
     recovery_timeout: float | None
     models: list[str]
-    workload_options: Tables
+    workload_options: TomlTable
     without: list[str]
 
 
 def experiment_text(options: Options) -> str:
-    """Return the experiment file; raises BadInput for options that no file could mean."""
+    """Return the experiment as TOML. Raises BadInput for invalid options."""
     if options.workload not in WORKLOADS:
         raise BadInput(f"--workload: {unknown('workload of Maelstrom', options.workload, WORKLOADS)}")
     run = {"name": f"test-{options.workload}", "duration": duration_text(options.time_limit)}
     if options.workload == "broadcast":
         run["description"] = "Look at messages-per-operation."
-    run["grace"] = duration_text(0 if options.workload in FINALLY_READ else _timeout(options) + 1)
+    run["grace"] = duration_text(0 if options.workload in WITH_FINAL_READS else _timeout(options) + 1)
     if options.settle is not None:
         run["settle"] = duration_text(options.settle)
     if options.recovery_timeout is not None:
         run["recovery_timeout"] = duration_text(options.recovery_timeout)
-    parts: list[tuple[str, Tables]] = [
+    parts: list[tuple[str, TomlTable]] = [
         ("", run),
         ("[system]", {"command": options.command, "nodes": options.nodes}),
         ("[network]", {"latency": _latency(options)}),
@@ -112,32 +112,36 @@ def experiment_text(options: Options) -> str:
         ("[[network.links]]", {"to": "clients", "latency": {"distribution": "constant", "mean": "0s"}}),
         ("[workload]", _workload(options)),
     ]
-    of_workload = options.workload_options | ({"in_a_row": _burst(options)} if options.workload == "lin-kv" else {})
+    workload_options = options.workload_options | (
+        {"in_a_row": _burst(options)} if options.workload == "lin-kv" else {}
+    )
     for operation in options.without:
-        of_workload |= _left_out(options.workload, operation)
-    if of_workload:
-        parts.append(("[workload.options]", of_workload))
+        workload_options |= _options_without(options.workload, operation)
+    if workload_options:
+        parts.append(("[workload.options]", workload_options))
     parts += [("[[faults]]", fault) for fault in _faults(options)]
     parts.append(("[expect]", {"verdict": "pass", "checks": _checks(options)}))
     if options.availability is not None:
-        parts.append(("[[expect.thresholds]]", {"metric": "availability", "min": _share(options.availability)}))
+        parts.append(
+            ("[[expect.thresholds]]", {"metric": "availability", "min": _parse_availability(options.availability)})
+        )
     return "\n".join(_table(header, table) for header, table in parts)
 
 
 def seconds(option: str, text: str, unit: str) -> float:
-    """Return a duration: with its own unit, or a bare number in Maelstrom's; raises BadInput."""
+    """Parse the value of `option` as a duration. A bare number is in `unit`. Raises BadInput."""
     try:
         return parse_duration(text if text.strip()[-1:].isalpha() else text.strip() + unit)
     except ValueError as error:
         raise BadInput(f"{option}: {error}") from error
 
 
-def _table(header: str, table: Tables) -> str:
+def _table(header: str, table: TomlTable) -> str:
     lines = [f"{toml_key(key)} = {toml_text(value)}" for key, value in table.items()]
     return "\n".join(([header] if header else []) + lines) + "\n"
 
 
-def _latency(options: Options) -> Tables:
+def _latency(options: Options) -> TomlTable:
     mean = duration_text(options.latency)
     match options.distribution:
         case "uniform":
@@ -145,23 +149,23 @@ def _latency(options: Options) -> Tables:
         case "constant" | "exponential":
             return {"distribution": options.distribution, "mean": mean}
         case other:
-            known = unknown("distribution", other, ("constant", "uniform", "exponential"))
-            raise BadInput(f"--latency-dist: {known}")
+            problem = unknown("distribution", other, ("constant", "uniform", "exponential"))
+            raise BadInput(f"--latency-dist: {problem}")
 
 
 def _kind(options: Options) -> str:
     return "key-value" if options.workload == "lin-kv" else options.workload
 
 
-def _workload(options: Options) -> Tables:
+def _workload(options: Options) -> TomlTable:
     table = {"kind": _kind(options), "clients": options.clients, "rate": _rate(options), "burst": _burst(options)}
     table["max_clients"] = options.clients  # Programs for Maelstrom rely on its --concurrency.
     table["timeout"] = duration_text(_timeout(options))
     return table | ({"hang_up": True} if "kill" in options.nemeses else {})
 
 
-def _left_out(workload: str, operation: str) -> Tables:
-    """Return the options with which clients do not send an operation; raises BadInput where they must."""
+def _options_without(workload: str, operation: str) -> TomlTable:
+    """Return the workload options that disable an operation. Raises BadInput if it is not optional."""
     optional = OPTIONAL.get(workload, {})
     if not optional:
         raise BadInput(f"--without: clients of {workload} need all its operations.")
@@ -176,112 +180,111 @@ def _rate(options: Options) -> float:
 
 def _burst(options: Options) -> int:
     """Return how many operations start together: one for each node, if the rate is high enough."""
-    return min(options.clients, len(options.nodes), max(1, round(_rate(options) / BURSTS)))
+    return min(options.clients, len(options.nodes), max(1, round(_rate(options) / BURSTS_PER_SECOND)))
 
 
 def _timeout(options: Options) -> float:
-    """Return Maelstrom's timeout, or less: who waits for what one fault lost must ask again before the next one."""
-    least = max(10 * options.latency, 1.0)
+    """Return the client timeout in seconds. It is short enough for a client to retry between two faults."""
+    minimum = max(10 * options.latency, 1.0)
     if options.workload == "lin-kv":
-        return least
-    return min(LONGEST_TIMEOUT, max(least, round(_interval(options, _kinds(options)), 3)))
+        return minimum
+    return min(MAX_TIMEOUT_S, max(minimum, round(_interval(options, _untimed_faults(options)), 3)))
 
 
 def _checks(options: Options) -> list[str]:
     return list(CHECKS.get(_kind(options), options.models))
 
 
-def _faults(options: Options) -> list[Tables]:
-    """Return the faults, one window after another, each again after all the others while there is time.
+def _faults(options: Options) -> list[TomlTable]:
+    """Schedule the faults in turn, with equally long gaps, for as many rounds as fit.
 
     The last window ends with the workload.
     """
-    faults = _kinds(options)
-    round_trips, interval = 2 * len(faults), _interval(options, faults)
-    if round_trips * interval > options.time_limit * 1.0001:
+    faults = _untimed_faults(options)
+    slots, interval = 2 * len(faults), _interval(options, faults)
+    if slots * interval > options.time_limit * ROUNDING_TOLERANCE:
         raise BadInput(
             f"--nemesis-interval: {', '.join(fault['name'] for fault in faults)} take {duration_text(interval)} each,"
-            f" with pauses of the same length. Use --time-limit {round_trips * interval:g} or more."
+            f" with pauses of the same length. Use --time-limit {slots * interval:g} or more."
         )
     step = round(interval, 3)
-    rounds = int(options.time_limit * 1.0001 / (round_trips * interval or 1))
-    begin = max(0.0, options.time_limit - rounds * round_trips * step)
-    tables: list[Tables] = []
+    rounds = int(options.time_limit * ROUNDING_TOLERANCE / (slots * interval or 1))
+    begin = max(0.0, options.time_limit - rounds * slots * step)
+    tables: list[TomlTable] = []
     for number, fault in enumerate(faults):
-        place = _Place(round(begin + (2 * number + 1) * step, 3), step, duration_text(round_trips * step))
-        tables += _killed(fault, place) if fault["kind"] == "crash" else [_held(fault, place)]
+        window = _Window(round(begin + (2 * number + 1) * step, 3), step, duration_text(slots * step))
+        tables += _timed_crashes(fault, window) if fault["kind"] == "crash" else [_timed_fault(fault, window)]
     return tables
 
 
-def _kinds(options: Options) -> list[Tables]:
-    """Return the faults in their order, without their times; the last one hits a single node."""
-    if wrong := [name for name in options.nemeses if name not in NEMESES]:
-        raise BadInput(f"--nemesis: {unknown('nemesis', wrong[0], NEMESES)}")
+def _untimed_faults(options: Options) -> list[TomlTable]:
+    """Return the faults in order, without times. The last one affects a single node."""
+    if invalid := [name for name in options.nemeses if name not in NEMESES]:
+        raise BadInput(f"--nemesis: {unknown('nemesis', invalid[0], NEMESES)}")
     wanted = [nemesis for nemesis in NEMESES if nemesis in options.nemeses]
-    return [fault for nemesis in wanted for fault in _of_kind(nemesis, len(options.nodes))]
+    return [fault for nemesis in wanted for fault in _nemesis_faults(nemesis, len(options.nodes))]
 
 
-def _interval(options: Options, faults: list[Tables]) -> float:
-    """Return how long a fault's window is, and the gap before the next one; seconds."""
+def _interval(options: Options, faults: list[TomlTable]) -> float:
+    """Return the length in seconds of a window, and of the gap between two windows."""
     if options.interval or not faults:
-        return options.interval or LONGEST_INTERVAL
-    rounds = ceil(options.time_limit / (2 * len(faults) * LONGEST_INTERVAL))
+        return options.interval or MAX_INTERVAL_S
+    rounds = ceil(options.time_limit / (2 * len(faults) * MAX_INTERVAL_S))
     return options.time_limit / (2 * len(faults) * rounds)
 
 
 @dataclass(frozen=True)
-class _Place:
-    """Where in the run a fault's window is: it begins there, lasts a `step`, and comes again; seconds."""
+class _Window:
+    """A fault's recurring window: it starts at `begin` seconds, lasts `step` seconds, and has the period `every`."""
 
     begin: float
     step: float
     every: str
 
 
-def _held(fault: Tables, place: _Place) -> Tables:
-    """Return a fault that holds for its window at least, how much longer is drawn from the run's seed."""
-    lengths = _drawn(*(share * place.step for share in HELD_SHARES))
-    return fault | {"at": duration_text(place.begin), "every": place.every, "duration": lengths}
+def _timed_fault(fault: TomlTable, window: _Window) -> TomlTable:
+    """Return the fault with a random length that covers at least its window."""
+    lengths = _random_range(*(share * window.step for share in LENGTH_FACTORS))
+    return fault | {"at": duration_text(window.begin), "every": window.every, "duration": lengths}
 
 
-def _killed(fault: Tables, place: _Place) -> list[Tables]:
-    """Return quick restarts, at growing distances, and one long absence: each is what some node can't stand.
+def _timed_crashes(fault: TomlTable, window: _Window) -> list[TomlTable]:
+    """Fill a window with several quick restarts and one long outage.
 
-    Who begins anew in the same second, or ten, as before repeats the ids that hold that time; who is away for long
-    misses what others gave up to send.
+    Quick restarts expose IDs that are derived from the start time. The outage exposes senders that stop retrying.
     """
-    apart = min(APART, place.step / 6)
-    kills = [max(share * place.step, number * apart) for number, share in enumerate((*RESTART_SHARES, ABSENT_FROM))]
-    begins = [duration_text(round(place.begin + kill, 3)) for kill in kills]
-    soon = _drawn(0.0, min(SOON, RESTART_SHARES[1] * place.step / 2))
+    gap = min(MIN_KILL_GAP_S, window.step / 6)
+    kills = [max(share * window.step, number * gap) for number, share in enumerate((*RESTART_SHARES, OUTAGE_SHARE))]
+    begins = [duration_text(round(window.begin + kill, 3)) for kill in kills]
+    downtime = _random_range(0.0, min(MAX_QUICK_RESTART_S, RESTART_SHARES[1] * window.step / 2))
     restarts = [
-        {"name": f"{fault['name']}-restarted-{number}", "at": at, "restart_after": soon}
+        {"name": f"{fault['name']}-restarted-{number}", "at": at, "restart_after": downtime}
         for number, at in enumerate(begins[:-1], 1)
     ]
-    rest = place.step - kills[-1]
-    absence = {"at": begins[-1], "restart_after": _drawn(*(share * rest for share in HELD_SHARES))}
-    return [fault | {"every": place.every} | table for table in [*restarts, absence]]
+    rest = window.step - kills[-1]
+    outage = {"at": begins[-1], "restart_after": _random_range(*(share * rest for share in LENGTH_FACTORS))}
+    return [fault | {"every": window.every} | table for table in [*restarts, outage]]
 
 
-def _drawn(low: float, high: float) -> Tables:
+def _random_range(low: float, high: float) -> TomlTable:
     return {"random": [duration_text(round(low, 3)), duration_text(round(high, 3))]}
 
 
-def _of_kind(nemesis: str, nodes: int) -> list[Tables]:
-    """Return a nemesis's faults; all nodes are killed too, else a mistake of the one that was not hit passes."""
+def _nemesis_faults(nemesis: str, nodes: int) -> list[TomlTable]:
+    """Return the faults of a nemesis. "kill" also kills all nodes, so that no node's recovery goes untested."""
     if nemesis == "kill":
-        every: Tables = {"name": "all-killed", "kind": "crash", "target": "all"}
+        every: TomlTable = {"name": "all-killed", "kind": "crash", "target": "all"}
         return [every, {"name": "one-killed", "kind": "crash", "target": "random"}]
     if nemesis == "pause":
         return [{"name": "pause", "kind": "pause", "target": "random"}]
     one = {"name": "one-alone", "kind": "partition", "shape": "isolate", "target": "random"}
-    if nodes < FEWEST_FOR_GROUPS:
+    if nodes < MIN_NODES_FOR_GROUPS:
         return [one]
-    halves: Tables = {"name": "halves", "kind": "partition", "groups": [["minority"], ["rest"]]}
+    halves: TomlTable = {"name": "halves", "kind": "partition", "groups": [["minority"], ["rest"]]}
     return [halves, {"name": "majorities-ring", "kind": "partition", "shape": "ring"}, one]
 
 
-def _share(text: str) -> float:
+def _parse_availability(text: str) -> float:
     if text == "total":
         return 1.0
     try:

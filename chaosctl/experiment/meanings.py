@@ -1,4 +1,7 @@
-"""What each key or option means: the docstring below its declaration, read from the source only when asked for."""
+"""Reads the docstrings of keys and options, for `chaosctl list`, the JSON Schema and the reference.
+
+Python discards the string below an attribute, so we parse the source of the class on demand.
+"""
 
 import ast
 import inspect
@@ -10,31 +13,31 @@ from pydantic import BaseModel
 
 
 def meanings(table: type[BaseModel]) -> dict[str, str]:
-    """Return what the keys of a table mean, by the names that a file uses. Inherited keys are included."""
-    found = _documented_with_parents(table, BaseModel)
-    return {field.alias or name: found[name] for name, field in table.model_fields.items() if name in found}
+    """Return the docstrings of a table's keys, including inherited ones, by their names in the file."""
+    docstrings = _inherited_docstrings(table, BaseModel)
+    return {field.alias or name: docstrings[name] for name, field in table.model_fields.items() if name in docstrings}
 
 
 def option_meanings(options: type[msgspec.Struct]) -> dict[str, str]:
-    """Return what the options of a pattern or workload mean, each in one line."""
-    found = _documented_with_parents(options, msgspec.Struct)
-    return {name: " ".join(found.get(name, "").split()) for name in options.__struct_fields__}
+    """Return the docstring of each option as a single line. It is empty for undocumented options."""
+    docstrings = _inherited_docstrings(options, msgspec.Struct)
+    return {name: " ".join(docstrings.get(name, "").split()) for name in options.__struct_fields__}
 
 
-def _documented_with_parents(table: type, root: type) -> dict[str, str]:
-    found: dict[str, str] = {}
+def _inherited_docstrings(table: type, root: type) -> dict[str, str]:
+    docstrings: dict[str, str] = {}
     for model in reversed(table.__mro__):
         if issubclass(model, root) and model is not root:
-            found |= _documented(model)
-    return found
+            docstrings |= _attribute_docstrings(model)
+    return docstrings
 
 
-def _documented(model: type) -> dict[str, str]:
+def _attribute_docstrings(model: type) -> dict[str, str]:
     (body,) = ast.parse(textwrap.dedent(inspect.getsource(model))).body
     assert isinstance(body, ast.ClassDef)
-    found = {}
+    docstrings = {}
     for statement, below in pairwise(body.body):
         match statement, below:
             case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
-                found[name] = inspect.cleandoc(text)
-    return found
+                docstrings[name] = inspect.cleandoc(text)
+    return docstrings

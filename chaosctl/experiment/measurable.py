@@ -4,14 +4,11 @@ A metric lists its `needs`: "workload:NAME", "event:NAME" or a key of `MISSING`.
 """
 
 from collections.abc import Collection, Iterator
-from typing import TYPE_CHECKING
 
 from chaosctl.experiment.model import FaultTable, Threshold
+from chaosctl.experiment.scope import Scope
 from chaosctl.experiment.suggestions import listing, unknown
 from chaosctl.node.vocabulary import event_names
-
-if TYPE_CHECKING:
-    from chaosctl.experiment.scope import Known
 
 SIDES = ("majority", "minority")
 
@@ -23,55 +20,56 @@ MISSING = {
     "messages": "chaosctl does not see the messages between servers",
     "election-messages": "this system declares no election messages",
 }
+"""The explanation for choice need that an experiment does not meet."""
 
 
-def unmeasurable(known: "Known", threshold: Threshold) -> Iterator[tuple[str, str]]:
-    """Yield each key of a threshold that selects nothing, with the reason. The threshold's metric must exist."""
-    dimensions = known.catalogue.metrics()[threshold.metric]
+def unmeasurable(scope: Scope, threshold: Threshold) -> Iterator[tuple[str, str]]:
+    """Yield choice key of a threshold that selects nothing, with the reason. The threshold's metric must exist."""
+    dimensions = scope.catalogue.metrics()[threshold.metric]
     reasons = {
-        "metric": _metric_error(known, threshold.metric),
-        "phase": _phase_error(known, threshold, dimensions),
-        "f": _operation_error(known, threshold, dimensions),
-        "side": _side_error(known, threshold, dimensions),
-        "type": _type_error(known, threshold),
+        "metric": _metric_error(scope, threshold.metric),
+        "phase": _phase_error(scope, threshold, dimensions),
+        "f": _operation_error(scope, threshold, dimensions),
+        "side": _side_error(scope, threshold, dimensions),
+        "type": _type_error(scope, threshold),
     }
     return ((key, reason) for key, reason in reasons.items() if reason)
 
 
-def _metric_error(known: "Known", metric: str) -> str:
-    if known.workload is None or any(map(known.diagnostics.touches, ("system", "workload", "faults"))):
+def _metric_error(scope: Scope, metric: str) -> str:
+    if scope.workload is None or any(map(scope.diagnostics.has_error_at, ("system", "workload", "faults"))):
         return ""
-    for need in known.catalogue.metric_needs(metric):
+    for need in scope.catalogue.metric_needs(metric):
         choices = need.split("|")
-        if not any(_has(known, choice) for choice in choices):
-            why = MISSING.get(need, "this system does not report it")
-            if workloads := [each.partition(":")[2] for each in choices if each.startswith("workload:")]:
-                why = f'workload "{known.workload}" does not show it. It works with {listing(workloads)}'
-            return f"{metric} cannot be measured: {why}."
+        if not any(_is_met(scope, choice) for choice in choices):
+            reason = MISSING.get(need, "this system does not report it")
+            if workloads := [choice.partition(":")[2] for choice in choices if choice.startswith("workload:")]:
+                reason = f'workload "{scope.workload}" does not show it. It works with {listing(workloads)}'
+            return f"{metric} cannot be measured: {reason}."
     return ""
 
 
-def _has(known: "Known", need: str) -> bool:
-    pattern, experiment = known.pattern, known.experiment
+def _is_met(scope: Scope, need: str) -> bool:
+    pattern, experiment = scope.pattern, scope.experiment
     kind, _, name = need.partition(":")
     if kind == "event":  # A user's program may report any event, a server reports none.
         return name in event_names(pattern.all_role_classes()) if pattern else experiment.system.service is None
     return {
-        "workload": name == known.workload,
+        "workload": name == scope.workload,
         "fault": bool(experiment.faults),
         "partition": any(fault.kind == "partition" for fault in experiment.faults),
-        "leader": pattern.leader_event is not None if pattern else known.has_leader,
+        "leader": pattern.leader_event is not None if pattern else scope.has_leader,
         "pattern": pattern is not None,
         "messages": experiment.system.service is None,
         "election-messages": pattern is not None and bool(pattern.election_messages),
     }[kind]
 
 
-def _phase_error(known: "Known", threshold: Threshold, dimensions: Collection[str]) -> str:
-    phase, faults = threshold.phase, known.experiment.faults
+def _phase_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]) -> str:
+    phase, faults = threshold.phase, scope.experiment.faults
     if phase != "all" and "phase" not in dimensions:
         return f"{threshold.metric} has no phases. Remove this key."
-    if known.diagnostics.touches("faults"):
+    if scope.diagnostics.has_error_at("faults"):
         return ""
     if phase in ("faults", "after") and not faults:
         return 'there are no faults, so the only phase is "before".'
@@ -82,29 +80,29 @@ def _phase_error(known: "Known", threshold: Threshold, dimensions: Collection[st
     return ""
 
 
-def _operation_error(known: "Known", threshold: Threshold, dimensions: Collection[str]) -> str:
-    f, workload = threshold.f, known.experiment.workload
+def _operation_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]) -> str:
+    f, workload = threshold.f, scope.experiment.workload
     if f is not None and "f" not in dimensions:
         return f"{threshold.metric} has no values per operation. Remove this key."
-    if f not in (known.operations or ()) or known.workload is None or known.diagnostics.touches("workload"):
+    if f not in (scope.operations or ()) or scope.workload is None or scope.diagnostics.has_error_at("workload"):
         return ""
     if workload.script:
         return "" if any(step.f == f for step in workload.script) else f'the script has no "{f}".'
-    is_sent = known.catalogue.workload_sends(known.workload, workload.options, str(f))
+    is_sent = scope.catalogue.workload_sends(scope.workload, workload.options, str(f))
     return "" if is_sent else f'with these workload.options, "{f}" is not part of the load.'
 
 
-def _side_error(known: "Known", threshold: Threshold, dimensions: Collection[str]) -> str:
+def _side_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]) -> str:
     side = threshold.side
     if side is None:
         return ""
     if (dimension := "side" if side in SIDES else "node") not in dimensions:
         return f"{threshold.metric} has no values per {dimension}. Remove this key."
-    if side not in SIDES and known.nodes is not None and side not in known.nodes:
-        return unknown("side or node", side, (*SIDES, *known.nodes))
-    if side not in SIDES or known.diagnostics.touches("faults") or any(map(_has_sides, known.experiment.faults)):
+    if side not in SIDES and scope.nodes is not None and side not in scope.nodes:
+        return unknown("side or node", side, (*SIDES, *scope.nodes))
+    if side not in SIDES or scope.diagnostics.has_error_at("faults") or any(map(_has_sides, scope.experiment.faults)):
         return ""
-    if _has(known, "partition"):
+    if _is_met(scope, "partition"):
         return 'only partitions with `groups` or shape = "isolate" have sides. Name a node instead.'
     return "there is no partition, so there are no sides."
 
@@ -113,8 +111,8 @@ def _has_sides(fault: FaultTable) -> bool:
     return fault.kind == "partition" and getattr(fault, "shape", None) in (None, "isolate")
 
 
-def _type_error(known: "Known", threshold: Threshold) -> str:
-    types = known.catalogue.metric_types(threshold.metric)
+def _type_error(scope: Scope, threshold: Threshold) -> str:
+    types = scope.catalogue.metric_types(threshold.metric)
     if threshold.type is None or threshold.type in types:
         return ""
     return unknown("type", threshold.type, types) if types else f"{threshold.metric} has no types. Remove this key."

@@ -1,8 +1,8 @@
-"""The experiment file as a model: every table, every key, its type and default.
+"""The tables and keys of an experiment file, as pydantic models. `Experiment`, at the end, is the root.
 
-There are no unions: a fault's or a latency's model is found by its `kind` or `distribution` first, and validated
-against that model alone, so that one misspelling hides no other mistake. Loading, and the place of each mistake in
-the file, are load.py's and diagnostics.py's.
+Users read the docstrings of these classes and fields in docs/reference.md and the JSON Schema. Durations are in
+seconds. Faults and latencies are not pydantic unions: tables.py selects the subclass by `kind` or `distribution`, which
+gives better error messages.
 """
 
 import math
@@ -15,7 +15,7 @@ from chaosctl.experiment.values import Duration, Moment, Range, duration_text
 
 
 class Table(BaseModel):
-    """A table of the file: unknown keys and wrong types are refused, nothing is converted behind the user's back."""
+    """An immutable table of the file. Unknown keys are rejected, and values are not coerced."""
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, allow_inf_nan=False, defer_build=True)
 
@@ -110,7 +110,7 @@ class Configured(Table):
     _durations: frozenset[str] = PrivateAttr(frozenset())
 
     def remember_durations(self, names: frozenset[str]) -> None:
-        """Note which options are durations, in seconds now, so that they can be written with a unit again."""
+        """Record which options are durations, so that `written_options` can restore their units."""
         self._durations = names
 
     def written_options(self) -> dict[str, Any]:
@@ -120,7 +120,7 @@ class Configured(Table):
 
 def _with_unit(value: Any) -> Any:
     if isinstance(value, list):
-        return [_with_unit(each) for each in value]
+        return [_with_unit(item) for item in value]
     return duration_text(value) if isinstance(value, float) else value
 
 
@@ -278,7 +278,7 @@ class System(Configured):
     """Which nodes have which role, such as `proposer = ["n1"]`."""
 
     def text(self) -> str:
-        """Return what is tested, as reports say it."""
+        """Describe the system for reports, with its options and number of nodes."""
         options = self.service.options if self.service else self.written_options()
         return system_text(self.subject, self.broken, options, len(self.node_names()))
 
@@ -291,7 +291,7 @@ class System(Configured):
 
     @property
     def is_yours(self) -> bool:
-        """Whether the nodes are programs of the user, and no built-in pattern."""
+        """Whether the nodes are external programs and not a built-in pattern."""
         return self.command is not None or self.service is not None
 
     def node_names(self) -> list[str]:
@@ -329,7 +329,7 @@ class LinkRule(Table):
 
     @property
     def is_of_clients(self) -> bool:
-        """Whether it names clients, or what they ask."""
+        """Whether the rule names clients or a message type. For a service, both select client traffic."""
         return self.message is not None or any(means_clients(word or "") for word in (self.source, self.dest))
 
 
@@ -433,7 +433,7 @@ class Workload(Configured):
         return copy
 
     def client_count(self, nodes: int) -> int:
-        """Return the number of clients at the start of a run in which so many nodes serve clients."""
+        """Return the initial number of clients, given the number of nodes that accept requests."""
         return self.clients or min(math.ceil(MIN_DEFAULT_CLIENTS / nodes) * nodes, self.max_clients)
 
 
@@ -483,23 +483,23 @@ class FaultTable(Table):
     """Affected nodes: names, a role, `leader`, `random`, `minority`, `all`."""
 
     def may_affect(self) -> tuple[str, ...]:
-        """Return what `target` may name: "node", "server", "service"; nothing where this kind has no target."""
+        """Return the valid kinds of target: "node", "server" or "service". Empty if the fault takes no target."""
         return ("node",)
 
     def needs_pattern(self) -> str:
-        """Return the key that works only with built-in patterns, whose nodes do it to themselves; empty: none does."""
+        """Return the key whose value works only with built-in patterns, or "" if there is none."""
         return ""
 
     def ends_after(self) -> Range | None:
-        """Return how long it lasts at most from when it is applied. `duration` counts from when it was due."""
+        """Return the maximum length, counted from the actual start. `duration` counts from the scheduled start."""
         return None
 
     def length(self) -> Range | None:
-        """Return how long one application lasts; None: until the workload ends."""
+        """Return the length of one occurrence, or None if it lasts until the workload ends."""
         return Range(0.0, 0.0) if self.is_instant else self.ends_after() or self.duration
 
     def lasts(self) -> Range | None:
-        """Return how long the fault lasts, all repetitions together; None: until the workload ends."""
+        """Return the time from the first start to the last end, or None if it lasts until the workload ends."""
         length = self.length()
         if length is None or self.every is None:
             return length

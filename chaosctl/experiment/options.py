@@ -1,7 +1,7 @@
-"""What the names in one experiment may refer to: nodes, clients, roles, the leader, messages, operations, checks.
+"""Validates `[system.options]` and `[workload.options]` against the struct that a pattern or workload declares.
 
-Where the file is already wrong about one of these (`nodes = "three"`), names of that sort are not judged: the user
-would be told twice.
+The structs use msgspec, so that node processes need not import pydantic. msgspec stops at the first error, so options
+are checked one by one. Durations such as "50ms" are converted to seconds.
 """
 
 import datetime as dt
@@ -21,81 +21,83 @@ from chaosctl.experiment.values import parse_duration
 def check_options(
     struct: type[Any], options: dict[str, Any], path: KeyPath, diagnostics: Diagnostics
 ) -> dict[str, Any]:
-    """Return the options with durations in seconds; every wrong one is noted and left out."""
-    kinds = get_type_hints(struct, include_extras=True)
-    kinds = {name: kinds[name] for name in struct.__struct_fields__}
-    right = {}
+    """Return the valid options with durations in seconds, and report the others."""
+    annotations = get_type_hints(struct, include_extras=True)
+    annotations = {name: annotations[name] for name in struct.__struct_fields__}
+    valid = {}
     for key, value in options.items():
-        place = (*path, key)
-        found = len(diagnostics)
-        if key not in kinds:
-            diagnostics.add(place, unknown("option", key, sorted(kinds)), at_key=True)
-        name = key if key in kinds else nearest(key, kinds)
+        option_path = (*path, key)
+        errors_before = len(diagnostics)
+        if key not in annotations:
+            diagnostics.add(option_path, unknown("option", key, sorted(annotations)), at_key=True)
+        name = key if key in annotations else nearest(key, annotations)
         if name is None:
             continue
-        seconds = _convert(kinds[name], value, place, diagnostics)
-        if len(diagnostics) == found:
-            right[key] = seconds
-    _check_whole(struct, right, path, diagnostics)
-    return right
+        converted = _convert(annotations[name], value, option_path, diagnostics)
+        if len(diagnostics) == errors_before:
+            valid[key] = converted
+    _check_struct(struct, valid, path, diagnostics)
+    return valid
 
 
-@cache  # Each simulated run asks, and a search has thousands.
+@cache  # Called for item of the thousands of runs in a search.
 def durations(struct: type[Any]) -> frozenset[str]:
     """Return the names of the struct's options that are durations, or lists of them."""
-    kinds = get_type_hints(struct, include_extras=True)
-    return frozenset(name for name, kind in kinds.items() if _holds_duration(kind))
+    annotations = get_type_hints(struct, include_extras=True)
+    return frozenset(name for name, annotation in annotations.items() if _holds_duration(annotation))
 
 
-def refuse_dates(value: Any, path: KeyPath, diagnostics: Diagnostics) -> None:
-    """Note TOML's dates and times inside a value of any type: no message can carry one."""
+def reject_dates(value: Any, path: KeyPath, diagnostics: Diagnostics) -> None:
+    """Report TOML dates and times anywhere in a value, because JSON messages cannot carry them."""
     if isinstance(value, dt.date | dt.time):
         diagnostics.add(path, f'must not be a date or time. Write it in quotes: "{value}".')
     elif isinstance(value, dict | list):
-        for key, each in value.items() if isinstance(value, dict) else enumerate(value):
-            refuse_dates(each, (*path, key), diagnostics)
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            reject_dates(item, (*path, key), diagnostics)
 
 
-def _convert(kind: Any, value: Any, path: KeyPath, diagnostics: Diagnostics) -> Any:
-    """Return the value with durations in seconds, noting what is wrong in it."""
+def _convert(annotation: Any, value: Any, path: KeyPath, diagnostics: Diagnostics) -> Any:
+    """Return the value with durations in seconds, and report its errors."""
     written = value
-    if all(is_duration(member) for member in members(kind)):
+    if all(is_duration(member) for member in members(annotation)):
         try:
             value = parse_duration(value)
         except ValueError as error:
             diagnostics.add(path, str(error))
             return value
-    for member in members(kind):
-        inside = element(member, 0 if isinstance(value, list) else "")
-        if inside is not None and isinstance(value, list):
-            return [_convert(inside, each, (*path, number), diagnostics) for number, each in enumerate(value)]
-        if inside is not None and isinstance(value, dict):
-            return {key: _convert(inside, each, (*path, key), diagnostics) for key, each in value.items()}
+    for member in members(annotation):
+        item_type = element(member, 0 if isinstance(value, list) else "")
+        if item_type is not None and isinstance(value, list):
+            return [_convert(item_type, item, (*path, number), diagnostics) for number, item in enumerate(value)]
+        if item_type is not None and isinstance(value, dict):
+            return {key: _convert(item_type, item, (*path, key), diagnostics) for key, item in value.items()}
     try:
-        msgspec.convert(value, kind)
+        msgspec.convert(value, annotation)
     except msgspec.ValidationError:
         is_zero = value != written
-        diagnostics.add(path, "must be more than 0." if is_zero else wrong_type(kind, (), value))
+        diagnostics.add(path, "must be more than 0." if is_zero else wrong_type(annotation, (), value))
     else:
         if isinstance(value, int | float) and value < 0:
             diagnostics.add(path, f"must not be negative, and is {value}.")
     return value
 
 
-def _check_whole(struct: type[Any], right: dict[str, Any], path: KeyPath, diagnostics: Diagnostics) -> None:
-    """Note options that are missing, and what the struct itself refuses (its __post_init__) where all else is right."""
+def _check_struct(struct: type[Any], valid: dict[str, Any], path: KeyPath, diagnostics: Diagnostics) -> None:
+    """Report missing options. If all options are valid, also report errors from the struct's `__post_init__`."""
     required = [field.name for field in msgspec.structs.fields(struct) if field.required]
     for name in required:
-        if name not in right and not diagnostics.touches(*path, name):
+        if name not in valid and not diagnostics.has_error_at(*path, name):
             diagnostics.add((*path, name), "is missing.", at_key=True)
-    if diagnostics.touches(*path):
+    if diagnostics.has_error_at(*path):
         return
     try:
-        msgspec.convert(right, struct)
+        msgspec.convert(valid, struct)
     except msgspec.ValidationError as error:
         diagnostics.add(path, re.sub(r" - at `\$.*`$", "", str(error)), at_key=True)
 
 
-def _holds_duration(kind: Any) -> bool:
-    inside = [element(member, 0) for member in members(kind)]
-    return is_duration(kind) or any(is_duration(each) for each in (*members(kind), *inside) if each is not None)
+def _holds_duration(annotation: Any) -> bool:
+    item_type = [element(member, 0) for member in members(annotation)]
+    return is_duration(annotation) or any(
+        is_duration(item) for item in (*members(annotation), *item_type) if item is not None
+    )

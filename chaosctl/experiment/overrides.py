@@ -1,6 +1,6 @@
-"""From a file's bytes to parsed TOML, and from a parser's complaint to a sentence that says what to write instead.
+"""Applies `--set workload.clients=16` to the parsed file before it is validated.
 
-What is not TOML has exactly one mistake: a parser can't go on. So that one is explained as well as we can.
+A value is parsed as TOML if possible: `16`, `true`, `["n1"]`. Otherwise it is a string, so `50ms` needs no quotes.
 """
 
 import re
@@ -16,32 +16,32 @@ _PART = re.compile(r'(?:^|\.)(?:([A-Za-z0-9_-]+)|"([^"]+)")|\[([0-9]+)\]')
 
 
 def apply_overrides(data: dict[str, Any], overrides: Sequence[str]) -> tuple[dict[KeyPath, str], list[Diagnostic]]:
-    """Change the data in place; return which paths were set by which text, and what is wrong with the texts."""
+    """Change `data` in place. Return the override that set each path, and the errors of invalid overrides."""
     applied: dict[KeyPath, str] = {}
     diagnostics: list[Diagnostic] = []
     for override in overrides:
         key, equals, text = override.partition("=")
         path = _parse_path(key.strip())
         if not equals or path is None:
-            wrong = "must look like workload.clients=16 or faults[0].at=5s."
+            problem = "must look like workload.clients=16 or faults[0].at=5s."
         else:
-            wrong = _assign(data, path, _parse_value(text.strip()))
+            problem = _assign(data, path, _parse_value(text.strip()))
             applied[path] = override
-        if wrong:
-            diagnostics.append(Diagnostic(f"--set {override}", 0, 0, "", wrong))
+        if problem:
+            diagnostics.append(Diagnostic(f"--set {override}", 0, 0, "", problem))
     return applied, diagnostics
 
 
 def _parse_path(text: str) -> KeyPath | None:
-    """Return `faults[0].at` as ("faults", 0, "at"); None where it is no path."""
+    """Parse `faults[0].at` as ("faults", 0, "at"). Return None if the syntax is invalid."""
     parts: list[str | int] = []
-    at = 0
-    while at < len(text):
-        match = _PART.match(text, at)
+    offset = 0
+    while offset < len(text):
+        match = _PART.match(text, offset)
         if match is None:
             return None
         parts.append(int(match[3]) if match[3] else match[1] or match[2])
-        at = match.end()
+        offset = match.end()
     return tuple(parts) if parts and isinstance(parts[0], str) else None
 
 
@@ -54,22 +54,22 @@ def _parse_value(text: str) -> Any:
 
 
 def _assign(data: dict[str, Any], path: KeyPath, value: Any) -> str:
-    """Set the value at the path, making tables on the way; return what is in the way, or nothing."""
-    here: Any = data
-    for number, step in enumerate(path):
-        way = path_text(path[:number])
-        if isinstance(step, int) and not isinstance(here, list):
-            return f"{way} is not a list, so it has no [{step}]."
-        if isinstance(step, int) and step >= len(here):
-            return f"{way} has {len(here)} entries, so [{step}] does not exist. The first one is [0]."
-        if isinstance(step, str) and not isinstance(here, dict):
-            rest = path_text(path[number + step.isdecimal() :])  # `faults.0.at` means `faults[0].at`.
-            hint = f" Choose an entry, such as {way}[0].{rest}." if isinstance(here, list) and rest else ""
-            return f"{way} is not a table, so it has no key {step}.{hint}"
-        if number == len(path) - 1:
-            here[step] = value
+    """Set a value, creating missing tables. Return an error message, or "" on success."""
+    container: Any = data
+    for depth, step in enumerate(path):
+        parent = path_text(path[:depth])
+        if isinstance(step, int) and not isinstance(container, list):
+            return f"{parent} is not a list, so it has no [{step}]."
+        if isinstance(step, int) and step >= len(container):
+            return f"{parent} has {len(container)} entries, so [{step}] does not exist. The first one is [0]."
+        if isinstance(step, str) and not isinstance(container, dict):
+            rest = path_text(path[depth + step.isdecimal() :])  # `faults.0.at` means `faults[0].at`.
+            hint = f" Choose an entry, such as {parent}[0].{rest}." if isinstance(container, list) and rest else ""
+            return f"{parent} is not a table, so it has no key {step}.{hint}"
+        if depth == len(path) - 1:
+            container[step] = value
         elif isinstance(step, str):
-            here = here.setdefault(step, {})
+            container = container.setdefault(step, {})
         else:
-            here = here[step]
+            container = container[step]
     return ""

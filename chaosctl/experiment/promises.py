@@ -1,11 +1,14 @@
-"""`expect.promise`: the line with which a service promises less than current, durable data and single delivery."""
+"""The weaker guarantees that a service can declare in `expect.promise`, and the checks that follow from them.
+
+By default, a service must return current data, keep it through crashes, and deliver each message once.
+"""
 
 from collections.abc import Collection
 from typing import NamedTuple
 
 
 class Promise(NamedTuple):
-    """What a weaker promise allows, and the workloads that can have it. Without any, all can."""
+    """The behaviour that a promise allows, and the workloads to which it applies. Empty means all workloads."""
 
     allows: str
     workloads: tuple[str, ...] = ()
@@ -26,7 +29,7 @@ def promises_for(workload: str) -> list[str]:
 
 
 def promised_checks(workload: str, promises: Collection[str]) -> tuple[str, ...]:
-    """Return the checks of a service with these promises; none where the workload's usual ones apply."""
+    """Return the checks for a service with these promises, or () if the workload's default checks apply."""
     match workload:
         case "key-value" if "eventual" in promises:
             return ("eventual-reads",)

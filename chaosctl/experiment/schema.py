@@ -1,7 +1,6 @@
-"""The experiment file as a JSON Schema (2020-12), for editors: completion, and diagnostics as they are made.
+"""Generates the JSON Schema (2020-12) of experiment files, which editors use for completion and validation.
 
-Written from the model, with the names that the catalogue knows. It says less than `chaosctl validate`: what tables
-mean together (a target that the pattern has not, a trigger that nobody emits) no schema can say.
+It is weaker than `chaosctl validate`: a schema cannot check references, such as a target that names an unknown role.
 """
 
 from typing import Any, cast
@@ -36,7 +35,7 @@ REFERENCE = "#/$defs/{model}"
 
 
 def schema(catalogue: Catalogue) -> dict[str, Any]:
-    """Return the schema."""
+    """Return the schema, with the catalogue's names as the valid patterns, faults, workloads and metrics."""
     faults = {name: catalogue.fault(name) for name in catalogue.faults}
     tables = (
         System,
@@ -55,41 +54,46 @@ def schema(catalogue: Catalogue) -> dict[str, Any]:
     )
     models: list[type[BaseModel]] = [Experiment, *tables, FaultTable, *faults.values()]
     models += [Latency, *DISTRIBUTIONS.values()]
-    references, whole = models_json_schema([(model, "validation") for model in models], ref_template=REFERENCE)
-    found = cast("dict[str, Any]", _without_defaults(whole["$defs"]))
+    references, generated = models_json_schema([(model, "validation") for model in models], ref_template=REFERENCE)
+    definitions = cast("dict[str, Any]", _without_defaults(generated["$defs"]))
     name_of = {model: str(references[model, "validation"]["$ref"]).rpartition("/")[2] for model in models}
+
+    # Faults and latencies become tagged unions.
     for name, model in faults.items():
-        _fix(found[name_of[model]], "kind", name)
+        _require_tag(definitions[name_of[model]], "kind", name)
     for name, distribution in DISTRIBUTIONS.items():
-        _fix(found[name_of[distribution]], "distribution", name)
-    found[name_of[FaultTable]] = _one_of([name_of[model] for model in faults.values()])
-    found[name_of[Latency]] = _one_of([name_of[model] for model in DISTRIBUTIONS.values()])
-    found[name_of[Latency]]["oneOf"].append(TypeAdapter(Duration).json_schema())
+        _require_tag(definitions[name_of[distribution]], "distribution", name)
+    definitions[name_of[FaultTable]] = _one_of([name_of[model] for model in faults.values()])
+    definitions[name_of[Latency]] = _one_of([name_of[model] for model in DISTRIBUTIONS.values()])
+    definitions[name_of[Latency]]["oneOf"].append(TypeAdapter(Duration).json_schema())
+
+    # The model accepts any string for these names. Editors should offer the valid ones.
     for table, key, names in (
         (System, "pattern", catalogue.patterns),
         (Workload, "kind", catalogue.workloads),
         (Threshold, "metric", tuple(catalogue.metrics())),
     ):
-        found[name_of[table]]["properties"][key] = {"enum": list(names)}
+        definitions[name_of[table]]["properties"][key] = {"enum": list(names)}
     for key in ("min", "max"):
-        found[name_of[Threshold]]["properties"][key] = {"type": ["number", "string"]}
+        definitions[name_of[Threshold]]["properties"][key] = {"type": ["number", "string"]}
     for key in ("checks", "violates"):
         checks = {"anyOf": [{"enum": list(catalogue.checks)}, {"type": "string"}]}
-        found[name_of[Expect]]["properties"][key] = {"type": "array", "items": checks}
+        definitions[name_of[Expect]]["properties"][key] = {"type": "array", "items": checks}
+
     for described, name in name_of.items():
-        for key, text in meanings(described).items() if "properties" in found[name] else ():
-            found[name]["properties"][key]["description"] = text
-    experiment = found.pop(name_of[Experiment])
+        for key, text in meanings(described).items() if "properties" in definitions[name] else ():
+            definitions[name]["properties"][key]["description"] = text
+    experiment = definitions.pop(name_of[Experiment])
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "chaosctl experiment",
         **{key: value for key, value in experiment.items() if key != "title"},
-        "$defs": dict(sorted(found.items())),
+        "$defs": dict(sorted(definitions.items())),
     }
 
 
-def _fix(table: dict[str, Any], key: str, value: str) -> None:
-    """Let a key have one value alone, and be there: it says which table this is."""
+def _require_tag(table: dict[str, Any], key: str, value: str) -> None:
+    """Make `key` a required constant that identifies the table within its union."""
     table["properties"][key] = {"const": value}
     table["required"] = sorted({*table.get("required", ()), key})
 
@@ -99,7 +103,7 @@ def _one_of(names: list[str]) -> dict[str, Any]:
 
 
 def _without_defaults(node: Any) -> Any:
-    """Return a schema without defaults: durations in it are seconds, which no file may say."""
+    """Remove all defaults. They give durations as plain numbers, which are invalid in a file."""
     if isinstance(node, dict):
         return {key: _without_defaults(value) for key, value in node.items() if key != "default"}
-    return [_without_defaults(each) for each in node] if isinstance(node, list) else node
+    return [_without_defaults(item) for item in node] if isinstance(node, list) else node

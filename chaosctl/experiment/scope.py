@@ -1,7 +1,7 @@
-"""What the names in one experiment may refer to: nodes, clients, roles, the leader, messages, operations, checks.
+"""Resolves the names in an experiment: nodes, clients, roles, servers, messages, events and operations.
 
-Where the file is already wrong about one of these (`nodes = "three"`), names of that sort are not judged: the user
-would be told twice.
+If the definition of some names is invalid, as in `nodes = "three"`, references to them are not checked. This avoids
+follow-up errors.
 """
 
 from collections.abc import Mapping, Sequence
@@ -20,7 +20,7 @@ from chaosctl.node.pattern import MESSAGE_BROKER, Pattern, server_of
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
 
 SERVICES = ("lin-kv", "seq-kv", "lww-kv", "lin-tso")
-"""Ids of Maelstrom's services (doc/services.md); no node may have such a name."""
+"""The names of Maelstrom's built-in services."""
 
 CHOICES = ("random", "minority", "majority", "all")
 """Targets that every system has, resolved when the fault starts."""
@@ -28,24 +28,25 @@ CHOICES = ("random", "minority", "majority", "all")
 LEADERS = ("leader", "leaders")
 
 RESERVED = (RUNNER, *SERVICES, *CHOICES, *LEADERS, "rest", "clients")
+"""Names that no node may have."""
 
 
-class Named(msgspec.Struct, frozen=True):
-    """The pattern and the workload that a file names, read before its tables are: nothing waits for a right file.
+class Selection(msgspec.Struct, frozen=True):
+    """The pattern and workload that a file selects, read from the raw TOML so that other errors do not matter.
 
-    A misspelt name counts as the nearest right one, so that what it takes is checked as well.
+    A misspelt name counts as the closest valid one, so that its options are checked too.
     """
 
     pattern: Pattern | None
     workload: str | None
     options: Mapping[str, type[Any]]
+    """The options struct for the tables "system" and "workload"."""
 
     @classmethod
-    def of(cls, data: Mapping[str, Any], catalogue: Catalogue) -> "Named":
-        """Load the pattern, and the options of both."""
-        name = _name(data, "system", "pattern", catalogue.patterns)
+    def of(cls, data: Mapping[str, Any], catalogue: Catalogue) -> "Selection":
+        name = _selected_name(data, "system", "pattern", catalogue.patterns)
         pattern = catalogue.pattern(name) if name else None
-        kind = _name(data, "workload", "kind", catalogue.workloads)
+        kind = _selected_name(data, "workload", "kind", catalogue.workloads)
         kind = kind or (pattern.workloads[0] if pattern else None)
         options: dict[str, type[Any]] = {"system": pattern.options} if pattern else {}
         if kind:
@@ -53,8 +54,12 @@ class Named(msgspec.Struct, frozen=True):
         return cls(pattern, kind, options)
 
 
-class Known(msgspec.Struct, frozen=True):
-    """The experiment as far as it could be read, and what its names may be; None where that is in doubt."""
+class Scope(msgspec.Struct, frozen=True):
+    """An experiment under validation, and the names that it may refer to.
+
+    A field is None if its names cannot be determined. The `check_*` methods report an invalid `word` to `diagnostics`
+    at `path`. They do not raise.
+    """
 
     experiment: Experiment
     catalogue: Catalogue
@@ -66,33 +71,34 @@ class Known(msgspec.Struct, frozen=True):
     workload: str | None
     operations: tuple[str, ...] | None
     has_leader: bool = False
-    """Whether the description of a system tells who leads."""
+    """Whether the system is a service that can be asked for its leader."""
 
     @classmethod
-    def of(cls, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, named: Named) -> "Known":
-        """See what is in doubt."""
-        system, pattern, kind = experiment.system, named.pattern, named.workload
-        described = described_system(system.service.kind if system.service else None, catalogue)
-        nodes_doubted = diagnostics.touches("system", "nodes")
+    def of(
+        cls, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, selection: Selection
+    ) -> "Scope":
+        system, pattern, kind = experiment.system, selection.pattern, selection.workload
+        system_class = find_system(system.service.kind if system.service else None, catalogue)
+        nodes_invalid = diagnostics.has_error_at("system", "nodes")
         return cls(
             experiment=experiment,
             catalogue=catalogue,
             diagnostics=diagnostics,
             pattern=pattern,
-            nodes=None if nodes_doubted else tuple(dict.fromkeys(name for name in system.node_names() if name)),
+            nodes=None if nodes_invalid else tuple(dict.fromkeys(name for name in system.node_names() if name)),
             roles=tuple(pattern.roles) if pattern else () if system.is_yours else None,
             messages=_messages(pattern, system.service),
             workload=kind,
             operations=catalogue.workload_operations(kind) if kind else None,
-            has_leader=described.has_leader() if described else bool(system.service and system.service.leader),
+            has_leader=system_class.has_leader() if system_class else bool(system.service and system.service.leader),
         )
 
     def servers(self) -> tuple[str, ...]:
-        """Return what this system's servers are called; they come with a backend or a broker that is not embedded."""
+        """Return the names of the pattern's external database servers and message broker."""
         system = self.experiment.system
-        if self.diagnostics.touches("system", "options"):  # Nobody knows: any of them.
+        if self.diagnostics.has_error_at("system", "options"):  # The backend is unknown, so accept any server.
             return (*(server_of(node) for node in self.nodes or ()), MESSAGE_BROKER)
-        if self.pattern is None or self.nodes is None or self.diagnostics.touches("system"):
+        if self.pattern is None or self.nodes is None or self.diagnostics.has_error_at("system"):
             return ()
         placement = self.pattern.place(list(self.nodes), system.roles)
         databases = tuple(server_of(node) for node in self.pattern.servers(system.options, placement))
@@ -107,16 +113,16 @@ class Known(msgspec.Struct, frozen=True):
         may_be_server: bool = False,
         may_be_service: bool = False,
     ) -> None:
-        """Note where a fault's target is no node, role, leader or choice."""
+        """Accept a node, a role, the leader, one of CHOICES, and whatever the flags allow."""
         if word in SERVICES:
             if not may_be_service:
-                only = "Only partitions and message faults can affect it."
-                self.diagnostics.add(path, f'"{word}" is a service. {only}')
+                hint = "Only partitions and message faults can affect it."
+                self.diagnostics.add(path, f'"{word}" is a service. {hint}')
             return
         if word in self.servers():
             if not may_be_server:
-                only = "Only the faults crash, pause, disconnect and disk (full) can affect it."
-                self.diagnostics.add(path, f'"{word}" is a server. {only} A crash needs disk = "keep".')
+                hint = "Only the faults crash, pause, disconnect and disk (full) can affect it."
+                self.diagnostics.add(path, f'"{word}" is a server. {hint} A crash needs disk = "keep".')
             return
         if word in CHOICES or (may_be_rest and word == "rest"):
             return
@@ -130,60 +136,61 @@ class Known(msgspec.Struct, frozen=True):
             self._check_among(word, path, "target", (*CHOICES, *(LEADERS if self.pattern else ())))
 
     def check_database(self, word: str, path: KeyPath) -> None:
-        """Note where a fault's target is no node's database server."""
+        """Accept the database server of a node."""
         databases = [name for name in self.servers() if name != MESSAGE_BROKER]
-        none = f'"{word}" is not a database server. To use one, set backend in [system.options].'
+        no_databases = f'"{word}" is not a database server. To use one, set backend in [system.options].'
         if word not in databases:
-            self.diagnostics.add(path, unknown("database server", word, databases) if databases else none)
+            self.diagnostics.add(path, unknown("database server", word, databases) if databases else no_databases)
 
-    def check_endpoint(self, word: str, path: KeyPath, *, leads: bool = True) -> None:
-        """Note where a message's `from` or `to` is no node, client, role or (where it may be) the leader."""
-        if word in SERVICES or (word == "all" if leads else word == "clients"):
+    def check_endpoint(self, word: str, path: KeyPath, *, may_be_leader: bool = True) -> None:
+        """Accept a sender or receiver of messages: a node, client, role or service, and optionally the leader."""
+        if word in SERVICES or (word == "all" if may_be_leader else word == "clients"):
             return
-        if word in LEADERS and leads and not (self.roles and word in self.roles):
+        if word in LEADERS and may_be_leader and not (self.roles and word in self.roles):
             self._check_leader(word, path)
         elif is_client(word):
             self._check_client(word, path)
         else:
-            self._check_among(word, path, "node, client or role", (*LEADERS, "all") if leads else ())
+            self._check_among(word, path, "node, client or role", (*LEADERS, "all") if may_be_leader else ())
 
     def check_node(self, word: str, path: KeyPath) -> None:
-        """Note where this is no node's name."""
         if self.nodes is not None and word not in self.nodes:
             self.diagnostics.add(path, unknown("node", word, self.nodes))
 
     def check_message(self, word: str, path: KeyPath) -> None:
-        """Note a message type that nothing in the pattern declares; a user's command may have any."""
+        """Accept a declared message type. The user's own nodes may send any type."""
         self._check_declared(word, path, "message", self.messages or ())
 
     def check_event(self, word: str, path: KeyPath) -> None:
-        """Note an event that no role of the pattern reports."""
+        """Accept an event that a role of the pattern emits."""
         if self.pattern is not None:
             self._check_declared(word, path, "event", event_names(self.pattern.all_role_classes()))
 
     def check_point(self, role: str, call: str, path: KeyPath) -> None:
-        """Note a point that the role does not have: a write to its disk, or a message that is sent."""
+        """Accept one of the role's disk writes, or the sending of a message."""
         if self.pattern is None:
             return
-        variants = [each for each in self.pattern.all_role_classes() if issubclass(each, self.pattern.roles[role])]
+        variants = [
+            variant for variant in self.pattern.all_role_classes() if issubclass(variant, self.pattern.roles[role])
+        ]
         names = (*disk_points(*variants), *(["acknowledge"] if self.pattern.broker_role else []))
-        way, _, message = call.partition(".")
-        if way in {"send", "reply", "rpc"} and message:
+        method, _, message = call.partition(".")
+        if method in {"send", "reply", "rpc"} and message:
             self.check_message(message, path)
         elif names and call not in names:
             self.diagnostics.add(path, unknown("point", f"{role}.{call}", [f"{role}.{name}" for name in names]))
 
     def check_operation(self, word: str, path: KeyPath) -> None:
-        """Note an operation (f) that the workload does not have."""
+        """Accept an operation of the workload."""
         if self.operations is not None and word not in self.operations:
             self.diagnostics.add(path, unknown("operation", word, self.operations))
 
-    def _check_declared(self, word: str, path: KeyPath, what: str, names: Sequence[str]) -> None:
+    def _check_declared(self, word: str, path: KeyPath, noun: str, names: Sequence[str]) -> None:
         if names and word not in names:
             near = nearest(word, names)
             hint = f'Did you mean "{near}"?' if near else f"Valid: {', '.join(names)}."
             owner = self.pattern.name if self.pattern else "chaosctl sees only the requests of clients to a service. It"
-            self.diagnostics.add(path, f'{owner} has no {what} "{word}". {hint}')
+            self.diagnostics.add(path, f'{owner} has no {noun} "{word}". {hint}')
 
     def _check_leader(self, word: str, path: KeyPath) -> None:
         if self.has_leader:
@@ -199,30 +206,30 @@ class Known(msgspec.Struct, frozen=True):
 
     def _check_client(self, word: str, path: KeyPath) -> None:
         clients = self.experiment.workload.client_count(nodes=1)
-        if not 1 <= int(word[1:]) <= clients and not self.diagnostics.touches("workload", "clients"):
+        if not 1 <= int(word[1:]) <= clients and not self.diagnostics.has_error_at("workload", "clients"):
             self.diagnostics.add(path, f"unknown client {word}. Valid: c1 to c{clients}.")
 
-    def _check_among(self, word: str, path: KeyPath, what: str, more: Sequence[str]) -> None:
+    def _check_among(self, word: str, path: KeyPath, noun: str, more: Sequence[str]) -> None:
         if self.nodes is None or self.roles is None:
             return
         if word not in self.nodes and word not in self.roles:
             more = (*more, *SERVICES) if nearest(word, SERVICES) else more
-            self.diagnostics.add(path, unknown(what, word, (*self.nodes, *self.roles, *more)))
+            self.diagnostics.add(path, unknown(noun, word, (*self.nodes, *self.roles, *more)))
 
 
 def is_own_file(kind: Any) -> bool:
-    """Return whether a system's kind is a description in a file of the user."""
+    """Return whether `system.service.kind` names a Python file instead of a built-in system."""
     return isinstance(kind, str) and kind.endswith(".py")
 
 
-def described_system(kind: Any, catalogue: Catalogue) -> Any:
-    """Return the description of a system (systems/system.py); None where there is none of this name."""
-    is_there = Path(kind).is_file() if is_own_file(kind) else kind in catalogue.systems
-    return catalogue.system(kind) if is_there else None
+def find_system(kind: Any, catalogue: Catalogue) -> Any:
+    """Return the `System` subclass for `system.service.kind`, or None if there is none."""
+    exists = Path(kind).is_file() if is_own_file(kind) else kind in catalogue.systems
+    return catalogue.system(kind) if exists else None
 
 
 def _messages(pattern: Pattern | None, service: Service | None) -> tuple[str, ...] | None:
-    """Return the message types that a trigger can wait for; None where they are unknown, as with a user's command."""
+    """Return the message types that a trigger can wait for, or None if they are unknown."""
     if pattern is not None:
         return message_types(tuple(pattern.roles.values()))
     if service is None or service.operations is None or service.kind is not None:
@@ -231,11 +238,12 @@ def _messages(pattern: Pattern | None, service: Service | None) -> tuple[str, ..
     return (*operations, *(f"{name}_ok" for name in operations), "error")
 
 
-def _name(data: Mapping[str, Any], table: str, key: str, names: Sequence[str]) -> str | None:
-    inside = data.get(misspelling(table, data) or table)
-    if isinstance(inside, list) and inside:  # [[system]] for [system]: noted elsewhere, and read all the same.
-        inside = inside[0]
-    word = inside.get(misspelling(key, inside) or key) if isinstance(inside, dict) else None
+def _selected_name(data: Mapping[str, Any], table: str, key: str, names: Sequence[str]) -> str | None:
+    """Return the one of `names` at `table.key`, tolerating misspellings of the table, key and value."""
+    content = data.get(misspelling(table, data) or table)
+    if isinstance(content, list) and content:  # [[system]] instead of [system], which tables.py reports.
+        content = content[0]
+    word = content.get(misspelling(key, content) or key) if isinstance(content, dict) else None
     if not isinstance(word, str):
         return None
     return word if word in names else nearest(word, names)

@@ -1,7 +1,4 @@
-"""What `[system.service]` means together with the rest of its file, and what the file need not say.
-
-The operations decide the workload, and the workload the checks. Without `[[faults]]`, the default plan runs.
-"""
+"""What a service under test supports: its workloads, their default checks, and how its traffic is carried."""
 
 from collections.abc import Iterator, Mapping
 
@@ -14,12 +11,12 @@ from chaosctl.experiment.model import (
 )
 from chaosctl.experiment.toml_positions import KeyPath
 
-LOSING = ("loss", "duplicate", "reorder")
-"""Faults of single packets. Where chaosctl carries whole TCP connections, there are none."""
+PACKET_FAULTS = ("loss", "duplicate", "reorder")
+"""Faults that affect single packets, which a TCP proxy cannot apply."""
 
 
 class Use(msgspec.Struct, frozen=True):
-    """One way to use a service: the fields of each operation, and the operations it can do without."""
+    """The operations that a workload sends to a service, each with its placeholders, and which are optional."""
 
     fields: Mapping[str, tuple[str, ...]]
     optional: tuple[str, ...] = ()
@@ -50,11 +47,11 @@ CHECKS: dict[str, tuple[str, ...]] = {
     "lock": ("mutual-exclusion", "fencing-tokens", "free-lock-granted"),
     "bank": ("conservation", "ack-truth", "no-overdraft"),
 }
-"""How the answers of a service or a program are checked, by workload. Of transactions, nobody knows the level."""
+"""The default checks by workload. Transactions have none, because their isolation level must be declared."""
 
 
 def mechanism(experiment: Experiment) -> str:
-    """Return how nodes reach each other: by `message`s through the runner, or a service by `streams` or `packets`."""
+    """Return how nodes communicate: "message" through the runner, or for a service "streams" or "packets"."""
     service = experiment.system.service
     if service is None:
         return "message"
@@ -62,7 +59,7 @@ def mechanism(experiment: Experiment) -> str:
 
 
 def needing_packets(experiment: Experiment) -> Iterator[KeyPath]:
-    """Yield what in the file of a service is about single packets between nodes."""
+    """Yield the path of each setting that requires a packet-level network between the nodes."""
     network, service = experiment.network, experiment.system.service
     if service is not None and service.capture:
         yield ("system", "service", "capture")
@@ -71,12 +68,12 @@ def needing_packets(experiment: Experiment) -> Iterator[KeyPath]:
         if not rule.is_of_clients:
             yield from (("network", "links", number, key) for key in ("loss", "duplicate") if getattr(rule, key))
     for number, fault in enumerate(experiment.faults):
-        if fault.kind in LOSING and not affects_clients(fault):
+        if fault.kind in PACKET_FAULTS and not affects_clients(fault):
             yield ("faults", number, "kind")
 
 
 def affects_clients(fault: FaultTable) -> bool:
-    """Return whether a fault of messages names clients, or what they ask."""
+    """Return whether a message fault selects client traffic, by naming clients or a message type."""
     if getattr(fault, "message", None) is not None or getattr(fault, "match", None) is not None:
         return True
     ends = [end for end in (getattr(fault, "source", None), getattr(fault, "dest", None)) if end is not None]

@@ -1,6 +1,7 @@
-"""What `[system.service]` means together with the rest of its file, and what the file need not say.
+"""Fills in the keys that an experiment with the user's own service or node may omit.
 
-The operations decide the workload, and the workload the checks. Without `[[faults]]`, the default plan runs.
+The operations determine the workload, and the workload determines the checks. A service without `[[faults]]` gets the
+default plan. This runs on raw TOML before validation, so values of the wrong type are skipped and reported later.
 """
 
 from collections.abc import Iterator, Mapping
@@ -17,17 +18,17 @@ from chaosctl.experiment.model import (
     CLIENT_TIMEOUT_S,
 )
 from chaosctl.experiment.promises import promised_checks
-from chaosctl.experiment.scope import described_system, is_own_file
+from chaosctl.experiment.scope import find_system, is_own_file
 from chaosctl.experiment.service import CHECKS, USES
 from chaosctl.experiment.validation import MAX_NODES
 from chaosctl.experiment.values import duration_text, parse_duration
 
 CAS_SHARE, DEQUEUE_SHARE = 0.2, 0.3
-"""Shares of the load of an HTTP service. With fewer dequeues than enqueues, a fault meets a backlog."""
+"""Default shares of operations. Dequeues are rarer than enqueues, so that faults hit a non-empty queue."""
 
 
 def add_defaults(data: dict[str, Any], catalogue: Catalogue, diagnostics: Diagnostics) -> None:
-    """Add what follows from the rest: the checks of a program, and the workload, checks and faults of a service."""
+    """Add defaults to `data` in place: the checks of a node, or the workload, checks and faults of a service."""
     system = data.get("system")
     service = system.get("service") if isinstance(system, dict) else None
     if not isinstance(system, dict) or not (isinstance(service, dict) or "command" in system):
@@ -46,40 +47,44 @@ def add_defaults(data: dict[str, Any], catalogue: Catalogue, diagnostics: Diagno
     if is_own_file(service.get("kind")):
         beside = Path(diagnostics.file).parent / service["kind"]
         service["kind"] = str((beside if beside.is_file() else Path(service["kind"])).absolute())
-    system_class, operations = described_system(service.get("kind"), catalogue), service.get("operations")
+    system_class, operations = find_system(service.get("kind"), catalogue), service.get("operations")
     if system_class:
         service |= system_class.defaults | service
         if not system_class.is_cluster:
             system.setdefault("nodes", 1)
-    usual = system_class.workloads[0] if system_class else _use_of(operations if isinstance(operations, dict) else {})
-    kind = workload.get("kind") or usual
+    default_kind = (
+        system_class.workloads[0]
+        if system_class
+        else _infer_workload(operations if isinstance(operations, dict) else {})
+    )
+    kind = workload.get("kind") or default_kind
     promise = expect.get("promise", [])
     promises = [str(name) for name in (promise if isinstance(promise, list) else [promise])]
-    has_plan = "faults" not in data and "script" not in workload and not {"command", "pattern"} & set(system)
+    needs_plan = "faults" not in data and "script" not in workload and not {"command", "pattern"} & set(system)
     if kind in USES:
         workload["kind"] = kind
-        promised = promised_checks(kind, promises) if promises or (has_plan and not system_class) else ()
+        promised = promised_checks(kind, promises) if promises or (needs_plan and not system_class) else ()
         checks = promised or CHECKS.get(kind, ())
         expect.setdefault("checks", [*checks, *_isolation_level(kind, service, system_class)])
         if isinstance(operations, dict):
-            _add_shares(workload, operations, is_stepwise=bool(data.get("stepwise", has_plan)))
+            _add_shares(workload, operations, is_stepwise=bool(data.get("stepwise", needs_plan)))
     if "eventual" in promises:
         data.setdefault("settle", "10s")
-    if has_plan:
+    if needs_plan:
         _add_default_plan(data, promises, diagnostics)
     data.setdefault("duration", "30s")
 
 
 def _isolation_level(workload: str, service: Mapping[str, Any], system: Any) -> Iterator[str]:
-    """Yield the check of the isolation level that a system promises, where clients use transactions."""
+    """Yield the check for the system's isolation level, if the workload uses transactions."""
     if system and workload.startswith("txn-"):
-        with suppress(msgspec.ValidationError):  # Said elsewhere.
+        with suppress(msgspec.ValidationError):  # service_validation.py reports invalid options.
             if level := system.isolation_level(msgspec.convert(service.get("options", {}), system.Options)):
                 yield level
 
 
-def _use_of(operations: Mapping[str, Any]) -> str | None:
-    """Return the workload that needs no other operations than these."""
+def _infer_workload(operations: Mapping[str, Any]) -> str | None:
+    """Return the first workload that knows all of these operations and requires no others."""
     for kind, use in USES.items():
         if set(operations) <= set(use.fields) and set(use.fields) - set(use.optional) <= set(operations):
             return kind
@@ -100,8 +105,8 @@ def _add_default_plan(data: dict[str, Any], promises: list[str], diagnostics: Di
     workload, nodes = data["workload"], data["system"].get("nodes", 3)
     names = [f"n{number + 1}" for number in range(min(nodes, MAX_NODES))] if isinstance(nodes, int) else nodes
     are_valid = isinstance(names, list) and names and all(isinstance(name, str) for name in names)
-    timeout_s = _seconds(workload.get("timeout")) or CLIENT_TIMEOUT_S
-    plan = default_plan(names if are_valid else ["n1"], timeout_s, promises, _seconds(data.get("duration")))
+    timeout_s = _seconds_or_none(workload.get("timeout")) or CLIENT_TIMEOUT_S
+    plan = default_plan(names if are_valid else ["n1"], timeout_s, promises, _seconds_or_none(data.get("duration")))
     if not plan.faults:
         diagnostics.add(("duration",), "is too short for any default fault. Remove it, or write faults = [].")
     data["faults"] = plan.faults if are_valid else []
@@ -113,7 +118,7 @@ def _add_default_plan(data: dict[str, Any], promises: list[str], diagnostics: Di
         data.setdefault("settle", "0s")
 
 
-def _seconds(value: Any) -> float | None:
+def _seconds_or_none(value: Any) -> float | None:
     with suppress(ValueError):
         return parse_duration(value)
     return None

@@ -1,6 +1,7 @@
-"""What `[system.service]` means together with the rest of its file, and what the file need not say.
+"""Semantic checks of `[system.service]`, and of the faults and network settings that a service cannot support.
 
-The operations decide the workload, and the workload the checks. Without `[[faults]]`, the default plan runs.
+A service is defined in one of three ways: by the `kind` of a supported system, by a `start` command, or by the
+`endpoints` of running nodes. Each way allows different keys.
 """
 
 import re
@@ -14,10 +15,10 @@ from chaosctl.experiment.model import (
     Request,
     Service,
 )
-from chaosctl.experiment.options import check_options, refuse_dates
+from chaosctl.experiment.options import check_options, reject_dates
 from chaosctl.experiment.placeholders import BASE64, WITH_PORT, WITHOUT_PORT, placeholders
 from chaosctl.experiment.promises import PROMISES, promises_for
-from chaosctl.experiment.scope import Known, described_system, is_own_file
+from chaosctl.experiment.scope import Scope, find_system, is_own_file
 from chaosctl.experiment.service import USES, affects_clients, needing_packets
 from chaosctl.experiment.suggestions import listing, nearest, suggestion, unknown
 from chaosctl.experiment.toml_positions import KeyPath
@@ -25,41 +26,41 @@ from chaosctl.masking import expand, references
 
 ENDPOINT = re.compile(r"https?://[^/?#\s]+")
 
-_TWICE = "cannot affect the requests of clients: the service would have to do them twice."
+_NO_DUPLICATES = "cannot affect the requests of clients: the service would have to do them twice."
 
 
-def check_service(known: Known) -> None:
-    """Note what is wrong in `[system.service]`, and what else in the file cannot work with a service."""
-    _check_plan(known)
-    service = known.experiment.system.service
+def check_service(scope: Scope) -> None:
+    """Report all errors that concern the service, including keys that need a service if there is none."""
+    _check_plan(scope)
+    service = scope.experiment.system.service
     if service is None:
         return
     path: KeyPath = ("system", "service")
     if service.kind is not None:
-        _check_kind(known, service, path)
+        _check_kind(scope, service, path)
     else:
         if service.options:
-            known.diagnostics.add((*path, "options"), "needs `kind`, the system that has them.", at_key=True)
-        _check_words(known, service, path)
-        _check_endpoints(known, service, path)
-        _check_operations(known, service.operations, (*path, "operations"))
-    for place in needing_packets(known.experiment):
-        if service.endpoints and place[0] != "faults":
-            known.diagnostics.add(
-                place, "needs `start`: chaosctl did not start the nodes at these `endpoints`.", at_key=True
+            scope.diagnostics.add((*path, "options"), "needs `kind`, the system that has them.", at_key=True)
+        _check_templates(scope, service, path)
+        _check_endpoints(scope, service, path)
+        _check_operations(scope, service.operations, (*path, "operations"))
+    for setting in needing_packets(scope.experiment):
+        if service.endpoints and setting[0] != "faults":
+            scope.diagnostics.add(
+                setting, "needs `start`: chaosctl did not start the nodes at these `endpoints`.", at_key=True
             )
         elif service.network == "streams":
-            known.diagnostics.add(place, 'needs network = "packets" in [system.service].', at_key=True)
-    for number, rule in enumerate(known.experiment.network.links):
+            scope.diagnostics.add(setting, 'needs network = "packets" in [system.service].', at_key=True)
+    for number, rule in enumerate(scope.experiment.network.links):
         if rule.duplicate and rule.is_of_clients:
-            known.diagnostics.add(("network", "links", number, "duplicate"), _TWICE, at_key=True)
-    for number, fault in enumerate(known.experiment.faults):
-        _check_fault(known, fault, ("faults", number))
+            scope.diagnostics.add(("network", "links", number, "duplicate"), _NO_DUPLICATES, at_key=True)
+    for number, fault in enumerate(scope.experiment.faults):
+        _check_fault(scope, fault, ("faults", number))
 
 
-def _check_plan(known: Known) -> None:
-    """Note promises that do not fit the workload, and faults that cannot run one at a time."""
-    experiment, diagnostics = known.experiment, known.diagnostics
+def _check_plan(scope: Scope) -> None:
+    """Check that promises fit the workload, and that `stepwise` faults can run one at a time."""
+    experiment, diagnostics = scope.experiment, scope.diagnostics
     if experiment.system.service is None:
         for path, value in ((("stepwise",), experiment.stepwise), (("expect", "promise"), experiment.expect.promise)):
             if value:
@@ -72,49 +73,49 @@ def _check_plan(known: Known) -> None:
             diagnostics.add(("expect", "promise"), unfit if name in PROMISES else unknown("promise", name, valid))
     for number, fault in enumerate(experiment.faults if experiment.stepwise else ()):
         if fault.when or fault.every or fault.after or not (fault.at and fault.duration):
-            what = "with `stepwise`, a fault needs `at` and `duration`, and cannot have `when`, `every` or `after`."
-            diagnostics.add(("faults", number), what, at_key=True)
+            problem = "with `stepwise`, a fault needs `at` and `duration`, and cannot have `when`, `every` or `after`."
+            diagnostics.add(("faults", number), problem, at_key=True)
 
 
-def _check_kind(known: Known, service: Service, path: KeyPath) -> None:
-    """Note a system that there is not, and what it cannot do."""
-    diagnostics, system = known.diagnostics, described_system(service.kind, known.catalogue)
+def _check_kind(scope: Scope, service: Service, path: KeyPath) -> None:
+    """Check that `kind` names a system, and that this supports the options, nodes and workload."""
+    diagnostics, system = scope.diagnostics, find_system(service.kind, scope.catalogue)
     if system is None:
         missing = f"no such file: {service.kind}." if is_own_file(service.kind) else ""
-        diagnostics.add((*path, "kind"), missing or unknown("system", service.kind or "", known.catalogue.systems))
+        diagnostics.add((*path, "kind"), missing or unknown("system", service.kind or "", scope.catalogue.systems))
         return
-    of_requests = ("headers", "operations", "login", "leader", "ca_file", "tls_name")
-    for key in ("start", "folder", "ready", "endpoints", "environment", *of_requests):
+    http_keys = ("headers", "operations", "login", "leader", "ca_file", "tls_name")
+    for key in ("start", "folder", "ready", "endpoints", "environment", *http_keys):
         if getattr(service, key) != Service.model_fields[key].get_default():
             diagnostics.add(
                 (*path, key), "cannot stand beside `kind`, which already describes the system.", at_key=True
             )
     if service.network != (needed := system.defaults.get("network", service.network)):
         diagnostics.add((*path, "network"), f'must be "{needed}" for this system.')
-    if not system.is_cluster and known.experiment.system.nodes != 1:
+    if not system.is_cluster and scope.experiment.system.nodes != 1:
         diagnostics.add(("system", "nodes"), f"must be 1: nodes of {service.kind} would not know each other.")
     check_options(system.Options, service.options, (*path, "options"), diagnostics)
-    if wrong := [name for name in system.workloads if name not in USES]:
-        diagnostics.add((*path, "kind"), f"{system.__name__}.workloads: {unknown('workload', wrong[0], tuple(USES))}")
+    if invalid := [name for name in system.workloads if name not in USES]:
+        diagnostics.add((*path, "kind"), f"{system.__name__}.workloads: {unknown('workload', invalid[0], tuple(USES))}")
         return
-    workload = known.experiment.workload.kind
+    workload = scope.experiment.workload.kind
     if workload is not None and workload not in system.workloads:
-        what = f'this system cannot have the workload "{workload}". Valid: {listing(system.workloads)}.'
-        diagnostics.add(("workload", "kind"), what)
+        problem = f'this system cannot have the workload "{workload}". Valid: {listing(system.workloads)}.'
+        diagnostics.add(("workload", "kind"), problem)
 
 
-def _check_words(known: Known, service: Service, path: KeyPath) -> None:
-    """Note misspelt placeholders, and addresses that are none."""
-    diagnostics = known.diagnostics
+def _check_templates(scope: Scope, service: Service, path: KeyPath) -> None:
+    """Check the placeholders and addresses outside of the operations."""
+    diagnostics = scope.diagnostics
     for key in ("start", "folder", "ready", "environment"):
-        _check_placeholders(known, getattr(service, key), (), (*path, key))
-    if use := USES.get(known.experiment.workload.kind or ""):
+        _check_placeholders(scope, getattr(service, key), (), (*path, key))
+    if use := USES.get(scope.experiment.workload.kind or ""):
         fields = {field for name in service.operations.given() for field in use.fields.get(name, ())}
-        _check_placeholders(known, service.headers, (*sorted(fields), "id", *_login_fields(known)), (*path, "headers"))
-    if service.login and not diagnostics.touches(*path, "login"):
-        _check_request(known, service.login, (), (*path, "login"))
-    if service.leader and not diagnostics.touches(*path, "leader"):
-        _check_request(known, service.leader, _login_fields(known), (*path, "leader"))
+        _check_placeholders(scope, service.headers, (*sorted(fields), "id", *_login_fields(scope)), (*path, "headers"))
+    if service.login and not diagnostics.has_error_at(*path, "login"):
+        _check_request(scope, service.login, (), (*path, "login"))
+    if service.leader and not diagnostics.has_error_at(*path, "leader"):
+        _check_request(scope, service.leader, _login_fields(scope), (*path, "leader"))
     for match in placeholders(service.member):
         if match["name"] not in (words := ("address", "name", "number")):
             diagnostics.add((*path, "member"), f"unknown placeholder {match[0]}.{suggestion(match['word'], words)}")
@@ -124,115 +125,117 @@ def _check_words(known: Known, service: Service, path: KeyPath) -> None:
         diagnostics.add((*path, "member"), 'must contain {address}, such as "{name}=http://{address}".')
 
 
-def _check_endpoints(known: Known, service: Service, path: KeyPath) -> None:
-    """Note a service that is neither started nor already there, or both, and addresses that are none."""
-    if known.diagnostics.touches(*path):
+def _check_endpoints(scope: Scope, service: Service, path: KeyPath) -> None:
+    """Require either `start` and `ready`, or one valid endpoint per node."""
+    if scope.diagnostics.has_error_at(*path):
         return
     if service.endpoints is None:
         for key in ("start", "ready"):
             if getattr(service, key) is None:
-                known.diagnostics.add(
+                scope.diagnostics.add(
                     (*path, key), "is missing. Or name the `endpoints` of a running service.", at_key=True
                 )
         return
     if given := [key for key in ("start", "folder", "ready", "environment", "network") if getattr(service, key)]:
-        what = "cannot stand beside `endpoints`: chaosctl does not start these nodes."
-        known.diagnostics.add((*path, given[0]), what, at_key=True)
+        problem = "cannot stand beside `endpoints`: chaosctl does not start these nodes."
+        scope.diagnostics.add((*path, given[0]), problem, at_key=True)
     for number, endpoint in enumerate(service.endpoints):
         if not (references(expand(endpoint)) or ENDPOINT.fullmatch(expand(endpoint))):  # `run` reports unset ones.
-            what = 'must be an address without a path, such as "http://10.0.0.1:8080".'
-            known.diagnostics.add((*path, "endpoints", number), what)
-    if known.nodes is not None and len(known.nodes) != len(service.endpoints):
-        known.diagnostics.add(("system", "nodes"), f"must be {len(service.endpoints)}, one for each endpoint.")
+            problem = 'must be an address without a path, such as "http://10.0.0.1:8080".'
+            scope.diagnostics.add((*path, "endpoints", number), problem)
+    if scope.nodes is not None and len(scope.nodes) != len(service.endpoints):
+        scope.diagnostics.add(("system", "nodes"), f"must be {len(service.endpoints)}, one for each endpoint.")
 
 
-def _login_fields(known: Known) -> tuple[str, ...]:
-    service = known.experiment.system.service
+def _login_fields(scope: Scope) -> tuple[str, ...]:
+    service = scope.experiment.system.service
     return ("token",) if service and service.login else ()
 
 
-def _check_operations(known: Known, operations: Operations, path: KeyPath) -> None:
-    """Note operations that the workload lacks or does not know, and fields that an operation does not have."""
-    kind, given = known.experiment.workload.kind, operations.given()
-    if known.diagnostics.touches(*path):
+def _check_operations(scope: Scope, operations: Operations, path: KeyPath) -> None:
+    """Check that the operations are exactly those that the workload sends, and that each request is valid."""
+    kind, given = scope.experiment.workload.kind, operations.given()
+    if scope.diagnostics.has_error_at(*path):
         return
     if kind is None:
         uses = "; ".join(f"{listing(tuple(use.fields))} ({name})" for name, use in USES.items())
-        wrong = "do not fit together" if given else "are missing"
-        known.diagnostics.add(path, f"{wrong}. Choose those of one workload: {uses}.", at_key=True)
+        problem = "do not fit together" if given else "are missing"
+        scope.diagnostics.add(path, f"{problem}. Choose those of one workload: {uses}.", at_key=True)
         return
     if kind not in USES:
-        if kind in known.catalogue.workloads:
-            what = f'a service cannot have the workload "{kind}". Valid: {listing(tuple(USES))}.'
-            known.diagnostics.add(("workload", "kind"), what)
+        if kind in scope.catalogue.workloads:
+            problem = f'a service cannot have the workload "{kind}". Valid: {listing(tuple(USES))}.'
+            scope.diagnostics.add(("workload", "kind"), problem)
         return
     use = USES[kind]
     for name, request in given.items():
         if name not in use.fields:
-            known.diagnostics.add((*path, name), f"{kind} has no such operation. Remove it.", at_key=True)
+            scope.diagnostics.add((*path, name), f"{kind} has no such operation. Remove it.", at_key=True)
         else:
-            _check_request(known, request, (*use.fields[name], "id", *_login_fields(known)), (*path, name))
-    optional = {name for name in use.optional if not known.experiment.workload.options.get(name)}
+            _check_request(scope, request, (*use.fields[name], "id", *_login_fields(scope)), (*path, name))
+    optional = {name for name in use.optional if not scope.experiment.workload.options.get(name)}
     for name in use.fields:
         if name not in given and name not in optional:
-            known.diagnostics.add(path, f"{name} is missing: clients of {kind} use it.", at_key=True)
+            scope.diagnostics.add(path, f"{name} is missing: clients of {kind} use it.", at_key=True)
 
 
-def _check_request(known: Known, request: Request, fields: tuple[str, ...], path: KeyPath) -> None:
+def _check_request(scope: Scope, request: Request, fields: tuple[str, ...], path: KeyPath) -> None:
     if len(request.methods()) != 1:
-        known.diagnostics.add(path, f"needs exactly one of {', '.join(METHODS)}.", at_key=True)
+        scope.diagnostics.add(path, f"needs exactly one of {', '.join(METHODS)}.", at_key=True)
     for method, target in request.methods().items():
         if not target.startswith("/"):
-            known.diagnostics.add((*path, method), 'must be a path, such as "/kv/{key}".')
-        _check_placeholders(known, target, tuple(field for field in fields if field != "token"), (*path, method))
+            scope.diagnostics.add((*path, method), 'must be a path, such as "/kv/{key}".')
+        _check_placeholders(scope, target, tuple(field for field in fields if field != "token"), (*path, method))
     for key in ("body", "headers", "success"):
-        _check_placeholders(known, getattr(request, key), fields, (*path, key))
-        refuse_dates(getattr(request, key), (*path, key), known.diagnostics)
+        _check_placeholders(scope, getattr(request, key), fields, (*path, key))
+        reject_dates(getattr(request, key), (*path, key), scope.diagnostics)
     if (encoding := request.answer.partition("|")[2]) not in ("", BASE64):
-        known.diagnostics.add((*path, "answer"), unknown("encoding", encoding, (BASE64,)))
+        scope.diagnostics.add((*path, "answer"), unknown("encoding", encoding, (BASE64,)))
     if request.missing not in (None, *range(200, 600)) and not (request.missing == "absent" and request.answer):
-        known.diagnostics.add((*path, "missing"), 'must be a status such as 404, or "absent" together with `answer`.')
+        scope.diagnostics.add((*path, "missing"), 'must be a status such as 404, or "absent" together with `answer`.')
     if len(request.same) == 1:
-        known.diagnostics.add((*path, "same"), "needs at least two places to compare.")
+        scope.diagnostics.add((*path, "same"), "needs at least two places to compare.")
 
 
-def _check_placeholders(known: Known, template: Any, fields: tuple[str, ...], path: KeyPath) -> None:
-    """Note placeholders that are neither one of `fields` nor a node's, or have the wrong form."""
+def _check_placeholders(scope: Scope, template: Any, fields: tuple[str, ...], path: KeyPath) -> None:
+    """Check that each placeholder is well-formed, and names one of `fields` or a property of the node."""
     if isinstance(template, dict | list):
         for key, value in template.items() if isinstance(template, dict) else enumerate(template):
-            _check_placeholders(known, value, fields, (*path, key))
+            _check_placeholders(scope, value, fields, (*path, key))
         return
     valid = (*fields, *WITH_PORT, *WITHOUT_PORT)
     for match in placeholders(template):
         word = match["word"]
         if word == "token" and word not in valid:
-            known.diagnostics.add(path, "{token} needs `login`, and belongs in a header or body: paths end up in logs.")
+            scope.diagnostics.add(path, "{token} needs `login`, and belongs in a header or body: paths end up in logs.")
         elif word not in valid:
             literal = "" if nearest(word, valid) else f" For the text itself, write {{{match[0]}}}."
-            known.diagnostics.add(path, f"unknown placeholder {{{word}}}.{suggestion(word, valid)}{literal}")
+            scope.diagnostics.add(path, f"unknown placeholder {{{word}}}.{suggestion(word, valid)}{literal}")
         elif (word in WITH_PORT) != bool(match["port"]):
-            known.diagnostics.add(path, f"write {{{word}:8080}}." if word in WITH_PORT else f"write {{{word}}}.")
+            scope.diagnostics.add(path, f"write {{{word}:8080}}." if word in WITH_PORT else f"write {{{word}}}.")
         elif word == "peer" and path[-2] != "start":
-            known.diagnostics.add(path, f"{match[0]} repeats an argument of `start`. Write {{peers:{match['port']}}}.")
+            scope.diagnostics.add(path, f"{match[0]} repeats an argument of `start`. Write {{peers:{match['port']}}}.")
         elif match["encoding"] not in (None, BASE64):
-            known.diagnostics.add(path, unknown("encoding", match["encoding"], (BASE64,)))
+            scope.diagnostics.add(path, unknown("encoding", match["encoding"], (BASE64,)))
 
 
-def _check_fault(known: Known, fault: FaultTable, path: KeyPath) -> None:
-    """Note a fault that cannot affect a service, or that waits for messages of nodes, whose content nobody reads."""
-    service = known.experiment.system.service
+def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
+    """Report a fault that cannot affect a service. chaosctl cannot see single messages between its nodes."""
+    service = scope.experiment.system.service
     if service is not None and service.endpoints and fault.kind != "command":
-        what = "needs `start`: chaosctl did not start the nodes at these `endpoints`. Use a command fault."
-        known.diagnostics.add((*path, "kind"), what)
+        problem = "needs `start`: chaosctl did not start the nodes at these `endpoints`. Use a command fault."
+        scope.diagnostics.add((*path, "kind"), problem)
         return
     if fault.kind == "reset" and affects_clients(fault):
-        known.diagnostics.add(path, "affects connections between nodes only. Use a loss for clients.", at_key=True)
+        scope.diagnostics.add(path, "affects connections between nodes only. Use a loss for clients.", at_key=True)
     if fault.kind == "duplicate" and affects_clients(fault):
-        known.diagnostics.add((*path, "kind"), f'"duplicate" {_TWICE}')
-    without = all(getattr(fault, key, None) is None for key in ("amount", "latency"))
-    if fault.kind == "delay" and without and not known.diagnostics.touches(*path):
-        known.diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
+        scope.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
+    lacks_amount = all(getattr(fault, key, None) is None for key in ("amount", "latency"))
+    if fault.kind == "delay" and lacks_amount and not scope.diagnostics.has_error_at(*path):
+        scope.diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
     match = getattr(fault, "match", None)
     if isinstance(match, Match) and match.message is None:
-        what = "needs `message`, a client's operation: chaosctl sees no single messages between the nodes of a service."
-        known.diagnostics.add((*path, "match"), f"{what} Or use `from` and `to`.", at_key=True)
+        problem = (
+            "needs `message`, a client's operation: chaosctl sees no single messages between the nodes of a service."
+        )
+        scope.diagnostics.add((*path, "match"), f"{problem} Or use `from` and `to`.", at_key=True)

@@ -1,4 +1,4 @@
-"""The file that `chaosctl new` writes: one fault, the pattern's options as comments, and it validates as it is."""
+"""The template of `chaosctl new`: a valid experiment with one fault, and all options as comments."""
 
 from typing import Any, get_type_hints
 
@@ -15,7 +15,7 @@ _TEMPLATE = """\
 name = "{name}"
 description = "{victim} crashes and restarts 1 s later."    # for the report. Change it with the faults.
 duration = "6s"                 # of the workload. Then all faults end, and clients continue for {grace}.
-seed = 1                        # of all random choices. Without it, each run uses another one.
+seed = 1                        # of all random choices. Without it, item run uses another one.
 
 [system]
 pattern = "{pattern}"
@@ -29,7 +29,7 @@ latency = {{ distribution = "exponential", mean = "1ms" }}
 [workload]
 kind = "{workload}"{others}
 clients = 5
-rate = 100                      # operations per second of all clients. Without it, each client sends after an answer.
+rate = 100                      # operations per second of all clients. Without it, item client sends after an answer.
 # timeout = "1s"                # without an answer by then, an operation may have happened or not
 
 [workload.options]
@@ -52,7 +52,7 @@ verdict = "pass"                # or "fail", with violates = ["CHECK"], if the e
 
 
 def starter(name: str, file: str, pattern: Pattern, workload_options: type[Any]) -> str:
-    """Return the text of a file to start from, for this pattern and the first workload that it serves."""
+    """Return the starter file for a pattern. `workload_options` is the options struct of its first workload."""
     others = [workload for workload in pattern.workloads if workload != pattern.workloads[0]]
     variants = ", ".join(toml_text(variant) for variant in pattern.broken)
     return _TEMPLATE.format(
@@ -62,18 +62,18 @@ def starter(name: str, file: str, pattern: Pattern, workload_options: type[Any])
         grace=duration_text(pattern.grace),
         pattern=pattern.name,
         broken=f"# broken = {next(map(toml_text, pattern.broken))}    # one of {variants}\n" if variants else "",
-        system_options=_options(pattern.options),
+        system_options=_commented_options(pattern.options),
         workload=pattern.workloads[0],
         others=f"    # or {', '.join(others)}" if others else "",
-        workload_options=_options(workload_options),
+        workload_options=_commented_options(workload_options),
         target="leader" if pattern.leader_event else "random",
         victim="The leader" if pattern.leader_event else "A random node",
     )
 
 
-def _options(struct: type[Any]) -> str:
-    """Return the struct's options as comments, one a line, with what each means, or takes where it has no default."""
-    kinds, said = get_type_hints(struct, include_extras=True), option_meanings(struct)
+def _commented_options(struct: type[Any]) -> str:
+    """Return one commented line per option: its default and description, or its type if it has no default."""
+    kinds, descriptions = get_type_hints(struct, include_extras=True), option_meanings(struct)
     lines = []
     for field in msgspec.structs.fields(struct):
         default = field.default_factory() if field.default_factory is not msgspec.NODEFAULT else field.default
@@ -81,13 +81,12 @@ def _options(struct: type[Any]) -> str:
         if default is msgspec.NODEFAULT or default is None:
             lines.append(f"# {field.name} =             # {describe(kind)}\n")
         else:
-            key = f"# {field.name} = {toml_text(_written(kind, default))}"
-            lines.append(f"{key:<31} # {said[field.name].partition('. ')[0].rstrip('.')}\n")
+            key = f"# {field.name} = {toml_text(_with_units(kind, default))}"
+            lines.append(f"{key:<31} # {descriptions[field.name].partition('. ')[0].rstrip('.')}\n")
     return "".join(lines)
 
 
-def _written(kind: Any, value: Any) -> Any:
-    """Return a default as a file writes it: durations with their unit."""
+def _with_units(kind: Any, value: Any) -> Any:
     if is_duration(kind):
         return duration_text(value)
-    return [_written(element(kind, 0), each) for each in value] if isinstance(value, list | tuple) else value
+    return [_with_units(element(kind, 0), item) for item in value] if isinstance(value, list | tuple) else value

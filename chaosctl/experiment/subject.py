@@ -1,7 +1,4 @@
-"""The small value types of experiment files: durations with a unit, and moments that may be drawn from a range.
-
-Also how a value is written in TOML: for messages (shortened) and for `dump` (whole).
-"""
+"""Short descriptions of the system under test, for reports and error messages."""
 
 import itertools
 from collections.abc import Mapping, Sequence
@@ -11,7 +8,7 @@ from chaosctl.experiment.values import toml_text
 
 
 def system_text(system: str, broken: str | None, options: Mapping[str, Any], nodes: int) -> str:
-    """Return what is tested, with what the file sets: "split-brain (rule none), 5 nodes"."""
+    """Describe a system with its settings, such as "split-brain (rule none), 5 nodes"."""
     settings = [f"broken variant {broken}"] if broken else []
     settings += [f"{name} {value if isinstance(value, str) else toml_text(value)}" for name, value in options.items()]
     named = f"{system} ({', '.join(settings)})" if settings else system
@@ -19,7 +16,7 @@ def system_text(system: str, broken: str | None, options: Mapping[str, Any], nod
 
 
 def service_text(start: Sequence[str] | None, endpoints: Sequence[str] | None, kind: str | None) -> str:
-    """Return a service in a few words: by its name, by its program, or by where it runs."""
+    """Describe a service by its `kind`, or else by its program, or else by its endpoints."""
     if kind:
         return system_name(kind)
     return f"your service {program_text(start)}" if start else f"your service at {', '.join(endpoints or ())}"
@@ -32,5 +29,5 @@ def program_text(command: Sequence[str]) -> str:
 
 
 def system_name(kind: str) -> str:
-    """Return the name of a described system, which may be a file of the user: "etcd", or "zookeeper"."""
+    """Return the name for a `kind`, which may be a path: "systems/mine.py" becomes "mine"."""
     return kind.rpartition("/")[2].removesuffix(".py")

@@ -1,47 +1,55 @@
-"""All that is wrong in one experiment file: where, what, and the nearest right name, in the order of the file's lines.
-
-Nothing here decides what is wrong: toml.py, load.py and the checks do, and say it through `add`.
-"""
+"""Suggests the closest valid name for a misspelt one, and builds the related phrases of error messages."""
 
 import difflib
 from collections.abc import Iterable, Sequence
 
 from chaosctl.experiment.values import toml_value
 
+MIN_SIMILARITY = 0.65
+"""The lowest difflib ratio at which a name is suggested."""
 
-def unknown(what: str, word: str, names: Sequence[str]) -> str:
-    """Return `unknown fault "partion". Did you mean "partition"?`."""
-    return f"unknown {what} {toml_value(word)}." + (suggestion(word, names) or f" There is no {what}." * (not names))
+MAX_LISTED_NAMES = 16
+
+
+def unknown(noun: str, word: str, names: Sequence[str]) -> str:
+    """Return a message such as `unknown fault "partion". Did you mean "partition"?`."""
+    hint = suggestion(word, names) if names else f" There is no {noun}."
+    return f"unknown {noun} {toml_value(word)}.{hint}"
 
 
 def suggestion(word: str, names: Sequence[str]) -> str:
-    """Return ` Did you mean "x"?`, or all names where none is near and they are few, or nothing."""
-    near = nearest(word, names)
-    if near is not None:
-        return f' Did you mean "{near}"?'
-    return f" Valid: {', '.join(names)}." if 0 < len(names) <= 16 else ""
+    """Return a hint with a leading space: the closest name, or else all names if there are few. May be empty."""
+    closest = nearest(word, names)
+    if closest is not None:
+        return f' Did you mean "{closest}"?'
+    return f" Valid: {', '.join(names)}." if 0 < len(names) <= MAX_LISTED_NAMES else ""
 
 
 def nearest(word: str, names: Iterable[str]) -> str | None:
-    """Return the name that was probably meant, or None where nothing is near."""
-    plain = {_plain(name): name for name in names}
-    close = difflib.get_close_matches(_plain(word), plain, n=1, cutoff=0.65)
-    if close:
-        return plain[close[0]]
-    parts = [name for name in plain if len(word) >= 3 and (_plain(word) in name or name in _plain(word))]
-    return plain[parts[0]] if len(parts) == 1 else None
+    """Return the most similar name, or else the only one that contains `word` or is part of it, or None.
+
+    Case and the difference between `_` and `-` are ignored.
+    """
+    originals = {_normalize(name): name for name in names}
+    similar = difflib.get_close_matches(_normalize(word), originals, n=1, cutoff=MIN_SIMILARITY)
+    if similar:
+        return originals[similar[0]]
+    overlapping = [
+        name for name in originals if len(word) >= 3 and (_normalize(word) in name or name in _normalize(word))
+    ]
+    return originals[overlapping[0]] if len(overlapping) == 1 else None
 
 
 def misspelling(word: str, keys: Iterable[str]) -> str | None:
-    """Return the key that seems to be this word misspelt; None where the word is there, or nothing is near."""
+    """Return the key that looks like a misspelling of `word`, or None if there is none or `word` is itself a key."""
     keys = list(keys)
     return None if word in keys else next((key for key in keys if nearest(key, [word]) is not None), None)
 
 
 def listing(names: Sequence[str]) -> str:
-    """Return names for a sentence: `a, b and c`."""
+    """Join one or more names as `a, b and c`."""
     return names[0] if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]}"
 
 
-def _plain(name: str) -> str:
+def _normalize(name: str) -> str:
     return name.lower().replace("_", "-").strip()

@@ -1,21 +1,19 @@
-"""Thresholds as files write them: `max = "50ms"` and `min = "95%"` become numbers in the unit of the metric."""
+"""Converts the bounds of thresholds, such as `max = "50ms"` or `min = "95%"`, to numbers in the metric's unit."""
 
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.experiment.values import parse_duration, toml_value
 
-if TYPE_CHECKING:
-    from chaosctl.experiment.catalogue import Catalogue
-
-PER_SECOND = {"s": 1, "ms": 1000}
+UNITS_PER_SECOND = {"s": 1, "ms": 1000}
 _PERCENT = re.compile(r"\s*([0-9]+(?:\.[0-9]+)?)\s*%\s*")
 
 
-def convert_thresholds(data: dict[str, Any], catalogue: "Catalogue", diagnostics: Diagnostics) -> None:
-    """Replace the bounds in the parsed file, and note each bound that does not fit its metric."""
+def convert_thresholds(data: dict[str, Any], catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+    """Convert the bounds in the raw TOML in place. Report and remove those that do not fit their metric."""
     expect = data.get("expect")
     thresholds = expect.get("thresholds") if isinstance(expect, dict) else None
     for number, threshold in enumerate(thresholds if isinstance(thresholds, list) else []):
@@ -35,7 +33,7 @@ def convert_thresholds(data: dict[str, Any], catalogue: "Catalogue", diagnostics
 
 
 def _in_unit(bound: Any, metric: str, unit: str) -> Any:
-    """Return a bound as a number in the metric's unit; what is no bound at all is left to the model."""
+    """Convert one bound, or raise ValueError. Values of other types are left for the model to reject."""
     if unit == "share":
         match = _PERCENT.fullmatch(bound) if isinstance(bound, str) else None
         share = float(match[1]) / 100 if match else bound
@@ -44,6 +42,6 @@ def _in_unit(bound: Any, metric: str, unit: str) -> Any:
         return share
     if not isinstance(bound, str):
         return bound
-    if unit not in PER_SECOND:
+    if unit not in UNITS_PER_SECOND:
         raise ValueError(f"{metric} is a number of {unit}. Write a number, not {toml_value(bound)}.")
-    return round(parse_duration(bound) * PER_SECOND[unit], 9)
+    return round(parse_duration(bound) * UNITS_PER_SECOND[unit], 9)

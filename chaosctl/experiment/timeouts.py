@@ -28,7 +28,7 @@ MAX_AWAITED_S = 60.0
 
 
 class Timeouts:
-    """The options of an experiment that are times, in seconds. Without a pattern, only clients have a timeout."""
+    """The effective durations among an experiment's options, in seconds, and advice on unsuitable ones."""
 
     def __init__(self, experiment: Experiment, pattern: Pattern | None) -> None:
         struct = pattern.options if pattern else Options
@@ -62,7 +62,7 @@ class Timeouts:
 
     @property
     def too_short(self) -> tuple[str, ...]:
-        """The options with a timeout with which a correct protocol may make no progress."""
+        """The timeout options that are so short that even a correct protocol may make no progress."""
         return tuple(name for name in self._given_timeouts if self._is_short(self._given[name], self._default(name)))
 
     @property
@@ -116,12 +116,13 @@ class Timeouts:
         return f"a round trip of {round(1e3 * self.round_trip_s, 1):g} ms{sync}"
 
     def _default(self, name: str) -> float:
+        """Return the default of an option, scaled to the experiment's network."""
         factor = 1
         if self._types[name] == Timeout:
             factor = self._factor
         elif self._types[name] in (Interval, Pause):
             # Heartbeats must not outgrow a timeout that the file sets.
-            limits = (int(round(self._given[each] / self._local[each], 6)) for each in self._given_timeouts)
+            limits = (int(round(self._given[timeout] / self._local[timeout], 6)) for timeout in self._given_timeouts)
             factor = max(1, min([self._factor, *limits]))
         return round(factor * self._local[name], 9)
 

@@ -1,6 +1,7 @@
-"""From a file's bytes to parsed TOML, and from a parser's complaint to a sentence that says what to write instead.
+"""Reads, decodes and parses a TOML file, with helpful messages for syntax errors.
 
-What is not TOML has exactly one mistake: a parser can't go on. So that one is explained as well as we can.
+The parser stops at the first syntax error. To make that one message count, we look for common slips in the offending
+line, such as a duration without quotes, and suggest the fix.
 """
 
 import re
@@ -15,13 +16,13 @@ from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.suggestions import nearest
 from chaosctl.experiment.toml_positions import Span
 
-LARGEST = 1_000_000
-"""Bytes; a real experiment has a few thousand."""
+MAX_FILE_BYTES = 1_000_000
+"""A typical experiment has a few thousand."""
 
-DEEPEST = 32
-"""Levels of tables and lists inside each other; the model has six."""
+MAX_DEPTH = 32
+"""Maximum nesting of tables and lists. The model needs six levels."""
 
-_PLACE = re.compile(r" \(at (?:line (\d+), column (\d+)|end of document)\)$")
+_POSITION = re.compile(r" \(at (?:line (\d+), column (\d+)|end of document)\)$")
 
 _TUPLE = re.compile(r"\('(.*?)',?\)")
 """How tomli names a table: ('faults',) or ('system', 'roles')."""
@@ -30,7 +31,7 @@ _QUOTED_DOT = "', '"
 
 _HEADER = re.compile(r"\s*\[\[?([^\[\]]*)\]\]?")
 
-_SLIPS = (
+_COMMON_ERRORS = (
     ("[\u201c\u201d\u2018\u2019]", 'Replace the typographic quotes by ".'),
     ("\r", "Save the file with Unix line endings."),
     (r"=\s*\[?\s*([0-9.]+\s*(?:ns|us|ms|s|m|h))\b", 'Write a duration in quotes: "{0}".'),
@@ -40,21 +41,21 @@ _SLIPS = (
     (r"=\s*(None|null|nil)\b", "TOML has no {0}. Remove the key."),
     (r"=\s*([A-Za-z][\w.-]*)\s*(?:#.*)?$", 'Write text in quotes: "{0}".'),
 )
-"""What people write that is not TOML, and what to say of it."""
+"""Regular expressions for invalid lines, each with its advice."""
 
 
-def read_text(path: Path) -> bytes:
-    """Return a file's bytes, or raise BadInput where there is none to be had."""
+def read_file(path: Path) -> bytes:
+    """Read a file, stopping just past the size limit that `decode` enforces. Raises BadInput if it is unreadable."""
     try:
         if stat.S_ISDIR(path.stat().st_mode):
-            files = sorted(each.name for each in path.glob("*.toml"))
+            files = sorted(entry.name for entry in path.glob("*.toml"))
             raise BadInput(
                 f"{path}: this is a folder. Name a file in it" + (f", such as {files[0]}." if files else ".")
             )
         with path.open("rb") as file:
-            return file.read(LARGEST + 1)
+            return file.read(MAX_FILE_BYTES + 1)
     except FileNotFoundError:
-        near = nearest(path.name, [each.name for each in path.parent.glob("*.toml")])
+        near = nearest(path.name, [entry.name for entry in path.parent.glob("*.toml")])
         hint = f" Did you mean {path.parent / near}?" if near else ""
         raise BadInput(f"{path}: no such file.{hint}") from None
     except OSError as error:
@@ -64,11 +65,30 @@ def read_text(path: Path) -> bytes:
 
 
 def decode(content: str | bytes, file: str) -> str:
-    """Return the text without its byte order mark; raises BadInput where it is no text of ours."""
-    if len(content) > LARGEST:
-        raise BadInput([Diagnostic(file, 0, 0, "", f"is larger than {LARGEST} bytes. Is this an experiment file?")])
+    """Return the text without a byte order mark. Raises BadInput if it is too large or not UTF-8."""
+    if len(content) > MAX_FILE_BYTES:
+        raise BadInput(
+            [Diagnostic(file, 0, 0, "", f"is larger than {MAX_FILE_BYTES} bytes. Is this an experiment file?")]
+        )
     text = content if isinstance(content, str) else _from_bytes(content, file)
     return text.removeprefix("\ufeff")
+
+
+def parse(text: str, diagnostics: Diagnostics) -> dict[str, Any]:
+    """Parse TOML. Raises BadInput if the text is empty, invalid or nested too deeply."""
+    if not text.strip():
+        diagnostics.add((), "is empty. To write a new file, run `chaosctl new NAME --pattern PATTERN`.")
+    try:
+        data = tomli.loads(text)
+    except RecursionError:
+        diagnostics.add((), f"has more than {MAX_DEPTH} levels of tables or lists.")
+    except ValueError as error:  # TOMLDecodeError, and the error of int() for a number with thousands of digits.
+        _report_syntax_error(str(error), diagnostics)
+    else:
+        if _depth(data) > MAX_DEPTH:
+            diagnostics.add((), f"has more than {MAX_DEPTH} levels of tables or lists.")
+    diagnostics.raise_if_any()
+    return data
 
 
 def _from_bytes(content: bytes, file: str) -> str:
@@ -79,59 +99,41 @@ def _from_bytes(content: bytes, file: str) -> str:
     except UnicodeDecodeError as error:
         before = content[: error.start].decode()
         line, column = before.count("\n") + 1, len(before) - before.rfind("\n")
-        what = f"is not UTF-8 (byte 0x{content[error.start]:02x}). Save the file as UTF-8."
-        raise BadInput([Diagnostic(file, line, column, "", what)]) from None
+        problem = f"is not UTF-8 (byte 0x{content[error.start]:02x}). Save the file as UTF-8."
+        raise BadInput([Diagnostic(file, line, column, "", problem)]) from None
 
 
-def parse(text: str, diagnostics: Diagnostics) -> dict[str, Any]:
-    """Return the parsed TOML; raises BadInput, with the one place where it is none."""
-    if not text.strip():
-        diagnostics.add((), "is empty. To write a new file, run `chaosctl new NAME --pattern PATTERN`.")
-    try:
-        data = tomli.loads(text)
-    except RecursionError:
-        diagnostics.add((), f"has more than {DEEPEST} levels of tables or lists.")
-    except ValueError as error:  # TOMLDecodeError, and what int() says of a number with thousands of digits.
-        _explain(str(error), diagnostics)
-    else:
-        if _depth(data) > DEEPEST:
-            diagnostics.add((), f"has more than {DEEPEST} levels of tables or lists.")
-    diagnostics.raise_if_any()
-    return data
-
-
-def _explain(complaint: str, diagnostics: Diagnostics) -> None:
-    """Note what the parser said, where, and what was probably meant."""
-    match = _PLACE.search(complaint)
-    if match is None:  # Only int() complains without a place, and in words for programmers.
+def _report_syntax_error(error: str, diagnostics: Diagnostics) -> None:
+    """Report tomli's error at its position, with advice."""
+    match = _POSITION.search(error)
+    if match is None:  # Only the error of int() has no position.
         diagnostics.add((), "has a number with thousands of digits.")
         return
-    what = _TUPLE.sub(lambda key: f"[{key[1].replace(_QUOTED_DOT, '.')}]", complaint[: match.start()])
+    problem = _TUPLE.sub(lambda key: f"[{key[1].replace(_QUOTED_DOT, '.')}]", error[: match.start()])
     last = max((number for number, line in enumerate(diagnostics.lines, 1) if line.strip()), default=1)
     line, column = (int(match[1]), int(match[2])) if match[1] else (last, len(diagnostics.lines[last - 1]) + 1)
     if line > 1 and column == 1 and not diagnostics.lines[line - 1].strip():
         line, column = line - 1, len(diagnostics.lines[line - 2]) + 1
-    advice = _advice(what, line, column, diagnostics.lines)
-    diagnostics.add_at(Span(line, column, 1), f"is not TOML: {what[:1].lower()}{what[1:]}.{advice}")
+    advice = _advice(problem, line, column, diagnostics.lines)
+    diagnostics.add_at(Span(line, column, 1), f"is not TOML: {problem[:1].lower()}{problem[1:]}.{advice}")
 
 
-def _advice(what: str, line: int, column: int, lines: list[str]) -> str:
-    """Return how it should have been written, where the line looks like one of the usual slips."""
+def _advice(problem: str, line: int, column: int, lines: list[str]) -> str:
+    """Return a hint with a leading space, or "" if the error is not a common one."""
     text = lines[line - 1]
-    if what.startswith("Cannot overwrite"):
-        return _twice(text, line, lines)
-    if what.startswith(("Cannot declare", "Cannot mutate")):
+    if problem.startswith("Cannot overwrite"):
+        return _duplicate_key_advice(text, line, lines)
+    if problem.startswith(("Cannot declare", "Cannot mutate")):
         return " Write each [table] once, and [[faults]] before each fault."
-    for pattern, advice in _SLIPS:
-        if found := re.search(pattern, text):
-            return " " + advice.format(*found.groups())
-    if what.startswith(("Unclosed array", "Unclosed inline")) or column > len(text):
+    for pattern, advice in _COMMON_ERRORS:
+        if match := re.search(pattern, text):
+            return " " + advice.format(*match.groups())
+    if problem.startswith(("Unclosed array", "Unclosed inline")) or column > len(text):
         return " A bracket or a quote is not closed."
     return ""
 
 
-def _twice(text: str, line: int, lines: list[str]) -> str:
-    """Return where a key that is there twice was written first."""
+def _duplicate_key_advice(text: str, line: int, lines: list[str]) -> str:
     key = text.partition("=")[0].strip()
     for number in range(line - 1, 0, -1):
         before = lines[number - 1]
@@ -148,6 +150,8 @@ def _depth(data: dict[str, Any]) -> int:
     level: list[Any] = [data]
     while level:
         depth += 1
-        inside = [value for each in level for value in (each.values() if isinstance(each, dict) else each)]
-        level = [value for value in inside if isinstance(value, dict | list)]
+        children = [
+            value for container in level for value in (container.values() if isinstance(container, dict) else container)
+        ]
+        level = [value for value in children if isinstance(value, dict | list)]
     return depth

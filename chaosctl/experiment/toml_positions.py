@@ -1,6 +1,7 @@
-"""All that is wrong in one experiment file: where, what, and the nearest right name, in the order of the file's lines.
+"""Finds the line and column of every key and value in a TOML document, which tomli does not report.
 
-Nothing here decides what is wrong: toml.py, load.py and the checks do, and say it through `add`.
+The scanner assumes that tomli has accepted the text, so it does no error checking. It handles TOML 1.0, and the
+multi-line inline tables of TOML 1.1. It is recursive: the caller must limit the nesting depth.
 """
 
 import re
@@ -8,12 +9,14 @@ from bisect import bisect_right
 from typing import NamedTuple
 
 import msgspec
+import tomli
 
 from chaosctl.experiment.values import toml_key
 
 KeyPath = tuple[str | int, ...]
+"""Keys and list indexes from the root to a value, such as `("faults", 1, "at")`."""
 
-_LONGEST_KEY = 60
+MAX_KEY_CHARS = 60
 
 _BLANK = re.compile(r"(?:[ \t\n]|#[^\n]*)*")
 
@@ -36,7 +39,7 @@ class Span(NamedTuple):
 
 
 class Positions(msgspec.Struct):
-    """Spans by path: of keys (for a table: its header), and of values (only where they are written after a `=`)."""
+    """The spans of keys and values by path. For a `[table]`, the header counts as its key, and it has no value."""
 
     keys: dict[KeyPath, Span] = msgspec.field(default_factory=dict)
     values: dict[KeyPath, Span] = msgspec.field(default_factory=dict)
@@ -46,7 +49,7 @@ def locate(text: str) -> Positions:
     """Return the positions of a TOML text that tomli has accepted."""
     scanner = _Scanner(text.replace("\r\n", "\n"))
     scanner.scan()
-    return scanner.found
+    return scanner.positions
 
 
 def path_text(path: KeyPath) -> str:
@@ -56,22 +59,26 @@ def path_text(path: KeyPath) -> str:
         if isinstance(part, int):
             text += f"[{part}]"
         else:
-            text += ("." if text else "") + toml_key(part if len(part) <= _LONGEST_KEY else part[:_LONGEST_KEY] + "...")
+            text += ("." if text else "") + toml_key(
+                part if len(part) <= MAX_KEY_CHARS else part[:MAX_KEY_CHARS] + "..."
+            )
     return text
 
 
 class _Scanner:
+    """A recursive-descent scanner. Each reading method advances `offset` past the construct that it reads."""
+
     def __init__(self, text: str) -> None:
-        self.text, self.at = text, 0
-        self.found = Positions()
+        self.text, self.offset = text, 0
+        self.positions = Positions()
         self.line_starts = [0, *(match.end() for match in re.finditer("\n", text))]
-        self.tables_in: dict[KeyPath, int] = {}
+        self.array_lengths: dict[KeyPath, int] = {}
 
     def scan(self) -> None:
         table: KeyPath = ()
         self.skip_blank()
-        while self.at < len(self.text):
-            if self.text[self.at] == "[":
+        while self.offset < len(self.text):
+            if self.text[self.offset] == "[":
                 table = self.header()
             else:
                 self.pair(table)
@@ -79,82 +86,82 @@ class _Scanner:
 
     def header(self) -> KeyPath:
         """Read `[a.b]` or `[[a.b]]` and return the path of the table that it opens."""
-        brackets = 2 if self.text.startswith("[[", self.at) else 1
-        start = self.at
-        self.at += brackets
+        brackets = 2 if self.text.startswith("[[", self.offset) else 1
+        start = self.offset
+        self.offset += brackets
         table: KeyPath = ()
         parts = self.key()
         for number, part in enumerate(parts):
             table = (*table, part)
             if number == len(parts) - 1 and brackets == 2:
-                self.tables_in[table] = self.tables_in.get(table, 0) + 1
-            self.found.keys.setdefault(table, self.span(start, self.at + brackets))
-            if table in self.tables_in:
-                table = (*table, self.tables_in[table] - 1)
-        self.at += brackets
-        self.found.keys[table] = self.span(start, self.at)
+                self.array_lengths[table] = self.array_lengths.get(table, 0) + 1
+            self.positions.keys.setdefault(table, self.span(start, self.offset + brackets))
+            if table in self.array_lengths:
+                table = (*table, self.array_lengths[table] - 1)
+        self.offset += brackets
+        self.positions.keys[table] = self.span(start, self.offset)
         return table
 
     def pair(self, table: KeyPath) -> None:
         """Read `a.b = value` inside a table."""
-        start = self.at
+        start = self.offset
         path = table
         for part in self.key():
             path = (*path, part)
-            self.found.keys.setdefault(path, self.span(start, start + len(self.text[start : self.at].rstrip())))
-        self.at += 1  # The equals sign.
+            self.positions.keys.setdefault(path, self.span(start, start + len(self.text[start : self.offset].rstrip())))
+        self.offset += 1  # The equals sign.
         self.skip_blank()
         self.value(path)
 
     def key(self) -> list[str]:
         """Read a dotted key and return its parts."""
         parts = []
-        while match := _KEY_PART.match(self.text, self.at):
+        while match := _KEY_PART.match(self.text, self.offset):
             parts.append(_unquoted(match[1]))
-            self.at = match.end()
-            if self.text[self.at] != ".":
+            self.offset = match.end()
+            if self.text[self.offset] != ".":
                 break
-            self.at += 1
+            self.offset += 1
         return parts
 
     def value(self, path: KeyPath) -> None:
-        """Read a value of any kind and note where it stands."""
-        start = self.at
-        opening = self.text[self.at]
+        """Read a value of any type and record its span."""
+        start = self.offset
+        opening = self.text[self.offset]
         if opening == "[":
             self.entries("]", path)
         elif opening == "{":
             self.entries("}", path)
         else:
-            match = _STRING.match(self.text, self.at) or _BARE.match(self.text, self.at)
+            match = _STRING.match(self.text, self.offset) or _BARE.match(self.text, self.offset)
             assert match is not None, "a bare value may be empty, so the second pattern always matches"
-            self.at += len(match[0].rstrip())
-        self.found.values[path] = self.span(start, self.at)
+            self.offset += len(match[0].rstrip())
+        self.positions.values[path] = self.span(start, self.offset)
 
     def entries(self, closing: str, path: KeyPath) -> None:
         """Read the entries of an array, or the pairs of an inline table, up to the closing bracket."""
-        self.at += 1
+        self.offset += 1
         number = 0
         self.skip_blank()
-        while self.text[self.at] != closing:
+        while self.text[self.offset] != closing:
             if closing == "]":
                 self.value((*path, number))
             else:
                 self.pair(path)
             number += 1
             self.skip_blank()
-            if self.text[self.at] == ",":
-                self.at += 1
+            if self.text[self.offset] == ",":
+                self.offset += 1
                 self.skip_blank()
-        self.at += 1
+        self.offset += 1
 
     def skip_blank(self) -> None:
-        match = _BLANK.match(self.text, self.at)
+        match = _BLANK.match(self.text, self.offset)
         assert match is not None, "the pattern matches the empty string"
-        self.at = match.end()
+        self.offset = match.end()
 
     def span(self, start: int, end: int) -> Span:
-        """Return the span of the text from start to end, as far as it is on the first line."""
+        """Return the span between two offsets, truncated to its first line."""
         line = bisect_right(self.line_starts, start)
         line_start = self.line_starts[line - 1]
         line_end = self.line_starts[line] - 1 if line < len(self.line_starts) else len(self.text)
@@ -162,11 +169,9 @@ class _Scanner:
 
 
 def _unquoted(part: str) -> str:
-    """Return a key's part as the parser sees it; one with escapes is the parser's business."""
+    """Remove the quotes from one part of a dotted key. Escape sequences are left to tomli."""
     if part[0] == "'" or (part[0] == '"' and "\\" not in part):
         return part[1:-1]
     if part[0] == '"':
-        import tomli  # noqa: PLC0415 - only for the rare key that needs it
-
         return next(iter(tomli.loads(f"{part} = 0")))
     return part

@@ -1,6 +1,6 @@
-"""All that is wrong in one experiment file: where, what, and the nearest right name, in the order of the file's lines.
+"""Inspects the type annotations of keys and options, and describes them in the terms of a TOML file.
 
-Nothing here decides what is wrong: toml.py, load.py and the checks do, and say it through `add`.
+The messages of pydantic and msgspec speak of Python types. Ours say `must be a whole number from 1, not "x"`.
 """
 
 import types
@@ -10,34 +10,41 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 from chaosctl.experiment.suggestions import suggestion
 from chaosctl.experiment.values import parse_duration, parse_range, toml_value
 
-_PLAIN = {int: "a whole number", float: "a number", str: "text in quotes", bool: "true or false", dict: "a table"}
+_SINGULAR = {int: "a whole number", float: "a number", str: "text in quotes", bool: "true or false", dict: "a table"}
 
 _PLURAL = {int: "whole numbers", float: "numbers", str: "texts in quotes", bool: "true or false", dict: "tables"}
 
 
 def members(annotation: Any) -> list[Any]:
-    """Return what a type allows, one by one, without None; a type that is no union is its only member."""
+    """Return the members of a union except None. Any other type is its own only member."""
     origin = get_origin(annotation)
     if origin is Union or origin is types.UnionType:
-        return [member for each in get_args(annotation) if each is not types.NoneType for member in members(each)]
+        return [
+            member
+            for argument in get_args(annotation)
+            if argument is not types.NoneType
+            for member in members(argument)
+        ]
     return [annotation]
 
 
-def describe(annotation: Any, limits: Sequence[Any] = ()) -> str:
-    """Return what a type wants to see in the file: "a whole number from 1", "text in quotes or a list of texts"."""
-    return " or ".join(dict.fromkeys(_one(member) for member in members(annotation))) + _limits(limits)
+def describe(annotation: Any, constraints: Sequence[Any] = ()) -> str:
+    """Describe the valid values of a type, such as "a whole number from 1"."""
+    return " or ".join(dict.fromkeys(_describe_member(member) for member in members(annotation))) + _describe_bounds(
+        constraints
+    )
 
 
-def wrong_type(annotation: Any, limits: Sequence[Any], value: Any) -> str:
-    """Return the sentence for a value that the type does not take, with the nearest right one where it has a list."""
+def wrong_type(annotation: Any, constraints: Sequence[Any], value: Any) -> str:
+    """Return the message for a value of the wrong type. For a Literal, suggest the closest choice."""
     choices = [choice for member in members(annotation) if get_origin(member) is Literal for choice in get_args(member)]
-    sentence = f"must be {describe(annotation, limits)}, not {toml_value(value)}."
-    near = suggestion(value, choices) if choices and isinstance(value, str) else ""
-    return sentence + (near if "Did you mean" in near else "")
+    sentence = f"must be {describe(annotation, constraints)}, not {toml_value(value)}."
+    hint = suggestion(value, choices) if choices and isinstance(value, str) else ""
+    return sentence + (hint if "Did you mean" in hint else "")
 
 
-def explain(error: Mapping[str, Any], annotation: Any, limits: Sequence[Any]) -> str:
-    """Return one sentence for one of pydantic's errors at a value of this type."""
+def explain(error: Mapping[str, Any], annotation: Any, constraints: Sequence[Any]) -> str:
+    """Translate one entry of pydantic's `ValidationError.errors()` into our message."""
     if error["type"] == "value_error":
         return str(error["ctx"]["error"])
     if error["type"] == "too_short":
@@ -46,11 +53,11 @@ def explain(error: Mapping[str, Any], annotation: Any, limits: Sequence[Any]) ->
         return f"must have at most {error['ctx']['max_length']} {_entries(error['ctx']['max_length'])}."
     if error["type"] == "string_pattern_mismatch":
         return f"must look like {error['ctx']['pattern']}, not {toml_value(error['input'])}."
-    return wrong_type(annotation, limits, error["input"])
+    return wrong_type(annotation, constraints, error["input"])
 
 
 def element(annotation: Any, step: str | int) -> Any:
-    """Return the type of an entry of a list or a table of this type; None where it is neither."""
+    """Return the item type of a list if `step` is an index, or the value type of a dict if it is a key, or None."""
     for member in members(annotation):
         arguments = get_args(member)
         if get_origin(member) is Annotated:
@@ -63,41 +70,41 @@ def element(annotation: Any, step: str | int) -> Any:
 
 
 def is_duration(annotation: Any) -> bool:
-    """Return whether this is one of our durations, with a unit in the file."""
+    """Return whether the file writes values of this type with a unit of time."""
     return get_origin(annotation) is Annotated and any(
         getattr(mark, "func", None) in {parse_duration, parse_range} or (getattr(mark, "extra", None) or {}).get("unit")
         for mark in annotation.__metadata__
     )
 
 
-def _one(member: Any) -> str:
+def _describe_member(member: Any) -> str:
     if is_duration(member):
         return 'a duration such as "5s"'
     origin = get_origin(member)
     if origin is Annotated:
-        return _one(get_args(member)[0]) + _limits(member.__metadata__)
+        return _describe_member(get_args(member)[0]) + _describe_bounds(member.__metadata__)
     if origin is Literal:
         choices = [toml_value(choice) for choice in get_args(member)]
         return choices[0] if len(choices) == 1 else f"one of {', '.join(choices)}"
     if origin in {list, tuple}:
-        inside = [_PLURAL.get(each, "") for each in members(get_args(member)[0])]
-        return "a list" + (f" of {' or '.join(inside)}" if all(inside) else "")
-    return _PLAIN.get(origin or member, "a table")
+        items = [_PLURAL.get(argument, "") for argument in members(get_args(member)[0])]
+        return "a list" + (f" of {' or '.join(items)}" if all(items) else "")
+    return _SINGULAR.get(origin or member, "a table")
 
 
-def _limits(limits: Sequence[Any]) -> str:
-    """Return the bounds in words, from annotated-types' marks and msgspec's."""
-    low, high = _bound(limits, "ge"), _bound(limits, "le")
-    above, below = _bound(limits, "gt"), _bound(limits, "lt")
+def _describe_bounds(constraints: Sequence[Any]) -> str:
+    """Describe the numeric bounds in annotated-types or msgspec metadata, such as " from 0 to 1"."""
+    low, high = _bound(constraints, "ge"), _bound(constraints, "le")
+    above, below = _bound(constraints, "gt"), _bound(constraints, "lt")
     words = f" from {low}" if low is not None else ""
     words += f" above {above}" if above is not None else ""
     words += f" to {high}" if high is not None else ""
     return words + (f" below {below}" if below is not None else "")
 
 
-def _bound(limits: Sequence[Any], name: str) -> Any:
-    found = [getattr(limit, name) for limit in limits if getattr(limit, name, None) is not None]
-    return found[0] if found else None
+def _bound(constraints: Sequence[Any], name: str) -> Any:
+    bounds = [getattr(constraint, name) for constraint in constraints if getattr(constraint, name, None) is not None]
+    return bounds[0] if bounds else None
 
 
 def _entries(count: int) -> str:

@@ -1,28 +1,28 @@
-"""What the names in one experiment may refer to: nodes, clients, roles, the leader, messages, operations, checks.
+"""Semantic checks of an experiment's top-level keys, `[system]`, `[network]`, `[workload]` and `[expect]`.
 
-Where the file is already wrong about one of these (`nodes = "three"`), names of that sort are not judged: the user
-would be told twice.
+They find errors in files whose types are correct, such as a role on a node that does not exist. Each check reports to
+`scope.diagnostics`. Required fields may be None here, if tables.py has already rejected their values.
 """
 
 import re
 
 from chaosctl.experiment.measurable import unmeasurable
 from chaosctl.experiment.model import Threshold, is_client
-from chaosctl.experiment.options import refuse_dates
-from chaosctl.experiment.scope import RESERVED, Known
+from chaosctl.experiment.options import reject_dates
+from chaosctl.experiment.scope import RESERVED, Scope
 from chaosctl.experiment.suggestions import listing, unknown
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.experiment.values import duration_text
 
 MAX_NODES = 100
-"""A bound on the nodes of one run; more would measure the machine."""
+"""With more nodes, a run would measure the machine and not the system."""
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
-def check_whole(known: Known) -> None:
-    """Note a name that is no folder's name, and durations that are nothing."""
-    experiment, diagnostics = known.experiment, known.diagnostics
+def check_top_level(scope: Scope) -> None:
+    """Check that the name can be a folder name, and that the duration and client timeout are positive."""
+    experiment, diagnostics = scope.experiment, scope.diagnostics
     if experiment.name is not None and not _NAME.fullmatch(experiment.name):
         slug = re.sub(r"[^a-z0-9]+", "-", experiment.name.lower()).strip("-")[:100]
         hint = f', such as "{slug}"' if slug else ""
@@ -33,36 +33,25 @@ def check_whole(known: Known) -> None:
         diagnostics.add(("workload", "timeout"), "must be more than 0.")
 
 
-REPLACED_PATTERNS = {
-    "broadcast": 'the workload "broadcast" with a program of your own',
-    "g-set": 'the pattern "eventual" with the workload "set"',
-    "pn-counter": 'the pattern "eventual" with the workload "counter"',
-}
-"""What to use in place of patterns that earlier versions had."""
-
-
-def check_system(known: Known) -> None:
-    """Note what is wrong about the pattern or command, its nodes, roles and broken variant."""
-    system, diagnostics, pattern = known.experiment.system, known.diagnostics, known.pattern
-    names = known.catalogue.patterns
+def check_system(scope: Scope) -> None:
+    """Check the choice of pattern, command or service, and its nodes, roles and broken variant."""
+    system, diagnostics, pattern = scope.experiment.system, scope.diagnostics, scope.pattern
+    names = scope.catalogue.patterns
     given = [key for key in ("pattern", "command", "service") if getattr(system, key) is not None]
     if len(given) > 1:
-        what = "a system has a pattern, a command or a service, and only one of them."
-        diagnostics.add(("system", given[1]), what, at_key=True)
-    elif not given and not diagnostics.touches("system"):
+        problem = "a system has a pattern, a command or a service, and only one of them."
+        diagnostics.add(("system", given[1]), problem, at_key=True)
+    elif not given and not diagnostics.has_error_at("system"):
         diagnostics.add(("system",), f"needs a pattern ({listing(names)}), a command or a service.", at_key=True)
-    if system.pattern in REPLACED_PATTERNS:
-        instead = REPLACED_PATTERNS[system.pattern]
-        diagnostics.add(("system", "pattern"), f'"{system.pattern}" is not available any more. Use {instead}.')
-    elif system.pattern is not None and system.pattern not in names:
+    if system.pattern is not None and system.pattern not in names:
         diagnostics.add(("system", "pattern"), unknown("pattern", system.pattern, names))
     if system.command is not None and not any(system.command):
         diagnostics.add(("system", "command"), 'must name a program, such as ["python", "my_node.py"].')
-    _check_nodes(known)
-    _check_roles(known)
-    _check_placement(known)
-    _check_quorums(known)
-    _check_copies(known)
+    _check_nodes(scope)
+    _check_roles(scope)
+    _check_placement(scope)
+    _check_quorums(scope)
+    _check_replication(scope)
     if system.broken is not None and pattern is not None and system.broken not in pattern.broken:
         diagnostics.add(("system", "broken"), unknown("broken variant", system.broken, tuple(pattern.broken)))
     if system.pattern is None and system.is_yours:
@@ -75,74 +64,69 @@ def check_system(known: Known) -> None:
                 )
 
 
-def check_network(known: Known) -> None:
-    """Note unknown names in link rules."""
-    for number, rule in enumerate(known.experiment.network.links):
+def check_network(scope: Scope) -> None:
+    """Check that each link rule uses valid names and has an effect."""
+    for number, rule in enumerate(scope.experiment.network.links):
         path: KeyPath = ("network", "links", number)
         for key, word in (("from", rule.source), ("to", rule.dest)):
             if word is not None:
-                known.check_endpoint(word, (*path, key), leads=False)
+                scope.check_endpoint(word, (*path, key), may_be_leader=False)
         if rule.message is not None:
-            known.check_message(rule.message, (*path, "message"))
+            scope.check_message(rule.message, (*path, "message"))
         if (
             rule.latency is None
             and rule.loss is None
             and rule.duplicate is None
-            and not known.diagnostics.touches(*path)
+            and not scope.diagnostics.has_error_at(*path)
         ):
-            known.diagnostics.add(path, "has no effect. Set latency, loss or duplicate.", at_key=True)
+            scope.diagnostics.add(path, "has no effect. Set latency, loss or duplicate.", at_key=True)
 
 
-def check_workload(known: Known) -> None:
-    """Note a workload that does not exist or is not served, and script steps that can't be taken."""
-    workload, diagnostics, pattern = known.experiment.workload, known.diagnostics, known.pattern
-    kinds = known.catalogue.workloads
+def check_workload(scope: Scope) -> None:
+    """Check that the system supports the workload, and that each scripted step can run."""
+    workload, diagnostics, pattern = scope.experiment.workload, scope.diagnostics, scope.pattern
+    kinds = scope.catalogue.workloads
     if workload.kind is None:
-        if known.experiment.system.command is not None and not diagnostics.touches("workload", "kind"):
+        if scope.experiment.system.command is not None and not diagnostics.has_error_at("workload", "kind"):
             diagnostics.add(("workload", "kind"), f"is missing. Choose what clients do: {listing(kinds)}.", at_key=True)
     elif workload.kind not in kinds:
         diagnostics.add(("workload", "kind"), unknown("workload", workload.kind, kinds))
     elif pattern is not None and workload.kind not in pattern.workloads:
-        served = listing(pattern.workloads)
-        diagnostics.add(("workload", "kind"), f'{pattern.name} does not support "{workload.kind}". Valid: {served}.')
+        supported = listing(pattern.workloads)
+        diagnostics.add(("workload", "kind"), f'{pattern.name} does not support "{workload.kind}". Valid: {supported}.')
     for number, step in enumerate(workload.script):
         path: KeyPath = ("workload", "script", number)
-        if (step.at is None) == (step.when is None) and not diagnostics.touches(*path):
+        if (step.at is None) == (step.when is None) and not diagnostics.has_error_at(*path):
             diagnostics.add(path, "needs either `at` or `when`.", at_key=True)
-        if step.at is not None and known.experiment.duration is not None and step.at >= known.experiment.duration:
-            end = duration_text(known.experiment.duration)
+        if step.at is not None and scope.experiment.duration is not None and step.at >= scope.experiment.duration:
+            end = duration_text(scope.experiment.duration)
             diagnostics.add((*path, "at"), f"is after the end of the workload, which runs for {end}.")
         if step.node is not None:
-            known.check_node(step.node, (*path, "node"))
+            scope.check_node(step.node, (*path, "node"))
         if step.f is not None:
-            known.check_operation(step.f, (*path, "f"))
-        refuse_dates(step.value, (*path, "value"), diagnostics)
+            scope.check_operation(step.f, (*path, "f"))
+        reject_dates(step.value, (*path, "value"), diagnostics)
 
 
-REMOVED_CHECKS = {"integrity": "agreement"}
-"""Checks of earlier versions, and the one that finds the same."""
-
-
-def check_expect(known: Known) -> None:
-    """Note checks and metrics that do not exist, limits that limit nothing, and runtimes left out without a reason."""
-    expect, diagnostics = known.experiment.expect, known.diagnostics
+def check_expect(scope: Scope) -> None:
+    """Check the names of checks, the thresholds, and that excluding a runtime comes with a reason."""
+    expect, diagnostics = scope.experiment.expect, scope.diagnostics
     for key in ("violates", "checks"):
         for number, name in enumerate(getattr(expect, key)):
-            if name not in known.catalogue.checks:
-                gone = f'check "{name}" was removed. Use "{REMOVED_CHECKS[name]}".' if name in REMOVED_CHECKS else ""
-                diagnostics.add(("expect", key, number), gone or unknown("check", name, known.catalogue.checks))
-    if expect.violates and expect.verdict != "fail" and not diagnostics.touches("expect", "verdict"):
+            if name not in scope.catalogue.checks:
+                diagnostics.add(("expect", key, number), unknown("check", name, scope.catalogue.checks))
+    if expect.violates and expect.verdict != "fail" and not diagnostics.has_error_at("expect", "verdict"):
         diagnostics.add(("expect", "violates"), 'needs verdict = "fail".', at_key=True)
     if not expect.runtimes:
         diagnostics.add(("expect", "runtimes"), 'must contain "processes", "simulation" or both.')
     elif len(set(expect.runtimes)) == 1 and not expect.why.strip():
         diagnostics.add(("expect", "runtimes"), "needs `why`: the reason why the other runtime is excluded.")
     for number, threshold in enumerate(expect.thresholds):
-        _check_threshold(known, threshold, ("expect", "thresholds", number))
+        _check_threshold(scope, threshold, ("expect", "thresholds", number))
 
 
-def _check_nodes(known: Known) -> None:
-    diagnostics, nodes = known.diagnostics, known.experiment.system.nodes
+def _check_nodes(scope: Scope) -> None:
+    diagnostics, nodes = scope.diagnostics, scope.experiment.system.nodes
     path: KeyPath = ("system", "nodes")
     count = nodes if isinstance(nodes, int) else len(nodes)
     if not 1 <= count <= MAX_NODES:
@@ -154,7 +138,7 @@ def _check_nodes(known: Known) -> None:
             diagnostics.add((*path, number), f'two nodes have the name "{name}".')
         if name in RESERVED or is_client(name):
             diagnostics.add((*path, number), f'"{name}" is a reserved name. Use another one, such as n{number + 1}.')
-        elif known.roles and name in known.roles:
+        elif scope.roles and name in scope.roles:
             diagnostics.add(
                 (*path, number), f'"{name}" is a role of this pattern. Use another name, such as n{number + 1}.'
             )
@@ -164,10 +148,10 @@ def _check_nodes(known: Known) -> None:
             )
 
 
-def _check_quorums(known: Known) -> None:
-    """Note quorums of the two phases that need not meet (Howard 2016), or that there are not members enough for."""
-    system, pattern, nodes = known.experiment.system, known.pattern, known.nodes
-    if pattern is None or pattern.quorum is None or nodes is None or known.diagnostics.touches("system"):
+def _check_quorums(scope: Scope) -> None:
+    """Check that the quorums of both phases are possible and intersect (Howard et al., "Flexible Paxos", 2016)."""
+    system, pattern, nodes = scope.experiment.system, scope.pattern, scope.nodes
+    if pattern is None or pattern.quorum is None or nodes is None or scope.diagnostics.has_error_at("system"):
         return
     hosts = pattern.place(list(nodes), system.roles)
     members = len(hosts[pattern.quorum_role] if pattern.quorum_role else nodes)
@@ -175,10 +159,10 @@ def _check_quorums(known: Known) -> None:
     path: KeyPath = ("system", "options")
     for size in (elect, decide):
         if not 1 <= size <= members:
-            known.diagnostics.add(path, f"a quorum must have 1 to {members} nodes, not {size}.", at_key=True)
+            scope.diagnostics.add(path, f"a quorum must have 1 to {members} nodes, not {size}.", at_key=True)
             return
     if elect + decide <= members:
-        known.diagnostics.add(
+        scope.diagnostics.add(
             path,
             f"quorums of {elect} (phase 1) and {decide} (phase 2) nodes may not overlap. "
             f"Their sum must be more than {members}.",
@@ -186,48 +170,50 @@ def _check_quorums(known: Known) -> None:
         )
 
 
-def _check_copies(known: Known) -> None:
-    """Note copies `n` of a key, or answers `r` and `w` to wait for, that there are not replicas enough for."""
-    system, pattern, nodes = known.experiment.system, known.pattern, known.nodes
-    if pattern is None or nodes is None or known.diagnostics.touches("system"):
+def _check_replication(scope: Scope) -> None:
+    """Check the replication factor `n` and the quorums `r` and `w` against the number of replicas."""
+    system, pattern, nodes = scope.experiment.system, scope.pattern, scope.nodes
+    if pattern is None or nodes is None or scope.diagnostics.has_error_at("system"):
         return
     if "n" not in pattern.options.__struct_fields__:
         return
     replicas = len(pattern.place(list(nodes), system.roles)["replica"])
-    copies = system.options.get("n") or replicas
-    for name, most in (("n", replicas), ("r", copies), ("w", copies)):
-        if system.options.get(name, 0) > most:
-            known.diagnostics.add(("system", "options", name), f"must be at most {most}: there are no more replicas.")
+    factor = system.options.get("n") or replicas
+    for name, maximum in (("n", replicas), ("r", factor), ("w", factor)):
+        if system.options.get(name, 0) > maximum:
+            scope.diagnostics.add(
+                ("system", "options", name), f"must be at most {maximum}: there are no more replicas."
+            )
 
 
-def _check_roles(known: Known) -> None:
-    if known.pattern is None:
+def _check_roles(scope: Scope) -> None:
+    if scope.pattern is None:
         return
-    for role, nodes in known.experiment.system.roles.items():
+    for role, nodes in scope.experiment.system.roles.items():
         path: KeyPath = ("system", "roles", role)
-        if role not in known.pattern.roles:
-            known.diagnostics.add(path, unknown("role", role, tuple(known.pattern.roles)), at_key=True)
-        if not nodes and not known.diagnostics.touches(*path):
-            known.diagnostics.add(path, "must have at least 1 node. Remove the role to use the default.")
+        if role not in scope.pattern.roles:
+            scope.diagnostics.add(path, unknown("role", role, tuple(scope.pattern.roles)), at_key=True)
+        if not nodes and not scope.diagnostics.has_error_at(*path):
+            scope.diagnostics.add(path, "must have at least 1 node. Remove the role to use the default.")
         for number, node in enumerate(nodes):
-            known.check_node(node, (*path, number))
+            scope.check_node(node, (*path, number))
             if node in nodes[:number]:
-                known.diagnostics.add((*path, number), f'"{node}" appears twice.')
+                scope.diagnostics.add((*path, number), f'"{node}" appears twice.')
 
 
-def _check_placement(known: Known) -> None:
-    """Note roles that can't work where they are: such a system would never serve."""
-    system, pattern, nodes = known.experiment.system, known.pattern, known.nodes
-    if pattern is None or nodes is None or known.diagnostics.touches("system"):
+def _check_placement(scope: Scope) -> None:
+    """Report a placement of roles with which the pattern cannot work."""
+    system, pattern, nodes = scope.experiment.system, scope.pattern, scope.nodes
+    if pattern is None or nodes is None or scope.diagnostics.has_error_at("system"):
         return
-    for role, why in pattern.misplaced(list(nodes), pattern.place(list(nodes), system.roles)):
+    for role, reason in pattern.misplaced(list(nodes), pattern.place(list(nodes), system.roles)):
         path: KeyPath = ("system", "roles", role) if role in system.roles else ("system", "nodes")
-        known.diagnostics.add(path, why, at_key=role not in system.roles)
+        scope.diagnostics.add(path, reason, at_key=role not in system.roles)
 
 
-def _check_threshold(known: Known, threshold: Threshold, path: KeyPath) -> None:
-    diagnostics, metrics = known.diagnostics, known.catalogue.metrics()
-    if threshold.min is None and threshold.max is None and not diagnostics.touches(*path):
+def _check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
+    diagnostics, metrics = scope.diagnostics, scope.catalogue.metrics()
+    if threshold.min is None and threshold.max is None and not diagnostics.has_error_at(*path):
         diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
     if threshold.min is not None and threshold.max is not None and threshold.min > threshold.max:
         diagnostics.add((*path, "min"), f"min is above max ({threshold.max:g}).")
@@ -237,6 +223,6 @@ def _check_threshold(known: Known, threshold: Threshold, path: KeyPath) -> None:
         diagnostics.add((*path, "metric"), unknown("metric", threshold.metric, sorted(metrics)))
         return
     if threshold.f is not None and "f" in metrics[threshold.metric]:
-        known.check_operation(threshold.f, (*path, "f"))
-    for key, reason in unmeasurable(known, threshold):
+        scope.check_operation(threshold.f, (*path, "f"))
+    for key, reason in unmeasurable(scope, threshold):
         diagnostics.add((*path, key), reason)

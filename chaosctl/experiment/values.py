@@ -1,7 +1,4 @@
-"""The small value types of experiment files: durations with a unit, and moments that may be drawn from a range.
-
-Also how a value is written in TOML: for messages (shortened) and for `dump` (whole).
-"""
+"""Durations and random ranges in experiment files, and the formatting of values as TOML."""
 
 import json
 import re
@@ -16,9 +13,10 @@ UNITS = {
     unit: Decimal(size)
     for unit, size in (("ns", "1e-9"), ("us", "1e-6"), ("ms", "1e-3"), ("s", 1), ("m", 60), ("h", 3600))
 }
+"""Seconds per unit. Decimal arithmetic makes "100ms" and "0.1s" the same float."""
 
-LONGEST = 1000 * 3600.0
-"""No duration is longer, in seconds: it would not end, and its nanoseconds would leave 64 bits."""
+MAX_DURATION_S = 1000 * 3600.0
+"""Keeps times in nanoseconds well within 64 bits."""
 
 _DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*(ns|us|ms|s|m|h)")
 
@@ -26,18 +24,18 @@ _EXPECTED = 'must be a duration with a unit, such as "250ms", "5s" or "2m"'
 
 _EXPECTED_RANGE = 'must be a duration or a range such as { random = ["2s", "5s"] }.'
 
-_UNSEEN = re.compile("[\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]")
-"""What no terminal should get from a file: control characters, and marks that turn the writing round."""
+_INVISIBLE = re.compile("[\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]")
+"""Control, zero-width and bidirectional characters, which must not reach a terminal unescaped."""
 
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 
 
 def parse_duration(value: Any) -> float:
-    """Return seconds for a string such as "250ms"; raises ValueError with what was expected."""
+    """Parse a string such as "250ms" as seconds. Raises ValueError with a message for the user."""
     if isinstance(value, str) and (match := _DURATION.fullmatch(value.strip())):
         seconds = float(Decimal(match[1]) * UNITS[match[2]])
-        if seconds > LONGEST:
-            raise ValueError(f"must be at most {duration_text(LONGEST)}, not {toml_value(value)}.")
+        if seconds > MAX_DURATION_S:
+            raise ValueError(f"must be at most {duration_text(MAX_DURATION_S)}, not {toml_value(value)}.")
         return seconds
     raise ValueError(f"{_EXPECTED}, not {toml_value(value)}.{_advice(value)}")
 
@@ -56,16 +54,17 @@ _DURATION_SCHEMA = {"type": "string", "pattern": f"^\\s*{_DURATION.pattern}\\s*$
 Duration = Annotated[
     float, BeforeValidator(parse_duration), PlainSerializer(duration_text), WithJsonSchema(_DURATION_SCHEMA)
 ]
+"""A field in seconds, which the file writes with a unit."""
 
 
 class Range(NamedTuple):
-    """A duration in seconds that is drawn anew from [low, high] each time it is needed; fixed where they are equal."""
+    """A uniformly random duration in seconds. It is constant if `low` equals `high`."""
 
     low: float
     high: float
 
     def draw(self, random: Random) -> float:
-        """Return a duration; a fixed one takes nothing from the generator."""
+        """Sample a duration. A constant range does not advance the generator."""
         return self.low if self.low == self.high else random.uniform(self.low, self.high)
 
 
@@ -87,11 +86,11 @@ def parse_range(value: Any) -> Range:
     return Range(seconds, seconds)
 
 
-def range_value(drawn: Range) -> Any:
-    """Return what the file would say."""
-    if drawn.low == drawn.high:
-        return duration_text(drawn.low)
-    return {"random": [duration_text(drawn.low), duration_text(drawn.high)]}
+def range_value(bounds: Range) -> Any:
+    """Return the TOML value of a range. The inverse of `parse_range`."""
+    if bounds.low == bounds.high:
+        return duration_text(bounds.low)
+    return {"random": [duration_text(bounds.low), duration_text(bounds.high)]}
 
 
 _RANGE_SCHEMA = {
@@ -107,6 +106,7 @@ Moment = Annotated[
     PlainSerializer(range_value),
     WithJsonSchema({"anyOf": [_DURATION_SCHEMA, _RANGE_SCHEMA]}),
 ]
+"""A field that is either a duration or `{ random = [LOW, HIGH] }`."""
 
 
 def toml_text(value: Any) -> str:
@@ -114,7 +114,9 @@ def toml_text(value: Any) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):
-        return _UNSEEN.sub(_escaped, json.dumps(value, ensure_ascii=False))  # TOML's escapes are JSON's, and some more.
+        return _INVISIBLE.sub(
+            _escaped, json.dumps(value, ensure_ascii=False)
+        )  # TOML's escapes are JSON's, and some more.
     if isinstance(value, list | tuple):
         return "[" + ", ".join(toml_text(item) for item in value) + "]"
     if isinstance(value, dict):
@@ -128,22 +130,22 @@ def _escaped(match: re.Match[str]) -> str:
 
 
 def toml_key(key: str) -> str:
-    """Return a key as TOML writes it: bare where that is allowed, else in quotes."""
+    """Return a key in TOML syntax, quoted only if necessary."""
     return key if _BARE_KEY.fullmatch(key) else toml_text(key)
 
 
 def toml_value(value: Any) -> str:
-    """Return a value as the file would write it, shortened, for a message."""
+    """Return a value in TOML syntax, truncated for use in an error message."""
     text = toml_text(value)
     return text if len(text) <= 60 else text[:57] + "..."
 
 
 def _advice(value: Any) -> str:
-    """Return how to write what was probably meant, for the diagnostics that TOML invites."""
+    """Return a hint for a common way to miswrite a duration, with a leading space, or ""."""
     if isinstance(value, time):
         seconds = value.hour * 3600 + value.minute * 60 + value.second + value.microsecond / 1e6
         return f' TOML reads this as a time of day. Write "{duration_text(seconds)}".'
-    if isinstance(value, int | float) and not isinstance(value, bool) and 0 <= value < LONGEST:
+    if isinstance(value, int | float) and not isinstance(value, bool) and 0 <= value < MAX_DURATION_S:
         return f' For seconds, write "{value}s".'
     if not isinstance(value, str):
         return ""

@@ -1,10 +1,9 @@
-"""The commands that pages show, and how a test runs them: as written, or shorter where CI would wait too long.
+"""Extracts the commands from documentation pages, so that tests can run them.
 
-A command is a line that is indented by four blanks, a line of a `console` block that begins with `$`, a `run:` or
-`script:` of a YAML block, or words between backquotes: a program's name and at least two more. It must exit with 0, or
-with the code in a comment behind it: `# exits with 2`.
+A command is a line indented by four spaces, a `$` line in a `console` block, a `run:` or `script:` in a YAML block, or
+at least three words in backticks. It must exit with 0 unless a comment says `# exits with 2`.
 
-`make conformance` runs all of them as they are written. CI runs them shorter, by the rules of `shorter` alone.
+`make conformance` runs the commands as written. CI runs the faster versions that `shorter` returns.
 """
 
 import re
@@ -35,7 +34,7 @@ NOT_RUN = {
     'chaosctl compare examples/unique-ids/uuid4-py.toml --command "python3 uuid4.py" --command "python3 counter.py" '
     "--seeds 1": "test_old_and_new.py runs it",
 }
-"""Commands that no test runs from the page, each with the reason."""
+"""Commands that no test runs from the page, item with the reason."""
 
 
 @dataclass(frozen=True)
@@ -44,7 +43,7 @@ class Shown:
 
     text: str
     code: int = 0
-    """What it exits with."""
+    """Expected exit code."""
 
     @property
     def words(self) -> list[str]:
@@ -75,25 +74,24 @@ def _commands(text: str) -> Iterator[Shown]:
 
 
 def inline(prose: str) -> list[Shown]:
-    """Return the commands that stand between backquotes, over the end of a line too."""
-    return [Shown(" ".join(found.split())) for found in INLINE.findall(prose)]
+    """Return the commands in backticks, which may span lines."""
+    return [Shown(" ".join(text.split())) for text in INLINE.findall(prose)]
 
 
 def _shown(line: str) -> Shown:
     command, _, comment = line.partition(" # ")
-    said = re.search(r"exits with (\d+)", comment)
-    return Shown(command.strip(), int(said[1]) if said else 0)
+    expected = re.search(r"exits with (\d+)", comment)
+    return Shown(command.strip(), int(expected[1]) if expected else 0)
 
 
 def parsed(text: str) -> Any:
-    """Return what a YAML block says."""
-    import yaml  # noqa: PLC0415 - one page alone has YAML, and nothing but its test needs the package.
+    import yaml  # noqa: PLC0415 - only the tests of one page need it.
 
     return yaml.safe_load(text)
 
 
 def yaml_blocks(page: Path) -> list[Any]:
-    """Return what the YAML blocks of a page say."""
+    """Parse the YAML blocks of a page."""
     return [
         parsed(block) for block in re.findall(r"^```yaml\n(.*?)^```", page.read_text("utf-8"), re.DOTALL | re.MULTILINE)
     ]
@@ -102,8 +100,8 @@ def yaml_blocks(page: Path) -> list[Any]:
 def scripts(node: object) -> Iterator[str]:
     """Return the shell lines of a workflow or a job."""
     if isinstance(node, list):
-        for each in node:
-            yield from scripts(each)
+        for item in node:
+            yield from scripts(item)
     elif isinstance(node, dict):
         for key, value in node.items():
             if key in {"run", "script", "before_script", "after_script"}:
@@ -114,7 +112,7 @@ def scripts(node: object) -> Iterator[str]:
 
 
 def expanded(text: str, folder: Path) -> list[str]:
-    """Return the words that a shell makes of a command in a folder: globs, braces and quotes."""
+    """Split a command as bash does in `folder`, expanding globs, braces and quotes."""
     command = ["bash", "-c", f"printf '%s\\0' {text}"]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout.split("\0")[:-1]
 
@@ -124,9 +122,7 @@ def shorter(words: list[str]) -> list[str]:
     name, *rest = words
     if name == "run" and "--simulate" not in rest:
         is_simulated = not any(_has(word, "command = ", SERVICE) for word in rest)
-        return (
-            [name, "--simulate", *rest] if is_simulated else ["validate", *rest]
-        )  # Nothing else is known of a program.
+        return [name, "--simulate", *rest] if is_simulated else ["validate", *rest]
     if name == "compare" and _has(rest[0], SERVICE):  # Several runs of servers: minutes.
         return ["validate", *("--set" if word == "--vary" else word.partition(",")[0] for word in rest)]
     if name == "test":
@@ -140,7 +136,7 @@ def shorter(words: list[str]) -> list[str]:
     if option in rest:
         del rest[rest.index(option) : rest.index(option) + 2]
     for number, word in enumerate(rest):
-        if word == "--vary":  # Of key=a,b,c as few values as are a comparison.
+        if word == "--vary":  # Two values are enough for a comparison.
             rest[number + 1] = ",".join(rest[number + 1].split(",")[:2])
     return [name, option, few, *rest]
 

@@ -1,4 +1,4 @@
-"""`chaosctl check` on histories of anybody's: verdicts as exit codes, evidence, a picture, JSON, clear refusals."""
+"""`chaosctl check` on history files: exit codes, evidence, drawings, JSON and input errors."""
 
 import json
 import tracemalloc
@@ -31,7 +31,7 @@ def check(tmp_path):
     return run
 
 
-def test_a_history_that_nothing_explains_is_exit_1_with_the_order_that_worked(check):
+def test_nonlinearizable_history_fails_with_evidence(check):
     code, output = check(STALE)
     assert code == 1
     assert output.startswith("FAIL    linearizable: process 1 read null, but 1 was already written.")
@@ -58,48 +58,48 @@ def history(*calls):
         (["[:w 1 1]", "[:w 1 2]"], "No transaction read", "same key"),
     ],
 )
-def test_anomalies_of_transactions_have_their_textbook_names(check, txns, right, wrong):
+def test_anomalies_have_their_textbook_names(check, txns, right, wrong):
     _, output = check(history(*(("txn", f"[{txn}]", "ok") for txn in txns)), "--check", "serializable")
     assert right in output
     assert wrong not in output
 
 
-@pytest.mark.parametrize(("outcome", "said"), [("ok", "lost element 2"), ("info", "Dirty read")])
-def test_an_element_that_vanishes_is_lost_only_if_it_was_acknowledged(check, outcome, said):
+@pytest.mark.parametrize(("outcome", "message"), [("ok", "lost element 2"), ("info", "Dirty read")])
+def test_only_acknowledged_elements_count_as_lost(check, outcome, message):
     calls = [("add", 1, "ok"), ("add", 2, outcome), ("read", "[1 2]", "ok"), ("read", "[1]", "ok")]
     code, output = check(history(*calls), "--check", "set-full")
     assert code == 1
-    assert said in " ".join(output.split())
+    assert message in " ".join(output.split())
 
 
-def test_a_history_that_has_an_order_is_exit_0(check):
+def test_linearizable_history_passes(check):
     assert check(STALE.replace(":value nil", ":value 1"))[0] == 0
 
 
-def test_a_register_may_hold_something_at_first(check):
+def test_register_can_have_an_initial_value(check):
     read = "{:process 0 :type :invoke :f :read}\n{:process 0 :type :ok :f :read :value 0}\n"
     code, output = check(read)
     assert (code, "If it existed before the test, use --initial." in output) == (1, True)
     assert check(read, "--initial", "0")[0] == 0
 
 
-def test_a_history_without_an_ok_proves_nothing(check):
+def test_history_without_ok_is_unknown(check):
     code, output = check(STALE.replace(":ok", ":info"))
     assert (code, output.split()[0]) == (4, "UNKNOWN")
 
 
-def test_the_contradiction_is_drawn_into_a_file(check, tmp_path):
+def test_svg_shows_the_counterexample(check, tmp_path):
     assert check(STALE, "--svg", str(tmp_path / "why.svg"))[0] == 1
     assert (tmp_path / "why.svg").read_text().startswith("<svg ")
 
 
-def test_where_nothing_is_wrong_nothing_is_drawn_and_that_is_said(check, tmp_path):
+def test_no_svg_without_a_counterexample(check, tmp_path):
     code, output = check(STALE.replace(":value nil", ":value 1"), "--svg", str(tmp_path / "why.svg"))
     assert (code, (tmp_path / "why.svg").exists()) == (0, False)
     assert "not written" in output
 
 
-def test_json_has_the_contradiction_as_data(check):
+def test_json_contains_the_counterexample(check):
     document = json.loads(check(STALE, "--json")[1])
     assert document["model"] == "register"
     contradiction = document["checks"]["linearizable"]["contradiction"]
@@ -116,13 +116,13 @@ def test_json_has_the_contradiction_as_data(check):
         (("--initial", "{"), "--initial: invalid JSON"),
     ],
 )
-def test_what_does_not_fit_the_history_is_refused(check, options, what):
+def test_unsuitable_options_are_rejected(check, options, what):
     code, output = check(STALE, *options)
     assert code == 2
     assert what in output
 
 
-def test_operations_of_no_model_are_refused_with_what_the_nearest_needs(check):
+def test_unknown_operations_suggest_a_model(check):
     code, output = check(STALE.replace(":write", ":transfer"))
     assert code == 2
     assert "Model bank needs transfer {from, to, amount} and read {account: balance}." in output
@@ -131,8 +131,8 @@ def test_operations_of_no_model_are_refused_with_what_the_nearest_needs(check):
     assert "no model has the operations increase, read. Nearest: " in output
 
 
-def told(*rows):
-    """Tell `0 write 1`, `0 read null = 1`: a process, what it did, with which argument and answer; one by one."""
+def history_of(*rows):
+    """Build a sequential history from rows such as `0 read null = 1`: process, operation, argument, result."""
     lines = []
     for row in rows:
         asked, _, answer = row.partition(" = ")
@@ -173,7 +173,7 @@ PASS, FAIL, WRONG, UNKNOWN = 0, 1, 2, 4
         (["0 enqueue 1", "0 enqueue 2", "1 dequeue null = 1", "1 dequeue null = fail"], [], FAIL),
         (["0 enqueue [1,5]", "1 dequeue [2,null] = fail", "1 dequeue [1,null] = [1,5]"], [], PASS),
         (["0 enqueue [1,5]", "0 enqueue [1,6]", "1 dequeue [1,null] = [1,5]", "1 dequeue [1,null] = fail"], [], FAIL),
-        (['0 acquire "a"', '1 acquire "b"'], [], FAIL),  # Each value is one process's: it names who asks.
+        (['0 acquire "a"', '1 acquire "b"'], [], FAIL),  # Each value names an owner.
         (['0 acquire "a"', '1 acquire "a"'], [], FAIL),
         (['0 acquire "a"', '1 acquire "b"'], ["--keyed"], UNKNOWN),
         (['0 txn [["r","x",null],["w","x",6]] = [["r","x",5],["w","x",6]]'], ["--initial", "5"], PASS),
@@ -181,8 +181,8 @@ PASS, FAIL, WRONG, UNKNOWN = 0, 1, 2, 4
         (['0 txn [["w","x",6]]', '0 txn [["r","x",null]] = [["r","x",5]]'], [], FAIL),
     ],
 )
-def test_a_history_is_judged_by_its_values_as_they_are(check, rows, options, code):
-    assert check(told(*rows), *options)[0] == code
+def test_values_are_compared_exactly(check, rows, options, code):
+    assert check(history_of(*rows), *options)[0] == code
 
 
 FULL, SUMS = ["--check", "set-full"], ["--check", "counter-sums"]
@@ -213,7 +213,7 @@ BANK = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"b","amoun
         (["0 add [1,5]", "0 add [2,6]", "0 read [1,null] = [1,[5]]", "0 read [2,null] = [2,[]]"], FULL, FAIL),
         (["0 add [1,5]", "0 add [1,6]", "0 read [1,null] = [1,11]"], SUMS, PASS),
         (["0 add [1,5]", "0 add [1,6]", "0 read [1,null] = [1,6]"], SUMS, FAIL),
-        (["0 write 1", "0 write 2", "1 read null = [1,2]"], [], PASS),  # What adds may be called a write.
+        (["0 write 1", "0 write 2", "1 read null = [1,2]"], [], PASS),  # Writes count as adds.
         (["0 write 1", "0 write 2", "1 read null = [2]"], [], FAIL),
         (["0 echo 1 = true"], [], FAIL),
         (['0 echo "a" = {"echo":"a","msg_id":1}'], [], PASS),  # Maelstrom records the whole message.
@@ -227,12 +227,12 @@ BANK = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"b","amoun
         (['0 txn [["w","x",1],["w","y",1]]', '1 txn [["w","x",2]]'], [], UNKNOWN),
         (['0 txn [["w","x",1],["r","x",null]] = [["w","x",1],["r","x",1]]'], [], UNKNOWN),
         (['0 txn [["append","x",1]]', '1 txn [["append","x",2]]'], [], UNKNOWN),
-        (['0 txn [["r","x",null]] = [["r","x",5]]'], [], UNKNOWN),  # It counts as there before, so it proves nothing.
+        (['0 txn [["r","x",null]] = [["r","x",5]]'], [], UNKNOWN),  # Taken as the initial value.
         (['0 put ["a","x"]', '0 put ["a","y"]', '0 get ["a",null] = ["a","x"]'], ["--check", "read-your-writes"], FAIL),
     ],
 )
-def test_every_kind_of_history_passes_only_if_something_was_compared(check, rows, options, code):
-    assert check(told(*rows), *options)[0] == code
+def test_pass_requires_a_comparison(check, rows, options, code):
+    assert check(history_of(*rows), *options)[0] == code
 
 
 OWN, AGAIN = ["--model", "owner-aware-mutex"], ["--model", "reentrant-mutex"]
@@ -253,7 +253,7 @@ TAKEN = ["0 acquire null", "1 acquire null = fail"]
     ],
 )
 def test_only_the_owner_of_a_lock_releases_it(check, rows, options, code):
-    assert check(told(*rows), *options)[0] == code
+    assert check(history_of(*rows), *options)[0] == code
 
 
 READ = '{} txn [["r","x",null],["r","y",null]] = [["r","x",{}],["r","y",{}]]'
@@ -268,44 +268,44 @@ BOTH = ['0 txn [["w","x",1]]', '1 txn [["w","y",1]]']
         ([*BOTH, READ.format(0, 1, 1), READ.format(1, 1, 1)], UNKNOWN),
     ],
 )
-def test_a_long_fork_is_two_writes_seen_in_opposite_orders(check, rows, code):
-    assert check(told(*rows), "--check", "long-fork")[0] == code
-    assert "FAIL    strict-serializable" in check(told(*BOTH, READ.format(0, 1, "null")))[1]
-    assert check(told(*BOTH, READ.format(0, 1, 1)))[0] == PASS
+def test_long_fork_is_detected(check, rows, code):
+    assert check(history_of(*rows), "--check", "long-fork")[0] == code
+    assert "FAIL    strict-serializable" in check(history_of(*BOTH, READ.format(0, 1, "null")))[1]
+    assert check(history_of(*BOTH, READ.format(0, 1, 1)))[0] == PASS
 
 
 @pytest.mark.parametrize("level", ["serializable", "snapshot-isolation", "strict-serializable"])
-def test_transactions_may_find_a_table_filled(check, level):
+def test_transactions_may_read_preexisting_values(check, level):
     write = '0 txn [["r","x",null],["w","x",6]] = [["r","x",5],["w","x",6]]'
     read = '1 txn [["r","x",null]] = [["r","x",{}]]'
     options = ["--model", "rw-register", "--check", level, "--initial", "5"]
-    assert check(told(write, read.format(6)), *options)[0] == PASS
-    assert check(told(write, read.format("null")), *options)[0] == FAIL
-    assert check(told(write, read.format(7)), *options)[0] == FAIL
+    assert check(history_of(write, read.format(6)), *options)[0] == PASS
+    assert check(history_of(write, read.format("null")), *options)[0] == FAIL
+    assert check(history_of(write, read.format(7)), *options)[0] == FAIL
     append = '0 txn [["append","x",1]]'
     options = ["--check", level, "--initial", '{"x": [0]}']
-    assert check(told(append, read.format([0, 1])), *options)[0] == PASS
-    assert check(told(append, read.format([1])), *options)[0] == FAIL
+    assert check(history_of(append, read.format([0, 1])), *options)[0] == PASS
+    assert check(history_of(append, read.format([1])), *options)[0] == FAIL
 
 
-def test_what_a_large_set_lost_is_found_although_linearizable_gives_up(check, monkeypatch):
+def test_set_check_takes_over_if_linearizable_gives_up(check, monkeypatch):
     monkeypatch.setattr("chaosctl.checkers.linearizable.MOST_IN_ALL", 0)
-    code, output = check(told("0 add 1", "0 add 2", "1 read null = [1]"))
+    code, output = check(history_of("0 add 1", "0 add 2", "1 read null = [1]"))
     assert (code, output.split()[0]) == (FAIL, "UNKNOWN")
     assert "FAIL    set-full: 1 of 2 elements" in output
 
 
-def test_what_was_assumed_is_said_with_the_option_that_changes_it(check):
-    output = check(told("0 write [1,2]", "0 read [1,null] = [1,2]"))[1]
+def test_assumptions_are_reported(check):
+    output = check(history_of("0 write [1,2]", "0 read [1,null] = [1,2]"))[1]
     assert "Assumed: the model is register (change with --model);" in output
     assert "each value is [key, value] (change with --no-keyed)." in output
     write = '0 txn [["r","x",null],["w","x",6]] = [["r","x",5],["w","x",6]]'
-    code, output = check(told(write, '1 txn [["r","x",null]] = [["r","x",6]]'))
+    code, output = check(history_of(write, '1 txn [["r","x",null]] = [["r","x",6]]'))
     assert code == PASS
     assert "values that no client wrote existed at the start: x = 5 (change with --initial)" in output
 
 
-def test_options_of_histories_are_refused_for_runs(tmp_path):
+def test_history_options_are_rejected_for_runs(tmp_path):
     done = CliRunner().invoke(app, ["check", str(tmp_path), "--model", "kv"])
     assert isinstance(done.exception, BadInput)
 
@@ -318,7 +318,7 @@ SKEW = """; two transactions that each miss what the other appends
 """
 
 
-def test_transactions_that_append_are_judged_by_the_isolation_that_is_asked_for(check):
+def test_list_append_uses_the_requested_isolation(check):
     code, output = check(SKEW, "--model", "list-append", "--check", "snapshot-isolation")
     assert (code, output.split()[:2]) == (0, ["PASS", "snapshot-isolation:"])
     code, output = check(SKEW, "--check", "serializable")
@@ -327,11 +327,11 @@ def test_transactions_that_append_are_judged_by_the_isolation_that_is_asked_for(
     assert "T1 < T2 (rw): T1 read key 2 as [], without the 1 that T2 appended" in output
 
 
-def test_of_transactions_that_append_the_strongest_isolation_is_asked_where_none_is_named(check):
+def test_list_append_defaults_to_the_strongest_isolation(check):
     assert check(SKEW)[1].startswith("FAIL    strict-serializable: G2-item")
 
 
-def test_a_cycle_is_drawn_into_a_file_and_is_in_the_json(check, tmp_path):
+def test_cycle_appears_in_svg_and_json(check, tmp_path):
     code, output = check(SKEW, "--check", "serializable", "--json", "--svg", str(tmp_path / "why.svg"))
     assert code == 1
     cycle = json.loads(output)["checks"]["serializable"]["cycle"]
@@ -350,13 +350,13 @@ def test_a_cycle_is_drawn_into_a_file_and_is_in_the_json(check, tmp_path):
         (["--model", "register", "--check", "serializable"], "Did you mean"),
     ],
 )
-def test_what_does_not_fit_transactions_is_refused_with_what_would(check, options, what):
+def test_unsuitable_transaction_options_get_a_hint(check, options, what):
     code, output = check(SKEW, *options)
     assert code == 2
     assert what in output
 
 
-def test_a_file_that_can_not_be_read_hides_no_verdict_on_the_others(tmp_path):
+def test_unreadable_file_does_not_hide_other_verdicts(tmp_path):
     good, bad = tmp_path / "good.edn", tmp_path / "bad.edn"
     good.write_text(
         '{:type :invoke :f :send :process 0 :value ["k1" 7]}\n{:type :ok :f :send :process 0 :value 0}\n'
@@ -372,7 +372,7 @@ def test_a_file_that_can_not_be_read_hides_no_verdict_on_the_others(tmp_path):
 def test_memory_does_not_grow_with_the_number_of_files(tmp_path):
     files = [tmp_path / f"{number}.json" for number in range(6)]
     for file in files:
-        file.write_text(told(*(f"{number % 5} write {number}" for number in range(400)), "0 read null = 399"))
+        file.write_text(history_of(*(f"{number % 5} write {number}" for number in range(400)), "0 read null = 399"))
 
     def check(*names):
         assert CliRunner().invoke(app, ["check", *map(str, names)]).exit_code == PASS

@@ -1,4 +1,4 @@
-"""What CI reads agrees with the exit code."""
+"""Machine-readable reports agree with the exit code."""
 
 import json
 from pathlib import Path
@@ -21,7 +21,7 @@ def command(tmp_path, monkeypatch):
     return lambda words: CliRunner().invoke(app, words.split())
 
 
-def test_junit_covers_all_that_the_last_command_did_and_nothing_older(command):
+def test_junit_covers_exactly_the_last_command(command):
     for files, fails, are_red in [
         ("bad.toml good.toml", True, [True, False]),
         ("good.toml", False, [False]),
@@ -33,7 +33,7 @@ def test_junit_covers_all_that_the_last_command_did_and_nothing_older(command):
             assert [(root.get("failures"), root.get("errors")) != ("0", "0") for root in roots] == are_red
 
 
-def test_check_prints_an_object_for_each_input_that_it_cannot_read(command):
+def test_check_prints_json_for_unreadable_inputs(command):
     Path("torn.edn").write_text("{:process")
     done = command("check --json torn.edn missing.edn no-run")
     assert done.exception.exit_code == 2

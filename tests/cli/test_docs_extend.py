@@ -1,4 +1,4 @@
-"""The examples of docs/extend.md: what a reader saves and registers works as the page says."""
+"""The examples in docs/extend.md work as documented."""
 
 import re
 from pathlib import Path
@@ -54,7 +54,7 @@ def saved(tmp_path, monkeypatch):
     catalogue.cache_clear()
 
 
-def test_the_fault_of_messages_changes_what_clients_read(saved, simulate):
+def test_message_fault_example(saved, simulate):
     saved(CORRUPT, FAULTS, "corrupt", "Corrupt")
     assert "Field of the message, such as `value`." in CliRunner().invoke(app, ["list", "faults", "corrupt"]).stdout
     run = simulate(SINGLE_FAULT.format(kind="corrupt", more='field = "value"'))
@@ -63,7 +63,7 @@ def test_the_fault_of_messages_changes_what_clients_read(saved, simulate):
     assert simulate(text).verdict == "unknown", "a fault that changed nothing proves nothing"
 
 
-def test_the_fault_of_nodes_the_metric_and_the_workload_serve_one_experiment(saved, simulate):
+def test_node_fault_metric_and_workload_examples(saved, simulate):
     saved(OVERLOAD, FAULTS, "overload", "Overload")
     saved(METRIC, METRICS, "busiest-node", "BusiestNode")
     saved(WORKLOAD, WORKLOADS, "own-keys", "OwnKeys")
@@ -75,7 +75,7 @@ def test_the_fault_of_nodes_the_metric_and_the_workload_serve_one_experiment(sav
     assert run.metric("busiest-node") == pytest.approx(1 / 3, abs=0.1)
 
 
-def test_the_pattern_of_the_page_passes_and_its_broken_variant_fails(saved, simulate):
+def test_pattern_example_passes_and_its_broken_variant_fails(saved, simulate):
     saved(PATTERN, PATTERNS, "ids", "IDS")
     saved(CHECK, CHECKS, "ids-grow", "IdsGrow")
     broken = simulate(EXPERIMENT.replace('["unique-ids"]', '["unique-ids", "ids-grow"]'))

@@ -1,4 +1,4 @@
-"""What `--json` prints is what docs/commands.schema.json says, but for commands that print a run's report."""
+"""The output of `--json` matches docs/commands.schema.json."""
 
 import json
 from pathlib import Path
@@ -50,11 +50,11 @@ def wrong_in(name, document):
         ("validate", "validate nothing-is-called-so.toml --json"),
     ],
 )
-def test_a_command_prints_what_its_schema_says(name, words, printed):
+def test_output_matches_the_schema(name, words, printed):
     assert wrong_in(name, printed(*words.split())) == []
 
 
-def test_replay_shrink_and_check_print_what_their_schemas_say(printed):
+def test_replay_shrink_and_check_match_the_schema(printed):
     printed("run", "--simulate", "paxos/as-the-notes-say", "--json")
     run = "paxos-as-the-notes-say"
     assert wrong_in("replay", printed("replay", run, "--json")) == []
@@ -65,7 +65,7 @@ def test_replay_shrink_and_check_print_what_their_schemas_say(printed):
     assert wrong_in("check", printed("check", "h.edn", "--json")) == []
 
 
-def test_a_baseline_prints_what_its_schema_says_of_what_changed(printed):
+def test_baseline_comparison_matches_the_schema(printed):
     CliRunner().invoke(app, ["report", "--save-baseline", "ask.toml"])
     file = Path("ask.baseline.json")
     content = json.loads(file.read_text())
@@ -76,7 +76,7 @@ def test_a_baseline_prints_what_its_schema_says_of_what_changed(printed):
     assert wrong_in("baseline", document) == []
 
 
-def test_a_schema_refuses_what_is_not_in_it():
+def test_schema_rejects_invalid_documents():
     right = {"schema": 1, "file": "x.toml"}
     assert wrong_in("new", right) == []
     assert wrong_in("new", right | {"more": 1})

@@ -13,13 +13,13 @@ def run(*words):
     return CliRunner().invoke(app, words, env={"COLUMNS": "80"})
 
 
-def test_help_names_every_command_but_the_node_that_other_programs_start():
+def test_help_lists_every_command_except_node():
     named = [line.split()[0] for line in run("--help").stdout.splitlines() if line.startswith("  ") and line.split()]
     assert set(COMMANDS) - set(named) == {"node"}
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_an_option_has_a_help_of_twelve_words_at_most_and_says_what_it_takes(name):
+def test_options_have_short_help_and_a_metavar(name):
     options = [each for each in get_command(app).get_command(None, name).params if each.param_type_name == "option"]
     assert [each.name for each in options if not 2 <= len(each.help.split()) <= 12] == []
     assert "<" not in run(name, "--help").stdout

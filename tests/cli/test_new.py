@@ -1,4 +1,4 @@
-"""`chaosctl new`: a file to start from, which validates as it is."""
+"""`chaosctl new` writes a valid starter file."""
 
 import pytest
 import typer
@@ -37,7 +37,7 @@ def test_every_option_in_the_file_may_be_uncommented(pattern, run, tmp_path):
     assert len(options) == end - start - 1
 
 
-def test_an_existing_file_is_left_alone(run, tmp_path):
+def test_existing_file_is_not_overwritten(run, tmp_path):
     (tmp_path / "x.toml").write_text("mine")
     result = run("x", "-p", "raft-election")
     assert isinstance(result.exception, BadInput)
@@ -52,7 +52,7 @@ def test_an_existing_file_is_left_alone(run, tmp_path):
         ("no/such/folder/x", "raft-election", "no such folder: no/such/folder"),
     ],
 )
-def test_a_wrong_name_is_the_users_mistake(name, pattern, hint, run):
+def test_invalid_name_is_rejected(name, pattern, hint, run):
     result = run(name, "-p", pattern)
     assert isinstance(result.exception, BadInput)
     assert hint in str(result.exception)

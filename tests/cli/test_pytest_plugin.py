@@ -1,4 +1,4 @@
-"""`pytest --chaos`: an item a seed, red where a run is not as its file expects, with the command that shows it."""
+"""`pytest --chaos` makes each seed a test, which fails if the run is not as expected."""
 
 import subprocess
 import sys
@@ -36,7 +36,7 @@ def run_pytest(tmp_path):
     return run
 
 
-def test_each_seed_is_an_item_and_a_failure_names_the_command_that_shows_it_again(run_pytest, tmp_path):
+def test_each_seed_is_a_test_with_a_command_to_repeat_it(run_pytest, tmp_path):
     files = {"passes.toml": PASSES, "fails.toml": FAILS, "own.toml": COMMAND, "pyproject.toml": "[project]\n"}
     done = run_pytest(files, "--chaos", "--chaos-seeds", "2", "-rs", ".")
     assert "4 failed, 2 passed" in done.stdout
@@ -54,7 +54,7 @@ for message in map(json.loads, sys.stdin):
 """
 
 
-def test_a_buggy_program_runs_and_fails_and_its_recording_is_no_test(run_pytest):
+def test_buggy_program_fails_and_its_results_are_not_collected(run_pytest):
     own = 'grace = "0s"\n' + COMMAND + 'rate = 20\ntimeout = "30s"\n[expect]\nchecks = ["echo"]\n'
     done = run_pytest({"own.toml": own, "x.py": WRONG_ECHO}, "--chaos")
     assert done.returncode == 1
@@ -62,7 +62,7 @@ def test_a_buggy_program_runs_and_fails_and_its_recording_is_no_test(run_pytest)
     assert "1 test collected" in run_pytest({}, "--chaos", "--collect-only").stdout
 
 
-def test_a_wrong_file_is_an_error_that_says_where_and_what(run_pytest):
+def test_invalid_file_is_a_collection_error(run_pytest):
     done = run_pytest({"wrong.toml": PASSES.replace('"paxos"', '"paxoss"')}, "--chaos", "wrong.toml")
     assert done.returncode == 2
     assert 'Did you mean "paxos"' in done.stdout

@@ -1,4 +1,4 @@
-"""`chaosctl run` and its kin as a shell and a CI job see them: exit codes, what is printed where, JSON."""
+"""`chaosctl run` as a shell or CI job sees it: exit codes, stdout and stderr."""
 
 import json
 import os
@@ -28,20 +28,20 @@ def program(tmp_path):
     ("habit", "code", "headline"),
     [("", 0, "PASS"), ("wrong", 1, "FAIL"), ("wrong-reply", 4, "UNKNOWN")],
 )
-def test_the_exit_code_is_the_verdict_and_the_verdict_comes_first(program, habit, code, headline):
+def test_exit_code_and_first_line_report_the_verdict(program, habit, code, headline):
     done = program.run("run", program.write(experiment(habit)))
     assert (done.returncode, done.stderr) == (code, "")
     assert headline in done.stdout.splitlines()[0]
 
 
-def test_a_demonstration_that_is_convicted_is_as_expected(program):
+def test_expected_failure_exits_0(program):
     text = experiment("wrong").replace("[expect]", '[expect]\nverdict = "fail"\nviolates = ["echo"]')
     done = program.run("run", "--quiet", program.write(text))
     assert (done.returncode, done.stderr) == (0, "")
     assert re.fullmatch(r"\S+ FAIL +wrong +\(as expected, exit code 0\)\n", done.stdout)
 
 
-def test_a_mistake_in_the_file_is_exit_2_and_nothing_starts(program):
+def test_invalid_file_exits_2_before_anything_starts(program):
     file = program.write(experiment("").replace('kind = "echo"', 'kind = "ecko"'))
     done = program.run("run", file)
     assert (done.returncode, done.stdout) == (2, "")
@@ -49,7 +49,7 @@ def test_a_mistake_in_the_file_is_exit_2_and_nothing_starts(program):
     assert not (program.folder / "results").exists()
 
 
-def test_a_node_that_will_not_start_is_exit_3_and_says_its_last_words(program):
+def test_failed_start_exits_3_with_the_nodes_stderr(program):
     done = program.run("run", program.write(experiment("die-at-init")))
     assert (done.returncode, done.stdout) == (3, "")
     assert "did not start: n1, n2 ended before answering init (exit status 7)\n" in done.stderr
@@ -58,13 +58,13 @@ def test_a_node_that_will_not_start_is_exit_3_and_says_its_last_words(program):
     assert program.run("report").returncode == 0
 
 
-def test_a_program_that_does_not_exist_is_exit_3(program):
+def test_missing_program_exits_3(program):
     done = program.run("run", program.write(experiment("", command=["./no-such-node"])))
     assert done.returncode == 3
     assert "no such program: ./no-such-node" in done.stderr
 
 
-def test_a_program_that_may_not_be_executed_is_a_mistake_of_the_file(program):
+def test_non_executable_program_is_an_input_error(program):
     (program.folder / "node.sh").write_text("#!/bin/sh\n")
     done = program.run("run", program.write(experiment("", command=["./node.sh"])))
     assert done.returncode == 2
@@ -72,7 +72,7 @@ def test_a_program_that_may_not_be_executed_is_a_mistake_of_the_file(program):
 
 
 @pytest.mark.thorough
-def test_of_several_runs_the_worst_counts_and_all_are_run(program):
+def test_all_experiments_run_and_the_worst_verdict_counts(program):
     files = [program.write(experiment(habit), f"{habit}.toml") for habit in ("die-at-init", "wrong", "wrong-reply")]
     done = program.run("run", "--quiet", *files)
     assert done.returncode == 3
@@ -80,7 +80,7 @@ def test_of_several_runs_the_worst_counts_and_all_are_run(program):
 
 
 @pytest.mark.thorough
-def test_every_command_prints_json_that_says_the_same(program):
+def test_json_agrees_across_commands(program):
     file = program.write(experiment("wrong"))
     ran = json.loads(program.run("run", "--json", file).stdout)
     reported = json.loads(program.run("report", "--json").stdout)
@@ -93,7 +93,7 @@ def test_every_command_prints_json_that_says_the_same(program):
 
 
 @pytest.mark.thorough
-def test_a_pipe_gets_neither_progress_nor_colours_nor_lines_that_are_too_wide(program):
+def test_piped_output_is_plain(program):
     for columns in ("60", "100"):
         done = program.run("run", program.write(experiment("wrong")), COLUMNS=columns, TERM="xterm-256color")
         assert done.stderr == ""
@@ -104,25 +104,25 @@ def test_a_pipe_gets_neither_progress_nor_colours_nor_lines_that_are_too_wide(pr
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("option", ["--json", "--quiet", "--simulate"])
-def test_the_verdict_is_the_exit_code_even_where_nobody_reads_on(program, option):
+def test_closed_pipe_keeps_the_exit_code(program, option):
     what = "raft-election/leader-crash" if option == "--simulate" else program.write(experiment(""))
     process = program.start("run", option, what)
     process.stdout.close()
-    complaints = process.stderr.read()
+    errors_in = process.stderr.read()
     process.stderr.close()
-    assert (process.wait(timeout=HANGS), complaints) == (0, "")
+    assert (process.wait(timeout=HANGS), errors_in) == (0, "")
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("environment", "coloured"), [({}, True), ({"NO_COLOR": "1"}, False)])
-def test_a_terminal_gets_colours_unless_it_wants_none(program, environment, coloured):
+def test_terminal_gets_colours_unless_disabled(program, environment, coloured):
     output = on_terminal(program, "run", program.write(experiment("wrong")), **environment)
     assert "FAIL" in output
     assert bool(COLOUR.search(output)) is coloured
 
 
 @pytest.mark.thorough
-def test_a_terminal_shows_meanwhile_who_leads_and_which_links_are_cut(program):
+def test_live_display_shows_leader_and_partitions(program):
     shown = on_terminal(program, "run", "--slowdown", "1", "split-brain/two-three-refuses", "--set", "grace=0s")
     assert re.search(r"▲ n\d", shown)
     assert re.search(r"links +all whole", shown)
@@ -130,7 +130,7 @@ def test_a_terminal_shows_meanwhile_who_leads_and_which_links_are_cut(program):
 
 
 @pytest.mark.thorough
-def test_a_command_finds_its_files_beside_the_experiment_from_any_folder(program):
+def test_command_paths_are_relative_to_the_experiment(program):
     folder = program.folder / "mine"
     folder.mkdir()
     (folder / "node.py").write_bytes(Path(__file__).parents[2].joinpath("examples", "echo.py").read_bytes())

@@ -1,4 +1,4 @@
-"""`chaosctl sweep` as a user runs it: Ctrl-C and on again, JSON, exit codes, options that are wrong."""
+"""`chaosctl sweep`: interrupting and resuming, output, and invalid options."""
 
 import json
 import os
@@ -24,7 +24,7 @@ def run(*arguments, **options):
     return subprocess.run([*COMMAND, *arguments], capture_output=True, text=True, timeout=HANGS, check=False, **options)
 
 
-def test_an_interrupted_sweep_says_what_it_saw_leaves_no_process_and_goes_on(tmp_path):
+def test_interrupted_sweep_reports_cleans_up_and_resumes(tmp_path):
     process = subprocess.Popen(
         [*COMMAND, "--seeds", "5000", "--json"],
         cwd=tmp_path,
@@ -48,7 +48,7 @@ def test_an_interrupted_sweep_says_what_it_saw_leaves_no_process_and_goes_on(tmp
     assert not again["is_interrupted"]
 
 
-def test_the_text_begins_with_the_verdict_and_what_it_proves(tmp_path):
+def test_output_starts_with_the_verdict(tmp_path):
     result = run("--seeds", "3", cwd=tmp_path)
     lines = result.stdout.splitlines()
     assert result.returncode == 0
@@ -57,7 +57,7 @@ def test_the_text_begins_with_the_verdict_and_what_it_proves(tmp_path):
     assert result.stderr == ""
 
 
-def test_progress_is_shown_on_a_terminal_alone(tmp_path):
+def test_progress_needs_a_terminal(tmp_path):
     ours, theirs = pty.openpty()
     subprocess.run(
         [*COMMAND, "--seeds", "12"], cwd=tmp_path, stderr=theirs, capture_output=False, timeout=HANGS, check=True
@@ -67,19 +67,19 @@ def test_progress_is_shown_on_a_terminal_alone(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "complaint"),
+    ("arguments", "message"),
     [
         (["--time", "soon"], "--time: must be a duration"),
         (["--set", "duration=x"], "duration"),
     ],
 )
-def test_a_wrong_option_is_the_users_mistake(arguments, complaint):
+def test_invalid_option_is_rejected(arguments, message):
     result = CliRunner().invoke(app, ["sweep", str(EXPERIMENTS["paxos/lossy"]), *arguments])
     assert isinstance(result.exception, BadInput)
-    assert complaint in str(result.exception)
+    assert message in str(result.exception)
 
 
-def test_a_check_of_determinism_says_how_many_seeds_gave_the_same(tmp_path):
+def test_determinism_check_reports_its_seed_count(tmp_path):
     result = run("--seeds", "2", "--check-determinism", "--json", cwd=tmp_path)
     assert result.returncode == 0
     assert json.loads(result.stdout) == {"schema": 1, "experiment": "paxos-lossy", "seeds": 2, "differ": []}
@@ -93,7 +93,7 @@ def await_lines(path, count):
 
 
 def is_left_alone(group):
-    """Return whether a group of processes ends soon: the server that workers are forked from sees that we have."""
+    """Return whether a process group ends soon. The fork server needs a moment to notice our exit."""
     end = time.monotonic() + HANGS
     while time.monotonic() < end:
         if not subprocess.run(["ps", "-o", "pid=", "-g", str(group)], capture_output=True, check=False).stdout:

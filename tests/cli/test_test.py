@@ -1,4 +1,4 @@
-"""`chaosctl test`: Maelstrom's command line stands for a file, which runs as any file does."""
+"""`chaosctl test` translates Maelstrom's options into an experiment and runs it."""
 
 import tomllib
 from pathlib import Path
@@ -24,20 +24,20 @@ EXAMPLES = Path(__file__).parents[2] / "examples"
 
 
 def printed(*words):
-    """Return the experiment that the words stand for, loaded, and its text."""
+    """Return the experiment for these options, and its text."""
     done = CliRunner().invoke(app, ["test", "--print", "--bin", "./node.py", *words])
     assert done.exit_code == 0, done.output
     return load(done.output, catalogue()), tomllib.loads(done.output)
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)
-def test_every_workload_of_maelstrom_stands_for_a_file_that_loads(workload):
+def test_every_workload_gives_a_valid_experiment(workload):
     experiment, _ = printed("-w", workload, "--nemesis", "partition,kill,pause")
     assert experiment.expect.checks
     assert experiment.system.node_names() == ["n1", "n2", "n3", "n4", "n5"]
 
 
-def test_options_mean_what_they_mean_there():
+def test_options_have_maelstroms_meaning():
     words = "-w broadcast --node-count 3 --concurrency 2n --time-limit 20 --rate 100 --latency 50ms --topology tree4"
     _, table = printed(*words.split(), "--availability", "total", "--", "--fast")
     assert table["system"] == {"command": ["./node.py", "--fast"], "nodes": ["n0", "n1", "n2"]}
@@ -49,7 +49,7 @@ def test_options_mean_what_they_mean_there():
 
 
 @pytest.mark.parametrize("workload", ["txn-list-append", "txn-rw-register"])
-def test_transactions_have_maelstroms_options_and_are_judged_by_each_model_that_is_named(workload):
+def test_transaction_options_and_models_are_passed_on(workload):
     words = "--key-count 3 --max-txn-length 2 --max-writes-per-key 4 --consistency-models"
     experiment, table = printed("-w", workload, *words.split(), "read-committed, snapshot-isolation")
     assert table["workload"]["options"] == {"keys": 3, "longest": 2, "writes_per_key": 4}
@@ -57,7 +57,7 @@ def test_transactions_have_maelstroms_options_and_are_judged_by_each_model_that_
     assert printed("-w", workload)[0].expect.checks == ["strict-serializable"]
 
 
-def test_each_kind_of_fault_has_a_window_of_its_own_within_the_time_limit():
+def test_each_fault_has_its_own_window():
     _, table = printed("--nemesis", "partition,kill,pause", "--time-limit", "24")
     windows = [(fault["at"], fault.get("duration")) for fault in table["faults"] if fault["kind"] != "crash"]
     length = {"random": ["2.1s", "2.6s"]}
@@ -67,7 +67,7 @@ def test_each_kind_of_fault_has_a_window_of_its_own_within_the_time_limit():
 
 @pytest.mark.parametrize("nemesis", ["partition", "kill", "pause", "kill,partition"])
 @pytest.mark.parametrize("more", ["--time-limit 10", "--time-limit 100", "--time-limit 33 --nemesis-interval 3"])
-def test_the_last_fault_hits_one_node_until_the_workload_ends_and_only_final_reads_follow(nemesis, more):
+def test_last_fault_lasts_until_the_final_reads(nemesis, more):
     experiment, _ = printed("--nemesis", nemesis, *more.split())
     last = max(experiment.faults, key=lambda fault: fault.at.low)
     rounds = (experiment.duration - last.at.low) // last.every.low
@@ -88,17 +88,17 @@ def test_the_last_fault_hits_one_node_until_the_workload_ends_and_only_final_rea
         ("-w lin-kv --nemesis partition --time-limit 60", "1s"),
     ],
 )
-def test_a_client_whose_request_was_lost_by_one_fault_asks_again_before_the_next(words, timeout):
+def test_clients_retry_between_faults(words, timeout):
     assert printed(*words.split())[1]["workload"]["timeout"] == timeout
 
 
-def test_two_clients_share_a_node_and_nodes_are_asked_at_the_same_time_so_that_operations_conflict():
+def test_default_load_has_conflicting_operations():
     workload = printed("--node-count", "3")[1]["workload"]
     assert (workload["clients"], workload["rate"], workload["burst"]) == (6, 30.0, 3)
     assert printed("--node-count", "3", "--rate", "5")[1]["workload"]["burst"] == 1
 
 
-def test_kill_restarts_at_once_at_growing_distances_and_then_takes_away_for_long():
+def test_kill_has_quick_restarts_and_a_long_outage():
     experiment, _ = printed("--nemesis", "kill", "--time-limit", "20")
     begins = [fault.at.low for fault in experiment.faults if (fault.name or "").startswith("all-killed")]
     absences = [fault.restart_after for fault in experiment.faults if (fault.name or "").startswith("all-killed")]
@@ -108,7 +108,7 @@ def test_kill_restarts_at_once_at_growing_distances_and_then_takes_away_for_long
 
 
 @pytest.mark.parametrize(
-    ("words", "complaint"),
+    ("words", "message"),
     [
         (["-w", "brodcast"], 'Did you mean "broadcast"'),
         (["--nemesis", "kil"], 'Did you mean "kill"'),
@@ -126,14 +126,14 @@ def test_kill_restarts_at_once_at_growing_distances_and_then_takes_away_for_long
         (["-w", "broadcast", "--without", "read"], "need all its operations"),
     ],
 )
-def test_what_it_can_not_mean_is_refused(words, complaint):
+def test_invalid_options_are_rejected(words, message):
     done = CliRunner().invoke(app, ["test", "--bin", "./node.py", *words])
     assert isinstance(done.exception, BadInput)
-    assert complaint in str(done.exception)
+    assert message in str(done.exception)
 
 
 @pytest.mark.parametrize(("workload", "operation"), [("lin-kv", "cas"), ("kafka", "commit_offsets")])
-def test_clients_do_not_send_what_a_program_lacks(workload, operation):
+def test_without_disables_an_operation(workload, operation):
     def sent(*words):
         experiment, _ = printed("-w", workload, *words)
         clients, random, found = make_plan(experiment, 1, None, load_workload).workload, Random(1), set()
@@ -147,7 +147,7 @@ def test_clients_do_not_send_what_a_program_lacks(workload, operation):
 
 
 @pytest.mark.processes
-def test_a_broadcast_without_retries_is_convicted_and_the_file_it_stands_for_is_kept(tmp_path):
+def test_broadcast_without_retries_fails_and_is_recorded(tmp_path):
     words = [
         "-w",
         "broadcast",

@@ -1,4 +1,4 @@
-"""`chaosctl validate`, run as the program runs it: output, exit codes, JSON, and what it must not import."""
+"""`chaosctl validate`: output, exit codes, JSON and lazy imports."""
 
 import json
 import subprocess
@@ -33,14 +33,14 @@ def run(tmp_path, monkeypatch):
     return lambda *arguments: CliRunner().invoke(app, arguments)
 
 
-def test_a_right_file_is_drawn_and_exits_0(run):
+def test_valid_file_is_drawn(run):
     result = run("good.toml")
     assert result.exit_code == 0
     assert result.stdout.startswith("good.toml: valid")
     assert "crash: " in result.stdout
 
 
-def test_a_wrong_file_exits_2_with_its_mistakes_on_stderr(run):
+def test_invalid_file_exits_2_with_errors_on_stderr(run):
     result = run("bad.toml")
     assert result.exit_code == 2
     assert result.stdout == ""
@@ -48,36 +48,36 @@ def test_a_wrong_file_exits_2_with_its_mistakes_on_stderr(run):
     assert "bad.toml:8:6: faults[0].at" in result.stderr
 
 
-def test_of_several_files_each_is_checked_and_the_worst_counts(run):
+def test_all_files_are_checked(run):
     result = run("bad.toml", "good.toml", "absent.toml")
     assert result.exit_code == 2
     assert "good.toml: valid" in result.stdout
     assert "absent.toml: no such file" in result.stderr
 
 
-def test_an_override_can_mend_a_file(run):
+def test_override_can_fix_a_file(run):
     assert run("bad.toml", "--set", "faults[0].kind=crash", "--set", "faults[0].at=2s").exit_code == 0
 
 
-def test_an_override_can_spoil_a_file(run):
+def test_override_can_break_a_file(run):
     result = run("good.toml", "--set", "system.nodes=zero")
     assert result.exit_code == 2
     assert "--set system.nodes=zero: system.nodes: must be" in result.stderr
 
 
-def test_json_is_one_object_an_experiment(run):
+def test_json_has_one_object_per_experiment(run):
     result = run("good.toml", "bad.toml", "--json")
     good, bad = (json.loads(line) for line in result.stdout.splitlines())
     assert result.exit_code == 2
     assert (good["valid"], bad["valid"]) == (True, False)
-    assert [(mistake["path"], mistake["line"]) for mistake in bad["diagnostics"]] == [
+    assert [(diagnostic["path"], diagnostic["line"]) for diagnostic in bad["diagnostics"]] == [
         ("faults[0].kind", 6),
         ("faults[0].at", 8),
     ]
 
 
 @pytest.mark.usefixtures("run")
-def test_validating_imports_no_runtime_no_terminal_and_no_other_pattern():
+def test_validation_imports_only_what_it_needs():
     code = """
 import sys
 from chaosctl.catalogue import catalogue

@@ -1,4 +1,4 @@
-"""A small catalogue of our own, so that loading is tested without the patterns and faults that ship."""
+"""A small fake catalogue, so that the tests of loading do not depend on the built-in patterns and faults."""
 
 from typing import Literal
 

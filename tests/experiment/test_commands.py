@@ -1,4 +1,4 @@
-"""What a user's own nodes can't do is refused by name, before anything starts."""
+"""Faults that need a built-in pattern are rejected for the user's own nodes."""
 
 import pytest
 
@@ -20,6 +20,6 @@ HEAD = 'name = "x"\nduration = "2s"\n[system]\ncommand = ["cat"]\nnodes = 3\n[wo
         ('kind = "crash"\ntarget = "leader"\nat = "1s"', '"leader"'),
     ],
 )
-def test_a_fault_that_needs_the_nodes_help_is_refused_for_a_command_by_name(fault, named):
+def test_pattern_only_fault_is_rejected(fault, named):
     with pytest.raises(BadInput, match=named):
         load(HEAD + fault, catalogue())

@@ -1,4 +1,4 @@
-"""The drawing of a schedule: where bars stand, and that it fits the terminal."""
+"""The chart of a fault schedule."""
 
 import pytest
 
@@ -44,17 +44,17 @@ def bars(text, catalogue, width):
     return {row[:5]: row[7:] for row in rows}
 
 
-def test_a_bar_stands_where_its_fault_holds(catalogue):
+def test_bar_covers_the_active_time(catalogue):
     found = bars(SCHEDULE, catalogue, 40)
     assert found["split"] == " " * 8 + "#" * 16
     assert found["pulse"] == " " * 4 + "        ".join(["####"] * 3)
 
 
-def test_a_drawn_time_is_light_until_it_is_sure(catalogue):
+def test_random_times_are_shaded(catalogue):
     assert bars(SCHEDULE, catalogue, 40)["loose"] == " " * 28 + "~" * 8 + "#" * 4
 
 
-def test_a_fault_that_waits_for_the_run_is_dotted_all_along(catalogue):
+def test_triggered_fault_is_dotted(catalogue):
     assert bars(SCHEDULE, catalogue, 40)["armed"] == "." * 40
 
 
@@ -65,7 +65,7 @@ def test_no_line_is_wider_than_the_terminal(width, catalogue):
     assert max(len(line) for line in drawing.splitlines()) <= width
 
 
-def test_every_key_of_a_fault_stands_below_its_bar(catalogue):
+def test_keys_appear_below_the_bar(catalogue):
     drawing = draw_schedule(load(SCHEDULE, catalogue), width=120)
     assert 'crash: at = { random = ["1s", "3s"] }, after = "split", target = "leader"' in drawing
 

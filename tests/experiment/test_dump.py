@@ -1,4 +1,4 @@
-"""Writing: what was loaded reads back as the same experiment."""
+"""Experiments and durations survive a round trip through TOML."""
 
 import pytest
 from hypothesis import given, settings
@@ -113,20 +113,20 @@ EXPERIMENTS = st.fixed_dictionaries(
 @pytest.mark.thorough
 @settings(max_examples=150)
 @given(data=EXPERIMENTS)
-def test_what_is_dumped_loads_as_the_same_experiment(data, catalogue):
+def test_experiment_round_trips(data, catalogue):
     text = "".join(f"{key} = {toml_text(value)}\n" for key, value in data.items())
     experiment = load(text, catalogue)
     assert load(dump(experiment), catalogue) == experiment
 
 
-def test_an_override_is_in_what_is_dumped(catalogue):
+def test_dump_includes_overrides(catalogue):
     text = 'name = "x"\nduration = "10s"\n[system]\npattern = "toy-election"\n'
     changed = load(text, catalogue, overrides=["system.options.heartbeat=80ms"])
     assert 'heartbeat = "80ms"' in dump(changed)
 
 
 @given(seconds=st.floats(0, 3_600_000, allow_subnormal=False))
-def test_a_duration_is_written_so_that_it_reads_back_exactly(seconds):
+def test_duration_round_trips(seconds):
     assert parse_duration(duration_text(seconds)) == seconds
 
 
@@ -134,5 +134,5 @@ def test_a_duration_is_written_so_that_it_reads_back_exactly(seconds):
     ("seconds", "text"),
     [(0.0, "0s"), (0.05, "50ms"), (0.035, "35ms"), (1.5, "1.5s"), (90.0, "1.5m"), (7200.0, "2h"), (1e-9, "1ns")],
 )
-def test_a_duration_is_written_as_a_person_would(seconds, text):
+def test_duration_uses_a_natural_unit(seconds, text):
     assert duration_text(seconds) == text

@@ -1,4 +1,4 @@
-"""Finding experiments: by path, by the name of a built-in one, and what is said where there is none."""
+"""Finding experiments by path or by built-in name."""
 
 import pytest
 
@@ -7,12 +7,11 @@ from chaosctl.experiment import library
 
 
 @pytest.fixture(autouse=True)
-def shipped(tmp_path, monkeypatch):
-    root = tmp_path / "shipped"
+def built_in(tmp_path, monkeypatch):
+    root = tmp_path / "built_in"
     for name in ("raft-election/leader-crash", "raft-election/split", "paxos/split", "paxos/dueling"):
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / f"{name}.toml").write_text("")
-    (root / "replaced.txt").write_text("# A comment.\npaxos/dueling: paxos/lossy raft/lossy\n")
     monkeypatch.setattr(library, "folder", lambda: root)
     empty = tmp_path / "empty"
     empty.mkdir()
@@ -29,11 +28,11 @@ def shipped(tmp_path, monkeypatch):
         "experiments/raft-election/leader-crash.toml",
     ],
 )
-def test_a_shipped_experiment_is_found_from_an_empty_folder(name, shipped):
-    assert library.find(name) == shipped / "raft-election/leader-crash.toml"
+def test_built_in_experiment_is_found_from_any_folder(name, built_in):
+    assert library.find(name) == built_in / "raft-election/leader-crash.toml"
 
 
-def test_a_file_of_ones_own_comes_before_a_shipped_one(tmp_path):
+def test_local_file_takes_precedence(tmp_path):
     own = tmp_path / "empty" / "leader-crash"
     own.write_text("")
     assert library.find("leader-crash").resolve() == own
@@ -46,24 +45,21 @@ def test_a_file_of_ones_own_comes_before_a_shipped_one(tmp_path):
         ("leader-crsh", "Did you mean raft-election/leader-crash"),
         ("split", "Use paxos/split or raft-election/split"),
         ("zzz", "chaosctl list experiments"),
-        ("paxos/lossy", "removed. Use paxos/dueling"),
-        ("experiments/raft/lossy.toml", "removed. Use paxos/dueling"),
-        ("lossy", "removed. Use paxos/dueling"),
         ("", "not a file name"),
         ("a\0b", "not a file name"),
     ],
 )
-def test_a_name_that_is_none_gets_the_nearest_ones(name, hint):
+def test_unknown_name_gets_a_hint(name, hint):
     with pytest.raises(BadInput, match=hint):
         library.find(name)
 
 
-def test_a_misspelt_path_gets_the_file_beside_it(tmp_path):
+def test_misspelt_path_suggests_a_sibling(tmp_path):
     (tmp_path / "empty" / "my-split.toml").write_text("")
     with pytest.raises(BadInput, match=r"Did you mean my-split\.toml"):
         library.find("my-splt.toml")
 
 
-def test_a_folder_is_answered_with_a_file_in_it(shipped):
+def test_folder_suggests_a_file_in_it(built_in):
     with pytest.raises(BadInput, match=r"this is a folder.*dueling\.toml"):
-        library.find(str(shipped / "paxos"))
+        library.find(str(built_in / "paxos"))

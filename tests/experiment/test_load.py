@@ -1,4 +1,4 @@
-"""What loading promises for files that are right, and the rules that a list of bad files can't show."""
+"""Loading valid and invalid files. The exact error messages are tested in test_worst_files.py."""
 
 import pytest
 import tomli
@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from chaosctl.catalogue import catalogue
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load, load_file
-from chaosctl.experiment.toml import LARGEST
+from chaosctl.experiment.toml import MAX_FILE_BYTES
 from chaosctl.experiment.toml_positions import locate
 
 HEAD = 'name = "x"\nduration = "10s"\n[system]\npattern = "toy-election"\n'
@@ -47,13 +47,13 @@ groups = [["leader", "random"], ["rest"]]
 """
 
 
-def complaints(text, catalogue, **more):
+def errors_in(text, catalogue, **more):
     with pytest.raises(BadInput) as raised:
         load(text, catalogue, **more)
     return raised.value.diagnostics
 
 
-def test_a_right_file_becomes_tables_with_durations_in_seconds(catalogue):
+def test_valid_file_loads_with_durations_in_seconds(catalogue):
     experiment = load(WHOLE, catalogue)
     crash, split = experiment.faults
     assert experiment.system.options == {"heartbeat": 0.02, "pauses": [1.0, 120.0]}
@@ -63,13 +63,13 @@ def test_a_right_file_becomes_tables_with_durations_in_seconds(catalogue):
 
 
 @pytest.mark.parametrize("change", [lambda text: "\ufeff" + text, lambda text: text.replace("\n", "\r\n")])
-def test_a_byte_order_mark_and_windows_line_ends_change_nothing(change, catalogue):
+def test_bom_and_crlf_are_accepted(change, catalogue):
     assert load(change(WHOLE).encode(), catalogue) == load(WHOLE, catalogue)
 
 
-def test_a_misspelt_kind_hides_no_other_mistake_in_its_fault(catalogue):
+def test_misspelt_kind_hides_no_other_error(catalogue):
     text = HEAD + '[[faults]]\nkind = "crahs"\ntarget = "leadr"\nrestart_after = 2\nradius = 3\n'
-    assert {mistake.path for mistake in complaints(text, catalogue)} == {
+    assert {diagnostic.path for diagnostic in errors_in(text, catalogue)} == {
         "faults[0].kind",
         "faults[0].target",
         "faults[0].restart_after",
@@ -77,9 +77,12 @@ def test_a_misspelt_kind_hides_no_other_mistake_in_its_fault(catalogue):
     }
 
 
-def test_a_misspelt_pattern_hides_no_mistake_in_its_options(catalogue):
+def test_misspelt_pattern_hides_no_option_error(catalogue):
     text = HEAD.replace("toy-election", "toy-elections") + 'options = { heartbeat = "fast" }\n'
-    assert [mistake.path for mistake in complaints(text, catalogue)] == ["system.pattern", "system.options.heartbeat"]
+    assert [diagnostic.path for diagnostic in errors_in(text, catalogue)] == [
+        "system.pattern",
+        "system.options.heartbeat",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -95,38 +98,38 @@ def test_a_misspelt_pattern_hides_no_mistake_in_its_options(catalogue):
         ("saga", "customers = 2", 'kind = "order"', "system.options.items"),  # There are none by default.
     ],
 )
-def test_options_with_which_no_correct_system_could_serve_are_refused(pattern, system, workload, path):
+def test_unworkable_options_are_rejected(pattern, system, workload, path):
     text = HEAD.replace("toy-election", pattern) + f"options = {{ {system} }}\n[workload]\n{workload}\n"
-    assert [mistake.path for mistake in complaints(text, catalogue())] == [path]
+    assert [diagnostic.path for diagnostic in errors_in(text, catalogue())] == [path]
 
 
-def test_targets_are_not_judged_where_the_nodes_are_in_doubt(catalogue):
+def test_invalid_nodes_cause_no_target_errors(catalogue):
     text = HEAD + 'nodes = "seven"\n[[faults]]\nkind = "crash"\ntarget = "n7"\n'
-    assert [mistake.path for mistake in complaints(text, catalogue)] == ["system.nodes"]
+    assert [diagnostic.path for diagnostic in errors_in(text, catalogue)] == ["system.nodes"]
 
 
-def test_mistakes_come_in_the_order_of_the_file(catalogue):
+def test_errors_are_in_file_order(catalogue):
     text = HEAD + 'nodes = 0\n[expect]\nverdict = "maybe"\n[workload]\nkind = "bank"\n'
-    assert [mistake.line for mistake in complaints(text, catalogue)] == [5, 7, 9]
+    assert [diagnostic.line for diagnostic in errors_in(text, catalogue)] == [5, 7, 9]
 
 
 @pytest.mark.thorough
-def test_a_file_of_thousands_of_mistakes_shows_a_hundred_and_counts_the_rest(catalogue):
+def test_at_most_a_hundred_errors_are_shown(catalogue):
     text = HEAD + "".join(f"nonsense_{number} = 1\n" for number in range(5000))
-    diagnostics = complaints(text, catalogue)
+    diagnostics = errors_in(text, catalogue)
     assert len(diagnostics) == 101
     assert "4900 more" in diagnostics[-1].what
 
 
-def test_a_long_chain_of_faults_is_refused_and_a_bearable_one_is_followed_to_its_end(catalogue):
+def test_fault_chains_are_followed_up_to_the_limit(catalogue):
     fault = '[[faults]]\nname = "f{0}"\nkind = "crash"\ntarget = "n1"\nat = "1ms"\nrestart_after = "1ms"\n'
     chain = [fault.format(number) + f'after = "f{number + 1}"\n' for number in range(499)]
     assert len(load(HEAD + "".join(chain) + fault.format(499), catalogue).faults) == 500
-    assert "at most 500" in complaints(HEAD + "".join(chain) + fault.format(499) * 2, catalogue)[0].what
+    assert "at most 500" in errors_in(HEAD + "".join(chain) + fault.format(499) * 2, catalogue)[0].what
 
 
-def test_a_file_over_the_limit_is_refused_before_it_is_parsed(catalogue):
-    assert "larger" in complaints("x" * (LARGEST + 1), catalogue)[0].what
+def test_oversized_file_is_rejected(catalogue):
+    assert "larger" in errors_in("x" * (MAX_FILE_BYTES + 1), catalogue)[0].what
 
 
 @pytest.mark.parametrize(
@@ -143,16 +146,16 @@ def test_a_file_over_the_limit_is_refused_before_it_is_parsed(catalogue):
         ("c1", "toy-election", False),
     ],
 )
-def test_a_target_is_a_node_a_role_a_choice_or_a_leader_that_the_pattern_has(target, pattern, is_right, catalogue):
+def test_targets_must_exist(target, pattern, is_right, catalogue):
     text = HEAD.replace("toy-election", pattern) + f'[[faults]]\nkind = "crash"\ntarget = "{target}"\n'
     if is_right:
         assert load(text, catalogue).faults[0].target == target
     else:
-        assert [mistake.path for mistake in complaints(text, catalogue)] == ["faults[0].target"]
+        assert [diagnostic.path for diagnostic in errors_in(text, catalogue)] == ["faults[0].target"]
 
 
 @pytest.mark.parametrize("point", ["voter.vote:pre", "n1/voter.send.request_vote:post#2"])
-def test_a_named_point_may_carry_its_node_and_its_occurrence(point, catalogue):
+def test_point_may_name_node_and_occurrence(point, catalogue):
     text = HEAD + f'[[faults]]\nkind = "crash"\ntarget = "n1"\nwhen = {{ point = "{point}" }}\n'
     assert load(text, catalogue).faults[0].when.point == point
 
@@ -163,15 +166,15 @@ def test_a_command_may_send_any_message(catalogue):
     assert load(text, catalogue).system.command == ["./node"]
 
 
-def test_a_fault_after_one_that_ends_in_time_may_begin(catalogue):
+def test_fault_may_follow_one_that_ends_in_time(catalogue):
     first = '[[faults]]\nname = "a"\nkind = "crash"\ntarget = "n1"\nat = "2s"\nrestart_after = "3s"\n'
     after = '[[faults]]\nkind = "crash"\ntarget = "n2"\nafter = "a"\nat = "{at}"\n'
     assert load(HEAD + first + after.format(at="4s"), catalogue)
-    assert complaints(HEAD + first + after.format(at="5s"), catalogue)[0].path == "faults[1].at"
+    assert errors_in(HEAD + first + after.format(at="5s"), catalogue)[0].path == "faults[1].at"
 
 
 @pytest.mark.parametrize("kind", ["absent", "folder"])
-def test_a_path_that_is_no_file_is_the_users_mistake(kind, tmp_path, catalogue):
+def test_unreadable_path_is_an_input_error(kind, tmp_path, catalogue):
     (tmp_path / "leader-crash.toml").write_text(HEAD)
     path = tmp_path if kind == "folder" else tmp_path / "leader-cras.toml"
     with pytest.raises(BadInput, match=r"leader-crash\.toml"):
@@ -181,7 +184,7 @@ def test_a_path_that_is_no_file_is_the_users_mistake(kind, tmp_path, catalogue):
 @pytest.mark.thorough
 @settings(max_examples=200)
 @given(text=st.text(max_size=60) | st.binary(max_size=60))
-def test_whatever_a_file_holds_the_user_gets_mistakes_and_no_traceback(text, catalogue):
+def test_arbitrary_content_causes_no_traceback(text, catalogue):
     with pytest.raises(BadInput):
         load(text, catalogue)
 
@@ -196,7 +199,7 @@ VALUES = st.recursive(
 @pytest.mark.thorough
 @settings(max_examples=300)
 @given(data=st.data())
-def test_a_wrong_value_anywhere_is_a_mistake_with_a_place_or_is_right(data, catalogue):
+def test_errors_for_arbitrary_values_have_a_path(data, catalogue):
     paths = [path for path in locate(WHOLE).values if len(path) > 0]
     path = data.draw(st.sampled_from(paths))
     value = data.draw(VALUES)
@@ -207,7 +210,7 @@ def test_a_wrong_value_anywhere_is_a_mistake_with_a_place_or_is_right(data, cata
         diagnostics = refused.diagnostics
     else:
         diagnostics = []
-    assert all(mistake.what and mistake.path for mistake in diagnostics)
+    assert all(diagnostic.what and diagnostic.path for diagnostic in diagnostics)
 
 
 @pytest.mark.thorough
@@ -216,7 +219,7 @@ def test_a_wrong_value_anywhere_is_a_mistake_with_a_place_or_is_right(data, cata
     cut=st.tuples(st.integers(0, len(WHOLE)), st.integers(0, 30)),
     insert=st.sampled_from(["", '"', "[", "=", "\n", "5", "{"]),
 )
-def test_a_damaged_file_is_refused_on_a_line_that_it_has_or_is_right(cut, insert, catalogue):
+def test_errors_in_damaged_files_point_to_existing_lines(cut, insert, catalogue):
     start, length = cut
     text = WHOLE[:start] + insert + WHOLE[start + length :]
     try:
@@ -225,7 +228,7 @@ def test_a_damaged_file_is_refused_on_a_line_that_it_has_or_is_right(cut, insert
         diagnostics = refused.diagnostics
     else:
         diagnostics = []
-    assert all(0 <= mistake.line <= len(text.split("\n")) for mistake in diagnostics)
+    assert all(0 <= diagnostic.line <= len(text.split("\n")) for diagnostic in diagnostics)
 
 
 def dotted(path):
@@ -240,19 +243,19 @@ def written(value):
     return text
 
 
-def test_a_range_whose_end_lies_before_its_begin_is_refused():
+def test_reversed_range_is_rejected():
     text = 'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n[system.options]\nelection_timeout_max = "1ms"\n'
     with pytest.raises(BadInput, match="election_timeout_min must not be above election_timeout_max"):
         load(text, catalogue())
 
 
-def test_an_event_that_the_pattern_never_reports_is_refused_with_the_nearest_one():
+def test_unknown_event_gets_a_hint():
     fault = '[[faults]]\nkind = "crash"\ntarget = "random"\nwhen = { event = "became_leadr" }'
     with pytest.raises(BadInput, match=r'raft has no event "became_leadr"\. Did you mean "became_leader"\?'):
         load(f'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n{fault}\n', catalogue())
 
 
-def test_a_point_that_the_role_does_not_have_is_refused_with_the_nearest_one():
+def test_unknown_point_gets_a_hint():
     fault = '[[faults]]\nkind = "crash"\nwhen = { point = "voter.votes:pre" }'
     with pytest.raises(BadInput, match=r'unknown point "voter.votes"\. Did you mean "voter.vote"\?'):
         load(f'name = "x"\nduration = "1s"\n[system]\npattern = "raft"\n{fault}\n', catalogue())

@@ -1,4 +1,4 @@
-"""`--set`: what may be replaced, and where diagnostics in it are said to be."""
+"""`--set` overrides keys of the file."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def test_an_override_replaces_or_adds_a_key(override, read, catalogue):
     assert read(load(TEXT, catalogue, overrides=[override]))
 
 
-def test_of_two_overrides_of_a_key_the_later_counts(catalogue):
+def test_last_override_wins(catalogue):
     assert load(TEXT, catalogue, overrides=["system.nodes=5", "system.nodes=7"]).system.nodes == 7
 
 
@@ -54,13 +54,13 @@ def test_of_two_overrides_of_a_key_the_later_counts(catalogue):
         ("a b=3", "", "must look like"),
     ],
 )
-def test_a_mistake_in_an_override_is_placed_on_the_command_line(override, path, what, catalogue):
+def test_errors_point_to_the_override(override, path, what, catalogue):
     with pytest.raises(BadInput) as raised:
         load(TEXT, catalogue, overrides=[override])
-    mistake = raised.value.diagnostics[0]
-    assert (mistake.file, mistake.line, mistake.path) == (f"--set {override}", 0, path or mistake.path)
-    assert what in mistake.what
+    diagnostic = raised.value.diagnostics[0]
+    assert (diagnostic.file, diagnostic.line, diagnostic.path) == (f"--set {override}", 0, path or diagnostic.path)
+    assert what in diagnostic.what
 
 
-def test_an_override_mends_what_is_wrong_in_the_file(catalogue):
+def test_override_can_fix_the_file(catalogue):
     assert load(TEXT.replace('"1s"', "1"), catalogue, overrides=["faults[0].at=1s"])

@@ -1,11 +1,10 @@
-"""Thresholds: a bound may have a unit, is refused where it does not fit its metric, and must be measurable."""
+"""The bounds of a threshold must fit its metric, and the metric must be measurable."""
 
 import pytest
 
 from chaosctl import catalogue as known
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
-from tests.conftest import ASK
 
 RAFT = """name = "x"
 duration = "2s"
@@ -33,12 +32,12 @@ def threshold(metric, **bounds):
         ("lost-writes", "0", 0),
     ],
 )
-def test_a_bound_is_a_number_in_the_unit_of_its_metric(metric, written, number):
+def test_bound_is_converted_to_the_metrics_unit(metric, written, number):
     assert threshold(metric, max=written).max == pytest.approx(number)
 
 
 @pytest.mark.parametrize(
-    ("metric", "written", "told"),
+    ("metric", "written", "message"),
     [
         ("availability", "95", "availability is a share"),
         ("availability", '"120%"', "availability is a share"),
@@ -48,18 +47,13 @@ def test_a_bound_is_a_number_in_the_unit_of_its_metric(metric, written, number):
         ("lost-writes", '"5s"', "lost-writes is a number of writes"),
     ],
 )
-def test_a_bound_that_does_not_fit_its_metric_is_refused(metric, written, told):
-    with pytest.raises(BadInput, match=told):
+def test_unsuitable_bound_is_rejected(metric, written, message):
+    with pytest.raises(BadInput, match=message):
         threshold(metric, min=written)
 
 
-def test_the_error_for_a_removed_check_names_what_to_use():
-    with pytest.raises(BadInput, match=r'check "integrity" was removed\. Use "agreement"\.'):
-        load(ASK + 'checks = ["integrity"]', known.catalogue())
-
-
 @pytest.mark.parametrize(
-    ("metric", "selection", "told"),
+    ("metric", "selection", "message"),
     [
         ("overdrawn", {}, 'workload "key-value" does not show it'),
         ("in-doubt-time", {}, "this system does not report it"),
@@ -71,6 +65,6 @@ def test_the_error_for_a_removed_check_names_what_to_use():
         ("operations", {"type": '"failed"'}, 'Did you mean "fail"'),
     ],
 )
-def test_a_threshold_that_no_run_can_measure_is_refused(metric, selection, told):
-    with pytest.raises(BadInput, match=told):
+def test_unmeasurable_threshold_is_rejected(metric, selection, message):
+    with pytest.raises(BadInput, match=message):
         threshold(metric, max=1, **selection)

@@ -1,7 +1,6 @@
-"""The worst files that we could think of, each with the messages that a person must get for it.
+"""Golden tests of error messages: each invalid file in worst/ has its expected output beside it.
 
-A file's golden text stands beside it. After a change that is meant: `REWRITE_GOLDEN=1 pytest tests/experiment`, and
-read the diff as the person would who has to mend the file.
+After an intended change, run `REWRITE_GOLDEN=1 pytest tests/experiment` and review the diff.
 """
 
 import os
@@ -16,7 +15,7 @@ WORST = Path(__file__).parent / "worst"
 
 
 @pytest.mark.parametrize("path", sorted(WORST.glob("*.toml")), ids=lambda path: path.stem)
-def test_a_bad_file_gets_all_its_messages_at_once(path, catalogue, monkeypatch):
+def test_errors_match_the_golden_file(path, catalogue, monkeypatch):
     monkeypatch.chdir(WORST)
     with pytest.raises(BadInput) as raised:
         load_file(path.name, catalogue)
@@ -26,5 +25,5 @@ def test_a_bad_file_gets_all_its_messages_at_once(path, catalogue, monkeypatch):
     assert f"{raised.value}\n" == golden.read_text(encoding="utf-8")
 
 
-def test_every_golden_text_still_has_its_file():
+def test_no_golden_file_is_orphaned():
     assert {path.stem for path in WORST.glob("*.txt")} == {path.stem for path in WORST.glob("*.toml")}

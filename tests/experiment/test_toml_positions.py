@@ -1,4 +1,4 @@
-"""Positions are right when the text at a value's place is that value."""
+"""The span of each key and value covers exactly its text."""
 
 import pytest
 import tomli
@@ -52,7 +52,7 @@ def text_at(text, span):
     return text.split("\n")[span.line - 1][span.column - 1 : span.column - 1 + span.width]
 
 
-def test_every_value_of_a_file_full_of_traps_is_found_where_it_stands():
+def test_values_are_located_in_tricky_syntax():
     found = locate(TRAPS)
     for path, value in leaves(tomli.loads(TRAPS)):
         shown = text_at(TRAPS, found.values[path])
@@ -74,7 +74,7 @@ def test_every_value_of_a_file_full_of_traps_is_found_where_it_stands():
         (("many", 2, "b", "c"), 9, "b.c"),
     ],
 )
-def test_a_key_or_table_is_found_at_its_key_or_header(path, line, text):
+def test_keys_and_headers_are_located(path, line, text):
     span = locate(TRAPS).keys[path]
     assert (span.line, text_at(TRAPS, span)) == (line, text)
 
@@ -96,7 +96,7 @@ NESTED = st.recursive(
 @pytest.mark.thorough
 @settings(max_examples=150)
 @given(data=st.dictionaries(KEYS, NESTED, max_size=4), gap=st.sampled_from([" ", "\t", "  "]))
-def test_every_value_of_any_file_is_found_where_it_stands(data, gap):
+def test_values_are_located_in_generated_files(data, gap):
     text = "".join(f"{gap}{toml_key(key)}{gap}={gap}{toml_text(value)}{gap}# end\n" for key, value in data.items())
     found = locate(text)
     for path, value in leaves(tomli.loads(text)):

@@ -1,4 +1,4 @@
-"""Exit codes are a contract: what nobody foresaw ends with 3 and a sentence, never with a traceback or with 1."""
+"""Unexpected errors end with exit code 3 and a message, never with a traceback or exit code 1."""
 
 import errno
 import json
@@ -45,7 +45,7 @@ def chaosctl(monkeypatch, capsys):
 
 
 @pytest.mark.parametrize(
-    ("error", "told"),
+    ("error", "message"),
     [
         (OSError(errno.EMFILE, "Too many open files"), "Raise the limit with `ulimit -n`"),
         (
@@ -70,7 +70,7 @@ def chaosctl(monkeypatch, capsys):
     ids=lambda value: type(value).__name__ if isinstance(value, Exception) else "",
 )
 @pytest.mark.parametrize("grouped", [False, True], ids=["alone", "in-a-nursery"])
-def test_any_error_in_a_command_is_exit_3_with_its_cause_in_a_sentence(error, told, grouped, chaosctl, monkeypatch):
+def test_unexpected_error_exits_3_with_one_line(error, message, grouped, chaosctl, monkeypatch):
     async def fail_in_a_task() -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_fail, error)
@@ -81,19 +81,19 @@ def test_any_error_in_a_command_is_exit_3_with_its_cause_in_a_sentence(error, to
         raise error
 
     monkeypatch.setattr("chaosctl.cli.report.find_runs", find_runs)
-    code, _, said = chaosctl("report")
+    code, _, stderr = chaosctl("report")
     assert code == 3
-    assert re.search(told, said)
-    assert len(said.splitlines()) == 1
+    assert re.search(message, stderr)
+    assert len(stderr.splitlines()) == 1
 
 
-def test_any_error_close_to_the_limit_of_memory_is_told_as_lack_of_memory(monkeypatch):
+def test_error_near_the_memory_limit_blames_memory(monkeypatch):
     monkeypatch.setattr(resource, "getrlimit", lambda _kind: (2**20, 2**20))
     with pytest.raises(RunError, match="Not enough memory"), explained():
-        raise ValueError("field 'target' is required for AnnAssign")  # As Python itself says it then.
+        raise ValueError("field 'target' is required for AnnAssign")  # Seen when memory ran out.
 
 
-def test_an_error_that_cannot_even_be_explained_ends_with_3_too(monkeypatch, capsys):
+def test_error_in_the_error_handler_exits_3(monkeypatch, capsys):
     def main() -> None:
         raise MemoryError
 
@@ -107,42 +107,42 @@ async def _fail(error: Exception) -> None:
     raise error
 
 
-def test_the_users_own_error_outranks_what_else_a_nursery_raised():
+def test_input_error_wins_in_an_exception_group():
     with pytest.raises(BadInput), explained():
         raise ExceptionGroup("both", [KeyError("x"), BadInput("wrong")])
 
 
-def test_a_bug_in_the_midst_of_a_run_keeps_what_was_measured(chaosctl, tmp_path, monkeypatch):
+def test_bug_during_a_run_keeps_the_recording(chaosctl, tmp_path, monkeypatch):
     def measure_all(_recording: object) -> None:
         raise KeyError("x")
 
     monkeypatch.setattr("chaosctl.runner.run.measure_all", measure_all)
     (tmp_path / "ask.toml").write_text(ASK)
-    code, _, said = chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)
+    code, _, stderr = chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)
     (run,) = tmp_path.glob("ask/*Z-*")
     assert code == 3
-    assert f"the incomplete run is in {run}" in said
+    assert f"the incomplete run is in {run}" in stderr
     assert "KeyError" in next(run.glob("chaosctl-traceback-*.txt")).read_text()
     assert json.loads((run / "run.json").read_text())["complete"]
     assert (run / "history.jsonl").read_text().endswith("}\n")
 
 
 @pytest.mark.parametrize("file", ["run.json", "metrics.json", "verdict.json", "history.jsonl", "experiment.toml"])
-def test_a_run_whose_files_were_damaged_is_bad_input_for_every_command(file, chaosctl, tmp_path):
+def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
     (tmp_path / "ask.toml").write_text(ASK)
     assert chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)[0] == 0
     (run,) = tmp_path.glob("ask/*Z-*")
     (run / file).write_text("a = " * file.endswith("toml") + "[" * 2000 + "]" * 2000 + "\n")
     reading = {"check", "replay"} if file in {"experiment.toml"} else {"report"}
     for command in reading:
-        code, _, said = chaosctl(command, run)
+        code, _, stderr = chaosctl(command, run)
         assert code == 2, command
-        assert file in said
+        assert file in stderr
 
 
 @pytest.mark.processes
 @pytest.mark.parametrize(("files", "nodes"), [(6, 3), (20, 3), (64, 20)])
-def test_too_few_open_files_are_told_wherever_they_run_out(files, nodes, tmp_path):
+def test_open_file_limit_is_reported(files, nodes, tmp_path):
     (tmp_path / "ask.toml").write_text(ASK)
 
     def limit() -> None:
@@ -154,7 +154,7 @@ def test_too_few_open_files_are_told_wherever_they_run_out(files, nodes, tmp_pat
     assert done.stderr.startswith(f"Too many open files: {files} are allowed.")
 
 
-def test_who_stops_reading_changes_no_exit_code(tmp_path):
+def test_closed_pipe_keeps_the_exit_code(tmp_path):
     (tmp_path / "ask.toml").write_text(ASK.replace('"pass"', '"fail"'))
     reader, writer = os.pipe()
     os.close(reader)
@@ -166,7 +166,7 @@ def test_who_stops_reading_changes_no_exit_code(tmp_path):
 
 @pytest.mark.processes
 @pytest.mark.parametrize("runtime", [["--simulate"], ["--slowdown=1"]], ids=["simulation", "processes"])
-def test_a_built_in_pattern_that_crashes_is_reported_as_our_bug_with_its_file(runtime, tmp_path):
+def test_exception_in_a_pattern_is_reported_as_a_bug(runtime, tmp_path):
     (tmp_path / "sitecustomize.py").write_text(CRASHES)  # Every Python process of the run imports it first.
     experiment = "split-brain/two-three-refuses"
     command = [sys.executable, "-m", "chaosctl", "run", *runtime, experiment]
@@ -178,7 +178,7 @@ def test_a_built_in_pattern_that_crashes_is_reported_as_our_bug_with_its_file(ru
 
 
 @pytest.mark.processes
-def test_what_the_machine_refuses_a_node_ends_the_run_and_is_no_bug(tmp_path):
+def test_exhausted_resource_in_a_node_is_not_a_bug(tmp_path):
     crashes = CRASHES.replace("return term / 0", """raise RuntimeError("can't start new thread")""")
     (tmp_path / "sitecustomize.py").write_text(crashes)
     command = [sys.executable, "-m", "chaosctl", "run", "--slowdown=1", "split-brain/two-three-refuses"]
