@@ -126,7 +126,7 @@ class AcksSettled:
 class NothingLeft:
     """After the grace period, every message is consumed, taken back or kept as a dead letter.
 
-    A message becomes a dead letter after `most_deliveries` failed deliveries. An operator can have it delivered again.
+    A message becomes a dead letter after `max_deliveries` failed deliveries. An operator can have it delivered again.
     """
 
     rank: ClassVar[Rank] = Rank.PROGRESS
@@ -163,7 +163,7 @@ class NothingLeft:
 
 def _delivered_too_often(recording: Recording) -> Event | None:
     """Return the first delivery, by what its node says, of what was delivered as often before as is declared."""
-    most = option(recording, "most_deliveries")
+    most = option(recording, "max_deliveries")
     again = events_of(recording, "redelivered") if most is not None else []
     return next((event for event in again if event.fields["nth"] >= most), None)
 

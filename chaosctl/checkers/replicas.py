@@ -202,7 +202,7 @@ def _handoff_ns(recording: Recording) -> int:
     """Return how long a hint may take: the next attempt, after a timeout for each other node, plus a margin."""
     declared = recording.declared
     seconds: float = declared.options.get("handoff_retry", 0) + len(declared.nodes) * declared.options.get(
-        "patience", 0
+        "request_timeout", 0
     )
     return round(1.5 * seconds * 1e9)
 

@@ -1,4 +1,4 @@
-"""A role: one part that a node plays in a protocol. This module has all that a protocol may use.
+"""The API that patterns are written against: `Role`, and its store, database and message broker.
 
     class Counter(Role):
         async def start(self) -> None:                      # Once per start of the node: read what the disk kept.
@@ -16,7 +16,7 @@ Handlers run at the same time: after an `await`, another one may have changed th
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from random import Random
-from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Message
@@ -24,140 +24,73 @@ from chaosctl.node.messages import Message
 if TYPE_CHECKING:  # `validate` reads patterns without trio.
     from chaosctl.node.calls import RoleCalls
 
+if TYPE_CHECKING:  # typing.TypeVar has no `default` before Python 3.13.
+    import typing_extensions
+
+    OptionsT_co = typing_extensions.TypeVar("OptionsT_co", covariant=True, default=object)
+else:
+    OptionsT_co = TypeVar("OptionsT_co", covariant=True)
+
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 Then = Callable[[], None]
-"""What is to happen in the very step in which a database call writes: where the event of it is emitted."""
+"""A callback that runs atomically with a database write: its durable events survive exactly if the write does."""
 
 
-class Store(Protocol):
-    """A role's own keys: read and written in memory at once, durable after `sync`."""
+class Role(Generic[OptionsT_co]):
+    """One part that a node plays in a pattern, such as Paxos's acceptor.
 
-    def put(self, key: str, value: object) -> None:
-        """Set a key, in memory; the value is encoded now, so no object is shared."""
+    The type argument is the pattern's options class. A role that reads no options can omit it.
 
-    def get(self, key: str, kind: type[T] | Any, default: T | Any = None) -> Any:
-        """Return the key's value decoded as `kind`, or the default."""
+    Attributes:
+        node_id: The name of this node.
+        nodes: The names of all nodes, in the order of the experiment.
+        placement: The nodes that play each role, by role name.
+        options: The experiment's `system.options`, with defaults filled in.
 
-    def delete(self, key: str) -> None:
-        """Forget a key, in memory."""
-
-    def scan(self, prefix: str, kind: type[T] | Any) -> dict[str, Any]:
-        """Return all keys that begin with the prefix, in order of key, decoded as `kind`."""
-
-    async def sync(self, point: str = "sync") -> None:
-        """Return when all that memory showed at the call is durable, whoever wrote it. `point` names the call."""
-
-
-class Transaction(Protocol):
-    """One local transaction: reads lock their rows, writes show at once to itself and at the end to others."""
-
-    async def get(self, key: str, kind: type[T] | Any, default: T | Any = None) -> Any:
-        """Return a row, locked until the transaction ends; raises LockTimeout after the database's lock timeout."""
-
-    async def put(self, key: str, value: object) -> None:
-        """Write a row, locked until the transaction ends."""
-
-    async def delete(self, key: str) -> None:
-        """Delete a row, locked until the transaction ends."""
-
-    async def scan(self, prefix: str, kind: type[T] | Any) -> dict[str, Any]:
-        """Return the rows that begin with the prefix, in order of key: committed ones, not locked."""
-
-    async def prepare(self, point: str = "prepare", then: Then | None = None) -> None:
-        """Make the writes durable and undecided under the transaction's gid; the block then ends without committing.
-
-        What `then` emits is durable with them or not at all, wherever a crash or a stall comes between; so below.
-        """
-
-
-class Database(Protocol):
-    """Local transactions with prepare: embedded over the store, or on a server where the node is given one."""
-
-    async def open(self) -> None:
-        """Be ready; called once an incarnation, by the node, before any role starts. Waits for a server."""
-
-    def transaction(
-        self, point: str = "transaction", gid: str | None = None
-    ) -> AbstractAsyncContextManager[Transaction]:
-        """Return a transaction: committed and durable when the block ends, rolled back when it raises.
-
-        One that is to be prepared begins with its global id, as in XA. A server that is gone raises RpcError.
-        """
-
-    async def commit_prepared(self, gid: str, point: str = "commit-prepared", then: Then | None = None) -> bool:
-        """Commit a prepared transaction, durably; False where the gid is not (or no longer) known here."""
-
-    async def rollback_prepared(self, gid: str, point: str = "rollback-prepared", then: Then | None = None) -> bool:
-        """Roll a prepared transaction back, durably; False where the gid is not (or no longer) known here."""
-
-    def prepared(self) -> list[str]:
-        """Return the gids in doubt here, oldest first."""
-
-
-class MessageBroker(Protocol):
-    """What keeps messages between producer and consumer: embedded (nothing does), or a real one (streams.py)."""
-
-    async def publish(self, queue: str, body: Message, name: str, point: str = "publish") -> bool:
-        """Give it a message for a queue, under a name of its own; True when the broker has acknowledged it.
-
-        Embedded: it is sent to the node that the queue is of, and False: nobody but its consumer can acknowledge it.
-        Raises RpcError where the broker is gone, or nobody knows whether it has the message.
-        """
-
-    def subscribe(self, queue: str, kind: type[M], take: Callable[[M], Awaitable[bool]]) -> None:
-        """Hand every message of a queue to `take`, one after the other, and again until that returns True.
-
-        Embedded: messages come to their handler as any other.
-        """
-
-
-class LockTimeout(Exception):
-    """A row stayed locked by another transaction for longer than the lock timeout."""
-
-
-class Role:
-    """One part that a node plays in a pattern: state, handlers, and the calls below.
-
-    `violates` is for broken variants: the check that must convict them; `also` has the same mistake in other roles.
-    `is_replicated`: other nodes have all that this role writes, so it may answer before its own disk has it.
     """
 
     is_replicated: ClassVar[bool] = False
+    """Other nodes hold all that this role writes, so it may reply before its own sync."""
     violates: ClassVar[str] = ""
+    """For a broken variant: the check that it must fail."""
     also: ClassVar[tuple[type["Role"], ...]] = ()
+    """For a broken variant: replacements for other roles that have the same bug."""
 
     def __init__(self, calls: "RoleCalls") -> None:
         self._calls = calls
         self.node_id: str = calls.node_id
         self.nodes: tuple[str, ...] = calls.nodes
         self.placement: dict[str, tuple[str, ...]] = calls.placement
-        self.options: Any = calls.options
+        self.options: OptionsT_co = calls.options
         self.store: Store = calls.store
         self.database: Database = calls.database
         self.broker: MessageBroker = calls.broker
 
     @property
     def random(self) -> Random:
-        """The incarnation's generator, seeded by the run, the node and which incarnation it is."""
+        """A generator that depends on the run's seed, the node and the number of its restarts."""
         return self._calls.random
 
     async def start(self) -> None:
-        """Read what the disk kept and spawn background tasks; called once an incarnation, before any handler."""
+        """Load state from disk and spawn background tasks. Runs at each start of the node, before any handler."""
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:
-        """Do what a person orders by hand (fault kind `operator`); roles that take no orders ignore it."""
+        """Handle a command of an `operator` fault. The default ignores it."""
 
     async def send(self, dest: str, body: Message) -> None:
-        """Send a message and forget it; it may be lost, late, or doubled. Yields only at an armed stall."""
+        """Send a message, which may be lost, delayed or duplicated. Blocks only during a `stall` fault."""
         await self._calls.send(dest, body)
 
     async def reply(self, request: Message, body: Message) -> None:
-        """Answer a request: to its sender, with its msg_id as in_reply_to."""
+        """Send `body` to the sender of `request`, with `in_reply_to` set."""
         await self._calls.reply(request, body)
 
     async def rpc(self, dest: str, body: Message, timeout: float, answer: type[M]) -> M:
-        """Send a request and return its answer; raises RpcError on an error answer, with code 0 after `timeout` s."""
+        """Send a request and return its reply, of type `answer`.
+
+        Raises RpcError if the reply is an error, or with the code TIMEOUT after `timeout` seconds.
+        """
         return await self._calls.rpc(dest, body, timeout, answer)
 
     async def sleep(self, seconds: float) -> None:
@@ -165,7 +98,7 @@ class Role:
         await self._calls.sleep(seconds)
 
     def timeout(self, seconds: float) -> AbstractContextManager[Any]:
-        """Return a scope that is left after so many seconds of this node's clock (`cancelled_caught` tells)."""
+        """Return a cancel scope like `trio.move_on_after`, but on this node's clock."""
         return self._calls.timeout(seconds)
 
     def now(self) -> float:
@@ -180,5 +113,96 @@ class Role:
         self._calls.emit(event, durable=durable, **fields)
 
     def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
-        """Run a task in the background until it ends or the node dies."""
+        """Run a task in the background until it returns or the node stops."""
         self._calls.spawn(task)
+
+
+class Store(Protocol):
+    """A role's private key-value store. Reads and writes use memory; `sync` makes the writes durable."""
+
+    def put(self, key: str, value: object) -> None:
+        """Set a key. The value is encoded at once, so later changes to the object are not stored."""
+
+    def get(self, key: str, kind: type[T] | Any, default: T | Any = None) -> Any:
+        """Return the key's value decoded as `kind`, or the default."""
+
+    def delete(self, key: str) -> None:
+        """Remove a key, if it exists."""
+
+    def scan(self, prefix: str, kind: type[T] | Any) -> dict[str, Any]:
+        """Return the entries whose keys start with `prefix`, sorted by key and decoded as `kind`."""
+
+    async def sync(self, point: str = "sync") -> None:
+        """Wait until all earlier writes are on disk, including those of other handlers.
+
+        `point` names this call, so that an experiment can inject a fault just before or after it.
+        """
+
+
+class Transaction(Protocol):
+    """A local transaction with row locks. It sees its own writes at once; others see them after the commit."""
+
+    async def get(self, key: str, kind: type[T] | Any, default: T | Any = None) -> Any:
+        """Lock a row and return it, decoded as `kind`. Raises LockTimeout."""
+
+    async def put(self, key: str, value: object) -> None:
+        """Lock a row and write it. Raises LockTimeout."""
+
+    async def delete(self, key: str) -> None:
+        """Lock a row and delete it. Raises LockTimeout."""
+
+    async def scan(self, prefix: str, kind: type[T] | Any) -> dict[str, Any]:
+        """Return the committed rows whose keys start with `prefix`, sorted by key. Takes no locks."""
+
+    async def prepare(self, point: str = "prepare", then: Then | None = None) -> None:
+        """Make the writes durable without committing them, like `XA PREPARE`.
+
+        The transaction stays in doubt, and keeps its locks, until `Database.commit_prepared` or `rollback_prepared`.
+        """
+
+
+class Database(Protocol):
+    """Local transactions that can be prepared. They run on the node's store, or on a database server."""
+
+    async def open(self) -> None:
+        """Connect, and wait for the server if there is one. The node calls this before it starts its roles."""
+
+    def transaction(
+        self, point: str = "transaction", gid: str | None = None
+    ) -> AbstractAsyncContextManager[Transaction]:
+        """Begin a transaction. It commits durably when the block ends, and rolls back if the block raises.
+
+        Pass the global transaction ID `gid` if you will prepare it. Raises RpcError if the server is unreachable.
+        """
+
+    async def commit_prepared(self, gid: str, point: str = "commit-prepared", then: Then | None = None) -> bool:
+        """Commit a prepared transaction durably. Return False if `gid` is not in doubt here."""
+
+    async def rollback_prepared(self, gid: str, point: str = "rollback-prepared", then: Then | None = None) -> bool:
+        """Roll back a prepared transaction durably. Return False if `gid` is not in doubt here."""
+
+    def prepared(self) -> list[str]:
+        """Return the gids in doubt here, oldest first."""
+
+
+class MessageBroker(Protocol):
+    """Queues between producers and consumers, on a real broker or embedded.
+
+    The embedded broker stores nothing: it sends each message straight to the node that the queue is named after.
+    """
+
+    async def publish(self, queue: str, body: Message, name: str, point: str = "publish") -> bool:
+        """Publish a message under a unique `name`, and return whether the broker acknowledged it.
+
+        The embedded broker never does. Raises RpcError if the broker is unreachable or the outcome is unknown.
+        """
+
+    def subscribe(self, queue: str, kind: type[M], take: Callable[[M], Awaitable[bool]]) -> None:
+        """Pass the messages of a queue to `take` one at a time, repeating each until `take` returns True.
+
+        With the embedded broker this does nothing: messages arrive at their ordinary handler.
+        """
+
+
+class LockTimeout(Exception):
+    """A row stayed locked by another transaction for longer than the lock timeout."""

@@ -1,6 +1,6 @@
-"""The systems under test, each beside its paper. Nothing imports them, and they import `node` and `events` alone.
+"""The built-in systems under test. Each module follows the paper that it cites.
 
-`PATTERNS` is the registry: a pattern's name to where its declaration is, loaded when a file names it.
+`PATTERNS` maps a pattern's name to its declaration, which is imported only when an experiment uses it.
 """
 
 PATTERNS: dict[str, str] = {

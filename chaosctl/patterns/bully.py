@@ -68,7 +68,7 @@ class AliveAck(Message):
     round: int
 
 
-class Member(Role):
+class Member(Role["BullyOptions"]):
     """A node that takes part in elections. Its rank is its place in the list of members: the last one is highest."""
 
     async def start(self) -> None:
@@ -243,7 +243,9 @@ class Member(Role):
                 await self.send_heartbeats()
         elif self.coordinator not in ("", self.node_id) and not request.forwarded:
             try:
-                answer = await self.rpc(self.coordinator, WhoLeads(forwarded=True), self.options.patience, WhoLeadsOk)
+                answer = await self.rpc(
+                    self.coordinator, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk
+                )
             except RpcError:
                 await self.refuse(request)
             else:
@@ -278,7 +280,7 @@ class BullyOptions(DetectorOptions, frozen=True):
     """
     answer_timeout: Timeout = 0.06
     """A member without an answer by then counts as crashed (2 T_m + T_p in the paper)."""
-    patience: Timeout = 0.2
+    request_timeout: Timeout = 0.2
     """How long a member waits for the answer to a request that it forwards."""
 
 

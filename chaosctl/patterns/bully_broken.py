@@ -1,4 +1,4 @@
-"""Diagnostics that people make in elections with a majority rule; each overrides one step."""
+"""Broken variants: common bugs in elections with a majority rule; each overrides one step."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.bully import Member

@@ -2,7 +2,7 @@
 
 Every node can coordinate every request. It sends the request to all replicas of the key, and answers the client after
 the first R or W of them. So with R = W = 1, a node serves clients even if it is alone. Meanwhile, replicas may differ,
-and clients may read old values. Four mechanisms make replicas equal again: a read updates the old ones that it finds
+and clients may read old values. Three mechanisms make replicas equal again: a read updates the old ones that it finds
 (read repair); a coordinator keeps the writes that a silent replica has missed (hinted handoff); and each node exchanges
 its data with a random other one from time to time (anti-entropy).
 
@@ -312,10 +312,10 @@ class Round:
 
 
 S = TypeVar("S", Latest, Siblings, Elements, Counter)
-TICK = 1e-6  # Seconds between two timestamps of a node, at least: its clock may be coarse.
+MIN_TICK_S = 1e-6  # Seconds between two timestamps of a node, at least: its clock may be coarse.
 
 
-class Replica(Role):
+class Replica(Role["EventualOptions"]):
     """Coordinates requests for all keys, and has a copy of some or all of them.
 
     Clients send no versions. So a write replaces what its coordinator knew: its own copy, and what it has read or
@@ -378,14 +378,16 @@ class Replica(Role):
         """Return a new timestamp: above the one that is replaced, or the time of this node's clock."""
         if self.options.stamps == "lamport":
             return (base[0] + 1, self.actor)
-        self.last_reading = max(self.now(), self.last_reading + TICK)
+        self.last_reading = max(self.now(), self.last_reading + MIN_TICK_S)
         return (self.last_reading, self.actor)
 
-    async def update(self, request: Message, state: State, done: Message, replaced: Iterable[Any] = ()) -> None:
+    async def update(
+        self, request: Write | Increment | Add | Remove, state: State, done: Message, replaced: Iterable[Any] = ()
+    ) -> None:
         """Store a new state at all replicas, unless the request came twice."""
         if not is_new(self.store, request):
             return
-        key = f"key/{request.key}"  # type: ignore[attr-defined]  # All requests of clients have a key.
+        key = f"key/{request.key}"
         self.seen[key] = state
         if isinstance(request, Write):
             self.emit(Replaced(key=request.key, value=request.value, values=list(replaced)))
@@ -451,14 +453,14 @@ class Replica(Role):
 
     async def expire(self, number: int) -> None:
         """Leave hints for silent replicas. If there is still no quorum later, the request fails."""
-        await self.sleep(self.options.patience)
+        await self.sleep(self.options.request_timeout)
         round_ = self.rounds.get(number)
         if round_ is None:
             return
         if self.options.handoff and round_.state is not None:
             for replica in [replica for replica in round_.asked if replica not in round_.answers]:
                 await self.send(self.node_id, Hint(round=number, replica=replica, key=round_.key, state=round_.state))
-        await self.sleep(self.options.patience)
+        await self.sleep(self.options.request_timeout)
         await self.end(number)
         if not round_.is_answered:
             code = ErrorCode.TEMPORARILY_UNAVAILABLE if round_.state is None else ErrorCode.TIMEOUT
@@ -552,7 +554,7 @@ class MissedUpdate(NamedTuple):
     state: State
 
 
-class Handoff(Role):
+class Handoff(Role["EventualOptions"]):
     """Keeps hints on disk, and sends them to their replicas."""
 
     async def start(self) -> None:
@@ -583,7 +585,9 @@ class Handoff(Role):
         """Send a replica its hints one by one. Stop if it does not answer."""
         for name, missed in [(name, missed) for name, missed in self.hints.items() if missed.replica == replica]:
             try:
-                await self.rpc(replica, HandBack(key=missed.key, state=missed.state), self.options.patience, HandBackOk)
+                await self.rpc(
+                    replica, HandBack(key=missed.key, state=missed.state), self.options.request_timeout, HandBackOk
+                )
             except RpcError:
                 return
             if self.hints[name] == missed:  # Else it has missed another update meanwhile.
@@ -620,7 +624,7 @@ class EventualOptions(Options, frozen=True):
     """A node keeps writes for a silent replica and sends them later."""
     handoff_retry: Timeout = 0.1
     """Time between these attempts."""
-    patience: Timeout = 0.15
+    request_timeout: Timeout = 0.15
     """Time until a replica counts as silent. After twice this time, the request fails."""
 
 

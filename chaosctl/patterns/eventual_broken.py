@@ -1,4 +1,4 @@
-"""Diagnostics that people make with eventual consistency; each overrides one step of one role."""
+"""Broken variants: common bugs with eventual consistency; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.eventual import Handoff, Hint, HintOk, Latest, MissedUpdate, Replica, State, merged

@@ -36,7 +36,7 @@ from chaosctl.node.role import Role
 WINDOW = 200
 """Phi accrual: number of times between heartbeats that count. The paper uses 1,000."""
 
-LEAST_DEVIATION = 0.05
+MIN_DEVIATION = 0.05
 """Phi accrual: least standard deviation, as a share of the mean. Else regular heartbeats would make it too strict."""
 
 
@@ -92,19 +92,19 @@ class PhiAccrual:
         self.threshold = threshold
         self.gaps = deque([expected_gap * 0.75, expected_gap * 1.25], maxlen=WINDOW)  # Until there are measured ones.
         self.last = now
-        self.fresh_until = now + self.patience()
+        self.fresh_until = now + self.timeout()
 
     def heard(self, now: float, number: int = 0) -> None:  # noqa: ARG002 (only NFD-S needs it)
         """Add the time since the last heartbeat, but at most until the suspicion: an outage must not count as usual."""
         self.gaps.append(min(now, self.fresh_until) - self.last)
         self.last = now
-        self.fresh_until = now + self.patience()
+        self.fresh_until = now + self.timeout()
 
-    def patience(self) -> float:
+    def timeout(self) -> float:
         """Return after how long a later heartbeat has a probability of 10^-threshold."""
         mean = fmean(self.gaps)
         variance = math.fsum((gap - mean) ** 2 for gap in self.gaps) / len(self.gaps)  # pstdev takes 20 times as long.
-        deviation = max(math.sqrt(variance), LEAST_DEVIATION * mean)
+        deviation = max(math.sqrt(variance), MIN_DEVIATION * mean)
         return mean - deviation * NormalDist().inv_cdf(10.0**-self.threshold)
 
 
@@ -146,7 +146,7 @@ class Trusted(Event):
 class Suspicion:
     """Whether a role suspects the node `of`, whose heartbeats it gets. Reports each change."""
 
-    def __init__(self, role: Role, of: str = "") -> None:
+    def __init__(self, role: Role[DetectorOptions], of: str = "") -> None:
         self.role, self.of, self.was_raised = role, of, False
         self.latest = role.now()
         self.detector = make_detector(role.options, self.latest)
@@ -198,11 +198,11 @@ class SuspectsOk(Message):
 # The two roles. `[system.roles]` says who monitors whom. By default, every node monitors all others.
 
 
-LEAST_WAIT = 1e-6
+MIN_WAIT_S = 1e-6
 """Seconds that a role waits at least. Time has whole nanoseconds, and the rest of a float may be less than one."""
 
 
-class Watched(Role):
+class Watched(Role[NfdOptions]):
     """Sends heartbeats."""
 
     async def start(self) -> None:
@@ -214,13 +214,13 @@ class Watched(Role):
         period = self.options.heartbeat
         while True:
             number = round(self.now() / period) + 1
-            await self.sleep(max(number * period - self.now(), LEAST_WAIT))
+            await self.sleep(max(number * period - self.now(), MIN_WAIT_S))
             for monitor in self.placement["monitor"]:
                 if monitor != self.node_id:
                     await self.send(monitor, Heartbeat(number=number))
 
 
-class Monitor(Role):
+class Monitor(Role[NfdOptions]):
     """Suspects or trusts each watched node. It saves nothing, and trusts all nodes when it starts."""
 
     async def start(self) -> None:
@@ -238,7 +238,7 @@ class Monitor(Role):
         suspicion = self.suspicions[of]
         while not suspicion.is_raised():
             left = suspicion.detector.fresh_until - self.now()
-            await self.sleep(max(min(left, self.options.heartbeat), LEAST_WAIT))
+            await self.sleep(max(min(left, self.options.heartbeat), MIN_WAIT_S))
 
     async def on_heartbeat(self, heartbeat: Heartbeat) -> None:
         """Count a heartbeat. If its sender was suspected and is trusted again, watch it again."""

@@ -1,4 +1,4 @@
-"""Diagnostics that people make with failure detectors; each overrides one step of the monitor."""
+"""Broken variants: common bugs with failure detectors; each overrides one step of the monitor."""
 
 import math
 

@@ -12,6 +12,7 @@ M. Burrows, "The Chubby lock service" (2006), section 2.4; M. Kleppmann, "How to
 """
 
 from collections.abc import Callable
+from typing import Protocol
 
 from msgspec import UNSET, UnsetType
 
@@ -69,7 +70,7 @@ class WhoLeadsOk(Message):
     term: int
 
 
-MOST_WAITING = 1_000
+MAX_WAITING_CLIENTS = 1_000
 """Maximum number of clients that wait for a round of heartbeats. More are refused."""
 
 
@@ -108,7 +109,7 @@ class Rounds:
 
     def ask(self, request: Message) -> bool:
         """Let a client wait for the next round. Return False if too many wait already."""
-        if len(self.waiting) >= MOST_WAITING:
+        if len(self.waiting) >= MAX_WAITING_CLIENTS:
             return False
         self.waiting.append((self.last + 1, request))
         return True
@@ -170,25 +171,33 @@ class WorkWritten(Event, tag="written"):
     position: int
 
 
-class Executor(Role):
+class ExecutorOptions(Protocol):
+    """The option that an executor needs from the pattern that hosts it."""
+
+    @property
+    def request_timeout(self) -> float:
+        """Seconds to wait for the elector, the resource or another executor."""
+
+
+class Executor(Role[ExecutorOptions]):
     """Does clients' work if the elector on its node leads. Else it passes the work on to the leader's node."""
 
     async def on_work(self, work: Work) -> None:
         """Ask the elector on this node. If it leads, do the work at the resource."""
         try:
-            confirmed = await self.rpc(self.node_id, WhoLeads(forwarded=True), self.options.patience, WhoLeadsOk)
+            confirmed = await self.rpc(self.node_id, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
         except RpcError as refusal:
             await self.pass_on(work, refusal.leader or "")
             return
         write = for_client(Write(token=confirmed.term), work)
-        written = await self.rpc(self.placement["resource"][0], write, self.options.patience, Written)
+        written = await self.rpc(self.placement["resource"][0], write, self.options.request_timeout, Written)
         await self.reply(work, WorkOk(holder=self.node_id, token=confirmed.term, position=written.position))
 
     async def pass_on(self, work: Work, leader: str) -> None:
         """Pass the work on to the leader's executor, once. If it fails or does not answer, so does the request."""
         if leader in ("", self.node_id) or work.forwarded:
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, "this node does not lead", leader=leader or None)
-        done = await self.rpc(leader, for_client(Work(forwarded=True), work), self.options.patience, WorkOk)
+        done = await self.rpc(leader, for_client(Work(forwarded=True), work), self.options.request_timeout, WorkOk)
         await self.reply(work, WorkOk(holder=done.holder, token=done.token, position=done.position))
 
 
@@ -223,6 +232,5 @@ class NoFence(Resource):
 
     violates = "one-effective-leader"
 
-    def is_fenced(self, token: int) -> bool:  # noqa: ARG002 (that it does not matter is the mistake)
-        """Return no."""
+    def is_fenced(self, token: int) -> bool:  # noqa: ARG002 (the bug)
         return False

@@ -74,7 +74,7 @@ class Renewed(Event):
 # The grantor.
 
 
-class Grantor(Role):
+class Grantor(Role["LeaseOptions"]):
     """Grants its part of the lease to one node at a time, under growing tokens. On disk: the highest token.
 
     Grants are not on disk. So after a restart, a grantor refuses everything until all that it may have granted has
@@ -95,7 +95,7 @@ class Grantor(Role):
 
     def grant_duration(self) -> float:
         """Return for how long a grant binds this node: long enough even if its clock runs fast."""
-        return float(self.options.duration * (1 + self.options.drift))
+        return self.options.duration * (1 + self.options.drift)
 
     async def on_ask(self, ask: Ask) -> None:
         """Grant the lease if nobody else has it and the token is new. The token is on disk before the answer."""
@@ -134,7 +134,7 @@ same time, and block each other, for ever.
 """
 
 
-class Holder(Role):
+class Holder(Role["LeaseOptions"]):
     """Asks for the lease, renews it, and leads while it has it."""
 
     async def start(self) -> None:
@@ -200,7 +200,7 @@ class Holder(Role):
 
     def lease_end(self) -> float:
         """Return when the lease ends for its holder: early enough even if its clock runs slowly."""
-        return float(self.asked_at + self.options.duration * (1 - self.options.drift))
+        return self.asked_at + self.options.duration * (1 - self.options.drift)
 
     async def stop_after(self, token: int, left: float) -> None:
         """Stop leading when the lease under this token ends, unless it was renewed."""
@@ -240,7 +240,7 @@ class LeaseOptions(Options, frozen=True):
     """How much faster or slower clocks may run. 0.1 means one second in ten."""
     retry: Timeout = 0.06
     """How often nodes request or renew the lease."""
-    patience: Timeout = 0.2
+    request_timeout: Timeout = 0.2
     """How long the holder waits for the resource."""
 
     def lingers(self) -> float:

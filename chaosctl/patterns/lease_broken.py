@@ -1,4 +1,4 @@
-"""Diagnostics that people make with leases."""
+"""Broken variants: common bugs with leases."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.leadership import NoFence
@@ -12,7 +12,7 @@ class CountsFromReceipt(Holder):
 
     def lease_end(self) -> float:
         """Return the end of a lease that begins now."""
-        return float(self.now() + self.options.duration * (1 - self.options.drift))
+        return self.now() + self.options.duration * (1 - self.options.drift)
 
 
 BROKEN: dict[str, type[Role]] = {"no-fence": NoFence, "from-receipt": CountsFromReceipt}

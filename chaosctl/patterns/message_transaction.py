@@ -124,7 +124,7 @@ class DeadLettered(Event):
 # The producer and the consumer: every node that holds accounts is both.
 
 
-class ResourceManager(Role):
+class ResourceManager(Role["MessageTransactionOptions"]):
     """Holds accounts, and produces and consumes messages about them.
 
     A transfer has at most one consumer. An order has two: the stock produces, because it may refuse, and the payment
@@ -206,9 +206,9 @@ class ResourceManager(Role):
             await transaction.put(f"outcome/{forward.gid}", COMMIT)
             self.emit(Decided(gid=forward.gid, decision="commit", participants=sorted(effects)), durable=True)
             self.emit(AcceptedTransfer(gid=forward.gid, legs=forward.legs), durable=True)
-            self.tell_effects(forward.gid, effects[self.node_id])
+            self.record_effects(forward.gid, effects[self.node_id])
 
-    def tell_effects(self, gid: str, effects: Effects) -> None:
+    def record_effects(self, gid: str, effects: Effects) -> None:
         """Record the changes of this transaction. Call it last, so that the events are on disk with them."""
         self.emit(Prepared(gid=gid, effects=effects), durable=True)
         self.emit(BranchCommitted(gid=gid), durable=True)
@@ -247,7 +247,7 @@ class ResourceManager(Role):
                         raise RpcError(ErrorCode.ABORT, objection)
                     await accounts.change_all(transaction, payload.effects)
                     await transaction.put(f"inbox/{payload.gid}", value=True)
-                    self.tell_effects(payload.gid, payload.effects)
+                    self.record_effects(payload.gid, payload.effects)
         except (LockTimeout, RpcError):
             return  # Not confirmed: it will come again.
         await self.reply(deliver, Consumed(gid=payload.gid))
@@ -277,7 +277,7 @@ class StoredMessage(msgspec.Struct):
     tries: int = 0
 
 
-class Broker(Role):
+class Broker(Role["MessageTransactionOptions"]):
     """Saves half messages, finds out their outcome, and delivers them.
 
     After too many deliveries, a message becomes a dead letter, which is kept until an operator has it delivered again.
@@ -315,7 +315,7 @@ class Broker(Role):
             if stored.is_half or gid in self.committing:
                 await self.sleep(self.options.check_after)
                 await self.check(gid, stored.producer)
-            elif stored.tries < self.options.most_deliveries:
+            elif stored.tries < self.options.max_deliveries:
                 await self.deliver(stored)
                 await self.sleep(self.options.retry)
             else:
@@ -424,7 +424,7 @@ class MessageTransactionOptions(Holdings, frozen=True):
     """Time until the broker asks for the outcome of a transaction, and asks again."""
     retry: Timeout = 0.1
     """Time until an unconsumed message is delivered again."""
-    most_deliveries: int = 16
+    max_deliveries: int = 16
     """Failed deliveries after which a message becomes a dead letter."""
     forward_timeout: Timeout = 0.3
     """How long a node waits for the answer to a request that it forwards."""

@@ -1,4 +1,4 @@
-"""Diagnostics that people make in message transactions; each overrides one step of one role."""
+"""Broken variants: common bugs in message transactions; each overrides one step of one role."""
 
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.message_transaction import COMMIT, Broker, Payload, ResourceManager
@@ -39,8 +39,7 @@ class TakesEverythingIn(ResourceManager):
 
     violates = "single-effect"
 
-    async def is_received(self, transaction: Transaction, payload: Payload) -> bool:  # noqa: ARG002 (the mistake)
-        """Return no."""
+    async def is_received(self, transaction: Transaction, payload: Payload) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 

@@ -111,7 +111,7 @@ class LeaseGranted(Message):
 FOLLOWER, PREPARING, LEADER = "follower", "preparing", "leader"
 
 
-class LogProposer(Role):
+class LogProposer(Role["MultiPaxosOptions"]):
     """Proposes commands while it leads. On disk: the last round that it used.
 
     Ballots decide who leads. If a node hears no leader for a random time, it begins phase 1 with a higher ballot.
@@ -316,11 +316,11 @@ class LogProposer(Role):
 
     def phase_1_quorum(self) -> int:
         """Return how many acceptors must promise before a node leads."""
-        return int(self.options.promises_of(self.placement["acceptor"]))
+        return self.options.promises_of(self.placement["acceptor"])
 
     def phase_2_quorum(self) -> int:
         """Return how many acceptors choose a command by accepting it under one ballot."""
-        return int(self.options.acceptances_of(self.placement["acceptor"]))
+        return self.options.acceptances_of(self.placement["acceptor"])
 
     def term(self, ballot: Ballot) -> int:
         """Return a ballot as one number, for events. Higher ballots have higher numbers."""
@@ -333,7 +333,7 @@ class LogProposer(Role):
 SLOT = "accepted/"
 
 
-class LogAcceptor(Role):
+class LogAcceptor(Role["MultiPaxosOptions"]):
     """Promises ballots, for all slots at once, and accepts commands. Both are on disk before it answers.
 
     A lease is a promise to promise nothing to other nodes for a while. It is not on disk: after a crash, an acceptor
@@ -383,7 +383,7 @@ class LogAcceptor(Role):
 
     def lease_duration(self) -> float:
         """Return for how long this acceptor keeps a lease: long enough even if its clock runs fast."""
-        return float(self.options.lease * (1 + self.options.drift))
+        return self.options.lease * (1 + self.options.drift)
 
     async def on_snapshotted(self, news: Snapshotted) -> None:
         """Delete slots that are in a snapshot on this node. Promises tell a new leader that they are chosen."""
@@ -444,6 +444,8 @@ class LeasedStore(ReadIndexStore):
     instead.
     """
 
+    options: "MultiPaxosOptions"
+
     async def on_read(self, read: Read) -> None:
         """Ask the leader for a slot, or put the read into the log."""
         await (super().on_read(read) if self.options.lease else LogStore.on_read(self, read))
@@ -463,7 +465,7 @@ class MultiPaxosOptions(FlexibleQuorums, frozen=True):
     """Longest such time. Each node chooses a random time in between."""
     retry: Timeout = 0.05
     """Time until a command is submitted again."""
-    patience: Timeout = 0.4
+    request_timeout: Timeout = 0.4
     """Time until a node gives up a command."""
     snapshot: int = 0
     """Number of log entries after which a node saves its state and deletes them. 0 means never."""

@@ -1,4 +1,4 @@
-"""Diagnostics that people make in Multi-Paxos; each overrides one step of one role."""
+"""Broken variants: common bugs in Multi-Paxos; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.key_value import Read, ReadOk

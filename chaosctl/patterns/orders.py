@@ -14,7 +14,7 @@ back from a crash with what it synced. Clocks may run a tenth too fast or too sl
 
 from collections import defaultdict
 from functools import partial
-from typing import Annotated, Literal
+from typing import Annotated, Literal, NamedTuple
 
 import msgspec
 
@@ -160,14 +160,14 @@ class ChargesOk(Message):
 
 
 class Stocked(Event):
-    """A stock started with so many units of an item."""
+    """A stock started with `left` units of an item."""
 
     item: int
     left: int
 
 
 class Sold(Event):
-    """A stock sold a unit for this order, and has so many left."""
+    """A stock sold a unit for this order, and has `left` more."""
 
     order: int
     item: int
@@ -210,7 +210,7 @@ class Stored(Event):
 # Stocks and tills.
 
 
-class Stock(Role):
+class Stock(Role["OrdersOptions"]):
     """Sells its share of the units, at most one to each order.
 
     Each stock owns a share of each item, and sells it without asking the others (P. O'Neil, "The Escrow Transactional
@@ -230,8 +230,8 @@ class Stock(Role):
     def share(self) -> int:
         """Return how many units of each item this stock owns."""
         stocks = self.placement["stock"]
-        each, rest = divmod(int(self.options.units), len(stocks))
-        return each + (stocks.index(self.node_id) < rest)
+        share, rest = divmod(self.options.units, len(stocks))
+        return share + (stocks.index(self.node_id) < rest)
 
     def left(self, item: int) -> int:
         """Return how many of an item are not sold yet."""
@@ -271,7 +271,7 @@ class Stock(Role):
         await self.reply(sales, SalesOk(sold=self.sales))
 
 
-class Till(Role):
+class Till(Role["OrdersOptions"]):
     """Charges each order once."""
 
     async def start(self) -> None:
@@ -288,7 +288,7 @@ class Till(Role):
     def book(self, number: int) -> None:
         """Charge the order. This is on disk with the next sync."""
         self.charged.append(number)
-        self.store.put(f"charge/{number}", True)  # noqa: FBT003 (that the key is there says all)
+        self.store.put(f"charge/{number}", True)  # noqa: FBT003 (a value, not a flag)
         self.emit(Charged(order=number), durable=True)
 
     async def on_charges(self, charges: Charges) -> None:
@@ -299,7 +299,15 @@ class Till(Role):
 # The storefront.
 
 
-class Storefront(Role):
+class CachedLevels(NamedTuple):
+    """What a stock had left of each item, with the time and the refresh round of the question."""
+
+    asked_at: float
+    round: int
+    left: list[int]
+
+
+class Storefront(Role["OrdersOptions"]):
     """Accepts orders, leads each to its end, and has a copy of the orders of other storefronts.
 
     It accepts an order in a local transaction, and sends messages to the other parts until they answer. Each part does
@@ -315,11 +323,11 @@ class Storefront(Role):
         self.orders: dict[int, Order] = {
             int(key.removeprefix("order/")): order for key, order in self.store.scan("order/", Order).items()
         }
-        self.levels: dict[str, tuple[float, int, list[int]]] = {}  # Stock to when it was asked, in which round, answer.
+        self.levels: dict[str, CachedLevels] = {}
         self.round = 0
         self.unshared: defaultdict[str, set[int]] = defaultdict(set)
         for number, order in self.orders.items():
-            self.tell_stored(number)
+            self.record_version(number)
             if order.owner == self.node_id:
                 self.share_later(number)
                 if order.status == "pending":
@@ -390,18 +398,18 @@ class Storefront(Role):
         while True:
             try:
                 request = Reserve(number=number, item=order.item)
-                return (await self.rpc(order.asked, request, self.options.patience, ReserveOk)).sold
+                return (await self.rpc(order.asked, request, self.options.request_timeout, ReserveOk)).sold
             except RpcError:
                 self.emit(AskedAgain(order=number))
-                await self.sleep(self.options.patience)
+                await self.sleep(self.options.request_timeout)
 
     async def charge(self, number: int, order: Order) -> None:
         """Ask this till until it answers."""
         while True:
             try:
-                await self.rpc(order.asked, Charge(number=number), self.options.patience, ChargeOk)
+                await self.rpc(order.asked, Charge(number=number), self.options.request_timeout, ChargeOk)
             except RpcError:
-                await self.sleep(self.options.patience)
+                await self.sleep(self.options.request_timeout)
             else:
                 return
 
@@ -423,11 +431,11 @@ class Storefront(Role):
         """Save an order, on disk with the next sync, and send it to the other storefronts later."""
         self.orders[number] = order
         self.store.put(f"order/{number}", order)
-        self.tell_stored(number)
+        self.record_version(number)
         if order.owner == self.node_id:
             self.share_later(number)
 
-    def tell_stored(self, number: int) -> None:
+    def record_version(self, number: int) -> None:
         """Report the version here, so that chaosctl can tell when all copies are equal."""
         self.emit(Stored(key=number, version=self.orders[number].step))
 
@@ -449,7 +457,7 @@ class Storefront(Role):
         except RpcError:
             return
         if stock not in self.levels or asked > self.levels[stock][:2]:
-            self.levels[stock] = (*asked, answer.left)
+            self.levels[stock] = CachedLevels(*asked, answer.left)
 
     def fresh_levels(self) -> dict[str, list[int]]:
         """Return what the stocks had left, without answers that are too old."""
@@ -457,7 +465,7 @@ class Storefront(Role):
 
     def is_fresh(self, asked: float, round_: int) -> bool:
         """Return whether such an answer is new enough, also by rounds: the clock may be set back."""
-        expiry, rounds = float(self.options.expiry), self.options.expiry / self.options.refresh
+        expiry, rounds = self.options.expiry, self.options.expiry / self.options.refresh
         return 0 <= self.now() - asked <= expiry and self.round - round_ <= rounds
 
     # Copies at the other storefronts.
@@ -477,13 +485,13 @@ class Storefront(Role):
 
     async def share_with(self, peer: str) -> None:
         """Send changed orders to one storefront, and repeat this until it confirms them."""
-        told = [(number, self.orders[number]) for number in sorted(self.unshared[peer])]
+        changed = [(number, self.orders[number]) for number in sorted(self.unshared[peer])]
         await self.store.sync("share")  # What a crash here would undo must not be known elsewhere.
         try:
-            await self.rpc(peer, Share(orders=told), self.options.patience, ShareOk)
+            await self.rpc(peer, Share(orders=changed), self.options.request_timeout, ShareOk)
         except RpcError:
             return
-        self.unshared[peer] -= {number for number, order in told if self.orders[number].step == order.step}
+        self.unshared[peer] -= {number for number, order in changed if self.orders[number].step == order.step}
 
     async def on_share(self, share: Share) -> None:
         """Save orders that are newer than the copies here."""
@@ -508,7 +516,7 @@ class OrdersOptions(Options, frozen=True):
     """How often a storefront gets new data from the stocks and the other storefronts."""
     expiry: Timeout = 0.3
     """Maximum age of these data."""
-    patience: Timeout = 0.1
+    request_timeout: Timeout = 0.1
     """Time until an unanswered request is sent again."""
 
 
@@ -528,8 +536,7 @@ class NeverExpires(Storefront):
 
     violates = "soft-state-bounded"
 
-    def is_fresh(self, asked: float, round_: int) -> bool:  # noqa: ARG002 (that is what is wrong)
-        """Return yes."""
+    def is_fresh(self, asked: float, round_: int) -> bool:  # noqa: ARG002 (the bug)
         return True
 
 
@@ -552,7 +559,7 @@ class WholeStock(Stock):
 
     def share(self) -> int:
         """Return all units."""
-        return int(self.options.units)
+        return self.options.units
 
 
 ORDERS = Pattern(

@@ -185,7 +185,7 @@ class Damaged(Event):
 # The sender, the relay and the receiver: every node is all of them.
 
 
-class ResourceManager(Role):
+class ResourceManager(Role["OutboxOptions"]):
     """Holds accounts, an outbox and an inbox.
 
     Three local transactions do the work. `local` takes the money and puts the message into the outbox. `consume` checks
@@ -268,7 +268,7 @@ class ResourceManager(Role):
             participants = sorted(accounts.by_holder(legs, self.holders))
             self.emit(Decided(gid=forward.gid, decision="commit", participants=participants), durable=True)
             self.emit(AcceptedTransfer(gid=forward.gid, legs=legs), durable=True)
-            self.tell_effects(forward.gid, mine)
+            self.record_effects(forward.gid, mine)
         return Answer()
 
     async def keep(self, transaction: Transaction, message: OutboxMessage) -> None:
@@ -276,7 +276,7 @@ class ResourceManager(Role):
         await transaction.put(f"outbox/{message.gid}", message)
         self.emit(MessageStored(message=message.gid), durable=True)
 
-    def tell_effects(self, gid: str, effects: Effects) -> None:
+    def record_effects(self, gid: str, effects: Effects) -> None:
         """Record the changes of this transaction. Call it last, so that the events are on disk with them."""
         self.emit(Prepared(gid=gid, effects=effects), durable=True)
         self.emit(BranchCommitted(gid=gid), durable=True)
@@ -321,7 +321,7 @@ class ResourceManager(Role):
             if current is None:
                 return False
             current.tries += 1
-            if current.tries < self.options.most_tries:
+            if current.tries < self.options.max_tries:
                 await transaction.put(f"outbox/{message.gid}", current)
                 return True
             await transaction.delete(f"outbox/{message.gid}")
@@ -361,7 +361,7 @@ class ResourceManager(Role):
             await accounts.change_all(transaction, effects)
             if len(message.steps) > 1:
                 await self.keep(transaction, message.onward())
-            self.tell_effects(message.name(), effects)
+            self.record_effects(message.name(), effects)
 
     async def is_received(self, transaction: Transaction, message: OutboxMessage) -> bool:
         """Return whether the message came before. The transaction that processes it must ask this."""
@@ -431,7 +431,7 @@ class Reconciler:
     second reconciliation, nor a late message can repair anything twice.
     """
 
-    def __init__(self, role: Role) -> None:
+    def __init__(self, role: ResourceManager) -> None:
         self.role, self.database, self.options = role, role.database, role.options
         self.holders = role.placement["resource-manager"]
         self.clock, self.missing_since = ForwardClock(role), dict[str, float]()
@@ -475,8 +475,7 @@ class Reconciler:
         if self.options.broker == "embedded":
             return False
         now = self.clock.now()
-        patience: float = self.options.in_transit
-        return now < self.missing_since.setdefault(gid, now) + patience
+        return now < self.missing_since.setdefault(gid, now) + self.options.in_transit
 
     async def messages(self, prefix: str, peer: str) -> dict[str, OutboxMessage]:
         """Return the messages of one table that are for this node."""
@@ -535,7 +534,7 @@ class Reconciler:
             await accounts.change_all(transaction, effects)  # Fails with too little money: try later.
             await transaction.put(f"sent/{gid}", receipt.message)
             await transaction.put(f"done/{gid}", Answer())
-            self.tell_repair(gid, MISSING_SOURCE, effects)
+            self.record_repair(gid, MISSING_SOURCE, effects)
 
     async def correct(self, correct: Correct) -> None:
         """Change the balances by the difference between the recorded and the right effects."""
@@ -548,13 +547,13 @@ class Reconciler:
             await accounts.change_all(transaction, change)
             receipt.effects = correct.effects
             await transaction.put(f"inbox/{correct.gid}", receipt)
-            self.tell_repair(correct.gid, kind, change)
+            self.record_repair(correct.gid, kind, change)
 
     def report(self, gid: str, kind: str) -> None:
         """Record a difference, each time that it is found."""
         self.role.emit(Discrepancy(gid=gid, kind=kind))
 
-    def tell_repair(self, gid: str, kind: str, effects: Effects) -> None:
+    def record_repair(self, gid: str, kind: str, effects: Effects) -> None:
         """Record the repair that this transaction makes, and its changes."""
         self.role.emit(Repaired(gid=gid, kind=kind), durable=True)
         if effects:
@@ -600,7 +599,7 @@ async def _change_receipt(role: Role, kind: str) -> None:
         else:
             await transaction.put(f"inbox/{gid}", receipt)
         await transaction.put(f"damaged/{gid}", kind)
-        _tell(role, gid, kind, change)
+        _record_damage(role, gid, kind, change)
 
 
 def _change(effects: Effects, kind: str) -> Effects:
@@ -622,7 +621,7 @@ async def _lose_source(role: Role) -> None:
         await transaction.delete(f"sent/{gid}")
         await accounts.change_all(transaction, message.undo[0])
         await transaction.put(f"damaged/{gid}", MISSING_SOURCE)
-        _tell(role, gid, MISSING_SOURCE, message.undo[0])
+        _record_damage(role, gid, MISSING_SOURCE, message.undo[0])
 
 
 async def _choose_row(
@@ -641,7 +640,7 @@ async def _choose_row(
     return "", None
 
 
-def _tell(role: Role, gid: str, kind: str, effects: Effects) -> None:
+def _record_damage(role: Role, gid: str, kind: str, effects: Effects) -> None:
     role.emit(Damaged(gid=gid, kind=kind), durable=True)
     role.emit(Prepared(gid=f"{gid}/damage", effects=effects), durable=True)
     role.emit(BranchCommitted(gid=f"{gid}/damage"), durable=True)
@@ -671,7 +670,7 @@ class OutboxOptions(Holdings, frozen=True):
     """How often a node reads its message table."""
     retry: Timeout = 0.1
     """Time until an unanswered message is sent again."""
-    most_tries: int = 5
+    max_tries: int = 5
     """Attempts after which a message becomes a dead letter."""
     reconcile: Interval = 0.5
     """How often nodes compare sent and received messages."""

@@ -1,4 +1,4 @@
-"""Diagnostics that people make with a local message table; each overrides one step of its role."""
+"""Broken variants: common bugs with a local message table; each overrides one step of its role."""
 
 from chaosctl.node.role import Role, Transaction
 from chaosctl.patterns.accounts import MessageDone
@@ -10,7 +10,7 @@ class SendsBeforeCommit(ResourceManager):
 
     violates = "eventual-atomicity"
 
-    async def keep(self, transaction: Transaction, message: OutboxMessage) -> None:  # noqa: ARG002 (that is the mistake)
+    async def keep(self, transaction: Transaction, message: OutboxMessage) -> None:  # noqa: ARG002 (the bug)
         """Send the message at once, instead of saving it in the transaction."""
         await self.broker.publish(message.receiver(self.holders), Deliver(message=message), message.gid)
 
@@ -20,8 +20,7 @@ class TakesEverythingIn(ResourceManager):
 
     violates = "single-effect"
 
-    async def is_received(self, transaction: Transaction, message: OutboxMessage) -> bool:  # noqa: ARG002 (that is the mistake)
-        """Return no."""
+    async def is_received(self, transaction: Transaction, message: OutboxMessage) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 

@@ -170,7 +170,7 @@ class Learned(Event):
 IDLE, PREPARING, ACCEPTING = "idle", "preparing", "accepting"
 
 
-class Proposer(Role):
+class Proposer(Role["PaxosOptions"]):
     """Runs one ballot at a time, for the client that waits longest, until it knows that a value is chosen.
 
     The paper does not say when to send again and when to try again: see `retransmit` and `on_refused`. Two proposers
@@ -205,10 +205,10 @@ class Proposer(Role):
         proposers = self.placement["proposer"]
         for other in proposers[: proposers.index(self.node_id)]:
             try:
-                told = await self.rpc(other, Propose(value=propose.value), self.options.patience, ProposeOk)
+                answer = await self.rpc(other, Propose(value=propose.value), self.options.request_timeout, ProposeOk)
             except RpcError:
                 continue  # It is down, isolated or outbid: the next one may do better.
-            await self.reply(propose, told)
+            await self.reply(propose, answer)
             return True
         return False
 
@@ -261,11 +261,11 @@ class Proposer(Role):
 
     def phase_1_quorum(self) -> int:
         """Return how many acceptors must promise."""
-        return int(self.options.promises_of(self.placement["acceptor"]))
+        return self.options.promises_of(self.placement["acceptor"])
 
     def phase_2_quorum(self) -> int:
         """Return how many acceptors choose a value by accepting it under one ballot."""
-        return int(self.options.acceptances_of(self.placement["acceptor"]))
+        return self.options.acceptances_of(self.placement["acceptor"])
 
     async def on_refused(self, refused: Refused) -> None:
         """Give up a ballot that was outbid, and begin a higher one after a random pause, which grows each time."""
@@ -298,7 +298,7 @@ class Proposer(Role):
 # The acceptor (paper, 2.2).
 
 
-class Acceptor(Role):
+class Acceptor(Role["PaxosOptions"]):
     """Promises ballots and accepts proposals. On disk: the highest ballot promised, and the last proposal accepted.
 
     Safety rests on one rule: both are synced before the acceptor answers.
@@ -365,11 +365,11 @@ class Acceptor(Role):
 # The learner (paper, 2.3).
 
 
-ATTEMPTS = 3
+MAX_REMINDERS = 3
 """How often a learner asks the acceptors before it answers that it knows no chosen value."""
 
 
-class Learner(Role):
+class Learner(Role["PaxosOptions"]):
     """Finds out which value is chosen: it counts acceptors per ballot until one ballot has a majority.
 
     Acceptances of the same value under different ballots do not add up. Every acceptor tells every learner, or only the
@@ -404,11 +404,11 @@ class Learner(Role):
 
     def phase_2_quorum(self) -> int:
         """Return how many acceptors choose a value by accepting it under one ballot."""
-        return int(self.options.acceptances_of(self.placement["acceptor"]))
+        return self.options.acceptances_of(self.placement["acceptor"])
 
     async def on_what_is_chosen(self, request: WhatIsChosen) -> None:
         """Tell a client the chosen value. If it is not known here, ask the acceptors first."""
-        for _ in range(ATTEMPTS):
+        for _ in range(MAX_REMINDERS):
             if self.learned is not None:
                 break
             for acceptor in self.placement["acceptor"]:
@@ -459,7 +459,7 @@ class PaxosOptions(FlexibleQuorums, frozen=True):
     """"duelling": each node proposes the values of its clients. "distinguished": it leaves them to the first node that
     answers (2.4).
     """
-    patience: Timeout = 0.1
+    request_timeout: Timeout = 0.1
     """With "distinguished" proposers: how long a node waits for that answer."""
     learners: Literal["all", "distinguished"] = "all"
     """"all": acceptors inform every learner. "distinguished": they inform one, which informs the others (2.3)."""

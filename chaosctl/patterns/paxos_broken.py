@@ -1,4 +1,4 @@
-"""Diagnostics that people make in single-decree Paxos; each overrides one step of one role."""
+"""Broken variants: common bugs in single-decree Paxos; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.paxos import Acceptor, Ballot, ChosenSeen, Learn, Learner, Promised, Proposer, Value
@@ -21,8 +21,7 @@ class AcceptsAny(Acceptor):
 
     violates = "promise-kept"
 
-    def may_accept(self, ballot: Ballot) -> bool:  # noqa: ARG002 (that it does not matter is the mistake)
-        """Return yes."""
+    def may_accept(self, ballot: Ballot) -> bool:  # noqa: ARG002 (the bug)
         return True
 
 
@@ -42,7 +41,6 @@ class LearnsFromAny(Learner):
     violates = "learned-is-chosen"
 
     def phase_2_quorum(self) -> int:
-        """Return 1."""
         return 1
 
 
@@ -52,7 +50,6 @@ class SeesOneAsChosen(Proposer):
     violates = "learned-is-chosen"
 
     def phase_2_quorum(self) -> int:
-        """Return 1."""
         return 1
 
 

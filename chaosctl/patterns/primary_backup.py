@@ -106,7 +106,7 @@ class Discarded(Event):
 M = TypeVar("M", bound=Message)
 
 
-class Server(Role):
+class Server(Role["PrimaryBackupOptions"]):
     """One of the two copies, on the first two nodes. The others only forward requests to the primary.
 
     Rows: `key/` has the entries, `client/` the number of each client's last write. These are copied too, so a write
@@ -182,14 +182,16 @@ class Server(Role):
 
     async def pass_on(self, request: Message, answer: type[M]) -> M:
         """Ask the primary. If it fails or does not answer, so does this request."""
-        return await self.rpc(self.newest.primary, request, 2 * self.options.patience, answer)
+        return await self.rpc(self.newest.primary, request, 2 * self.options.request_timeout, answer)
 
     # The two copies.
 
     async def copy(self, view: View, entries: dict[str, Entry]) -> bool:
         """Return whether the backup is in this view, and has these entries on disk."""
         try:
-            await self.rpc(view.backup, Replicate(view=view, entries=entries), self.options.patience, ReplicateOk)
+            await self.rpc(
+                view.backup, Replicate(view=view, entries=entries), self.options.request_timeout, ReplicateOk
+            )
         except RpcError:
             return False
         return True
@@ -318,7 +320,7 @@ class Server(Role):
             return  # It is late, and must not undo what was copied since.
         if self.view.primary == self.node_id and self.last_sequence() > transfer.base:
             late = [(key, value) for key, (number, value) in self.entries.items() if number > transfer.base]
-            values = [(key[4:], value) for key, value in late if key.startswith("key/")]
+            values = [(key.removeprefix("key/"), value) for key, value in late if key.startswith("key/")]
             writes = self.last_sequence() - transfer.base
             self.emit(Discarded(term=self.view.number, base=transfer.base, writes=writes, values=values), durable=True)
         self.enter(transfer.view)
@@ -343,7 +345,7 @@ class PrimaryBackupOptions(DetectorOptions, frozen=True):
     """"synchronous": the primary confirms a write when the backup has it. "asynchronous": it does not wait."""
     heartbeat: Interval = 0.03
     """Time between heartbeats."""
-    patience: Timeout = 0.15
+    request_timeout: Timeout = 0.15
     """How long the primary waits for the backup."""
     lag: Duration = 0.1
     """With "asynchronous": how long the primary collects writes before it sends them."""

@@ -1,4 +1,4 @@
-"""Diagnostics that people make with a primary and its backup; each overrides one step."""
+"""Broken variants: common bugs with a primary and its backup; each overrides one step."""
 
 from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.role import Role

@@ -95,7 +95,7 @@ class Round:
     stored: set[str] = field(default_factory=set)
 
 
-class Replica(Role):
+class Replica(Role["RegisterOptions"]):
     """A copy of every register, and the coordinator of the operations that clients send to this node."""
 
     async def start(self) -> None:
@@ -130,8 +130,8 @@ class Replica(Role):
         return number, round_
 
     async def repeat(self, number: int) -> None:
-        """Repeat the messages of the present phase until a quorum has answered. After `patience`, give up."""
-        deadline = self.now() + self.options.patience
+        """Repeat the messages of the present phase until a quorum has answered. After `request_timeout`, give up."""
+        deadline = self.now() + self.options.request_timeout
         while (round_ := self.rounds.get(number)) and self.now() < deadline:
             for node in self.replicas_of(round_.request.key):
                 await self.send_phase(node, number, round_)
@@ -232,7 +232,7 @@ class RegisterOptions(Options, frozen=True):
     """Replicas that must answer a write. 0 means a majority."""
     retry: Timeout = 0.05
     """Time until an unanswered request is sent again."""
-    patience: Timeout = 0.5
+    request_timeout: Timeout = 0.5
     """Time until a node gives up a request."""
 
 

@@ -1,4 +1,4 @@
-"""Diagnostics that people make with quorums; each overrides one step."""
+"""Broken variants: common bugs with quorums; each overrides one step."""
 
 from typing import Any
 

@@ -174,10 +174,10 @@ class Committed(Event):
 
 
 FOLLOWER, PRE_CANDIDATE, CANDIDATE, LEADER = "follower", "pre-candidate", "candidate", "leader"
-ROUNDING = 1e-6  # Seconds. Sums of times may be wrong by less.
+ROUNDING_S = 1e-6  # Seconds. Sums of times may be wrong by less.
 
 
-class Voter(Role):
+class Voter(Role["VoterOptions"]):
     """A server of the paper: follower, candidate or leader. On disk: `current_term` and `voted_for`."""
 
     async def start(self) -> None:
@@ -199,7 +199,7 @@ class Voter(Role):
         """When the timer ends, start an election. A leader that heard no majority steps down (thesis, 6.2)."""
         while True:
             # If more time is left than the longest timeout, the clock was set back.
-            while ROUNDING < (left := self.deadline - self.now()) <= self.options.election_timeout_max + ROUNDING:
+            while ROUNDING_S < (left := self.deadline - self.now()) <= self.options.election_timeout_max + ROUNDING_S:
                 await self.sleep(left)
             self.reset_election_timer()
             if self.state != LEADER:
@@ -218,7 +218,7 @@ class Voter(Role):
         """Return whether this node leads, or heard a leader within the shortest election timeout."""
         if self.state == LEADER or self.heard_leader_at is None:
             return self.state == LEADER
-        return bool(0 <= self.now() - self.heard_leader_at < self.options.election_timeout_min)
+        return 0 <= self.now() - self.heard_leader_at < self.options.election_timeout_min
 
     # RequestVote (figure 2), and pre-votes before it (thesis, 9.6).
 
@@ -285,7 +285,7 @@ class Voter(Role):
 
         So a leader has all committed entries: a majority has them, and one of those nodes must vote for it.
         """
-        return bool(last_log >= self.last_log)
+        return last_log >= self.last_log
 
     def vote_for(self, candidate: str) -> None:
         """Vote in the current term, in memory. The vote counts only after `sync_vote`."""
@@ -394,8 +394,7 @@ class Voter(Role):
             await self.leadership.ask(request)
         elif self.leader and not request.forwarded:
             try:
-                patience = self.options.patience
-                answer = await self.rpc(self.leader, WhoLeads(forwarded=True), patience, WhoLeadsOk)
+                answer = await self.rpc(self.leader, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
             except RpcError:
                 await self.refuse(request)
             else:
@@ -456,7 +455,7 @@ class Leadership:
             await self.begin_round()
 
     def is_majority(self, backers: set[str]) -> bool:
-        """Return whether so many have answered that no other node can lead a newer term."""
+        """Return whether these voters are a majority, so that no other node can lead a newer term."""
         return len(backers) >= self.voter.quorum()
 
     async def ask(self, request: Message) -> None:
@@ -482,6 +481,8 @@ class Replica(Voter):
     lastApplied is the slot of the store (state_machine.py).
     """
 
+    options: "RaftLogOptions"
+
     async def start(self) -> None:
         """Restart with the log that was synced. How much of it is committed, only a leader can tell."""
         self.log: list[Entry] = list(self.store.scan("log/", Entry).values())
@@ -489,7 +490,7 @@ class Replica(Voter):
         self.next_index: dict[str, int] = {}
         self.match_index: dict[str, int] = {}
         self.reads: list[tuple[int, AskSlot]] = []
-        self.told = ""
+        self.announced_leader = ""
         self.learners = [node for node in self.placement["store"] if node not in self.placement["voter"]]
         await super().start()
         self.last_log = self.end()
@@ -625,20 +626,33 @@ class Replica(Voter):
     async def on_append_entries(self, append: AppendEntries) -> None:
         """Append the leader's entries if the logs agree up to `prev_log`. They are on disk before the answer."""
         self.enter_term(append.term)
-        term, (prev_log_term, prev_log_index) = self.current_term, append.prev_log
-        has_previous = prev_log_index <= len(self.log) and self.term_at(prev_log_index) == prev_log_term
-        success = append.term == term and has_previous
-        if append.term == term:
-            self.follow(append.src)
-        if success:
-            self.replace_conflicts(prev_log_index, append.entries)
-        index = prev_log_index + len(append.entries) if success else min(len(self.log), prev_log_index - 1)
+        prev_log_term, prev_log_index = append.prev_log
+        if append.term < self.current_term:  # Step 1.
+            await self.reject(append, round_=0)  # Rounds of an earlier term do not count in this one.
+            return
+        self.follow(append.src)
+        if not self.has_entry(prev_log_index, prev_log_term):  # Step 2.
+            await self.reject(append, round_=append.round)
+            return
+        self.replace_conflicts(prev_log_index, append.entries)  # Steps 3 and 4.
         await self.sync_entries()
-        if success:
-            await self.commit(min(append.leader_commit, index))
+        last_new_index = prev_log_index + len(append.entries)
+        await self.commit(min(append.leader_commit, last_new_index))  # Step 5.
         await self.tell_store()
-        number = append.round if append.term == term else 0
-        await self.reply(append, Appended(term=term, round=number, success=success, index=index))
+        await self.reply(append, Appended(term=append.term, round=append.round, success=True, index=last_new_index))
+
+    async def reject(self, append: AppendEntries, round_: int) -> None:
+        """Reply false, with the last index at which the logs may agree. The term is on disk before the answer."""
+        _, prev_log_index = append.prev_log
+        index = min(len(self.log), prev_log_index - 1)
+        rejection = Appended(term=self.current_term, round=round_, success=False, index=index)
+        await self.sync_entries()
+        await self.tell_store()
+        await self.reply(append, rejection)
+
+    def has_entry(self, index: int, term: int) -> bool:
+        """Return whether the log has an entry of this term at this index. Every log has index 0, with term 0."""
+        return index <= len(self.log) and self.term_at(index) == term
 
     def replace_conflicts(self, prev_log_index: int, entries: list[Entry]) -> None:
         """Append entries that are missing here. At the first one with another term, first delete it and all after it.
@@ -647,9 +661,10 @@ class Replica(Voter):
         """
         for index, entry in enumerate(entries, prev_log_index + 1):
             if self.term_at(index) != entry.term:
-                for gone in range(index, len(self.log) + 1):
-                    self.store.delete(key_of(gone))
-                self.log, self.synced = self.log[: index - 1], min(self.synced, index - 1)
+                for stale in range(index, len(self.log) + 1):
+                    self.store.delete(key_of(stale))
+                del self.log[index - 1 :]
+                self.synced = min(self.synced, index - 1)
                 self.append(index, entry)
 
     def append(self, index: int, entry: Entry) -> None:
@@ -669,12 +684,12 @@ class Replica(Voter):
 
         A leader also gives them to stores on nodes without a voter.
         """
-        news = range(self.commit_index + 1, index + 1)
+        newly_committed = range(self.commit_index + 1, index + 1)
         self.commit_index = max(self.commit_index, index)
-        for each in news:
-            self.emit(Committed(index=each, term=self.term_at(each), by=self.current_term))
-        if news:
-            chosen = Chosen(commands=[(each, self.log[each - 1].command) for each in news])
+        for slot in newly_committed:
+            self.emit(Committed(index=slot, term=self.term_at(slot), by=self.current_term))
+        if newly_committed:
+            chosen = Chosen(commands=[(slot, self.log[slot - 1].command) for slot in newly_committed])
             own = [self.node_id] if self.node_id in self.placement["store"] else []
             for node in own + (self.learners if self.state == LEADER else []):
                 await self.send(node, chosen)
@@ -688,8 +703,8 @@ class Replica(Voter):
 
     async def tell_store(self) -> None:
         """Tell the store on this node who leads: it sends commands there."""
-        if self.told != self.leader and self.node_id in self.placement["store"]:
-            self.told = self.leader
+        if self.announced_leader != self.leader and self.node_id in self.placement["store"]:
+            self.announced_leader = self.leader
             await self.send(self.node_id, LeaderIs(leader=self.leader, last=0))
 
 
@@ -721,7 +736,7 @@ class VoterOptions(Options, frozen=True):
     """A node asks whether a majority would vote for it before it starts an election (thesis, 9.6)."""
     check_quorum: bool = True
     """A leader without answers from a majority steps down. Nodes with a leader do not vote (6.2, 4.2.3)."""
-    patience: Timeout = 0.2
+    request_timeout: Timeout = 0.2
     """How long a node waits for the answer to a request that it forwards."""
 
     def log_end(self, voter: str) -> LogEnd:  # noqa: ARG002 (it is the same for all)
@@ -776,7 +791,7 @@ class RaftLogOptions(VoterOptions, frozen=True):
 
     retry: Timeout = 0.05
     """Time until a command is submitted again."""
-    patience: Timeout = 0.4
+    request_timeout: Timeout = 0.4
     """Time until a node gives up a command."""
     batch: Annotated[int, msgspec.Meta(ge=1)] = 200
     """Maximum number of log entries in a message."""

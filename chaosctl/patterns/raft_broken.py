@@ -1,8 +1,10 @@
-"""Diagnostics that people make in Raft's election; each overrides one step of the voter."""
+"""Broken variants: common bugs in Raft; each overrides one step of the election or of log replication."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.leadership import NoFence, WhoLeads, WhoLeadsOk
 from chaosctl.patterns.raft import LEADER, Replica, Voter
+
+# Leader election.
 
 
 class VotesUnsynced(Voter):
@@ -19,8 +21,7 @@ class VotesAgain(Voter):
 
     violates = "one-vote-a-term"
 
-    def may_vote_for(self, candidate: str) -> bool:  # noqa: ARG002 (that it does not matter is the mistake)
-        """Return yes."""
+    def may_vote_for(self, candidate: str) -> bool:  # noqa: ARG002 (the bug)
         return True
 
 
@@ -67,7 +68,7 @@ ELECTION_BROKEN: dict[str, type[Role]] = {
 }
 
 
-# Diagnostics that people make in Raft's log; each overrides one step of the replica.
+# Log replication.
 
 
 class CommitsOldTerms(Replica):
@@ -75,8 +76,7 @@ class CommitsOldTerms(Replica):
 
     violates = "leader-completeness"
 
-    def may_commit(self, index: int) -> bool:  # noqa: ARG002 (that its term does not matter is the mistake)
-        """Return yes."""
+    def may_commit(self, index: int) -> bool:  # noqa: ARG002 (the bug)
         return True
 
 

@@ -65,7 +65,7 @@ class Pong(Message):
     """The answer to a ping."""
 
 
-class RingMember(Role):
+class RingMember(Role["RingOptions"]):
     """A node on the ring, which is the list of members. Candidates are ordered by their numbers."""
 
     async def start(self) -> None:
@@ -133,7 +133,6 @@ class RingMember(Role):
                 await self.send(node, Ping())
 
     async def on_ping(self, ping: Ping) -> None:
-        """Answer."""
         await self.reply(ping, Pong())
 
     async def on_pong(self, pong: Pong) -> None:
@@ -259,7 +258,7 @@ class RingMember(Role):
                 await self.begin_circuit()
         elif self.leader not in ("", self.node_id) and not request.forwarded:
             try:
-                answer = await self.rpc(self.leader, WhoLeads(forwarded=True), self.options.patience, WhoLeadsOk)
+                answer = await self.rpc(self.leader, WhoLeads(forwarded=True), self.options.request_timeout, WhoLeadsOk)
             except RpcError:
                 await self.refuse(request)
             else:
@@ -289,7 +288,7 @@ class RingOptions(DetectorOptions, frozen=True):
     """Time between these messages."""
     hop_timeout: Timeout = 0.03
     """A member that does not acknowledge a message by then is skipped until it answers again."""
-    patience: Timeout = 0.2
+    request_timeout: Timeout = 0.2
     """How long a member waits for the answer to a request that it forwards."""
 
 

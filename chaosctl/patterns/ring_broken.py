@@ -1,4 +1,4 @@
-"""Diagnostics that people make in elections on a ring."""
+"""Broken variants: common bugs in elections on a ring."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.leadership import NoFence, WhoLeads, WhoLeadsOk

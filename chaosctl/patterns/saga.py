@@ -82,7 +82,7 @@ class Saga(msgspec.Struct):
     undo: int = 0
 
 
-class Orchestrator(Role):
+class Orchestrator(Role["SagaOptions"]):
     """Leads each saga to its end. On disk: every saga, from before its first step until its end."""
 
     async def start(self) -> None:
@@ -187,7 +187,7 @@ class Orchestrator(Role):
 EXECUTED, REFUSED, COMPENSATED = "executed", "refused", "compensated"
 
 
-class ResourceManager(Role):
+class ResourceManager(Role["SagaOptions"]):
     """Holds accounts, and executes and compensates steps.
 
     Rows: `account/`, and `fence/` and `effects/` with the saga's gid.
@@ -224,7 +224,7 @@ class ResourceManager(Role):
                     raise RpcError(ErrorCode.ABORT, f"{account} may not hold {balance}")
             await transaction.put(f"effects/{request.gid}", request.effects)
             await transaction.put(f"fence/{request.gid}", EXECUTED)
-            self.tell_effects(request.gid, request.effects)
+            self.record_effects(request.gid, request.effects)
 
     def is_suspended(self, fence: str) -> bool:
         """Return whether the step comes after its compensation."""
@@ -260,14 +260,14 @@ class ResourceManager(Role):
         back = {account: -amount for account, amount in effects.items()}
         for account, amount in sorted(back.items()):
             await accounts.change(transaction, account, amount)
-        self.tell_effects(f"{gid}/back", back)
+        self.record_effects(f"{gid}/back", back)
 
     async def fence(self, transaction: Transaction, gid: str) -> str:
         """Return the state of the step here, "" if there is none. The row stays locked until the end."""
         fence: str = await transaction.get(f"fence/{gid}", str, "")
         return fence
 
-    def tell_effects(self, gid: str, effects: Effects) -> None:
+    def record_effects(self, gid: str, effects: Effects) -> None:
         """Record the changes of this transaction. Call it last, so that the events are on disk with them."""
         self.emit(Prepared(gid=gid, effects=effects), durable=True)
         self.emit(BranchCommitted(gid=gid), durable=True)

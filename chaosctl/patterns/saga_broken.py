@@ -1,4 +1,4 @@
-"""Diagnostics that people make in sagas; each overrides one step of one role."""
+"""Broken variants: common bugs in sagas; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.saga import COMPENSATED, EXECUTED, Orchestrator, ResourceManager, Saga
@@ -19,8 +19,7 @@ class ActsAfterCompensation(ResourceManager):
 
     violates = "eventual-atomicity"
 
-    def is_suspended(self, fence: str) -> bool:  # noqa: ARG002 (that is the mistake)
-        """Return no."""
+    def is_suspended(self, fence: str) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 

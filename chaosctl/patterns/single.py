@@ -20,7 +20,7 @@ M = TypeVar("M", bound=Message)
 class SingleOptions(Options, frozen=True):
     """How long requests wait."""
 
-    patience: Timeout = 0.5
+    request_timeout: Timeout = 0.5
     """How long the other nodes wait for the one that stores the data."""
 
 
@@ -28,7 +28,7 @@ class CameBack(Event):
     """The node restarted, and found data on its disk."""
 
 
-class Server(Role):
+class Server(Role[SingleOptions]):
     """Has the data on the first node, and forwards requests on the others."""
 
     async def start(self) -> None:
@@ -77,7 +77,7 @@ class Server(Role):
 
     async def forward(self, request: Message, answer: type[M]) -> M:
         """Ask the node that has the data. If it refuses or does not answer, so does this node."""
-        return await self.rpc(self.nodes[0], request, self.options.patience, answer)
+        return await self.rpc(self.nodes[0], request, self.options.request_timeout, answer)
 
 
 class AnswersFirst(Server):

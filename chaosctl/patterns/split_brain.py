@@ -140,7 +140,15 @@ class Discarded(Event):
 M = TypeVar("M", bound=Message)
 
 
-class Account(Role):
+class PendingReply(NamedTuple):
+    """An answer that is held back until enough copies have the entries up to `place`."""
+
+    place: int
+    request: Message
+    answer: Message
+
+
+class Account(Role["SplitBrainOptions"]):
     """A copy of the account.
 
     On disk: the highest term that it has promised (`promised`), the entries, and the term of the leader that sent them
@@ -156,7 +164,7 @@ class Account(Role):
         self.term, self.taking_over, self.leader = 0, 0, ""
         self.reported: dict[str, Have] = {}
         self.copied: dict[str, int] = {}
-        self.waiting: list[tuple[int, Message, Message]] = []
+        self.waiting: list[PendingReply] = []
         self.spawn(self.send_missing)
 
     # Clients.
@@ -192,7 +200,7 @@ class Account(Role):
 
     async def leads(self, *, forwarded: bool) -> bool:
         """Ask the member on this node who leads. Return whether it is this node; raises RpcError if nobody may work."""
-        confirmed = await self.rpc(self.node_id, WhoLeads(), self.options.patience, WhoLeadsOk)
+        confirmed = await self.rpc(self.node_id, WhoLeads(), self.options.request_timeout, WhoLeadsOk)
         self.leader = confirmed.leader
         if confirmed.leader == self.node_id:
             await self.take_over(confirmed.term)
@@ -203,15 +211,15 @@ class Account(Role):
 
     async def forward(self, request: Message, answer: type[M]) -> M:
         """Ask the leader. If it refuses or does not answer, so does this node."""
-        return await self.rpc(self.leader, request, self.options.patience, answer)
+        return await self.rpc(self.leader, request, self.options.request_timeout, answer)
 
     def balance(self, place: int | None = None) -> int:
         """Return the balance after this number of entries, or after all."""
-        return int(self.options.opening) + sum(entry.amount for entry in self.entries[:place])
+        return self.options.opening + sum(entry.amount for entry in self.entries[:place])
 
     async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:
         """Answer a client as soon as enough copies have the entries up to this place."""
-        self.waiting.append((place, request, answer))
+        self.waiting.append(PendingReply(place, request, answer))
         await self.send_entries()
         await self.sync_own()
 
@@ -331,8 +339,8 @@ class Account(Role):
 
     async def answer_copied(self) -> None:
         """Answer all clients whose entries enough copies have."""
-        due = [waiting for waiting in self.waiting if self.is_copied(waiting[0])]
-        self.waiting = [waiting for waiting in self.waiting if not self.is_copied(waiting[0])]
+        due = [waiting for waiting in self.waiting if self.is_copied(waiting.place)]
+        self.waiting = [waiting for waiting in self.waiting if not self.is_copied(waiting.place)]
         for _, request, answer in due:  # Removed before the first reply: the term may end while that waits.
             await self.reply(request, answer)
 
@@ -396,6 +404,6 @@ SPLIT_BRAIN = Pattern(
     election_messages=("election", "answer", "coordinator"),
     grace=1.0,
     broken=Variants("chaosctl.patterns.split_brain_broken:BROKEN"),
-    sometimes=("took_over",),  # Nothing is discarded but where both sides serve.
+    sometimes=("took_over",),  # Entries are discarded only if both sides serve.
     quorum=majority,
 )

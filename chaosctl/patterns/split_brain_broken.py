@@ -1,4 +1,4 @@
-"""Diagnostics that people make with an account that is replicated; each overrides one step."""
+"""Broken variants: common bugs with an account that is replicated; each overrides one step."""
 
 from chaosctl.node.messages import Message
 from chaosctl.node.role import Role
@@ -10,7 +10,7 @@ class AnswersFirst(Account):
 
     violates = "acknowledged-kept"
 
-    async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:  # noqa: ARG002 (that is the mistake)
+    async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:  # noqa: ARG002 (the bug)
         """Answer after the own sync, then send the entries."""
         await self.store.sync("book")
         await self.reply(request, answer)

@@ -15,7 +15,7 @@ for reads.
 """
 
 from functools import partial
-from typing import Any, Literal
+from typing import Any, Literal, Protocol
 
 import msgspec
 
@@ -193,10 +193,26 @@ class Machine:
 # The replica: it learns the log, applies it, and serves clients.
 
 
-MOST_AT_ONCE = 200  # Maximum number of slots in one answer to `CatchUp`.
+MAX_CATCH_UP_SLOTS = 200  # Maximum number of slots in one answer to `CatchUp`.
 
 
-class LogStore(Role):
+class LogStoreOptions(Protocol):
+    """The options that a store needs from the pattern that hosts it."""
+
+    @property
+    def retry(self) -> float:
+        """Seconds until a command is submitted again."""
+
+    @property
+    def request_timeout(self) -> float:
+        """Seconds until the store gives up a command."""
+
+    @property
+    def snapshot(self) -> int:
+        """Number of log entries between snapshots. 0 means no snapshots."""
+
+
+class LogStore(Role[LogStoreOptions]):
     """A node's copy of the store.
 
     It does not sync chosen commands before it answers: a majority has them, and after a crash it asks for them again.
@@ -207,7 +223,9 @@ class LogStore(Role):
 
     async def start(self) -> None:
         """Restart from the last snapshot, and apply the commands that were on disk."""
-        self.chosen = {int(key[7:]): command for key, command in self.store.scan("chosen/", Command).items()}
+        self.chosen = {
+            int(key.removeprefix("chosen/")): command for key, command in self.store.scan("chosen/", Command).items()
+        }
         self.machine = Machine(self.store.get("snapshot", Snapshot, NOTHING))
         self.leader, self.snapshot_slot = "", self.machine.slot
         self.waiting: dict[tuple[str, int], Message] = {}
@@ -244,8 +262,8 @@ class LogStore(Role):
         self.spawn(partial(self.ask_until_answered, name, question))
 
     async def ask_until_answered(self, name: tuple[str, int], question: Message) -> None:
-        """Send a question until the client has its answer. After `patience`, the outcome is unknown."""
-        deadline = self.now() + self.options.patience
+        """Send a question until the client has its answer. After `request_timeout`, the outcome is unknown."""
+        deadline = self.now() + self.options.request_timeout
         while name in self.waiting and self.now() < deadline:
             if self.leader:
                 await self.send(self.leader, question)
@@ -283,7 +301,7 @@ class LogStore(Role):
         if request.first <= self.snapshot_slot:
             await self.reply(request, InstallSnapshot(snapshot=self.machine.snapshot()))
             return
-        slots = range(request.first, request.first + MOST_AT_ONCE)
+        slots = range(request.first, request.first + MAX_CATCH_UP_SLOTS)
         known = [(slot, self.chosen[slot]) for slot in slots if slot in self.chosen]
         if known:
             await self.reply(request, Chosen(commands=known))

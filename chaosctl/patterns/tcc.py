@@ -96,7 +96,7 @@ class Log(msgspec.Struct):
     participants: list[str]
 
 
-class TransactionManager(Role):
+class TransactionManager(Role["TccOptions"]):
     """Asks every participant to try, and decides.
 
     On disk: every transaction, from before its first Try until all participants have carried out the decision. So a
@@ -198,7 +198,7 @@ class Business(Protocol):
         """Release what was reserved."""
 
 
-class Participant(Role):
+class Participant(Role["TccOptions"]):
     """Runs each step in a local transaction, together with the change of the fence.
 
     Rows: `fence/` and `effects/` with the transaction's gid, beside those of the business.

@@ -1,10 +1,10 @@
-"""Diagnostics that people make in Try, Confirm, Cancel; each overrides one step of one role."""
+"""Broken variants: common bugs in Try, Confirm, Cancel; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.tcc import CONFIRMING, Cancel, ResourceManager, TransactionManager
 
-FENCE_KEPT = 0.02
-"""Seconds. Seata keeps them for days, but the effect is the same: the latest message may come later."""
+FENCE_LIFETIME_S = 0.02
+"""Seata keeps its fences for days, but the effect is the same: a message can always come later than that."""
 
 
 class TriesAfterCancel(ResourceManager):
@@ -12,8 +12,7 @@ class TriesAfterCancel(ResourceManager):
 
     violates = "nothing-in-doubt"
 
-    def is_suspended(self, fence: str) -> bool:  # noqa: ARG002 (that is the mistake)
-        """Return no."""
+    def is_suspended(self, fence: str) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 
@@ -27,7 +26,7 @@ class ForgetsFences(ResourceManager):
         await super().on_cancel(cancel)
 
         async def forget() -> None:
-            await self.sleep(FENCE_KEPT)
+            await self.sleep(FENCE_LIFETIME_S)
             async with self.database.transaction("forget") as transaction:
                 await transaction.delete(f"fence/{cancel.gid}")
 
@@ -39,8 +38,7 @@ class ConfirmsTwice(ResourceManager):
 
     violates = "single-effect"
 
-    def is_confirmed(self, fence: str) -> bool:  # noqa: ARG002 (that is the mistake)
-        """Return no."""
+    def is_confirmed(self, fence: str) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 

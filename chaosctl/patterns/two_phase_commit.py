@@ -2,8 +2,8 @@
 
 First, every node that holds one of the accounts prepares: it puts the change on disk, keeps the rows locked, and votes.
 After a yes it is in doubt: it may neither commit nor abort until it knows the decision. If all vote yes, the
-transaction manager writes a commit record. That write is the commit point: whoever crashes, the transaction is aborted
-before it and committed after it. The manager then tells the participants, until all of them have committed.
+transaction manager writes a commit record. That write is the commit point: a crash before it aborts the transaction,
+and no crash after it can. The manager then tells the participants, until all of them have committed.
 
 Presumed abort: nothing is written about an abort. A transaction without a commit record is aborted, and a participant
 in doubt that asks about one is told so. So the record must be on disk before anyone hears of the commit, and must stay
@@ -177,7 +177,7 @@ class Transaction:
         self.missing = set(self.participants)
 
 
-class TransactionManager(Role):
+class TransactionManager(Role["TwoPhaseCommitOptions"]):
     """Collects the votes and decides. On disk: each commit that a participant may not know yet, and `starts`."""
 
     async def start(self) -> None:
@@ -306,7 +306,7 @@ class TransactionManager(Role):
 # The resource manager (the paper's subordinate).
 
 
-class ResourceManager(Role):
+class ResourceManager(Role["TwoPhaseCommitOptions"]):
     """Holds accounts in its database, and a ledger with a row for every transaction that changed them.
 
     A participant that only reads writes nothing, and unlocks its rows when it votes, while others may still lock
@@ -376,8 +376,8 @@ class ResourceManager(Role):
                 for account, change in sorted(prepare.effects.items()):  # The same order for all: no deadlock.
                     await accounts.change(transaction, account, change)
                 await transaction.put(f"ledger/{prepare.gid}", prepare.effects)
-                tell = partial(self.emit, Prepared(gid=prepare.gid, effects=prepare.effects), durable=True)
-                await transaction.prepare(then=tell)
+                record = partial(self.emit, Prepared(gid=prepare.gid, effects=prepare.effects), durable=True)
+                await transaction.prepare(then=record)
         finally:
             if prepare.gid in self.database.prepared():  # Also if only the answer of a database server was lost.
                 self.spawn(partial(self.resolve, prepare.gid))
@@ -422,8 +422,8 @@ class ResourceManager(Role):
         would then leave the transaction in doubt, and it would be aborted.
         """
         if outcome == COMMIT:
-            tell = partial(self.emit, BranchCommitted(gid=gid), durable=True)
-            if not await self.database.commit_prepared(gid, then=tell):
+            record = partial(self.emit, BranchCommitted(gid=gid), durable=True)
+            if not await self.database.commit_prepared(gid, then=record):
                 self.emit(Absorbed(gid=gid))
         else:  # Often there is nothing to roll back: that is no repetition.
             await self.database.rollback_prepared(gid, then=partial(self.emit, Aborted(gid=gid), durable=True))

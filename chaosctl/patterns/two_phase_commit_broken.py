@@ -1,4 +1,4 @@
-"""Diagnostics that people make in two-phase commit; each overrides one step of one role."""
+"""Broken variants: common bugs in two-phase commit; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.accounts import COMMIT
@@ -23,7 +23,6 @@ class PresumesCommit(TransactionManager):
     violates = "atomic-commit"
 
     def presume(self) -> str:
-        """Return "commit"."""
         return COMMIT
 
 

@@ -54,7 +54,7 @@ class SinceOk(Message):
 class TxnStoreOptions(Options, frozen=True):
     """How long requests wait."""
 
-    patience: Timeout = 0.5
+    request_timeout: Timeout = 0.5
     """How long the other nodes wait for the first one, which stores the data."""
 
 
@@ -66,7 +66,7 @@ class FetchedTwice(Event):
     """Two reads updated the copy at the same time."""
 
 
-class Store(Role):
+class Store(Role[TxnStoreOptions]):
     """Has the data on the first node, and a copy of it on the others. `done`: the number of transactions in the log."""
 
     async def start(self) -> None:
@@ -87,7 +87,7 @@ class Store(Role):
             await self.catch_up({name(key) for _f, key, _value in request.txn})
             answer = [(f, key, self.copy.get(name(key))) for f, key, _value in request.txn]
         else:
-            answer = (await self.rpc(self.nodes[0], request, self.options.patience, TxnOk)).txn
+            answer = (await self.rpc(self.nodes[0], request, self.options.request_timeout, TxnOk)).txn
         await self.reply(request, TxnOk(txn=answer))
 
     async def on_since(self, since: Since) -> None:
@@ -131,7 +131,7 @@ class Store(Role):
     async def catch_up(self, keys: set[str]) -> None:  # noqa: ARG002 (all keys are fetched)
         """Fetch what the copy lacks, and apply it in order."""
         asked = self.copied
-        answer = await self.rpc(self.nodes[0], Since(number=asked), self.options.patience, SinceOk)
+        answer = await self.rpc(self.nodes[0], Since(number=asked), self.options.request_timeout, SinceOk)
         if answer.log and self.copied > asked:
             self.emit(FetchedTwice())
         for number, changes in enumerate(answer.log, asked + 1):
@@ -183,7 +183,7 @@ class Fractured(Store):
     async def catch_up(self, keys: set[str]) -> None:
         """Fetch one key after the other."""
         for key in sorted(keys):
-            answer = await self.rpc(self.nodes[0], Since(number=0), self.options.patience, SinceOk)
+            answer = await self.rpc(self.nodes[0], Since(number=0), self.options.request_timeout, SinceOk)
             for changes in answer.log:
                 if key in changes:
                     self.copy[key] = changes[key]

@@ -98,7 +98,7 @@ DEAD = f"{AGAIN}; n1 dead_lettered message=g gid=g tries=3"
     ],
 )
 def test_a_message_is_delivered_no_more_often_than_is_declared(events, verdict):
-    story = Story(events, options={"most_deliveries": 3})
+    story = Story(events, options={"max_deliveries": 3})
     assert judge_check("nothing-left", story.recording()).valid == verdict
 
 

@@ -22,7 +22,7 @@ restart_after = "100ms"
 AS_IN_PRODUCTION = {
     "raft-election": 'heartbeat = "100ms", election_timeout_min = "2s", election_timeout_max = "4s"',
     "bully": 'heartbeat = "500ms", suspect = "3s", answer_timeout = "1s"',
-    "primary-backup": 'heartbeat = "500ms", suspect = "5s", patience = "3s"',
+    "primary-backup": 'heartbeat = "500ms", suspect = "5s", request_timeout = "3s"',
 }
 
 

@@ -72,7 +72,7 @@ PAXOS = (
             ),
             Edit(
                 "Acceptor.on_prepare",
-                "if prepare.ballot < self.promised:  # An equal ballot is the same request again: answer it again.",
+                "if prepare.ballot < self.promised:",
                 "if prepare.ballot <= self.promised:",
             ),
         ),

@@ -16,7 +16,7 @@ BULLY = (
         (
             Edit(
                 "Member.start_election",
-                "await self.sleep(self.options.suspect)  # The new coordinator has this time to announce itself.",
+                "await self.sleep(self.options.suspect)",
                 "await self.sleep(1_000_000)",
             ),
         ),

@@ -165,7 +165,7 @@ EVENTUAL = (
         (
             Edit(
                 "Handoff.hand_back_to",
-                "if self.hints[name] == missed:  # Else it has missed another update meanwhile.",
+                "if self.hints[name] == missed:",
                 "if True:",
             ),
         ),

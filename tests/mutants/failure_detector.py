@@ -41,7 +41,7 @@ FAILURE_DETECTOR = (
             Edit("Watched.beat", "number = round(self.now() / period) + 1", "number += 1"),
             Edit(
                 "Watched.beat",
-                "await self.sleep(max(number * period - self.now(), LEAST_WAIT))",
+                "await self.sleep(max(number * period - self.now(), MIN_WAIT_S))",
                 "await self.sleep(period)",
             ),
         ),
@@ -54,8 +54,8 @@ FAILURE_DETECTOR = (
         "sure-of-an-even-rhythm",
         (
             Edit(
-                "PhiAccrual.patience",
-                "deviation = max(math.sqrt(variance), LEAST_DEVIATION * mean)",
+                "PhiAccrual.timeout",
+                "deviation = max(math.sqrt(variance), MIN_DEVIATION * mean)",
                 "deviation = math.sqrt(variance)",
             ),
         ),

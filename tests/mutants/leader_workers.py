@@ -227,7 +227,7 @@ LEADER_WORKERS = (
         (
             Edit(
                 "Supervisor.may_follow",
-                "self.note_led(has_led=False)  # Another node has led since. This one does not take over from it.",
+                "self.note_led(has_led=False)",
                 "pass",
             ),
         ),

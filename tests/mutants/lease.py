@@ -30,13 +30,13 @@ LEASE = (
         (
             Edit(
                 "Grantor.grant_duration",
-                "return float(self.options.duration * (1 + self.options.drift))",
-                "return float(self.options.duration)",
+                "return self.options.duration * (1 + self.options.drift)",
+                "return self.options.duration",
             ),
             Edit(
                 "Holder.lease_end",
-                "return float(self.asked_at + self.options.duration * (1 - self.options.drift))",
-                "return float(self.asked_at + self.options.duration)",
+                "return self.asked_at + self.options.duration * (1 - self.options.drift)",
+                "return self.asked_at + self.options.duration",
             ),
         ),
         "leases-disjoint",

@@ -85,7 +85,7 @@ TCC = (
     _tcc(
         "begin-unsynced",
         f"{TM}.carry_out",
-        'await self.store.sync("begin")  # Before any Try: a crash must not forget who has reserved.',
+        'await self.store.sync("begin")',
         "pass",
         "nothing-in-doubt",
         "undecided-crash",
@@ -389,7 +389,7 @@ MESSAGE_TRANSACTION = (
     _message(
         "delivers-poison-for-ever",
         "Broker.process_message",
-        "elif stored.tries < self.options.most_deliveries:",
+        "elif stored.tries < self.options.max_deliveries:",
         "elif True:",
         "nothing-left",
         "poison",

@@ -113,7 +113,7 @@ MULTI_PAXOS = (
         (
             Edit(
                 "LogProposer.phase_2_quorum",
-                'return int(self.options.acceptances_of(self.placement["acceptor"]))',
+                'return self.options.acceptances_of(self.placement["acceptor"])',
                 "return 2",
             ),
         ),
@@ -172,8 +172,8 @@ MULTI_PAXOS = (
         (
             Edit(
                 "LogAcceptor.lease_duration",
-                "return float(self.options.lease * (1 + self.options.drift))",
-                "return float(self.options.lease)",
+                "return self.options.lease * (1 + self.options.drift)",
+                "return self.options.lease",
             ),
             Edit(
                 "LogProposer.new_lease",

@@ -156,7 +156,7 @@ def _edited(source: str, edits: list[Edit]) -> str:
     for edit in edits:
         step = _step(source, edit.step)
         assert step is not None, "only modules that have the step are edited"
-        found = [number for number in step if lines[number].strip() == edit.line]
+        found = [number for number in step if lines[number].partition("  # ")[0].strip() == edit.line]
         if len(found) != 1:
             raise LineGone(f"{edit.step} has the line `{edit.line}` {len(found)} times, not once")
         places[found[0]] = edit.becomes

@@ -11,7 +11,7 @@ ORDERS = (
     _mutant(
         "asks-another-stock",
         "Storefront.reserve",
-        "await self.sleep(self.options.patience)",
+        "await self.sleep(self.options.request_timeout)",
         'order.asked = self.random.choice(self.placement["stock"])',
         "sold-once",
         "answers-lost",
@@ -51,7 +51,7 @@ ORDERS = (
     _mutant(
         "gives-up-charging",
         "Storefront.charge",
-        "await self.sleep(self.options.patience)",
+        "await self.sleep(self.options.request_timeout)",
         "return",
         "orders-settled",
         "till-away",
@@ -78,8 +78,8 @@ ORDERS = (
     _mutant(
         "young-when-heard",
         "Storefront.ask_levels",
-        "self.levels[stock] = (*asked, answer.left)",
-        "self.levels[stock] = (self.now(), self.round, answer.left)",
+        "self.levels[stock] = CachedLevels(*asked, answer.left)",
+        "self.levels[stock] = CachedLevels(self.now(), self.round, answer.left)",
         "soft-state-bounded",
         "late-levels",
     ),

@@ -100,7 +100,7 @@ PAXOS = (
         (
             Edit(
                 "Acceptor.on_accept",
-                'await self.store.sync("accept")  # Both or neither, and before anyone counts this acceptor.',
+                'await self.store.sync("accept")',
                 "pass",
             ),
         ),
@@ -126,7 +126,7 @@ PAXOS = (
         (
             Edit(
                 "Acceptor.on_prepare",
-                "if prepare.ballot < self.promised:  # An equal ballot is the same request again: answer it again.",
+                "if prepare.ballot < self.promised:",
                 "if False:",
             ),
         ),
@@ -258,12 +258,12 @@ PAXOS = (
         (
             Edit(
                 "Proposer.phase_2_quorum",
-                'return int(self.options.acceptances_of(self.placement["acceptor"]))',
+                'return self.options.acceptances_of(self.placement["acceptor"])',
                 'return len(self.placement["acceptor"]) // 2',
             ),
             Edit(
                 "Proposer.phase_1_quorum",
-                'return int(self.options.promises_of(self.placement["acceptor"]))',
+                'return self.options.promises_of(self.placement["acceptor"])',
                 'return len(self.placement["acceptor"]) // 2',
             ),
         ),
@@ -303,7 +303,7 @@ PAXOS = (
         (
             Edit(
                 "Learner.phase_2_quorum",
-                'return int(self.options.acceptances_of(self.placement["acceptor"]))',
+                'return self.options.acceptances_of(self.placement["acceptor"])',
                 'return len(self.placement["acceptor"]) // 2',
             ),
         ),
@@ -326,7 +326,7 @@ PAXOS = (
             ),
             Edit(
                 "Learner.phase_2_quorum",
-                'return int(self.options.acceptances_of(self.placement["acceptor"]))',
+                'return self.options.acceptances_of(self.placement["acceptor"])',
                 'return 1 if self.is_back else int(self.options.acceptances_of(self.placement["acceptor"]))',
             ),
         ),
@@ -342,7 +342,7 @@ PAXOS_CONTROLS = (
         (
             Edit(
                 "Acceptor.on_prepare",
-                "if prepare.ballot < self.promised:  # An equal ballot is the same request again: answer it again.",
+                "if prepare.ballot < self.promised:",
                 "if False:",
             ),
             Edit("Acceptor.keep_promise", "self.promised = ballot", "self.promised = max(self.promised, ballot)"),
@@ -359,7 +359,7 @@ PAXOS_CONTROLS = (
         (
             Edit(
                 "Acceptor.on_prepare",
-                "if prepare.ballot < self.promised:  # An equal ballot is the same request again: answer it again.",
+                "if prepare.ballot < self.promised:",
                 "if prepare.ballot <= self.promised:",
             ),
         ),
@@ -375,7 +375,7 @@ PAXOS_CONTROLS = (
             ),
             Edit(
                 "Acceptor.on_prepare",
-                "if prepare.ballot < self.promised:  # An equal ballot is the same request again: answer it again.",
+                "if prepare.ballot < self.promised:",
                 "if prepare.ballot <= self.promised:",
             ),
         ),

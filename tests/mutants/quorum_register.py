@@ -42,8 +42,7 @@ QUORUM_REGISTER = (
         (
             Edit(
                 "Replica.begin",
-                "number = self.starts * 1_000_000_000 + self.last_round"
-                "  # Never used before: late answers must not count.",
+                "number = self.starts * 1_000_000_000 + self.last_round",
                 "number = self.last_round",
             ),
         ),

@@ -6,7 +6,7 @@ RAFT = (
     Mutant(
         "raft",
         "no-log-check",
-        (Edit("Voter.is_up_to_date", "return bool(last_log >= self.last_log)", "return True"),),
+        (Edit("Voter.is_up_to_date", "return last_log >= self.last_log", "return True"),),
         "leader-completeness",
         "raft/behind-and-first",
     ),
@@ -16,8 +16,8 @@ RAFT = (
         (
             Edit(
                 "Voter.is_up_to_date",
-                "return bool(last_log >= self.last_log)",
-                "return bool(last_log[1] >= self.last_log[1])",
+                "return last_log >= self.last_log",
+                "return last_log[1] >= self.last_log[1]",
             ),
         ),
         "leader-completeness",
@@ -44,9 +44,9 @@ RAFT = (
         "no-consistency-check",
         (
             Edit(
-                "Replica.on_append_entries",
-                "has_previous = prev_log_index <= len(self.log) and self.term_at(prev_log_index) == prev_log_term",
-                "has_previous = prev_log_index <= len(self.log)",
+                "Replica.has_entry",
+                "return index <= len(self.log) and self.term_at(index) == term",
+                "return index <= len(self.log)",
             ),
         ),
         "log-matching",
@@ -134,7 +134,7 @@ RAFT_CONTROLS = (
         (
             Edit(
                 "Replica.on_append_entries",
-                "await self.commit(min(append.leader_commit, index))",
+                "await self.commit(min(append.leader_commit, last_new_index))",
                 "await self.commit(min(append.leader_commit, len(self.log)))",
             ),
         ),

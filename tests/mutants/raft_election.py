@@ -203,7 +203,8 @@ RAFT_ELECTION = (
         (
             Edit(
                 "Voter.on_who_leads",
-                "answer = await self.rpc(self.leader, WhoLeads(forwarded=True), patience, WhoLeadsOk)",
+                "answer = await self.rpc(self.leader, WhoLeads(forwarded=True), "
+                "self.options.request_timeout, WhoLeadsOk)",
                 "answer = WhoLeadsOk(leader=self.leader, term=self.current_term)",
             ),
         ),
@@ -287,7 +288,7 @@ RAFT_ELECTION = (
     Mutant(
         "raft-election",
         "no-log-check",
-        (Edit("Voter.is_up_to_date", "return bool(last_log >= self.last_log)", "return True"),),
+        (Edit("Voter.is_up_to_date", "return last_log >= self.last_log", "return True"),),
         "leader-completeness",
         "raft-election/behind-and-first",
     ),

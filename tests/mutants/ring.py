@@ -49,7 +49,7 @@ RING = (
         (
             Edit(
                 "RingMember.compare",
-                "if highest not in self.forwarded:  # Else its candidate has crashed, and would have stopped it.",
+                "if highest not in self.forwarded:",
                 "if True:",
             ),
         ),
@@ -76,7 +76,7 @@ RING = (
         (
             Edit(
                 "RingMember.adopt_term",
-                'await self.store.sync("term")  # After a crash, this member must not obey an older leader.',
+                'await self.store.sync("term")',
                 "pass",
             ),
         ),

@@ -20,7 +20,7 @@ SAGA = (
     _saga(
         "begin-unsynced",
         f"{SEC}.carry_out",
-        'await self.store.sync("begin")  # Before any step: a crash must not forget who has executed one.',
+        'await self.store.sync("begin")',
         "pass",
         "crashes",
     ),

@@ -46,10 +46,10 @@ SINGLE = (
         (
             Edit(
                 "Server.forward",
-                "return await self.rpc(self.nodes[0], request, self.options.patience, answer)",
+                "return await self.rpc(self.nodes[0], request, self.options.request_timeout, answer)",
                 """
                 try:
-                    return await self.rpc(self.nodes[0], request, self.options.patience, answer)
+                    return await self.rpc(self.nodes[0], request, self.options.request_timeout, answer)
                 except RpcError as error:
                     raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, error.text) from None
                 """,

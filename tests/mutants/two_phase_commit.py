@@ -22,7 +22,7 @@ TWO_PHASE_COMMIT = (
         (
             Edit(
                 "TransactionManager.commit",
-                'await self.store.sync("decision")  # The commit point: nobody may hear of the commit before it.',
+                'await self.store.sync("decision")',
                 "pass",
             ),
         ),
@@ -125,7 +125,7 @@ TWO_PHASE_COMMIT = (
         (
             Edit(
                 "TransactionManager.abort",
-                'await self.store.sync("seen")  # The client hears that it failed: no late copy may run.',
+                'await self.store.sync("seen")',
                 "pass",
             ),
         ),

@@ -2,7 +2,7 @@
 
 from tests.mutants.mutant import Edit, Mutant
 
-FORWARDED = "answer = (await self.rpc(self.nodes[0], request, self.options.patience, TxnOk)).txn"
+FORWARDED = "answer = (await self.rpc(self.nodes[0], request, self.options.request_timeout, TxnOk)).txn"
 
 TXN_STORE = (
     Mutant(
@@ -36,7 +36,7 @@ TXN_STORE = (
                 """
                 from chaosctl.node.messages import ErrorCode, RpcError
                 try:
-                    answer = (await self.rpc("n1", request, self.options.patience, TxnOk)).txn
+                    answer = (await self.rpc("n1", request, self.options.request_timeout, TxnOk)).txn
                 except RpcError as error:
                     raise RpcError(ErrorCode.TXN_CONFLICT, error.text) from None
                 """,

@@ -50,11 +50,11 @@ def test_phi_accrual_waits_until_a_later_heartbeat_is_as_unlikely_as_its_thresho
 
 def test_phi_accrual_waits_longer_where_heartbeats_are_uneven_and_is_never_sure_of_an_even_rhythm():
     even, uneven = after([0.1] * 200), after([0.02, 0.18] * 100)
-    assert 0.1 < even.patience() < uneven.patience() / 2
+    assert 0.1 < even.timeout() < uneven.timeout() / 2
 
 
 def test_phi_accrual_does_not_become_lenient_by_an_outage():
-    assert after([0.1] * 150 + [60.0, 0.1]).patience() < 2 * after([0.1] * 152).patience()
+    assert after([0.1] * 150 + [60.0, 0.1]).timeout() < 2 * after([0.1] * 152).timeout()
 
 
 def monitor(calls: FakeCalls) -> Monitor:

@@ -14,6 +14,7 @@ from chaosctl.patterns.split_brain import (
     BalanceOk,
     Entry,
     Have,
+    PendingReply,
     SplitBrainOptions,
 )
 from tests.conftest import every_third, text_of
@@ -145,7 +146,10 @@ async def test_clients_that_wait_in_a_term_that_ends_while_others_are_answered_d
     role, calls = await account()
     role.promised = role.term = 9
     first, second = Balance(src="c1", msg_id=1), Balance(src="c2", msg_id=2)
-    role.waiting = [(1, first, BalanceOk(place=1, balance=5)), (2, second, BalanceOk(place=2, balance=6))]
+    role.waiting = [
+        PendingReply(1, first, BalanceOk(place=1, balance=5)),
+        PendingReply(2, second, BalanceOk(place=2, balance=6)),
+    ]
     role.copied = {"n1": 1, "n2": 1, "n3": 1}
 
     async def deposed(_request, _answer) -> None:

@@ -37,7 +37,7 @@ def test_the_values_that_validate_and_the_run_name_work_at_the_next_try(simulate
     file.write_text(text)
     shown = CliRunner().invoke(app, ["validate", str(file), *(f"--set={each}" for each in short)]).stdout
     derived, advice = shown.splitlines()[1:3]
-    assert 'a round trip of 200 ms: system.options.patience = "2s"' in derived
+    assert 'a round trip of 200 ms: system.options.request_timeout = "2s"' in derived
     run = simulate(text, overrides=short)
     assert run.verdict == "unknown"
     assert advice in run.why

@@ -1,4 +1,4 @@
-"""Diagnostics that people make with leaders and workers; each overrides one step of one role."""
+"""Broken variants: common bugs with leaders and workers; each overrides one step of one role."""
 
 from chaosctl.node.role import Role
 from chaosctl.patterns.leader_workers.messages import Entry, Held
@@ -32,7 +32,6 @@ class SwitchesByItself(Supervisor):
     violates = "manual-means-manual"
 
     def may_switch(self) -> bool:
-        """Return yes."""
         return True
 
 
@@ -41,8 +40,7 @@ class IgnoresEpochs(Worker):
 
     violates = "obedience"
 
-    def is_over(self, epoch: int) -> bool:  # noqa: ARG002 (that it does not matter is the mistake)
-        """Return no."""
+    def is_over(self, epoch: int) -> bool:  # noqa: ARG002 (the bug)
         return False
 
 

@@ -245,7 +245,7 @@ class Promoted(Event):
 
 
 class Serving(Event):
-    """A leader accepts requests. It knows so many tasks, and so many of them are done."""
+    """A leader accepts requests. `tasks` counts its tasks, `done` the finished ones."""
 
     epoch: int
     tasks: int
