@@ -26,7 +26,7 @@ from random import Random
 
 from measuring import Row, conclude, median_row, options, ratios
 
-from chaosctl.backends.connection import dialect_of
+from chaosctl.backends.connection import load_dialect
 from chaosctl.backends.launch import is_serving, server
 from chaosctl.linux.process_tree import signal_tree
 from chaosctl.systems.system import load_system
@@ -43,7 +43,7 @@ class Own:
     def __init__(self, kind: str, folder: Path) -> None:
         self.folder, address = folder / "data", f"@:chaosctl-bench-{secrets.token_hex(6)}"
         self.server = server(kind, self.folder, address)
-        self.dialect = dialect_of(kind)(address, "benchmark")
+        self.dialect = load_dialect(kind)(address, "benchmark")
         began = time.perf_counter()
         self.server.start()
         self.made_s = time.perf_counter() - began

@@ -33,7 +33,7 @@ BELOW = {
     "verdict": {"checkers", "metrics", "network", "history", "experiment", "node"},
     "checkers": {"verdict", "network", "history", "experiment", "node"},
     "metrics": {"network", "history", "experiment", "node"},
-    "linux": {"systems", "network", "experiment", "node"},
+    "linux": {"network", "experiment", "node"},
     "systems": {"linux", "experiment", "node"},
     "backends": {"systems", "linux", "node"},
     "adapter": {"systems", "linux", "experiment", "node"},

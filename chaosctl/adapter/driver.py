@@ -14,10 +14,11 @@ import msgspec
 
 from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.experiment.placeholders import as_literal
+from chaosctl.linux.programs import find_program
 from chaosctl.masking import expand
 from chaosctl.node.messages import ErrorCode
 from chaosctl.registry import load
-from chaosctl.systems.system import LEADER_EVENTS, OWN_FILE, Indeterminate, Node, Refused, System, load_system, path_of
+from chaosctl.systems.system import LEADER_EVENTS, OWN_FILE, Indeterminate, Node, Refused, System, load_system
 
 FILE = "service.json"
 """The instructions for a node's adapter, beside the node's data folder."""
@@ -65,7 +66,7 @@ class SystemDriver:
     def commands(self) -> list[list[str]]:
         """Return the commands that start the node."""
         with self._calling(self.system.start, may_fail=False):
-            return [[path_of(program) or program, *map(str, words)] for program, *words in self.system.start()]
+            return [[find_program(program) or program, *map(str, words)] for program, *words in self.system.start()]
 
     def try_setup(self) -> str:
         """Return why the node's part in forming the cluster failed; empty if it is done."""

@@ -1,6 +1,6 @@
-"""How the rows and messages of patterns reach real servers: PostgreSQL, MariaDB and Redis.
+"""Real storage for built-in patterns: PostgreSQL and MariaDB as databases, and Redis as a message broker.
 
-The process of a node hands these to it (`servers.ServerBackends`); in the simulation the node keeps all by itself.
+`servers.ServerBackends` plugs the clients into a node process. Simulated nodes use their built-in storage instead.
 """
 
 BACKEND_SERVERS: dict[str, str] = {
@@ -8,4 +8,4 @@ BACKEND_SERVERS: dict[str, str] = {
     "mariadb": "chaosctl.backends.mariadb_server:MariaDbServer",
     "redis": "chaosctl.backends.redis_server:RedisServer",
 }
-"""The server of each `backend` and `broker`. It is apart from its client, which needs a driver that may be missing."""
+"""Server classes by name. They are separate from the clients, so they can be loaded when a driver is missing."""

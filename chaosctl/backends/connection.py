@@ -1,8 +1,7 @@
-"""A connection to a real database: one thread a call, bounded, cancellable; and what a kind of database must offer.
+"""Cancellable, pooled connections over blocking drivers, and the `Dialect` that each database implements.
 
-Drivers block (psycopg's async mode needs asyncio), so every call runs in a worker thread. A call that is cancelled has
-its socket shut down: the thread ends with an error, and the connection is never used again, for nobody knows what it
-did.
+Every call runs in a worker thread, because the drivers do not support trio. Cancelling a call shuts down its socket,
+which wakes the thread. The connection is then in an unknown state and is never reused.
 """
 
 import socket
@@ -20,99 +19,103 @@ DIALECTS = {
     "postgresql": "chaosctl.backends.postgresql:PostgreSql",
     "mariadb": "chaosctl.backends.mariadb:MariaDb",
 }
-"""The scheme of `settings.database` to what speaks it; loaded where it is needed, for each takes an extra."""
+"""Dialects by the scheme of `Settings.database`. They are loaded lazily, since their drivers are optional."""
 
 
-class Lost(Exception):
-    """The connection broke: what it was doing may have been done or not."""
+RETRY_S = 0.05
+"""Pause between attempts to reach a server that is down."""
+
+
+class ConnectionLost(Exception):
+    """The connection broke. The statement in progress may or may not have taken effect."""
 
 
 class Refused(Exception):
-    """The database refuses, and says why; what it was asked is not done."""
+    """The database rejected a statement, which had no effect."""
 
 
 class Peer(Protocol):
-    """What a connection is to: a database or a message broker, spoken to from worker threads."""
+    """A database or message broker. `raw` always stands for the driver's own connection object."""
 
     def connect(self) -> Any:
-        """Return a new connection, whose `close` never raises; raises Lost."""
+        """Return a new connection, whose `close` never raises. Raises ConnectionLost."""
 
     def descriptor(self, raw: Any) -> int:
-        """Return the descriptor of its socket; raises OSError where it has none any more."""
+        """Return the file descriptor of the socket. Raises OSError if it is closed."""
 
 
 class Dialect(Peer, Protocol):
-    """One kind of database, spoken to from worker threads: every call blocks.
+    """A transactional key-value table in one kind of SQL database.
 
-    All raise Lost; and LockTimeout (role.py) where a row stayed locked, or a deadlock chose this transaction.
+    Every method blocks. It may raise ConnectionLost, or LockTimeout if a row stays locked or the transaction loses a
+    deadlock. A `gid` is the global id of a transaction in two-phase commit.
     """
 
-    prepared_stays: ClassVar[bool]
-    """Whether a prepared transaction stays with its connection, which must end before another can decide it."""
+    ties_prepared_to_connection: ClassVar[bool]
+    """Whether the connection that prepared a transaction must close before another one can finish it."""
 
     def __init__(self, address: str, name: str) -> None:
-        """Take the server's address, and the name under which this role's connections are known to it."""
+        """`address` is the server's Unix socket. `name` identifies this role's connections on the server."""
 
     def open(self, raw: Any) -> None:
-        """End what earlier incarnations left connected, and make the table of rows where there is none."""
+        """Kill the role's other connections, whose statements may still be running, and create the table if needed."""
 
     def begin(self, raw: Any, gid: str | None, lock_timeout: float) -> None:
-        """Begin a transaction; with a gid one that can be prepared under it."""
+        """Begin a transaction. Only one with a `gid` can be prepared. `lock_timeout` is in seconds."""
 
     def get(self, raw: Any, key: str) -> bytes | None:
-        """Return a row, locked until the transaction ends; one that is not there is locked as well."""
+        """Lock a key until the transaction ends, even a missing one, and return its value."""
 
     def put(self, raw: Any, rows: Mapping[str, bytes | None]) -> None:
         """Write rows that this transaction has locked; None deletes."""
 
     def scan(self, raw: Any, prefix: str) -> dict[str, bytes]:
-        """Return the rows that begin with the prefix, as they are committed."""
+        """Return the committed rows whose key starts with `prefix`."""
 
     def commit(self, raw: Any) -> None:
-        """Commit, durably."""
+        """Commit the transaction durably."""
 
     def rollback(self, raw: Any) -> None:
-        """Roll back."""
+        """Discard the transaction and release its locks."""
 
     def prepare(self, raw: Any, gid: str) -> None:
-        """Make the transaction durable and undecided; raises Refused where the database has no room for it."""
+        """Make the transaction durable but undecided. Raises Refused if the server has no room for it."""
 
     def finish(self, raw: Any, gid: str, *, commits: bool) -> bool:
-        """Commit a prepared transaction or roll it back, durably; False where there is none of this gid."""
+        """Commit or roll back a prepared transaction. Return False if `gid` is unknown."""
 
     def in_doubt(self, raw: Any) -> list[str]:
         """Return the gids that are prepared here, the oldest first."""
 
     def check(self, raw: Any) -> None:
-        """Find out whether the connection works."""
+        """Raise ConnectionLost unless the server answers."""
 
 
-def dialect_of(kind: str) -> type[Dialect]:
-    """Return what speaks to a kind of server; imports its driver."""
+def load_dialect(kind: str) -> type[Dialect]:
+    """Import a dialect and its driver."""
     dialect: type[Dialect] = load(DIALECTS[kind])
     return dialect
 
 
 class ServerLink:
-    """The link from a node to its server: where it is cut all connections break, and no new one is made."""
+    """The link between a node and its server, which a fault can cut."""
 
     def __init__(self) -> None:
         self.is_cut = False
         self._connections: WeakSet[Connection] = WeakSet()
 
     def cut(self, *, heal: bool) -> None:
-        """Cut it, or heal it; what was lost stays lost."""
+        """Break all connections and refuse new ones or, with `heal`, allow new ones again."""
         self.is_cut = not heal
         for connection in tuple(self._connections) if self.is_cut else ():
             connection.abandon()
 
     def add(self, connection: "Connection") -> None:
-        """Have a connection break with this link."""
         self._connections.add(connection)
 
 
 class Connection:
-    """A connection with the thread that serves it at the moment, if one does."""
+    """An async wrapper around a driver's connection. It connects on the first call."""
 
     def __init__(self, peer: Peer, limiter: trio.CapacityLimiter, link: ServerLink | None = None) -> None:
         self._peer, self._limiter, self._link = peer, limiter, link
@@ -121,56 +124,48 @@ class Connection:
         if link is not None:
             link.add(self)
 
-    async def call(self, work: Callable[..., T], *arguments: Any) -> T:
-        """Return what a call of the dialect returns, made in a thread; cancelled, it ends the connection."""
+    async def call(self, function: Callable[..., T], *arguments: Any) -> T:
+        """Run `function(raw, *arguments)` in a thread. Cancellation abandons the connection."""
         if self.is_abandoned or (self._link is not None and self._link.is_cut):
-            raise Lost("the connection is cut")
+            raise ConnectionLost("the connection is cut")
         try:
             return await trio.to_thread.run_sync(
-                self._serve, work, arguments, abandon_on_cancel=True, limiter=self._limiter
+                self._call_in_thread, function, arguments, abandon_on_cancel=True, limiter=self._limiter
             )
         except trio.Cancelled:
             self.abandon()
             raise
 
     def abandon(self) -> None:
-        """Never use it again; a thread that waits for the server is woken by the end of its socket."""
+        """Make the connection unusable, and wake any thread that is blocked on it."""
         self.is_abandoned = True
         if self._raw is not None:
             try:
-                with socket.socket(fileno=self._peer.descriptor(self._raw)) as twin:
-                    twin.shutdown(socket.SHUT_RDWR)
-                    twin.detach()  # The driver owns the descriptor, and closes it.
+                with socket.socket(fileno=self._peer.descriptor(self._raw)) as borrowed:
+                    borrowed.shutdown(socket.SHUT_RDWR)
+                    borrowed.detach()  # The driver owns the descriptor, and closes it.
             except OSError:
                 return  # It is closed already.
 
     def close(self) -> None:
-        """Close it, where no thread uses it."""
+        """Close the connection. No thread may be using it."""
         if self._raw is not None:
             self._raw.close()
 
-    def _serve(self, work: Callable[..., T], arguments: tuple[Any, ...]) -> T:
+    def _call_in_thread(self, function: Callable[..., T], arguments: tuple[Any, ...]) -> T:
         try:
             if self._raw is None:
                 self._raw = self._peer.connect()
-            if self.is_abandoned:  # While it was being made.
-                raise Lost("the connection is cut")
-            return work(self._raw, *arguments)
+            if self.is_abandoned:  # Cancelled while connecting.
+                raise ConnectionLost("the connection is cut")
+            return function(self._raw, *arguments)
         finally:
             if self.is_abandoned:
                 self.close()
 
 
-RETRY_S = 0.05
-"""How often a server that is down is tried again."""
-
-
 class Pool:
-    """Connections that are used again; no more than `size` at once, each with a thread while it is called.
-
-    A connection that broke is never used again. One that breaks when it is taken may have been idle while the server
-    was killed: a new one is tried then.
-    """
+    """Up to `size` reusable connections."""
 
     def __init__(self, dialect: Dialect, size: int, link: ServerLink) -> None:
         self._dialect, self._link = dialect, link
@@ -178,8 +173,12 @@ class Pool:
         self._limiter = trio.CapacityLimiter(size)
         self._idle: list[Connection] = []
 
-    async def take(self, work: Callable[..., None], *arguments: Any) -> Connection:
-        """Return a connection on which the work is done; raises Lost where a new one fails, too."""
+    async def acquire(self, function: Callable[..., None], *arguments: Any) -> Connection:
+        """Return a connection on which `function` has succeeded.
+
+        Idle connections may have broken in a server crash, and are skipped. Raises ConnectionLost if a new one fails
+        too.
+        """
         await self._free.acquire()
         is_taken = False
         try:
@@ -187,9 +186,9 @@ class Pool:
                 is_new = not self._idle
                 connection = Connection(self._dialect, self._limiter, self._link) if is_new else self._idle.pop()
                 try:
-                    await connection.call(work, *arguments)
+                    await connection.call(function, *arguments)
                     is_taken = True
-                except Lost:
+                except ConnectionLost:
                     connection.close()
                     if is_new:
                         raise
@@ -198,29 +197,28 @@ class Pool:
                 self._free.release()
         return connection
 
-    def give(self, connection: Connection, *, is_usable: bool) -> None:
-        """Take a connection back, to be used again or not."""
+    def release(self, connection: Connection, *, is_usable: bool) -> None:
         if is_usable:
             self._idle.append(connection)
         else:
             connection.abandon()
         self._free.release()
 
-    async def persistently(self, work: Callable[..., T], *arguments: Any) -> tuple[T, bool]:
-        """Return the server's answer, however long it is gone; and whether an answer was lost on the way."""
+    async def call_until_answered(self, function: Callable[..., T], *arguments: Any) -> tuple[T, bool]:
+        """Retry a call without limit. Return its result, and whether an earlier attempt may have taken effect."""
         was_lost = False
         while True:
             try:
-                connection = await self.take(self._dialect.check)
-            except Lost:
+                connection = await self.acquire(self._dialect.check)
+            except ConnectionLost:
                 await trio.sleep(RETRY_S)
                 continue
             is_usable = False
             try:
-                answer = await connection.call(work, *arguments)
+                answer = await connection.call(function, *arguments)
                 is_usable = True
                 return answer, was_lost
-            except Lost:
+            except ConnectionLost:
                 was_lost = True
             finally:
-                self.give(connection, is_usable=is_usable)
+                self.release(connection, is_usable=is_usable)

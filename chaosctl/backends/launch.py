@@ -1,11 +1,11 @@
-"""The servers that store the data of patterns. Each listens at a Unix socket, and lets in only our user."""
+"""Configures and probes backend servers. Each listens on a Unix socket and admits only the current user."""
 
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from chaosctl.backends import BACKEND_SERVERS
-from chaosctl.backends.connection import Lost
+from chaosctl.backends.connection import ConnectionLost
 from chaosctl.registry import load
 from chaosctl.systems.system import Node, System
 
@@ -13,7 +13,7 @@ TIMEOUT_S = 5.0
 
 
 def server(kind: str, folder: Path, address: str, **options: Any) -> System:
-    """Return a server that keeps its data in this folder, and listens at this address alone."""
+    """Return a server, not yet started, with its data in `folder` and its socket at `address`."""
     system = load_server(kind)
     listening = dict.fromkeys(system.ports, address)
     node = Node(kind, [kind], str(folder), listening, {kind: listening})
@@ -21,14 +21,13 @@ def server(kind: str, folder: Path, address: str, **options: Any) -> System:
 
 
 def load_server(kind: str) -> type[System]:
-    """Return the description of a backend's server."""
     return load(BACKEND_SERVERS[kind])  # type: ignore[no-any-return]
 
 
-def is_serving(one: System) -> bool:
-    """Return whether a server answers; blocks."""
+def is_serving(system: System) -> bool:
+    """Return whether the server answers. Blocks."""
     try:
-        with closing(one.connect()) as client:
-            return one.is_ready(client)
-    except Lost:
+        with closing(system.connect()) as client:
+            return system.is_ready(client)
+    except ConnectionLost:
         return False

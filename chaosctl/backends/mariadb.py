@@ -1,12 +1,12 @@
-"""MariaDB under a role's database: XA START, END, PREPARE, COMMIT, and XA RECOVER (PyMySQL).
+"""The MariaDB dialect: two-phase commit with XA statements, through PyMySQL.
 
-MariaDB manual, "XA Transactions": what is prepared survives its connection's end (since 10.5) and any crash of the
-server, its rows locked; until its connection has ended no other may decide it, and is told XAER_NOTA as if it did not
-exist. READ COMMITTED, for a row that is not there would else be locked as a gap, which others may hold as well.
+A prepared transaction keeps its locks across disconnects and crashes (MariaDB manual, "XA Transactions", since 10.5).
+Other connections get XAER_NOTA for it until the one that prepared it has closed. The isolation level is READ COMMITTED,
+because higher levels protect a missing row with a gap lock, which is not exclusive.
 
-While that connection ends, MariaDB loses commits (seen with 10.11.19): it has released the XID, but InnoDB has not yet
-released the transaction. XA COMMIT then answers OK and commits nothing; the rows stay locked, and XA RECOVER lists the
-transaction again only after a restart. So `finish` waits until InnoDB has released it, too.
+MariaDB 10.11.19 can lose a commit while the preparing connection closes: the XID is already free, but InnoDB still
+holds the transaction. XA COMMIT then reports success and commits nothing. So `finish` also waits for InnoDB.
+examples/mariadb/lost_commit.py reproduces the bug.
 """
 
 import getpass
@@ -20,7 +20,7 @@ from typing import Any, ClassVar, ParamSpec, TypeVar
 
 import pymysql
 
-from chaosctl.backends.connection import Lost, Refused
+from chaosctl.backends.connection import ConnectionLost, Refused
 from chaosctl.node.role import LockTimeout
 
 P = ParamSpec("P")
@@ -37,18 +37,18 @@ PROCESSES = "SELECT id FROM information_schema.processlist"
 LOCK_WAIT_TIMEOUT, DEADLOCK, ROLLED_BACK = 1205, 1213, (1402, 1613, 1614)
 UNKNOWN_XID, NO_DATABASE = 1397, 1049
 DISK_FULL = (1021, 1114)
-PAUSE_S = 0.005
-DETACH_S = 5.0
-"""So long a connection that prepared something is waited for to end; it takes milliseconds."""
+POLL_S = 0.005
+MAX_DETACH_S = 5.0
+"""Timeout for the server to clean up a closed connection, which normally takes milliseconds."""
 
 
-def _translated(call: Callable[P, T]) -> Callable[P, T]:
-    """Let a call raise the errors that connection.py declares."""
+def _translate_errors(call: Callable[P, T]) -> Callable[P, T]:
+    """Convert PyMySQL's exceptions to those that `Dialect` documents."""
 
     @wraps(call)
-    def translated(*arguments: P.args, **named: P.kwargs) -> T:
+    def wrapper(*args: P.args, **kwargs: P.kwargs) -> T:
         try:
-            return call(*arguments, **named)
+            return call(*args, **kwargs)
         except pymysql.err.MySQLError as error:
             code, text = error.args[0] if error.args else 0, str(error)
             if code in (LOCK_WAIT_TIMEOUT, DEADLOCK, *ROLLED_BACK):
@@ -56,46 +56,44 @@ def _translated(call: Callable[P, T]) -> Callable[P, T]:
             if code in DISK_FULL:
                 raise Refused(text) from error
             if isinstance(error, pymysql.err.ProgrammingError):
-                raise  # A statement of ours is wrong.
-            raise Lost(text) from error
-        except OSError as broken:
-            raise Lost(str(broken)) from broken
+                raise  # A bug in our SQL.
+            raise ConnectionLost(text) from error
+        except OSError as error:
+            raise ConnectionLost(str(error)) from error
 
-    return translated
+    return wrapper
 
 
 class Session:
-    """A connection, and the gid of the XA transaction that it is in."""
+    """A PyMySQL connection and the gid of its current XA transaction."""
 
-    def __init__(self, raw: Any) -> None:
-        self.raw = raw
+    def __init__(self, connection: Any) -> None:
+        self.connection = connection
         self.gid: str | None = None
 
     def run(self, statement: str, *parameters: Any) -> list[Any]:
         """Return the rows of a statement."""
-        with self.raw.cursor() as cursor:
+        with self.connection.cursor() as cursor:
             cursor.execute(statement, parameters or None)
             return list(cursor.fetchall())
 
     def close(self) -> None:
-        """Close it; never raises."""
         with suppress(pymysql.err.MySQLError, OSError):
-            self.raw.close()
+            self.connection.close()
 
 
 class MariaDb:
-    """Speaks to one server; `address` is the name of its Unix socket. It waits for a row in whole seconds."""
+    """Implements `connection.Dialect`. Lock timeouts are rounded up to whole seconds."""
 
-    prepared_stays: ClassVar[bool] = True
+    ties_prepared_to_connection: ClassVar[bool] = True
 
-    def __init__(self, address: str, name: str) -> None:  # noqa: ARG002 (its connections are known by their database)
+    def __init__(self, address: str, name: str) -> None:  # noqa: ARG002 - `open` finds connections by database.
         self._address = address
-        self._prepared_by: dict[str, int] = {}  # From gid to the number of its connection.
+        self._prepared_by: dict[str, int] = {}  # The id of the connection that prepared each gid.
 
-    @_translated
-    def connect(self) -> Any:
-        """Return a new connection; one that a server lets wait is given up."""
-        raw = pymysql.connect(
+    @_translate_errors
+    def connect(self) -> Session:
+        connection = pymysql.connect(
             unix_socket="\0" + self._address.removeprefix("@"),
             user=getpass.getuser(),
             ssl_disabled=True,  # Each connection would first read the system's certificates: 80 ms.
@@ -103,7 +101,7 @@ class MariaDb:
             autocommit=True,
             init_command="SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
         )
-        session = Session(raw)
+        session = Session(connection)
         try:
             session.run("USE chaosctl")
         except pymysql.err.OperationalError as error:
@@ -111,131 +109,122 @@ class MariaDb:
                 raise
         return session
 
-    def descriptor(self, raw: Any) -> int:
-        """Return the descriptor of its socket."""
-        link = raw.raw._sock
-        if link is None:
+    def descriptor(self, session: Session) -> int:
+        sock = session.connection._sock
+        if sock is None:
             raise OSError("closed")
-        return int(link.fileno())
+        return int(sock.fileno())
 
-    @_translated
-    def open(self, raw: Any) -> None:
-        """End what earlier incarnations left: a statement of theirs may be running yet. Make the table."""
-        deadline = time.monotonic() + DETACH_S
-        while others := raw.run(f"{PROCESSES} WHERE db = 'chaosctl' AND id <> connection_id()"):
-            for (number,) in others:
+    @_translate_errors
+    def open(self, session: Session) -> None:
+        deadline = time.monotonic() + MAX_DETACH_S
+        while others := session.run(f"{PROCESSES} WHERE db = 'chaosctl' AND id <> connection_id()"):
+            for (thread_id,) in others:
                 with suppress(pymysql.err.OperationalError):  # It has ended by itself.
-                    raw.run(f"KILL {int(number)}")
+                    session.run(f"KILL {int(thread_id)}")
             if time.monotonic() > deadline:
-                raise Lost(f"{len(others)} connections of earlier incarnations do not end")
-            time.sleep(PAUSE_S)
-        while ending := _still_holding(raw) - {int(number) for (number,) in raw.run(PROCESSES)}:
+                raise ConnectionLost(f"{len(others)} connections of earlier incarnations do not end")
+            time.sleep(POLL_S)
+        while ending := _threads_with_prepared(session) - {int(thread_id) for (thread_id,) in session.run(PROCESSES)}:
             if time.monotonic() > deadline:
-                raise Lost(f"InnoDB does not release the transactions of {len(ending)} connections that ended")
-            time.sleep(PAUSE_S)
+                raise ConnectionLost(
+                    f"InnoDB does not release the transactions of {len(ending)} connections that ended"
+                )
+            time.sleep(POLL_S)
         for statement in SET_UP:
-            raw.run(statement)
+            session.run(statement)
 
-    @_translated
-    def begin(self, raw: Any, gid: str | None, lock_timeout: float) -> None:
-        """Begin a transaction."""
-        raw.run(f"SET innodb_lock_wait_timeout = {max(1, math.ceil(lock_timeout))}")
-        raw.run("BEGIN" if gid is None else f"XA START {_xid(raw, gid)}")
-        raw.gid = gid
+    @_translate_errors
+    def begin(self, session: Session, gid: str | None, lock_timeout: float) -> None:
+        session.run(f"SET innodb_lock_wait_timeout = {max(1, math.ceil(lock_timeout))}")
+        session.run("BEGIN" if gid is None else f"XA START {_xid(session, gid)}")
+        session.gid = gid
 
-    @_translated
-    def get(self, raw: Any, key: str) -> bytes | None:
-        """Return a row, locked. One that is not there is locked by a row without a value, ours until we end."""
+    @_translate_errors
+    def get(self, session: Session, key: str) -> bytes | None:
+        """Lock and read a row. A missing key is locked by inserting a NULL placeholder."""
         query = "SELECT `value` FROM `rows` WHERE `key` = %s FOR UPDATE"
-        found = raw.run(query, key.encode())
-        if not found:
-            raw.run("INSERT IGNORE INTO `rows` VALUES (%s, NULL)", key.encode())
-            found = raw.run(query, key.encode())
-        return found[0][0] if found else None
+        rows = session.run(query, key.encode())
+        if not rows:
+            session.run("INSERT IGNORE INTO `rows` VALUES (%s, NULL)", key.encode())
+            rows = session.run(query, key.encode())
+        return rows[0][0] if rows else None
 
-    @_translated
-    def put(self, raw: Any, rows: Mapping[str, bytes | None]) -> None:
-        """Write rows."""
+    @_translate_errors
+    def put(self, session: Session, rows: Mapping[str, bytes | None]) -> None:
         for key, value in rows.items():
             if value is None:
-                raw.run("DELETE FROM `rows` WHERE `key` = %s", key.encode())
+                session.run("DELETE FROM `rows` WHERE `key` = %s", key.encode())
             else:
-                raw.run("REPLACE INTO `rows` VALUES (%s, %s)", key.encode(), value)
+                session.run("REPLACE INTO `rows` VALUES (%s, %s)", key.encode(), value)
 
-    @_translated
-    def scan(self, raw: Any, prefix: str) -> dict[str, bytes]:
-        """Return the rows that begin with the prefix."""
+    @_translate_errors
+    def scan(self, session: Session, prefix: str) -> dict[str, bytes]:
         start = prefix.encode()
         query = "SELECT `key`, `value` FROM `rows` WHERE LEFT(`key`, %s) = %s AND `value` IS NOT NULL"
-        return {key.decode(): value for key, value in raw.run(query, len(start), start)}
+        return {key.decode(): value for key, value in session.run(query, len(start), start)}
 
-    @_translated
-    def commit(self, raw: Any) -> None:
-        """Commit; an XA transaction that was not prepared, in one phase."""
-        if raw.gid is None:
-            raw.run("COMMIT")
+    @_translate_errors
+    def commit(self, session: Session) -> None:
+        if session.gid is None:
+            session.run("COMMIT")
         else:
-            raw.run(f"XA END {_xid(raw, raw.gid)}")
-            raw.run(f"XA COMMIT {_xid(raw, raw.gid)} ONE PHASE")
+            session.run(f"XA END {_xid(session, session.gid)}")
+            session.run(f"XA COMMIT {_xid(session, session.gid)} ONE PHASE")
 
-    @_translated
-    def rollback(self, raw: Any) -> None:
-        """Roll back."""
-        if raw.gid is None:
-            raw.run("ROLLBACK")
+    @_translate_errors
+    def rollback(self, session: Session) -> None:
+        if session.gid is None:
+            session.run("ROLLBACK")
             return
-        with suppress(pymysql.err.MySQLError):  # After a deadlock it has ended already, and says so.
-            raw.run(f"XA END {_xid(raw, raw.gid)}")
-        raw.run(f"XA ROLLBACK {_xid(raw, raw.gid)}")
+        with suppress(pymysql.err.MySQLError):  # A deadlock has already ended the transaction.
+            session.run(f"XA END {_xid(session, session.gid)}")
+        session.run(f"XA ROLLBACK {_xid(session, session.gid)}")
 
-    @_translated
-    def prepare(self, raw: Any, gid: str) -> None:
-        """Make the transaction durable and undecided; it stays with the connection until that ends."""
-        self._prepared_by[gid] = raw.raw.thread_id()
-        raw.run(f"XA END {_xid(raw, gid)}")
-        raw.run(f"XA PREPARE {_xid(raw, gid)}")
+    @_translate_errors
+    def prepare(self, session: Session, gid: str) -> None:
+        self._prepared_by[gid] = session.connection.thread_id()
+        session.run(f"XA END {_xid(session, gid)}")
+        session.run(f"XA PREPARE {_xid(session, gid)}")
 
-    @_translated
-    def finish(self, raw: Any, gid: str, *, commits: bool) -> bool:
-        """Commit a prepared transaction or roll it back; waits for the connection that prepared it to end."""
-        deadline = time.monotonic() + DETACH_S
+    @_translate_errors
+    def finish(self, session: Session, gid: str, *, commits: bool) -> bool:
+        deadline = time.monotonic() + MAX_DETACH_S
         while True:
-            if self._prepared_by.get(gid) not in _still_holding(raw):
+            if self._prepared_by.get(gid) not in _threads_with_prepared(session):
                 try:
-                    raw.run(f"XA {'COMMIT' if commits else 'ROLLBACK'} {_xid(raw, gid)}")
+                    session.run(f"XA {'COMMIT' if commits else 'ROLLBACK'} {_xid(session, gid)}")
                     return True
                 except pymysql.err.MySQLError as error:
                     if error.args[0] != UNKNOWN_XID:
                         raise
-                    if gid not in self.in_doubt(raw):
+                    if gid not in self.in_doubt(session):
                         return False
             if time.monotonic() > deadline:
-                raise Lost(f"the connection that prepared {gid} does not end")
-            time.sleep(PAUSE_S)
+                raise ConnectionLost(f"the connection that prepared {gid} does not end")
+            time.sleep(POLL_S)
 
-    @_translated
-    def in_doubt(self, raw: Any) -> list[str]:
-        """Return what is prepared."""
-        found = raw.run("XA RECOVER")
-        return [data.decode() if isinstance(data, bytes) else str(data) for *_, data in found]
+    @_translate_errors
+    def in_doubt(self, session: Session) -> list[str]:
+        rows = session.run("XA RECOVER")
+        return [data.decode() if isinstance(data, bytes) else str(data) for *_, data in rows]
 
-    @_translated
-    def check(self, raw: Any) -> None:
-        """Find out whether the connection works."""
-        raw.raw.ping(reconnect=False)
+    @_translate_errors
+    def check(self, session: Session) -> None:
+        session.connection.ping(reconnect=False)
 
 
-def _still_holding(raw: Any) -> set[int]:
-    """Return the numbers of the connections that InnoDB says hold a prepared transaction, at this moment.
+def _threads_with_prepared(session: Session) -> set[int]:
+    """Return the ids of the connections that hold a prepared transaction in InnoDB.
 
-    Its table `innodb_trx` may be 100 ms old.
+    This parses the status text, because the table `innodb_trx` can be 100 ms out of date.
     """
-    ((_, _, status),) = raw.run("SHOW ENGINE INNODB STATUS")
-    prepared = [each for each in status.split("---TRANSACTION ") if "(PREPARED)" in each]
-    return {int(number) for each in prepared for number in re.findall(r"\bthread id (\d+),", each)}
+    ((_, _, status),) = session.run("SHOW ENGINE INNODB STATUS")
+    prepared = [section for section in status.split("---TRANSACTION ") if "(PREPARED)" in section]
+    return {int(thread_id) for section in prepared for thread_id in re.findall(r"\bthread id (\d+),", section)}
 
 
-def _xid(raw: Any, gid: str) -> str:
-    """Return a gid as XA's two parts, of 64 bytes at most each; XA RECOVER shows them as one."""
+def _xid(session: Session, gid: str) -> str:
+    """Quote a gid as gtrid and bqual, each at most 64 bytes. XA RECOVER joins them again."""
     parts = [gid[:64], gid[64:]] if len(gid) > 64 else [gid]
-    return ", ".join(raw.raw.escape(part) for part in parts)
+    return ", ".join(session.connection.escape(part) for part in parts)

@@ -3,28 +3,27 @@
 from pathlib import Path
 from typing import Any, ClassVar
 
+from chaosctl.linux.programs import find_program
 from chaosctl.linux.users import our_user, run_as
 from chaosctl.systems.mariadb import DRIVERS, PORT, PROGRAMS, SETTINGS, folder_options, install_db
-from chaosctl.systems.system import System, path_of
+from chaosctl.systems.system import System
 
 
 class MariaDbServer(System):
-    """Keeps the rows of a node."""
+    """A private server that listens only on a Unix socket."""
 
     programs: ClassVar[dict[str, str]] = PROGRAMS
     drivers: ClassVar[dict[str, str]] = DRIVERS
-    ports: ClassVar[tuple[int, ...]] = (PORT,)
+    ports = (PORT,)
 
     def start(self) -> list[list[str]]:
-        """Make a data folder where there is none; nothing in it need survive before it has served."""
         folder = Path(self.node.folder)
         if not (folder / "mysql").exists():
             install_db(folder, "--auth-root-authentication-method=socket", f"--auth-root-socket-user={our_user()}")
-        words = ["--skip-networking", f"--socket={self.node.listen(PORT)}", *SETTINGS]
-        return [[*run_as("mysql"), path_of("mariadbd"), *folder_options(folder), *words]]
+        arguments = ["--skip-networking", f"--socket={self.node.listen(PORT)}", *SETTINGS]
+        return [[*run_as("mysql"), find_program("mariadbd"), *folder_options(folder), *arguments]]
 
     def connect(self) -> Any:
-        """Return a connection."""
-        from chaosctl.backends.mariadb import MariaDb  # noqa: PLC0415 - the driver is an extra.
+        from chaosctl.backends.mariadb import MariaDb  # noqa: PLC0415 - an optional dependency.
 
         return MariaDb(self.node.listen(PORT), "chaosctl runner").connect()

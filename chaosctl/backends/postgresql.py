@@ -1,59 +1,58 @@
-"""PostgreSQL under a role's database: PREPARE TRANSACTION, COMMIT PREPARED, pg_prepared_xacts (psycopg 3, blocking).
+"""The PostgreSQL dialect: two-phase commit with PREPARE TRANSACTION, through psycopg 3.
 
-PostgreSQL manual, "Two-Phase Transactions" and PREPARE TRANSACTION: a prepared transaction belongs to no session any
-more, survives any crash, and keeps its locks. `lock_timeout` ends the deadlocks that no single server can see.
+A prepared transaction is detached from its session, survives crashes and keeps its locks (PostgreSQL manual, "Two-Phase
+Transactions"). `lock_timeout` breaks distributed deadlocks, which no single server can detect.
 """
 
 from collections.abc import Callable, Mapping
 from functools import wraps
-from typing import Any, ClassVar, ParamSpec, TypeVar
+from typing import ClassVar, ParamSpec, TypeVar
 
 import psycopg
 from psycopg import errors
 
-from chaosctl.backends.connection import Lost, Refused
+from chaosctl.backends.connection import ConnectionLost, Refused
 from chaosctl.node.role import LockTimeout
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
-TABLE = "CREATE TABLE IF NOT EXISTS rows (key text PRIMARY KEY, value bytea)"
-END_OTHERS = """SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity
+CREATE_TABLE = "CREATE TABLE IF NOT EXISTS rows (key text PRIMARY KEY, value bytea)"
+TERMINATE_OTHERS = """SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity
 WHERE application_name = %s AND pid <> pg_backend_pid()"""
 
-LOCKED = (errors.LockNotAvailable, errors.DeadlockDetected)
+LOCK_ERRORS = (errors.LockNotAvailable, errors.DeadlockDetected)
 
 
-def _translated(call: Callable[P, T]) -> Callable[P, T]:
-    """Let a call raise the errors that connection.py declares."""
+def _translate_errors(call: Callable[P, T]) -> Callable[P, T]:
+    """Convert psycopg's exceptions to those that `Dialect` documents."""
 
     @wraps(call)
-    def translated(*arguments: P.args, **named: P.kwargs) -> T:
+    def wrapper(*args: P.args, **kwargs: P.kwargs) -> T:
         try:
-            return call(*arguments, **named)
-        except LOCKED as locked:
-            raise LockTimeout(str(locked)) from locked
-        except errors.OutOfMemory as full:  # "maximum number of prepared transactions reached".
-            raise Refused(str(full).partition("\n")[0]) from full
-        except (errors.DiskFull, errors.DuplicateObject) as refusal:
-            raise Refused(str(refusal).partition("\n")[0]) from refusal
-        except (psycopg.OperationalError, psycopg.InterfaceError, OSError) as broken:
-            raise Lost(str(broken)) from broken
+            return call(*args, **kwargs)
+        except LOCK_ERRORS as error:
+            raise LockTimeout(str(error)) from error
+        except errors.OutOfMemory as error:  # "maximum number of prepared transactions reached".
+            raise Refused(str(error).partition("\n")[0]) from error
+        except (errors.DiskFull, errors.DuplicateObject) as error:
+            raise Refused(str(error).partition("\n")[0]) from error
+        except (psycopg.OperationalError, psycopg.InterfaceError, OSError) as error:
+            raise ConnectionLost(str(error)) from error
 
-    return translated
+    return wrapper
 
 
 class PostgreSql:
-    """Speaks to one server; `address` is the name of its Unix socket."""
+    """Implements `connection.Dialect`, which documents the methods."""
 
-    prepared_stays: ClassVar[bool] = False
+    ties_prepared_to_connection: ClassVar[bool] = False
 
     def __init__(self, address: str, name: str) -> None:
         self._address, self._name = address, name
 
-    @_translated
-    def connect(self) -> Any:
-        """Return a new connection; one that a server lets wait is given up."""
+    @_translate_errors
+    def connect(self) -> psycopg.Connection:
         return psycopg.connect(
             host=self._address,
             user="postgres",
@@ -64,89 +63,78 @@ class PostgreSql:
             prepare_threshold=None,
         )
 
-    def descriptor(self, raw: Any) -> int:
-        """Return the descriptor of its socket."""
+    def descriptor(self, connection: psycopg.Connection) -> int:
         try:
-            return int(raw.fileno())
-        except psycopg.Error as closed:
-            raise OSError(str(closed)) from closed
+            return int(connection.fileno())
+        except psycopg.Error as error:
+            raise OSError(str(error)) from error
 
-    @_translated
-    def open(self, raw: Any) -> None:
-        """End what earlier incarnations left: a statement of theirs may be running yet. Make the table."""
-        raw.execute(END_OTHERS, (self._name,))
-        raw.execute(TABLE)
+    @_translate_errors
+    def open(self, connection: psycopg.Connection) -> None:
+        connection.execute(TERMINATE_OTHERS, (self._name,))
+        connection.execute(CREATE_TABLE)
 
-    @_translated
-    def begin(self, raw: Any, gid: str | None, lock_timeout: float) -> None:  # noqa: ARG002 (named at its end only)
-        """Begin a transaction."""
-        raw.execute(f"BEGIN; SET LOCAL lock_timeout = {max(1, round(lock_timeout * 1000))}")
+    @_translate_errors
+    def begin(self, connection: psycopg.Connection, gid: str | None, lock_timeout: float) -> None:  # noqa: ARG002 - only `prepare` needs the gid.
+        connection.execute(f"BEGIN; SET LOCAL lock_timeout = {max(1, round(lock_timeout * 1000))}")
 
-    @_translated
-    def get(self, raw: Any, key: str) -> bytes | None:
-        """Return a row, locked. One that is not there is locked by a row without a value, ours until we end."""
-        found = raw.execute("SELECT value FROM rows WHERE key = %s FOR UPDATE", (key,)).fetchone()
-        if found is None:
-            raw.execute("INSERT INTO rows VALUES (%s, NULL) ON CONFLICT DO NOTHING", (key,))
-            found = raw.execute("SELECT value FROM rows WHERE key = %s FOR UPDATE", (key,)).fetchone()
-        return None if found is None or found[0] is None else bytes(found[0])
+    @_translate_errors
+    def get(self, connection: psycopg.Connection, key: str) -> bytes | None:
+        """Lock and read a row. A missing key is locked by inserting a NULL placeholder."""
+        result = connection.execute("SELECT value FROM rows WHERE key = %s FOR UPDATE", (key,)).fetchone()
+        if result is None:
+            connection.execute("INSERT INTO rows VALUES (%s, NULL) ON CONFLICT DO NOTHING", (key,))
+            result = connection.execute("SELECT value FROM rows WHERE key = %s FOR UPDATE", (key,)).fetchone()
+        return None if result is None or result[0] is None else bytes(result[0])
 
-    @_translated
-    def put(self, raw: Any, rows: Mapping[str, bytes | None]) -> None:
-        """Write rows."""
+    @_translate_errors
+    def put(self, connection: psycopg.Connection, rows: Mapping[str, bytes | None]) -> None:
         for key, value in rows.items():
             if value is None:
-                raw.execute("DELETE FROM rows WHERE key = %s", (key,))
+                connection.execute("DELETE FROM rows WHERE key = %s", (key,))
             else:
-                raw.execute(
+                connection.execute(
                     "INSERT INTO rows VALUES (%s, %s) ON CONFLICT (key) DO UPDATE SET value = excluded.value",
                     (key, value),
                 )
 
-    @_translated
-    def scan(self, raw: Any, prefix: str) -> dict[str, bytes]:
-        """Return the rows that begin with the prefix."""
-        found = raw.execute(
+    @_translate_errors
+    def scan(self, connection: psycopg.Connection, prefix: str) -> dict[str, bytes]:
+        result = connection.execute(
             "SELECT key, value FROM rows WHERE starts_with(key, %s) AND value IS NOT NULL", (prefix,)
         ).fetchall()
-        return {key: bytes(value) for key, value in found}
+        return {key: bytes(value) for key, value in result}
 
-    @_translated
-    def commit(self, raw: Any) -> None:
-        """Commit."""
-        raw.execute("COMMIT")
+    @_translate_errors
+    def commit(self, connection: psycopg.Connection) -> None:
+        connection.execute("COMMIT")
 
-    @_translated
-    def rollback(self, raw: Any) -> None:
-        """Roll back."""
-        raw.execute("ROLLBACK")
+    @_translate_errors
+    def rollback(self, connection: psycopg.Connection) -> None:
+        connection.execute("ROLLBACK")
 
-    @_translated
-    def prepare(self, raw: Any, gid: str) -> None:
-        """Make the transaction durable and undecided; the connection is free then."""
-        raw.execute(f"PREPARE TRANSACTION {_quoted(raw, gid)}")
+    @_translate_errors
+    def prepare(self, connection: psycopg.Connection, gid: str) -> None:
+        connection.execute(f"PREPARE TRANSACTION {_quoted(connection, gid)}")
 
-    @_translated
-    def finish(self, raw: Any, gid: str, *, commits: bool) -> bool:
-        """Commit a prepared transaction or roll it back."""
+    @_translate_errors
+    def finish(self, connection: psycopg.Connection, gid: str, *, commits: bool) -> bool:
         try:
-            raw.execute(f"{'COMMIT' if commits else 'ROLLBACK'} PREPARED {_quoted(raw, gid)}")
+            connection.execute(f"{'COMMIT' if commits else 'ROLLBACK'} PREPARED {_quoted(connection, gid)}")
         except errors.UndefinedObject:
             return False
         return True
 
-    @_translated
-    def in_doubt(self, raw: Any) -> list[str]:
-        """Return what is prepared."""
-        found = raw.execute("SELECT gid FROM pg_prepared_xacts ORDER BY prepared, gid").fetchall()
-        return [gid for (gid,) in found]
+    @_translate_errors
+    def in_doubt(self, connection: psycopg.Connection) -> list[str]:
+        result = connection.execute("SELECT gid FROM pg_prepared_xacts ORDER BY prepared, gid").fetchall()
+        return [gid for (gid,) in result]
 
-    @_translated
-    def check(self, raw: Any) -> None:
-        """Find out whether the connection works."""
-        raw.execute("SELECT 1")
+    @_translate_errors
+    def check(self, connection: psycopg.Connection) -> None:
+        connection.execute("SELECT 1")
 
 
-def _quoted(raw: Any, text: str) -> str:
-    """Return a literal: these statements take no parameters."""
-    return psycopg.sql.Literal(text).as_string(raw)
+def _quoted(connection: psycopg.Connection, text: str) -> str:
+    """Return an SQL literal. The statements of two-phase commit accept no bound parameters."""
+    return psycopg.sql.Literal(text).as_string(connection)

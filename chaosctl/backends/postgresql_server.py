@@ -1,8 +1,4 @@
-"""The PostgreSQL server that stores the rows of a pattern's node, with real fsync.
-
-PostgreSQL manual, "Creating a Database Cluster". `max_prepared_transactions` is 0 by default, and PREPARE TRANSACTION
-then refused.
-"""
+"""The PostgreSQL server that stores the rows of a pattern's node, with real fsync."""
 
 from pathlib import Path
 from typing import Any, ClassVar
@@ -14,7 +10,7 @@ from chaosctl.systems.system import System
 PORT = 5432
 
 MAX_PREPARED = 50
-"""The 51st PREPARE is refused, and that transaction aborted."""
+"""Prepared transactions at a time. PostgreSQL's default of 0 disables PREPARE TRANSACTION."""
 
 SETTINGS = {
     "listen_addresses": "",
@@ -22,28 +18,26 @@ SETTINGS = {
     "fsync": "on",
     "synchronous_commit": "on",
 }
-WHO_MAY = "local all postgres peer map=chaosctl\n"
+PG_HBA_CONF = "local all postgres peer map=chaosctl\n"
 
 
 class PostgreSqlServer(System):
-    """Keeps the rows of a node."""
+    """A private server that listens only on a Unix socket."""
 
     programs: ClassVar[dict[str, str]] = {"postgres": "postgresql", "initdb": "postgresql"}
     drivers: ClassVar[dict[str, str]] = {"psycopg": "'chaosctl[postgresql]'"}
-    ports: ClassVar[tuple[int, ...]] = (PORT,)
+    ports = (PORT,)
 
     def start(self) -> list[list[str]]:
-        """Return the command of the server, whose data is made first where there is none."""
         folder = Path(self.node.folder)
         if not (folder / "PG_VERSION").exists():
             initdb(folder)
-            (folder / "pg_hba.conf").write_text(WHO_MAY, encoding="utf-8")
+            (folder / "pg_hba.conf").write_text(PG_HBA_CONF, encoding="utf-8")
             (folder / "pg_ident.conf").write_text(f"chaosctl {our_user()} postgres\n", encoding="utf-8")
         settings = SETTINGS | {"unix_socket_directories": self.node.listen(PORT)}
         return [[*run_as("postgres"), *server_command(folder, settings)]]
 
     def connect(self) -> Any:
-        """Return a connection."""
-        from chaosctl.backends.postgresql import PostgreSql  # noqa: PLC0415 - the driver is an extra.
+        from chaosctl.backends.postgresql import PostgreSql  # noqa: PLC0415 - an optional dependency.
 
         return PostgreSql(self.node.listen(PORT), "chaosctl runner").connect()

@@ -1,14 +1,15 @@
-"""The Redis server that is a pattern's message broker, with the persistence that was chosen.
+"""The Redis server that acts as a pattern's message broker.
 
-Redis manual, "Redis persistence": by default snapshots alone (RDB), the first after an hour or 60 s of load, so what
-was acknowledged is in memory. The append-only file is written before the answer, its fsync once a second or each time.
+By default Redis only takes occasional snapshots, so a crash loses acknowledged messages. With an append-only file it
+writes before it answers, and syncs every second or every time (Redis manual, "Redis persistence").
 """
 
 from pathlib import Path
 from typing import Any, ClassVar
 
+from chaosctl.linux.programs import find_program
 from chaosctl.node.pattern import BrokerSync
-from chaosctl.systems.system import Options, System, path_of
+from chaosctl.systems.system import Options, System
 
 PORT = 6379
 
@@ -27,30 +28,28 @@ PROMISES: dict[BrokerSync, str] = {
 
 
 class RedisOptions(Options, frozen=True):
-    """When messages are on disk."""
+    """The persistence policy."""
 
     sync: BrokerSync = "default"
 
 
 class RedisServer(System):
-    """Keeps the messages of all nodes. Its address is its folder, where the socket is."""
+    """A server shared by all nodes. Its address is the folder that contains its Unix socket."""
 
     programs: ClassVar[dict[str, str]] = {"redis-server": "redis-server"}
     drivers: ClassVar[dict[str, str]] = {"redis": "'chaosctl[brokers]'"}
-    ports: ClassVar[tuple[int, ...]] = (PORT,)
+    ports = (PORT,)
     Options = RedisOptions
 
     def start(self) -> list[list[str]]:
-        """Return the command; it is started in the server's folder."""
-        from chaosctl.backends.redis import SOCKET  # noqa: PLC0415 - the client is an extra.
+        from chaosctl.backends.redis import SOCKET  # noqa: PLC0415 - an optional dependency.
 
         folder = Path(self.node.folder)
         folder.mkdir(parents=True, mode=0o700, exist_ok=True)
-        words = ["--port", "0", "--unixsocket", SOCKET, "--unixsocketperm", "700", "--dir", str(folder)]
-        return [[path_of("redis-server"), *words, *APPEND_ONLY[self.options.sync], "--logfile", "/dev/stderr"]]
+        arguments = ["--port", "0", "--unixsocket", SOCKET, "--unixsocketperm", "700", "--dir", str(folder)]
+        return [[find_program("redis-server"), *arguments, *APPEND_ONLY[self.options.sync], "--logfile", "/dev/stderr"]]
 
     def connect(self) -> Any:
-        """Return a client."""
         from chaosctl.backends.redis import RedisStreams  # noqa: PLC0415 - as above.
 
         return RedisStreams(self.node.listen(PORT)).connect()

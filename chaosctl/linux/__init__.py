@@ -1,1 +1,1 @@
-"""What faults of real programs need from the operating system: connections, packets, process trees and disks."""
+"""The Linux mechanisms behind faults on real programs: TCP proxy, packet switch, process trees and disks."""

@@ -16,7 +16,7 @@ IF_NAME, IF_TSRESOL, COMMENT = 2, 9, 1
 SECTION, INTERFACE, PACKET = 0x0A0D0D0A, 1, 6
 
 MAX_BYTES = 1 << 30
-"""The file ends here."""
+"""Packets beyond this file size are not captured."""
 
 
 class Capture:
@@ -31,7 +31,7 @@ class Capture:
             self._write(INTERFACE, struct.pack("=HHI", ETHERNET, 0, 0) + options)
 
     def add(self, packet: bytes, dropped: str = "") -> None:
-        """Add a packet; `dropped` says why it was."""
+        """Append a packet. `dropped` is the reason if it was not delivered."""
         if self._size < MAX_BYTES:
             now = divmod(time.time_ns(), 1 << 32)
             head = struct.pack("=IIIII", bool(dropped), *now, len(packet), len(packet))
@@ -39,7 +39,6 @@ class Capture:
             self._write(PACKET, head + _padded(mask_bytes(packet, keep_length=True)) + options)
 
     def close(self) -> None:
-        """Write what is left."""
         self._file.close()
 
     def _write(self, kind: int, body: bytes) -> None:

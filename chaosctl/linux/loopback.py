@@ -1,8 +1,8 @@
-"""The network in which nodes and the TCP proxy meet: the machine's own 127.0.0.1, or a private one.
+"""The loopback network that nodes and the TCP proxy share: the machine's own, or a private one.
 
-Every user of a machine can connect to its ports, and servers under test have no passwords. A private network is a
-namespace that only its owner and root can enter. The runner stays outside, because an ordinary user could never leave
-again. A small process inside makes sockets for it: a socket belongs to the namespace where it was made.
+Servers under test have no passwords, and any local user can connect to 127.0.0.1. A private network is a namespace that
+only its owner and root can enter. The runner stays outside, because an ordinary user could not leave again. A child
+process inside creates sockets and passes them out: a socket stays in the namespace in which it was created.
 """
 
 import errno
@@ -18,19 +18,19 @@ from pathlib import Path
 from chaosctl.linux.namespaces import leave_network
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.linux.loopback import main; main()"
-"""It imports what the runner would: `-m` would look in the user's folder first."""
+"""Uses the runner's import path. With `-m`, a module in the user's folder could shadow one of ours."""
 
-BATCH = 32
-"""Sockets come so many at once, because the runner waits for them."""
+BATCH_SIZE = 32
+"""Sockets per request. Each round trip blocks the runner."""
 
 REQUEST = struct.Struct("iii")
 """Family, type and protocol of a socket."""
 
 
 class Loopback:
-    """The machine's network, or that of the process `pid`, which makes sockets when asked over `channel`.
+    """The machine's network, or that of the child process `pid`, which sends sockets over `channel`.
 
-    `namespaces` are what a node must enter to be there.
+    `namespaces` lists the paths that a node must enter to join the network.
     """
 
     def __init__(self, pid: int | None = None, channel: socket.socket | None = None) -> None:
@@ -48,7 +48,7 @@ class Loopback:
         spare = self._spare.setdefault(request, [])
         if not spare:
             self._channel.send(request)
-            spare += socket.recv_fds(self._channel, 1, BATCH)[1]
+            spare += socket.recv_fds(self._channel, 1, BATCH_SIZE)[1]
         if not spare:
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
         return socket.socket(family, kind, protocol, spare.pop())
@@ -67,7 +67,7 @@ class Loopback:
 
 @contextmanager
 def private_loopback() -> Iterator[Loopback]:
-    """Yield a private network; the machine's own where it permits no namespaces."""
+    """Yield a private network, or the machine's own if namespaces are not permitted."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with theirs:  # In a session of its own, because a terminal's Ctrl-C is for the runner.
         process = subprocess.Popen(
@@ -78,11 +78,11 @@ def private_loopback() -> Iterator[Loopback]:
 
 
 def main() -> None:
-    """Make a private network, and sockets in it until the runner has gone."""
+    """The child process: create a private network, and serve sockets until the runner disconnects."""
     with socket.socket(fileno=0) as runner, suppress(OSError):
         leave_network()
         runner.send(b".")
         while request := runner.recv(REQUEST.size):
-            with ExitStack() as sent:
-                made = [sent.enter_context(socket.socket(*REQUEST.unpack(request))) for _ in range(BATCH)]
-                socket.send_fds(runner, [b"."], [one.fileno() for one in made])
+            with ExitStack() as stack:
+                sockets = [stack.enter_context(socket.socket(*REQUEST.unpack(request))) for _ in range(BATCH_SIZE)]
+                socket.send_fds(runner, [b"."], [sock.fileno() for sock in sockets])

@@ -1,10 +1,10 @@
-"""Network namespaces for nodes: each has one network device, whose other end is ours to read and write (Linux).
+"""Gives each node a network namespace whose only link leads to a packet socket of ours.
 
-Devices are pairs, as of a cable (veth(4)). What a node sends comes out of a packet socket at our end (packet(7)). This
-needs no file in /dev, and no rights outside of a user namespace (user_namespaces(7)), so ordinary users may do it too.
+The link is a veth(4) pair, read and written through packet(7). That needs no device file and no privileges outside a
+user namespace, so it works for ordinary users. Linux removes a namespace with its last process and descriptor.
 
-A namespace is gone with the last process in it and the last descriptor of it. Run as a program, this module says why
-it cannot make any here, and nothing where it can: to try that, a process must leave its own network.
+Run as a program, the module tests whether this machine permits all that. The test needs its own process, because it
+leaves the machine's network.
 """
 
 import ctypes
@@ -25,10 +25,10 @@ DEVICE = "net0"
 """A node's network device, beside `lo`."""
 
 NETWORK, MASK = "198.18.{}.{}", "255.255.0.0"
-"""Addresses for tests of networks (RFC 2544): if a packet ever left its namespace, nobody would route it."""
+"""The range reserved for benchmarks (RFC 2544), so a leaked packet would not be routed."""
 
 HARDWARE_ADDRESS = bytes.fromhex("02c4a05c0001")
-"""All nodes have the same one, so that they take every frame without asking whose address it is (ARP)."""
+"""All nodes share one MAC address, which makes ARP unnecessary."""
 
 SIOCSIFFLAGS, SIOCSIFADDR, SIOCSIFNETMASK = 0x8914, 0x8916, 0x891C
 IFF_UP, IFF_NOARP = 0x1, 0x80
@@ -39,25 +39,24 @@ RTM_NEWLINK, RTM_SETLINK = 16, 19
 NLM_F_REQUEST, NLM_F_ACK, NLM_F_EXCL, NLM_F_CREATE = 0x1, 0x4, 0x200, 0x400
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINKINFO, IFLA_NET_NS_FD, IFLA_GSO_MAX_SEGS = 1, 3, 18, 28, 40
 ANY_DEVICE = bytes(16)
-"""A header that leaves it to the attributes which device is meant (struct ifinfomsg)."""
+"""An empty struct ifinfomsg. The attributes that follow it name the device."""
 
 MAX_SEGMENTS = 65535
-"""Linux's own limit of segments that are one packet."""
+"""Linux's default for gso_max_segs."""
 
-SETTINGS = {"ip_unprivileged_port_start": "0", "tcp_rto_max_ms": "1000"}
-"""Every program may use every port of its node. And after a partition, connections go on within a second: usually, TCP
-may wait for as long as the partition lasted."""
+NODE_SYSCTLS = {"ip_unprivileged_port_start": "0", "tcp_rto_max_ms": "1000"}
+"""Allow ports below 1024, and cap TCP's backoff so that connections resume within a second after a partition."""
 
-BUFFER = 4 << 20
-"""Bytes that wait at a socket at most. Ordinary users get less. The kernel drops what does not fit."""
+SOCKET_BUFFER_BYTES = 4 << 20
+"""The kernel drops packets beyond this. Ordinary users get a smaller buffer."""
 
-SWITCHES = {
+BLOCKING_SYSCTLS = {
     "kernel.apparmor_restrict_unprivileged_userns": ("1", "0"),
     "kernel.unprivileged_userns_clone": ("0", "1"),
     "user.max_user_namespaces": ("0", "10000"),
     "user.max_net_namespaces": ("0", "10000"),
 }
-"""Settings of Linux that forbid namespaces: the value that does, and one that does not."""
+"""Settings that can forbid namespaces, as (forbidding value, permitting value)."""
 
 
 def address_of(number: int) -> str:
@@ -65,30 +64,32 @@ def address_of(number: int) -> str:
     return NETWORK.format(*divmod(number, 256))
 
 
-class End(NamedTuple):
-    """Our end of a node's network: a descriptor of its namespace, and what it sends and receives in `packets`."""
+class NodeInterface(NamedTuple):
+    """Our end of a node's link."""
 
     namespace: int
+    """A file descriptor of the node's namespace."""
     packets: socket.socket
+    """Carries the node's Ethernet frames in both directions."""
     control: socket.socket
+    """A netlink socket inside the namespace."""
 
     def limit_packets(self, segments: int) -> None:
-        """Have Linux hand over so many TCP segments as one packet at most, also on connections that exist."""
+        """Limit how many TCP segments Linux combines into one packet. This applies to open connections too."""
         limit = _attribute(IFLA_IFNAME, DEVICE.encode() + b"\0") + _attribute(
             IFLA_GSO_MAX_SEGS, struct.pack("=I", segments)
         )
-        _ask_kernel(self.control, RTM_SETLINK, 0, limit)
+        _netlink_request(self.control, RTM_SETLINK, 0, limit)
 
 
-def make(addresses: Iterable[str]) -> list[End]:
-    """Make a network namespace for each address, and return our ends.
+def make(addresses: Iterable[str]) -> list[NodeInterface]:
+    """Create a namespace for each address, and return our ends of their links.
 
-    This process is in a network namespace of its own afterwards, and in a user namespace where it needs one. It must
-    have one thread. Raises OSError where the machine does not permit it.
+    The caller must be single-threaded, and ends up in a new namespace itself. Raises OSError if that is not permitted.
     """
     leave_network()
     ours = os.open("/proc/self/ns/net", os.O_RDONLY)
-    made = []
+    interfaces = []
     for number, address in enumerate(addresses):
         call("unshare", CLONE_NEWNET)
         theirs = os.open("/proc/self/ns/net", os.O_RDONLY)
@@ -96,13 +97,13 @@ def make(addresses: Iterable[str]) -> list[End]:
         _configure("lo", IFF_UP)
         _configure(DEVICE, IFF_UP | IFF_NOARP, address)
         control = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0)  # It stays in this namespace.
-        for setting, value in SETTINGS.items():
+        for setting, value in NODE_SYSCTLS.items():
             with suppress(OSError):  # An older Linux, or a container that may not write there.
                 Path("/proc/sys/net/ipv4", setting).write_text(value)
         call("setns", ours, CLONE_NEWNET)
         _configure(f"node{number}", IFF_UP | IFF_NOARP)
-        made.append(End(theirs, _packet_socket(f"node{number}"), control))
-    return made
+        interfaces.append(NodeInterface(theirs, _packet_socket(f"node{number}"), control))
+    return interfaces
 
 
 def leave_network() -> None:
@@ -110,17 +111,17 @@ def leave_network() -> None:
     try:
         _unshare_network()
     except PermissionError:
-        _become_own_root()
+        _enter_user_namespace()
         _unshare_network()
 
 
 def paths_of(namespace: int) -> list[str]:
-    """Return what another process must enter to be in a network namespace that this one has made."""
+    """Return the paths that another process passes to `enter` to join one of our namespaces."""
     return [f"/proc/{os.getpid()}/ns/user", f"/proc/{os.getpid()}/fd/{namespace}"]
 
 
 def enter(paths: Iterable[str]) -> None:
-    """Have this process, with one thread, and all that it starts in the namespaces of these paths."""
+    """Move this process, which must be single-threaded, into the namespaces at these paths."""
     descriptors = [os.open(path, os.O_RDONLY) for path in paths if not os.path.samefile(path, "/proc/self/ns/user")]
     for descriptor in descriptors:
         call("setns", descriptor, 0)
@@ -128,13 +129,13 @@ def enter(paths: Iterable[str]) -> None:
 
 
 def why_not() -> str:
-    """Return why this machine does not permit namespaces, and what would permit them; nothing if it does."""
-    tried = subprocess.run([sys.executable, "-I", __file__], capture_output=True, text=True, check=False)
-    return "" if tried.returncode == 0 else tried.stderr.strip().splitlines()[-1]
+    """Return why this machine forbids namespaces and how to change that, or "" if it permits them."""
+    result = subprocess.run([sys.executable, "-I", __file__], capture_output=True, text=True, check=False)
+    return "" if result.returncode == 0 else result.stderr.strip().splitlines()[-1]
 
 
 def call(name: str, *arguments: object) -> None:
-    """Call a function of the C library that returns 0; raises OSError with the reason where it does not."""
+    """Call a libc function, and raise OSError unless it returns 0."""
     library = ctypes.CDLL(None, use_errno=True)
     if getattr(library, name)(*arguments) != 0:
         number = ctypes.get_errno()
@@ -142,8 +143,8 @@ def call(name: str, *arguments: object) -> None:
 
 
 def _explain(error: OSError) -> str:
-    """Return the reason in one sentence, with the command that removes it where there is one."""
-    for name, (forbids, permits) in SWITCHES.items():
+    """Return the likely cause of the error, with a remedy if one is known."""
+    for name, (forbids, permits) in BLOCKING_SYSCTLS.items():
         setting = Path("/proc/sys", *name.split("."))
         with suppress(OSError):
             if setting.read_text().strip() == forbids:
@@ -155,14 +156,14 @@ def _explain(error: OSError) -> str:
 
 
 def _unshare_network() -> None:
-    """Go to a new network namespace, and try whether we may do everything there."""
+    """Enter a new network namespace, and check that we have the required capabilities there."""
     call("unshare", CLONE_NEWNET)
     _configure("lo", IFF_UP)
     socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0).close()
 
 
-def _become_own_root() -> None:
-    """Go to a new user namespace, where we may do everything, under the same user id."""
+def _enter_user_namespace() -> None:
+    """Enter a new user namespace, which grants all capabilities under the same user id."""
     user, group = os.geteuid(), os.getegid()
     call("unshare", CLONE_NEWUSER)
     for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
@@ -175,17 +176,17 @@ def _create_veth_pair(name: str, peer: str, namespace: int) -> None:
     other_end = _attribute(IFLA_IFNAME, peer.encode() + b"\0") + _attribute(
         IFLA_NET_NS_FD, struct.pack("=i", namespace)
     )
-    cable = _attribute(kind, b"veth\0") + _attribute(data, _attribute(veth_peer, ANY_DEVICE + other_end))
+    link_info = _attribute(kind, b"veth\0") + _attribute(data, _attribute(veth_peer, ANY_DEVICE + other_end))
     device = (
         _attribute(IFLA_IFNAME, name.encode() + b"\0")
         + _attribute(IFLA_ADDRESS, HARDWARE_ADDRESS)
-        + _attribute(IFLA_LINKINFO, cable)
+        + _attribute(IFLA_LINKINFO, link_info)
     )
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as kernel:
-        _ask_kernel(kernel, RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, device)
+        _netlink_request(kernel, RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, device)
 
 
-def _ask_kernel(kernel: socket.socket, kind: int, flags: int, attributes: bytes) -> None:
+def _netlink_request(kernel: socket.socket, kind: int, flags: int, attributes: bytes) -> None:
     """Make or change a device, and wait until that is done (rtnetlink(7))."""
     body = ANY_DEVICE + attributes
     kernel.send(struct.pack("=IHHII", 16 + len(body), kind, NLM_F_REQUEST | NLM_F_ACK | flags, 1, 0) + body)
@@ -201,29 +202,29 @@ def _attribute(kind: int, data: bytes) -> bytes:
 def _configure(device: str, flags: int, address: str = "") -> None:
     """Set a device's address, if any, and its flags (netdevice(7))."""
     name = device.encode()
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         for request, value in ((SIOCSIFADDR, address), (SIOCSIFNETMASK, address and MASK)):
             if value:
                 packed = struct.pack("=16sH2x4s8x", name, socket.AF_INET, socket.inet_aton(value))
-                fcntl.ioctl(any_socket, request, packed)
-        fcntl.ioctl(any_socket, SIOCSIFFLAGS, struct.pack("=16sH14x", name, flags))
+                fcntl.ioctl(sock, request, packed)
+        fcntl.ioctl(sock, SIOCSIFFLAGS, struct.pack("=16sH14x", name, flags))
 
 
 def _packet_socket(device: str) -> socket.socket:
-    """Return a socket that has the frames of a device, each after a header that allows for parts still to be computed.
+    """Return a non-blocking socket for a device's frames, each prefixed with a virtio_net_hdr.
 
-    So a sender may leave checksums out, and hand over 64 KiB as one packet (linux/virtio_net.h).
+    The header enables offloading: senders may skip checksums and pass 64 KiB in one packet.
     """
-    end = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
-    end.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
+    sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
+    sock.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
     for usual, forced in ((socket.SO_RCVBUF, SO_RCVBUFFORCE), (socket.SO_SNDBUF, SO_SNDBUFFORCE)):
         try:
-            end.setsockopt(socket.SOL_SOCKET, forced, BUFFER)
+            sock.setsockopt(socket.SOL_SOCKET, forced, SOCKET_BUFFER_BYTES)
         except PermissionError:
-            end.setsockopt(socket.SOL_SOCKET, usual, BUFFER)
-    end.bind((device, ETH_P_IP))
-    end.setblocking(False)  # noqa: FBT003 - the standard library's own signature.
-    return end
+            sock.setsockopt(socket.SOL_SOCKET, usual, SOCKET_BUFFER_BYTES)
+    sock.bind((device, ETH_P_IP))
+    sock.setblocking(False)  # noqa: FBT003 - the standard library's own signature.
+    return sock
 
 
 if __name__ == "__main__":

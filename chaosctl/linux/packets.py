@@ -1,7 +1,7 @@
-"""The network between the nodes of a service, packet by packet. Each node has an address in a namespace of its own.
+"""The runner's side of `network = "packets"`, in which each node has its own namespace and IP address.
 
-So a program has the addresses that it would have on machines of its own, and faults can lose single packets.
-What carries them is a process of its own (`switch`). It gets every effect that the runner's network has on nodes.
+Programs see the addresses that they would have on separate machines, and faults can drop single packets. A separate
+process (`switch.py`) forwards the packets. This module starts it and sends it the effects of faults.
 """
 
 import subprocess
@@ -21,19 +21,19 @@ from chaosctl.linux.switch import PROGRAM, Links, Setup
 from chaosctl.linux.tcp_proxy import Clock
 from chaosctl.network.network import OPAQUE, Effect, Network
 
-ANSWER_S = 30.0
-"""The process answers in less than a millisecond, unless the machine has stopped."""
+SWITCH_TIMEOUT_S = 30.0
+"""The switch normally answers within a millisecond."""
 
 MAX_QUEUE_S = 0.5
-"""What would wait longer for a narrow link is dropped, as by a router: so senders notice that they are too fast."""
+"""Packets that would queue longer at a slow link are dropped, as by a router, so that TCP slows down."""
 
-ENDED = "the process that carries packets between the nodes ended unexpectedly. See stderr for its error."
+SWITCH_EXITED = "the process that carries packets between the nodes ended unexpectedly. See stderr for its error."
 
 
 class Packets:
-    """The namespaces of all nodes, and the process that connects them. Used as a context manager.
+    """A context manager that owns the switch process and the nodes' namespaces.
 
-    `capture` is the file for Wireshark, if there is to be one.
+    `numbers` are the ports of each node. `capture` is the path of an optional pcapng file.
     """
 
     def __init__(
@@ -50,26 +50,26 @@ class Packets:
         self._handles: dict[Effect, int] = {}
 
     def __enter__(self) -> "Packets":
-        self._runner, theirs = Pipe()
+        self._pipe, theirs = Pipe()
         with theirs:
             self._process = subprocess.Popen(
                 [sys.executable, "-P", "-c", PROGRAM, str(theirs.fileno()), *sys.path],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 pass_fds=[theirs.fileno()],
-                start_new_session=True,  # A terminal's Ctrl-C is for the runner, whose end is this one's end.
+                start_new_session=True,  # Ctrl-C is for the runner. The switch exits when the pipe closes.
             )
-        made = self._ask(self._setup)
-        if isinstance(made, str):
+        reply = self._request(self._setup)
+        if isinstance(reply, str):
             self.__exit__()
-            raise RunError(f"cannot make a network for each node: {made}")
-        self.namespaces = made
+            raise RunError(f"cannot make a network for each node: {reply}")
+        self.namespaces = reply
         return self
 
     def __exit__(self, *_error: object) -> None:
-        self._runner.close()
+        self._pipe.close()
         try:
-            self._process.wait(ANSWER_S)
+            self._process.wait(SWITCH_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
@@ -81,34 +81,34 @@ class Packets:
         _roots: Callable[[], Mapping[str, int]],
         _report: Callable[[str, str], None],
     ) -> None:
-        """Have the process follow a network until cancelled; raises RunError when it ends."""
+        """Mirror the effects of `network` to the switch until cancelled. Raises RunError if the switch exits."""
         network.share(self)
-        await trio.lowlevel.wait_readable(self._runner.fileno())  # Answers are read where they are awaited.
-        raise RunError(ENDED)
+        await trio.lowlevel.wait_readable(self._pipe.fileno())  # Only on EOF: `_request` consumes all replies.
+        raise RunError(SWITCH_EXITED)
 
     def add_effect(self, effect: Effect) -> bool:
-        """Put an effect on the links between nodes that it concerns; returns whether there are any."""
+        """Apply an effect in the switch, and return whether it concerns any link between nodes."""
         nodes = self._setup.addresses
         links = frozenset((a, b) for a in nodes for b in nodes if a != b and effect.concerns(a, b, OPAQUE))
         if links:
-            there = replace(effect, concerns=Links(links), on_spent=None, change=None, max_queue_s=MAX_QUEUE_S)
-            self._handles[effect] = self._ask(there)
+            picklable = replace(effect, concerns=Links(links), on_spent=None, change=None, max_queue_s=MAX_QUEUE_S)
+            self._handles[effect] = self._request(picklable)
         return bool(links)
 
     def remove_effect(self, effect: Effect) -> int:
-        """Take it off again, and return how many packets it has affected."""
-        return self._ask(self._handles.pop(effect)) if effect in self._handles else 0
+        """Remove an effect, and return how many packets it affected."""
+        return self._request(self._handles.pop(effect)) if effect in self._handles else 0
 
     def cut_power(self, node: str) -> None:
-        """Lose what a killed node has not yet sent. Its operating system would still send it."""
-        self._ask(node)
+        """Drop the data left in a killed node's sockets, which Linux would otherwise still send."""
+        self._request(node)
 
-    def _ask(self, order: Setup | Effect | int | str) -> Any:
-        """Return the answer of the process. It comes at once: faults begin and end in the instant of their call."""
+    def _request(self, request: Setup | Effect | int | str) -> Any:
+        """Send a request to the switch and block for its reply, because faults must take effect at once."""
         try:
-            self._runner.send(order)
-            if self._runner.poll(ANSWER_S):
-                return self._runner.recv()
+            self._pipe.send(request)
+            if self._pipe.poll(SWITCH_TIMEOUT_S):
+                return self._pipe.recv()
         except (EOFError, ConnectionError) as error:
-            raise RunError(ENDED) from error
-        raise RunError(f"the process that carries packets did not answer within {ANSWER_S:g} s.")
+            raise RunError(SWITCH_EXITED) from error
+        raise RunError(f"the process that carries packets did not answer within {SWITCH_TIMEOUT_S:g} s.")

@@ -1,14 +1,18 @@
-"""Free ports for programs that must be told a number, reserved for a whole run: a crashed node needs its port again."""
+"""Reserves free TCP ports for a whole run, so that a crashed node finds its port free when it restarts."""
 
 import random
 import socket
 from dataclasses import dataclass
 from pathlib import Path
 
+MIN_PORT, MAX_PORT = 10_000, 65_000
+EPHEMERAL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
+"""These ports are avoided: Linux could give one to another program while its node is down."""
+
 
 @dataclass(frozen=True)
 class Place:
-    """A port of a node: address and port where the program listens (`inside`), and where other nodes find it."""
+    """One port of a node, as "host:port". The program listens at `inside`, and its peers connect to `outside`."""
 
     inside: str
     outside: str
@@ -19,39 +23,34 @@ class Place:
         return int(self.inside.rpartition(":")[2])
 
 
-LOWEST, HIGHEST = 10_000, 65_000
-RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
-"""From here Linux gives ports to programs that ask for any. We take none of these: they would be taken in a crash."""
-
-
 class Ports:
-    """Reserves ports. Other runs of chaosctl on this machine see the reservation, and it ends with this process."""
+    """Port reservations that other runs on this machine respect. They end with this process at the latest."""
 
     def __init__(self) -> None:
-        first, last = (int(word) for word in RANGE.read_text().split())
-        free = [port for port in range(LOWEST, HIGHEST) if not first <= port <= last]
-        self._candidates = free if len(free) > 1000 else list(range(LOWEST, HIGHEST))
-        self._held: list[socket.socket] = []
+        first, last = (int(word) for word in EPHEMERAL_RANGE.read_text().split())
+        free = [port for port in range(MIN_PORT, MAX_PORT) if not first <= port <= last]
+        self._candidates = free if len(free) > 1000 else list(range(MIN_PORT, MAX_PORT))
+        self._locks: list[socket.socket] = []
 
     def reserve(self) -> int:
-        """Return a port that no program uses and no other run has reserved; raises OSError where there is none."""
+        """Return a port that is neither in use nor reserved. Raises OSError if none is left."""
         random.shuffle(self._candidates)
         while self._candidates:
             port = self._candidates.pop()
-            mark = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+            lock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
             try:
-                mark.bind(f"\0chaosctl-port-{port}")  # Linux's abstract namespace: no file is left.
-                with socket.socket() as trial:
-                    trial.bind(("", port))
+                lock.bind(f"\0chaosctl-port-{port}")  # Linux's abstract namespace: no file is left.
+                with socket.socket() as probe:
+                    probe.bind(("", port))
             except OSError:
-                mark.close()
+                lock.close()
                 continue
-            self._held.append(mark)
+            self._locks.append(lock)
             return port
         raise OSError("no free port")
 
     def release(self) -> None:
         """End all reservations."""
-        for mark in self._held:
-            mark.close()
-        self._held.clear()
+        for lock in self._locks:
+            lock.close()
+        self._locks.clear()

@@ -1,9 +1,10 @@
-"""Disks that lose power: after a cut, a node of a service finds only what it had synced (Linux).
+"""Disks that can lose power, after which a service finds only the data that it had synced.
 
-Root mounts an ext4 file system in each node's data folder; it lies in a file beside it. A cut stops this file system at
-once, as tests of journals do (xfstests, `godown`): what only the page cache has never reaches the file. At its next
-start, the node mounts the file again, and Linux repairs it from its journal. Linux syncs by itself, too, mostly after 5
-to 30 s. Other users may mount no ext4, and get a `fuse_disk`, which takes the same request.
+For root, each data folder is a loop-mounted ext4 image. A power cut shuts the file system down without flushing the
+page cache, like `godown` in xfstests. The next start mounts the image again, and Linux replays the journal. Note that
+Linux also writes data back by itself, usually after 5 to 30 s.
+
+Other users cannot mount ext4. They get a `fuse_disk`, which understands the same ioctl.
 """
 
 import errno
@@ -21,57 +22,57 @@ from pathlib import Path
 
 from chaosctl.errors import Missing
 from chaosctl.linux.namespaces import call
+from chaosctl.linux.programs import find_program
 from chaosctl.linux.shared_memory import remove_shared_memory
-from chaosctl.systems.system import path_of
 
 DISK = "disk"
-"""What a node's data folder shows, beside it: a file system in a file, or a folder."""
+"""The name of the backing store next to a data folder: an image file, or a folder for FUSE."""
 
-SIZE = 4 << 30
-"""Bytes at most; the file takes what is written."""
+DISK_BYTES = 4 << 30
+"""The image is sparse, so it takes only the space that is written."""
 
-SHUTDOWN, WITHOUT_JOURNAL = 0x8004587D, 2
-"""Linux: EXT4_IOC_SHUTDOWN, and that not even the journal is written."""
+SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
+"""EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH."""
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[3:]; from chaosctl.linux.fuse_disk import main; main()"
-"""It imports what the runner would: `-m` would look in the user's folder first."""
+"""Uses the runner's import path. With `-m`, a module in the user's folder could shadow one of ours."""
 
 POLL_S = 0.01
 
 
 @contextmanager
 def disks(folders: Iterable[Path]) -> Iterator[None]:
-    """Put a new disk into each of these empty folders. Raises Missing where this machine does not permit it."""
-    with ExitStack() as served:
+    """Mount a new disk on each of these empty folders. Raises Missing if this machine does not permit it."""
+    with ExitStack() as stack:
         for folder in folders:
             if os.geteuid() == 0:
-                _insert(folder)
+                _create_ext4_disk(folder)
             else:
-                served.enter_context(_served(folder))
+                stack.enter_context(_fuse_disk(folder))
         yield
 
 
 def sync_disk(folder: Path) -> None:
     """Sync all that a node has written to its disk."""
     for path in (*folder.rglob("*"), folder):
-        with suppress(OSError):  # The node goes on, and may delete it; and there are sockets.
+        with suppress(OSError):  # The path may be a socket, or the running node may have deleted it.
             descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
             os.fsync(descriptor)
             os.close(descriptor)
 
 
 def cut_power(folder: Path) -> None:
-    """Lose what the node, which was just killed, has not synced."""
+    """Discard the unsynced writes of a node that has just been killed."""
     remove_shared_memory(folder)  # The file that names it may be lost.
     descriptor = os.open(folder, os.O_RDONLY)
     try:
-        fcntl.ioctl(descriptor, SHUTDOWN, struct.pack("I", WITHOUT_JOURNAL))
+        fcntl.ioctl(descriptor, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
     finally:
         os.close(descriptor)
 
 
 def restore_power(folder: Path, timeout: float) -> None:
-    """Mount a disk again that has lost power, once nothing is left of the processes that used it; raises OSError."""
+    """Remount a disk that lost power. Raises OSError if processes still use it after `timeout` seconds."""
     if not _is_shut_down(folder):
         return
     os.chdir("/")
@@ -89,20 +90,20 @@ def restore_power(folder: Path, timeout: float) -> None:
 
 
 def remove_disk(folder: Path) -> None:
-    """Remove what a data folder has shown, if anything."""
+    """Delete the backing store of a data folder, if it has one."""
     disk = folder.with_name(DISK)
     shutil.rmtree(disk, ignore_errors=True)
     with suppress(OSError):
         disk.unlink()
 
 
-def _insert(folder: Path) -> None:
-    mkfs = path_of("mkfs.ext4")
+def _create_ext4_disk(folder: Path) -> None:
+    mkfs = find_program("mkfs.ext4")
     if not mkfs:
         raise Missing("a power cut needs mkfs.ext4. Run: apt-get install e2fsprogs")
     disk = folder.with_name(DISK)
     with disk.open("wb") as file:
-        file.truncate(SIZE)
+        file.truncate(DISK_BYTES)
     try:
         _run(mkfs, "-q", "-J", "size=16", str(disk))
         _mount(folder)
@@ -112,14 +113,14 @@ def _insert(folder: Path) -> None:
 
 
 def _mount(folder: Path) -> None:
-    # Without barriers a sync does not wait for the real disk. It need not: that one keeps its power.
+    # barrier=0 skips flushes of the host's disk, which never loses power.
     _run("mount", "-t", "ext4", "-o", "loop,noinit_itable,barrier=0", str(folder.with_name(DISK)), str(folder))
 
 
 def _run(*command: str) -> None:
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise OSError(done.stderr.strip()[-300:])
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    if result.returncode:
+        raise OSError(result.stderr.strip()[-300:])
 
 
 def _is_shut_down(folder: Path) -> bool:
@@ -131,25 +132,25 @@ def _is_shut_down(folder: Path) -> bool:
 
 
 @contextmanager
-def _served(folder: Path) -> Iterator[None]:
-    """Have a process serve the folder, until left."""
-    commands = {"apt-get install fuse3": path_of("fusermount3"), "pip install mfusepy": find_spec("mfusepy")}
+def _fuse_disk(folder: Path) -> Iterator[None]:
+    """Mount a FUSE disk on the folder for the duration of the block."""
+    commands = {"apt-get install fuse3": find_program("fusermount3"), "pip install mfusepy": find_spec("mfusepy")}
     if missing := [command for command, found in commands.items() if not found]:
         raise Missing(f"a power cut needs root, or FUSE. Run: {' && '.join(missing)}")
     disk = folder.with_name(DISK)
-    for place in ("seen", "synced"):
-        (disk / place).mkdir(parents=True)
+    for copy in ("seen", "synced"):
+        (disk / copy).mkdir(parents=True)
     command = [sys.executable, "-P", "-c", PROGRAM, str(disk), str(folder), *sys.path]
     with subprocess.Popen(
         command,
-        stdin=subprocess.PIPE,  # Its end is the end of the process.
+        stdin=subprocess.PIPE,  # The process unmounts and exits when this closes.
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,
         start_new_session=True,
     ) as process:
         while not folder.is_mount():
             if process.poll() is not None:
-                said = process.stderr.read().decode(errors="replace").strip() if process.stderr else ""
-                raise Missing(f"a power cut needs root, or FUSE, which does not work here: {said[-300:]}")
+                stderr = process.stderr.read().decode(errors="replace").strip() if process.stderr else ""
+                raise Missing(f"a power cut needs root, or FUSE, which does not work here: {stderr[-300:]}")
             time.sleep(POLL_S)
         yield

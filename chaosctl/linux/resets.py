@@ -1,77 +1,80 @@
-"""TCP connections in packets: which one a packet belongs to, and packets that break it (RFC 9293, section 3.10.7)."""
+"""Parses the TCP headers of raw frames, and forges the resets that abort a connection (RFC 9293, section 3.10.7)."""
 
 import struct
 from socket import IPPROTO_TCP
 
-FRAME = 24
-"""Bytes before a packet: virtio_net_hdr and Ethernet."""
+IP_START = 24
+"""Offset of the IP header: after 10 bytes of virtio_net_hdr and 14 of Ethernet."""
+
+SOURCE_IP = slice(IP_START + 12, IP_START + 16)
+DEST_IP = slice(IP_START + 16, IP_START + 20)
 
 FIN, SYN, RST, ACK = 1, 2, 4, 16
 
-HEADER = 5 << 4
-"""The length of a TCP header without options, as it stands there."""
+DATA_OFFSET = 5 << 4
+"""The data offset byte of a TCP header without options."""
 
 
 def is_reset(frame: bytes) -> bool:
-    """Return whether a frame breaks a connection."""
     return bool(_flags(frame) & RST)
 
 
-def begins(frame: bytes) -> bool:
-    """Return whether a frame begins a connection, from either side."""
+def is_syn(frame: bytes) -> bool:
     return bool(_flags(frame) & SYN)
 
 
 def connection_of(frame: bytes) -> frozenset[bytes]:
-    """Return both ends of a frame's connection; none where the frame is not TCP."""
-    start = _tcp(frame)
+    """Return the two endpoints (IP address and port) of a frame, or an empty set if it is not TCP."""
+    start = _tcp_start(frame)
     if not start:
         return frozenset()
-    here, there = frame[FRAME + 12 : FRAME + 16], frame[FRAME + 16 : FRAME + 20]
-    return frozenset((here + frame[start : start + 2], there + frame[start + 2 : start + 4]))
+    source_ip, dest_ip = frame[SOURCE_IP], frame[DEST_IP]
+    return frozenset((source_ip + frame[start : start + 2], dest_ip + frame[start + 2 : start + 4]))
 
 
 def resets_for(frame: bytes) -> tuple[bytes, bytes]:
-    """Return frames that reset the connection of this one: for its sender, and for its receiver if that knows of it.
+    """Return reset frames for the sender and the receiver of a frame.
 
-    Both are empty where the frame is not TCP.
+    The second is empty if the connection is not established yet. Both are empty if the frame is not TCP.
     """
-    start = _tcp(frame)
+    start = _tcp_start(frame)
     if not start:
         return b"", b""
     source, dest, sequence, acknowledged, offset, flags = struct.unpack_from("!HHIIBB", frame, start)
-    here, there = frame[FRAME + 12 : FRAME + 16], frame[FRAME + 16 : FRAME + 20]
-    if flags & ACK:  # Each side believes only the number that it expects next.
-        to_sender = struct.pack("!HHIIBB6x", dest, source, acknowledged, 0, HEADER, RST)
-        to_receiver = struct.pack("!HHIIBB6x", source, dest, sequence, 0, HEADER, RST)
-        return _frame(frame, there + here, to_sender), _frame(frame, here + there, to_receiver)
+    source_ip, dest_ip = frame[SOURCE_IP], frame[DEST_IP]
+    if flags & ACK:  # Each side accepts a reset only with the sequence number that it expects next.
+        to_sender = struct.pack("!HHIIBB6x", dest, source, acknowledged, 0, DATA_OFFSET, RST)
+        to_receiver = struct.pack("!HHIIBB6x", source, dest, sequence, 0, DATA_OFFSET, RST)
+        return _build_frame(frame, dest_ip + source_ip, to_sender), _build_frame(
+            frame, source_ip + dest_ip, to_receiver
+        )
     length = len(frame) - start - (offset >> 4) * 4 + bool(flags & SYN) + bool(flags & FIN)
-    refusal = struct.pack("!HHIIBB6x", dest, source, 0, (sequence + length) % (1 << 32), HEADER, RST | ACK)
-    return _frame(frame, there + here, refusal), b""
+    refusal = struct.pack("!HHIIBB6x", dest, source, 0, (sequence + length) % (1 << 32), DATA_OFFSET, RST | ACK)
+    return _build_frame(frame, dest_ip + source_ip, refusal), b""
 
 
-def _frame(frame: bytes, addresses: bytes, tcp: bytes) -> bytes:
-    """Return a TCP header as a frame between these addresses; `frame` is any other one of this network."""
+def _build_frame(frame: bytes, addresses: bytes, tcp: bytes) -> bytes:
+    """Wrap a TCP header in an IP header with these addresses, and in the Ethernet header of `frame`."""
     tcp = _with_checksum(tcp, 16, addresses + struct.pack("!HH", IPPROTO_TCP, len(tcp)))
     ip = struct.pack("!BBHHHBBH", 4 << 4 | 5, 0, 20 + len(tcp), 0, 0, 64, IPPROTO_TCP, 0) + addresses
-    return bytes(10) + frame[10:FRAME] + _with_checksum(ip, 10) + tcp
+    return bytes(10) + frame[10:IP_START] + _with_checksum(ip, 10) + tcp
 
 
 def _flags(frame: bytes) -> int:
-    start = _tcp(frame)
+    start = _tcp_start(frame)
     return frame[start + 13] if start else 0
 
 
-def _tcp(frame: bytes) -> int:
-    """Return where the TCP header of a frame begins; 0 where it has none, such as in the second part of a packet."""
-    start = FRAME + (frame[FRAME] & 15) * 4
-    is_first = not struct.unpack_from("!H", frame, FRAME + 6)[0] & 0x1FFF
-    return start if frame[FRAME + 9] == IPPROTO_TCP and is_first and len(frame) >= start + 20 else 0
+def _tcp_start(frame: bytes) -> int:
+    """Return the offset of the TCP header, or 0 for another protocol or a later IP fragment."""
+    start = IP_START + (frame[IP_START] & 15) * 4
+    is_first = not struct.unpack_from("!H", frame, IP_START + 6)[0] & 0x1FFF
+    return start if frame[IP_START + 9] == IPPROTO_TCP and is_first and len(frame) >= start + 20 else 0
 
 
-def _with_checksum(header: bytes, place: int, also: bytes = b"") -> bytes:
-    """Return a header with its checksum at this place; `also` is counted, but not sent (RFC 1071)."""
-    total = sum(struct.unpack(f"!{len(header + also) // 2}H", header + also))
+def _with_checksum(header: bytes, offset: int, pseudo_header: bytes = b"") -> bytes:
+    """Return the header with its Internet checksum (RFC 1071) inserted at `offset`."""
+    total = sum(struct.unpack(f"!{len(header + pseudo_header) // 2}H", header + pseudo_header))
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)
-    return header[:place] + struct.pack("!H", ~total & 0xFFFF) + header[place + 2 :]
+    return header[:offset] + struct.pack("!H", ~total & 0xFFFF) + header[offset + 2 :]

@@ -1,6 +1,6 @@
-"""Which node a connection comes from: the owner of its socket, as Linux knows it.
+"""Identifies the node that opened a TCP connection, by finding the process that owns the socket.
 
-A program does not say who it is when it connects. Its address cannot tell either, for all nodes run on one machine.
+The source address does not help, because all nodes connect from 127.0.0.1.
 """
 
 import os
@@ -18,26 +18,25 @@ MAX_REMEMBERED_PROCESSES = 100
 
 NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY = 4, 20
 ANY = 0xFFFFFFFF
-HEADER, INODE = 16, 84
-"""Bytes of a netlink header, and where the inode stands in an answer (linux/inet_diag.h)."""
+NETLINK_HEADER_BYTES, INODE_OFFSET = 16, 84
+"""See struct inet_diag_msg in linux/inet_diag.h."""
 
 
 class Owners:
-    """Finds nodes by connections. `roots` returns the process that each node started with: node to process id."""
+    """Maps sockets to nodes. `roots` returns the pid at the root of each node's process tree."""
 
     def __init__(self, roots: Callable[[], Mapping[str, int]], loopback: Loopback) -> None:
         self._roots = roots
         self._kernel = loopback.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG)
-        self._last: list[int] = []
+        self._recent_pids: list[int] = []
 
     def close(self) -> None:
-        """Release the socket to the kernel."""
         self._kernel.close()
 
     def node_of(self, client: Address, server: Address) -> str | None:
-        """Return the node whose process has the client's end of a connection; None for a program that is no node.
+        """Return the node that owns the client's socket, or None if another program does.
 
-        Raises LookupError where the client has closed it already: nobody can tell then. Blocks for milliseconds.
+        Blocks for milliseconds. Raises LookupError if the socket is already closed.
         """
         inode = _inode(self._kernel, client, server)
         node = self.nodes_with({inode}).get(inode)
@@ -51,19 +50,21 @@ class Owners:
         nodes: dict[int, str | None] = {}
         for pid in self._candidates() if wanted else ():
             for name in filter(wanted.__contains__, _open_files(pid)):
-                self._last = [pid, *(other for other in self._last if other != pid)][:MAX_REMEMBERED_PROCESSES]
-                nodes[wanted.pop(name)] = self._node_above(pid)
+                self._recent_pids = [pid, *(other for other in self._recent_pids if other != pid)][
+                    :MAX_REMEMBERED_PROCESSES
+                ]
+                nodes[wanted.pop(name)] = self._node_of_process(pid)
                 if not wanted:
                     return nodes
         return nodes
 
     def _candidates(self) -> Iterator[int]:
-        """Yield the processes of nodes, those first that connected lately."""
-        yield from tuple(self._last)
+        """Yield the processes of all nodes, starting with those that connected recently."""
+        yield from tuple(self._recent_pids)
         for root in tuple(self._roots().values()):
             yield from (root, *descendants(root))
 
-    def _node_above(self, pid: int) -> str | None:
+    def _node_of_process(self, pid: int) -> str | None:
         nodes = {root: node for node, root in self._roots().items()}
         while pid > 1 and pid not in nodes:
             pid = parent_of(pid)
@@ -71,18 +72,18 @@ class Owners:
 
 
 def _inode(kernel: socket.socket, client: Address, server: Address) -> int:
-    """Return the inode of the client's socket, by Linux's sock_diag (7). It takes microseconds; /proc/net/tcp does not.
+    """Return the inode of the client's socket. sock_diag(7) is far faster than reading /proc/net/tcp.
 
-    A question for IPv4 also finds IPv6 sockets that are connected to an IPv4 address, as Java's are.
+    An IPv4 query also finds IPv6 sockets that are connected to an IPv4 address, such as Java's.
     """
     hosts = b"".join(socket.inet_aton(host) + bytes(12) for host, _port in (client, server))
     connection = struct.pack("!HH", client[1], server[1]) + hosts + struct.pack("=III", 0, ANY, ANY)
-    question = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, ANY) + connection
-    header = struct.pack("=IHHII", HEADER + len(question), SOCK_DIAG_BY_FAMILY, 1, 1, 0)
-    kernel.send(header + question)
+    request = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, ANY) + connection
+    header = struct.pack("=IHHII", NETLINK_HEADER_BYTES + len(request), SOCK_DIAG_BY_FAMILY, 1, 1, 0)
+    kernel.send(header + request)
     answer = kernel.recv(4096)
     is_found = struct.unpack_from("=H", answer, 4)[0] == SOCK_DIAG_BY_FAMILY
-    inode = int(struct.unpack_from("=I", answer, INODE)[0]) if is_found else 0
+    inode = int(struct.unpack_from("=I", answer, INODE_OFFSET)[0]) if is_found else 0
     if not inode:
         raise LookupError(f"the connection from {client} is closed")
     return inode

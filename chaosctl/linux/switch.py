@@ -1,6 +1,7 @@
-"""The process that carries the IP packets between nodes, each in its own network namespace, as `network/` decides.
+"""A software switch that forwards IP packets between the nodes' namespaces, with the delays and faults of `network/`.
 
-It is a process beside the runner: one process in Python could not do both at a useful speed. It ends with the runner.
+It runs in its own process, because one Python process is too slow for both the runner and every packet. `packets.py`
+controls it through a pipe, and it exits when that pipe closes.
 """
 
 import sys
@@ -18,31 +19,27 @@ import msgspec
 from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.linux import namespaces
 from chaosctl.linux.capture import Capture
-from chaosctl.linux.resets import begins, connection_of, is_reset, resets_for
+from chaosctl.linux.resets import DEST_IP, connection_of, is_reset, is_syn, resets_for
 from chaosctl.network.network import OPAQUE, RESET, Effect, Message, Network
 from chaosctl.node.seeds import stream
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.linux.switch import main; main()"
-"""It imports what the runner would: `-m` would look in the user's folder first."""
+"""Uses the runner's import path. With `-m`, a module in the user's folder could shadow one of ours."""
 
-HEADER = 10
-"""Bytes before a packet: virtio_net_hdr."""
+VNET_HEADER_BYTES = 10
 
-DEST = slice(40, 44)
-"""Where a packet's destination is: after 10 bytes of virtio_net_hdr, 14 of Ethernet, and 16 of IPv4."""
 
 MAX_PACKET_BYTES = 1 << 17
-"""Bytes: no packet is longer."""
 
-TURN = 64
-"""So many packets of one node are taken before the others have a turn."""
+MAX_BATCH_PACKETS = 64
+"""Packets read from one node before the others get a turn."""
 
-LINK_BYTES, PACKET_BYTES = 8 << 20, 300
-"""What waits for one link at most, and what each packet takes beside its content. What does not fit is dropped."""
+MAX_QUEUE_BYTES, PACKET_OVERHEAD_BYTES = 8 << 20, 300
+"""The queue of each link is bounded, including an overhead per packet. Excess packets are dropped."""
 
 
 class Setup(msgspec.Struct):
-    """What the process needs to know: the links as the experiment file has them, and the nodes' addresses."""
+    """The runner's first message. `addresses` maps nodes to IP addresses, and `capture` is an optional file."""
 
     network: NetworkModel
     addresses: dict[str, str]
@@ -52,48 +49,49 @@ class Setup(msgspec.Struct):
 
 @dataclass(frozen=True)
 class Links:
-    """The links that an effect concerns, in a form that can be sent to this process."""
+    """A picklable replacement for `Effect.concerns`: a fixed set of (source, destination) pairs."""
 
     links: frozenset[tuple[str, str]]
 
     def __call__(self, source: str, dest: str, _message_type: str) -> bool:
-        """Return whether a message on this link is concerned."""
         return (source, dest) in self.links
 
 
 def main() -> None:
-    """Carry packets until the runner has gone."""
+    """Create the namespaces, and forward packets until the runner disconnects."""
     runner = Connection(int(sys.argv[1]))
     try:
         setup: Setup = runner.recv()
         try:
-            made = namespaces.make(setup.addresses.values())
+            created = namespaces.make(setup.addresses.values())
         except OSError as error:
             runner.send(str(error))
             return
-        ends = dict(zip(setup.addresses, made, strict=True))
-        runner.send({node: namespaces.paths_of(end.namespace) for node, end in ends.items()})
-        Switch(setup, ends, runner).run()
+        interfaces = dict(zip(setup.addresses, created, strict=True))
+        runner.send({node: namespaces.paths_of(interface.namespace) for node, interface in interfaces.items()})
+        Switch(setup, interfaces, runner).run()
     except (EOFError, ConnectionError):
         return
 
 
 class Switch:
-    """Takes what each node sends, and hands it over when it arrives."""
+    """An event loop that reads packets, queues them until they are due, and delivers them."""
 
-    def __init__(self, setup: Setup, ends: dict[str, namespaces.End], runner: Connection) -> None:
+    def __init__(self, setup: Setup, interfaces: dict[str, namespaces.NodeInterface], runner: Connection) -> None:
         self._network = Network(setup.network, {}, stream(setup.seed, "packets"))
-        self._ends, self._runner = ends, runner
+        self._interfaces, self._runner = interfaces, runner
         self._nodes = {inet_aton(address): node for node, address in setup.addresses.items()}
-        self._due: list[tuple[int, int, Message, bytes]] = []
+        self._due: list[tuple[int, int, Message, bytes]] = []  # A heap, ordered by due time and then by `_count`.
         self._count = 0
         self._last_ns: dict[tuple[str, str], int] = {}
-        self._waiting: dict[tuple[str, str], int] = {}
+        self._queued_bytes: dict[tuple[str, str], int] = {}
         self._effects: dict[int, Effect] = {}
         self._connections: dict[str, set[frozenset[bytes]]] = {}
-        """Of nodes that have lost power: the connections since then."""
+        """For each node that lost power, the connections opened since then."""
         network = setup.network
-        self._is_lossy = bool(network.loss or network.duplicate or any(r.loss or r.duplicate for r in network.links))
+        self._is_lossy = bool(
+            network.loss or network.duplicate or any(rule.loss or rule.duplicate for rule in network.links)
+        )
         self._capture = Capture(Path(setup.capture)) if setup.capture else None
         self._limit_packets()
 
@@ -106,66 +104,64 @@ class Switch:
                 self._capture.close()
 
     def _run(self) -> None:
-        sources = {end.packets.fileno(): node for node, end in self._ends.items()}
+        sources = {interface.packets.fileno(): node for node, interface in self._interfaces.items()}
         readable = [self._runner.fileno(), *sources]
         while True:
             wait_s = max(0, self._due[0][0] - time.monotonic_ns()) / 1e9 if self._due else None
             for descriptor in select(readable, (), (), wait_s)[0]:
                 if descriptor in sources:
-                    self._take(sources[descriptor])
+                    self._receive(sources[descriptor])
                 else:
-                    self._obey()
-            self._hand_over()
+                    self._handle_request()
+            self._deliver_due()
 
-    def _obey(self) -> None:
-        """Put an effect on links, or take one off; answer with its number, or with how many packets it has affected.
+    def _handle_request(self) -> None:
+        """Serve one request from the runner.
 
-        A name is that of a node that has lost power.
+        A node name announces a power cut. An effect is added, and answered with a handle. A handle removes its effect,
+        and is answered with the number of affected packets.
         """
-        order: Effect | int | str = self._runner.recv()
-        if isinstance(order, str):
-            self._connections[order] = set()
+        request: Effect | int | str = self._runner.recv()
+        if isinstance(request, str):
+            self._connections[request] = set()
             answer = 0
-        elif isinstance(order, Effect):
+        elif isinstance(request, Effect):
             self._count += 1
-            self._effects[self._count] = order
-            self._network.add_effect(order)
+            self._effects[self._count] = request
+            self._network.add_effect(request)
             answer = self._count
         else:
-            effect = self._effects.pop(order)
+            effect = self._effects.pop(request)
             self._network.remove_effect(effect, time.monotonic_ns())
             answer = effect.touched
         self._limit_packets()
         self._runner.send(answer)
 
     def _limit_packets(self) -> None:
-        """Have nodes send packets as small as on a real network while these are lost, reordered or counted by size.
-
-        Otherwise one packet may have 64 KiB, which is ten times faster.
-        """
+        """Use packets of realistic size only while faults depend on it. Packets of 64 KiB are ten times faster."""
         is_limited = self._is_lossy or any(
             effect.is_packet_level or effect.bandwidth for effect in self._effects.values()
         )
-        for end in self._ends.values():
-            end.limit_packets(1 if is_limited else namespaces.MAX_SEGMENTS)
+        for interface in self._interfaces.values():
+            interface.limit_packets(1 if is_limited else namespaces.MAX_SEGMENTS)
 
-    def _take(self, source: str) -> None:
-        end = self._ends[source].packets
-        for _ in range(TURN):
+    def _receive(self, source: str) -> None:
+        interface = self._interfaces[source].packets
+        for _ in range(MAX_BATCH_PACKETS):
             try:
-                packet = end.recv(MAX_PACKET_BYTES)
+                packet = interface.recv(MAX_PACKET_BYTES)
             except BlockingIOError:
                 return
-            dest = self._nodes.get(packet[DEST])
-            if self._connections and self._is_lost(source, dest, packet):
+            dest = self._nodes.get(packet[DEST_IP])
+            if self._connections and self._predates_power_cut(source, dest, packet):
                 self._drop(packet, "its sender had lost power before")
             elif dest is not None:
                 self._route(Message(0, source, dest, OPAQUE, len(packet)), packet)
 
-    def _is_lost(self, source: str, dest: str | None, packet: bytes) -> bool:
-        """Return whether a packet is of a connection that a power cut ended. Linux goes on, and sends what is left."""
+    def _predates_power_cut(self, source: str, dest: str | None, packet: bytes) -> bool:
+        """Return whether a packet is leftover data of a connection whose sender has since lost power."""
         connection = connection_of(packet)
-        if begins(packet):
+        if is_syn(packet):
             for node in (source, dest):
                 if node in self._connections:
                     self._connections[node].add(connection)
@@ -181,7 +177,7 @@ class Switch:
         if delivery.dropped == RESET:
             self._reset(message, packet)
         overtakes = bool(delivery.faults) and any(
-            one.reorder and one.occurrence in delivery.faults for one in self._effects.values()
+            effect.reorder and effect.occurrence in delivery.faults for effect in self._effects.values()
         )
         for due_ns in delivery.deliver_at:
             if not overtakes:
@@ -189,9 +185,9 @@ class Switch:
             if due_ns <= now_ns:
                 self._send(message.dest, packet)
                 continue
-            waiting = self._waiting.get(link, 0) + message.size + PACKET_BYTES
-            if waiting <= LINK_BYTES:
-                self._waiting[link] = waiting
+            queued_bytes = self._queued_bytes.get(link, 0) + message.size + PACKET_OVERHEAD_BYTES
+            if queued_bytes <= MAX_QUEUE_BYTES:
+                self._queued_bytes[link] = queued_bytes
                 self._count += 1
                 heappush(self._due, (due_ns, self._count, message, packet))
             else:
@@ -206,12 +202,12 @@ class Switch:
             if reset:
                 self._send(node, reset)
 
-    def _hand_over(self) -> None:
-        """Hand over what is due, unless a partition has begun meanwhile."""
+    def _deliver_due(self) -> None:
+        """Deliver the packets that are due, unless a partition has begun meanwhile."""
         now_ns = time.monotonic_ns()
         while self._due and self._due[0][0] <= now_ns:
             _, _, message, packet = heappop(self._due)
-            self._waiting[message.process, message.dest] -= message.size + PACKET_BYTES
+            self._queued_bytes[message.process, message.dest] -= message.size + PACKET_OVERHEAD_BYTES
             if self._network.is_cut(message, now_ns) is None:
                 self._send(message.dest, packet)
             else:
@@ -219,10 +215,10 @@ class Switch:
 
     def _drop(self, packet: bytes, why: str) -> None:
         if self._capture:
-            self._capture.add(packet[HEADER:], why)
+            self._capture.add(packet[VNET_HEADER_BYTES:], why)
 
     def _send(self, node: str, packet: bytes) -> None:
         if self._capture:
-            self._capture.add(packet[HEADER:])
-        with suppress(OSError):  # The node takes no more, or Linux refuses the packet: a real network drops both.
-            self._ends[node].packets.send(packet)
+            self._capture.add(packet[VNET_HEADER_BYTES:])
+        with suppress(OSError):  # A full buffer or an invalid packet. A real network would drop it too.
+            self._interfaces[node].packets.send(packet)

@@ -8,7 +8,7 @@ listens. It finds out which node connects, and forwards each direction in segmen
 Data, half-closes and resets arrive in order, as over a direct connection. A partition loses no bytes: they are sent
 again until it has healed. Only a reset, or a power cut of the sender, loses them.
 
-Two things differ from a direct connection. `connect` always succeeds; where nobody listens, a reset follows. And Linux
+Two things differ from a direct connection. `connect` always succeeds; if nothing listens, a reset follows. And Linux
 does not tell who owned a closed socket. So if a node connects, writes and closes at once, its bytes get the faults of
 every node that may have sent them.
 """
@@ -40,19 +40,19 @@ BACKLOG = 512
 MAX_SEGMENT_BYTES = 1 << 16
 
 MAX_IN_FLIGHT_BYTES, SEGMENT_OVERHEAD_BYTES = 8 << 20, 200
-"""With so much in flight in one direction, the sender waits, as for a full TCP window."""
+"""Per direction. Beyond this the sender blocks, as on a full TCP window."""
 
 RETRANSMIT_NS = 100_000_000
-"""What a partition has stopped is sent again after so long."""
+"""Interval at which a segment is retried during a partition."""
 
 TURN_NS = 50_000_000
 """Connections use a limited bandwidth in turns of this length. A limit outlasts its fault by two turns at most."""
 
 MAX_FLUSH_S = 1.0
-"""So long a reset waits for the receiver to take the data before it."""
+"""How long a reset waits for the receiver to accept earlier data."""
 
 MAX_GUESSES = 10
-"""So many connections of unknown senders may meet a fault of other links. A crash or a timeout leaves a few."""
+"""Tolerated connections of unknown origin that may have met another link's fault. Crashes leave a few."""
 
 BYPASS_POLL_S = 0.3
 
@@ -281,7 +281,7 @@ class _Pipe:
         self.closed = trio.Event()
 
     async def handshake(self) -> None:
-        """Wait until the sender's wish to connect has arrived.
+        """Wait until the sender's SYN has arrived.
 
         A sender that waits behind a partition and then gives up would never have been connected, so its data is
         dropped. One that closes at once believes that its data is on the way, so that is delivered.

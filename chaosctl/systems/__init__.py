@@ -10,4 +10,4 @@ SYSTEMS: dict[str, str] = {
     "redis-sentinel": "chaosctl.systems.redis_sentinel:RedisSentinel",
     "zookeeper": "chaosctl.systems.zookeeper:ZooKeeper",
 }
-"""Servers that chaosctl can test: name to description."""
+"""The `System` class for each value of `system.service.kind`."""

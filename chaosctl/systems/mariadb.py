@@ -6,9 +6,10 @@ P. Alvaro, K. Kingsbury, "Jepsen: MySQL 8.0.34" (2023): REPEATABLE READ loses up
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
+from chaosctl.linux.programs import find_program
 from chaosctl.linux.users import make_data, run_as
 from chaosctl.systems.sql import TABLES, SqlSystem
-from chaosctl.systems.system import Options, path_of
+from chaosctl.systems.system import Options
 
 if TYPE_CHECKING:
     from pymysql import Connection
@@ -30,7 +31,7 @@ USER = "chaosctl"
 """Clients need no password, so this user may use one database only."""
 
 SET_UP = (
-    "FLUSH PRIVILEGES",  # Without it, a server that makes its data knows no users.
+    "FLUSH PRIVILEGES",  # Loads the grant tables, which bootstrap mode skips.
     "CREATE DATABASE chaosctl",
     "USE chaosctl",
     *TABLES,
@@ -40,7 +41,7 @@ SET_UP = (
 
 
 class MariaDbOptions(Options, frozen=True):
-    """How the server is configured, in MariaDB's words."""
+    """Server settings, under MariaDB's names."""
 
     isolation: Literal["read-committed", "repeatable-read", "serializable"] = "repeatable-read"
     """Isolation level of transactions."""
@@ -65,33 +66,30 @@ class MariaDb(SqlSystem):
 
     @classmethod
     def isolation_level(cls, options: MariaDbOptions) -> str:
-        """Return the level that clients asked for."""
         is_snapshot = options.innodb_snapshot_isolation and options.isolation == "repeatable-read"
         return "snapshot-isolation" if is_snapshot else options.isolation
 
     def start(self) -> list[list[str]]:
-        """Return the command that starts the server, whose data is made first where there is none."""
         folder = Path(self.node.folder, "mariadb")
         if not folder.exists():
             install_db(folder)
-            alone = [path_of("mariadbd"), *folder_options(folder), "--bootstrap", "--innodb-log-file-size=4M"]
-            make_data(folder, "mysql", alone, "".join(f"{statement};\n" for statement in SET_UP))
+            bootstrap = [find_program("mariadbd"), *folder_options(folder), "--bootstrap", "--innodb-log-file-size=4M"]
+            make_data(folder, "mysql", bootstrap, "".join(f"{statement};\n" for statement in SET_UP))
         host, _, port = self.node.listen(PORT).partition(":")
-        words = [
+        arguments = [
             f"--bind-address={host}",
             f"--port={port}",
-            "--socket=",  # None.
+            "--socket=",  # No Unix socket.
             "--skip-name-resolve",
             f"--transaction-isolation={self.options.isolation.upper()}",
             "--innodb-lock-wait-timeout=1",
         ]
         if self.options.innodb_snapshot_isolation:  # Older versions do not know it.
-            words.append("--innodb-snapshot-isolation=ON")
-        return [[*run_as("mysql"), path_of("mariadbd"), *folder_options(folder), *words, *SETTINGS]]
+            arguments.append("--innodb-snapshot-isolation=ON")
+        return [[*run_as("mysql"), find_program("mariadbd"), *folder_options(folder), *arguments, *SETTINGS]]
 
     def connect(self) -> "Connection[Any]":
-        """Return a connection."""
-        import pymysql  # noqa: PLC0415 - its package is an extra.
+        import pymysql  # noqa: PLC0415 - an optional dependency.
 
         host, _, port = self.node.listen(PORT).partition(":")
         return pymysql.connect(
@@ -107,11 +105,13 @@ class MariaDb(SqlSystem):
 
 
 def folder_options(folder: Path) -> list[str]:
-    """Return where a server keeps its data. In /tmp, it would delete the temporary tables of another one."""
+    """Return the options for a private data folder. Servers that share /tmp delete each other's temporary tables."""
     return ["--no-defaults", f"--datadir={folder}", f"--tmpdir={folder}"]
 
 
-def install_db(folder: Path, *words: str) -> None:
-    """Make the data of a server; nothing in it need survive before it has served."""
-    usual = "--skip-test-db --skip-name-resolve --innodb-log-file-size=4M --innodb-flush-log-at-trx-commit=0"
-    make_data(folder, "mysql", [path_of("mariadb-install-db"), *folder_options(folder), *words, *usual.split()])
+def install_db(folder: Path, *arguments: str) -> None:
+    """Create a data directory. It holds no user data yet, so commits are not synced."""
+    defaults = "--skip-test-db --skip-name-resolve --innodb-log-file-size=4M --innodb-flush-log-at-trx-commit=0"
+    make_data(
+        folder, "mysql", [find_program("mariadb-install-db"), *folder_options(folder), *arguments, *defaults.split()]
+    )

@@ -14,7 +14,7 @@ from chaosctl.systems.system import Options, Refused, System
 if TYPE_CHECKING:
     from nats.aio.client import Client as Connection
 
-CLIENTS, PEERS = 4222, 6222
+CLIENT_PORT, PEER_PORT = 4222, 6222
 
 STREAM = "set"
 
@@ -33,9 +33,9 @@ class Nats(System):
 
     programs: ClassVar[dict[str, str]] = {"nats-server": "nats-server"}
     drivers: ClassVar[dict[str, str]] = {"nats": "'chaosctl[brokers]'"}
-    ports: ClassVar[tuple[int, ...]] = (CLIENTS, PEERS)
-    workloads: ClassVar[tuple[str, ...]] = ("g-set",)
-    failure_timeout_s: ClassVar[float] = 4.0  # The shortest election timeout of its Raft.
+    ports = (CLIENT_PORT, PEER_PORT)
+    workloads = ("g-set",)
+    failure_timeout_s = 4.0  # The shortest election timeout of its Raft.
     defaults: ClassVar[dict[str, str]] = {"start_timeout": "1m"}
     Options = NatsOptions
     since: ClassVar[dict[str, str]] = {"sync_interval": "2.10"}
@@ -43,35 +43,34 @@ class Nats(System):
     def start(self) -> list[list[str]]:
         """Return the command of a server. All servers know each other from the start."""
         node = self.node
-        routes = [f"nats://{node.address(PEERS, name)}" for name in node.names if name != node.name]
+        routes = [f"nats://{node.address(PEER_PORT, name)}" for name in node.names if name != node.name]
         settings: dict[str, Any] = {
             "server_name": node.name,
-            "listen": node.listen(CLIENTS),
+            "listen": node.listen(CLIENT_PORT),
             "jetstream": {"store_dir": f"{node.folder}/jetstream"},
         }
         if routes:
-            place = {"listen": node.listen(PEERS), "advertise": node.address(PEERS)}
-            settings["cluster"] = {"name": "chaosctl", "routes": routes, **place}
+            addresses = {"listen": node.listen(PEER_PORT), "advertise": node.address(PEER_PORT)}
+            settings["cluster"] = {"name": "chaosctl", "routes": routes, **addresses}
         if self.options != NatsOptions():  # Older servers do not know this key.
             settings["jetstream"]["sync_interval"] = self.options.sync_interval
         file = Path(node.folder, "nats.conf")
         self._is_new = not file.exists()
-        file.write_text(json.dumps(settings))  # Its format includes JSON.
+        file.write_text(json.dumps(settings))  # NATS's configuration format is a superset of JSON.
         return [["nats-server", "--config", str(file)]]
 
     def connect(self) -> "_Client":
-        """Return a connection to this server."""
-        return _Client(self.node.listen(CLIENTS), self.timeout)
+        return _Client(self.node.listen(CLIENT_PORT), self.timeout)
 
     def is_ready(self, client: "_Client") -> bool:
-        """Return whether this server has the whole stream, and at first all servers. The first who asks makes it."""
-        copies = len(self.node.names)
-        client.run(client.stream.add_stream(name=STREAM, subjects=[STREAM], num_replicas=copies, storage="file"))
+        """Create the stream if needed, and return whether this replica is up to date. On first start, all must be."""
+        replicas = len(self.node.names)
+        client.run(client.stream.add_stream(name=STREAM, subjects=[STREAM], num_replicas=replicas, storage="file"))
         cluster = client.run(client.stream.stream_info(STREAM)).cluster
-        if cluster is None:  # A server alone.
+        if cluster is None:  # A single server.
             return True
-        complete = {cluster.leader, *(one.name for one in cluster.replicas or () if one.current)}
-        return complete.issuperset(self.node.names if self._is_new else [self.node.name])
+        up_to_date = {cluster.leader, *(replica.name for replica in cluster.replicas or () if replica.current)}
+        return up_to_date.issuperset(self.node.names if self._is_new else [self.node.name])
 
     def term_led(self, client: "_Client") -> int | None:
         """Return Raft's term if this server leads the stream."""
@@ -93,10 +92,10 @@ class Nats(System):
 
 
 class _Client:
-    """A connection with an event loop of its own."""
+    """A blocking wrapper around the asyncio client, with its own event loop."""
 
     def __init__(self, address: str, timeout: float) -> None:
-        import nats  # noqa: PLC0415 - its package is an extra.
+        import nats  # noqa: PLC0415 - an optional dependency.
 
         self._runner, self._timeout = asyncio.Runner(), timeout
         self._connection: Connection | None = None
@@ -106,7 +105,7 @@ class _Client:
         self.stream = self._connection.jetstream(timeout=timeout)
 
     def run(self, request: Coroutine[Any, Any, T]) -> T:
-        """Return the answer to a request. Raises Refused if nobody took it. After any other error, this is closed."""
+        """Run a request. Raises Refused if no server received it. Any other error closes the client."""
         from nats.js.errors import NoStreamResponseError  # noqa: PLC0415
 
         try:
@@ -119,14 +118,14 @@ class _Client:
 
 
 async def _ignore(_error: Exception) -> None:
-    """An error also ends the request that it belongs to."""
+    """Suppress the client's error log. The failing request raises the error anyway."""
 
 
 async def _all_messages(stream: Any) -> list[int]:
     arrived: asyncio.Queue[Any] = asyncio.Queue()
     messages = await stream.subscribe(STREAM, ordered_consumer=True, cb=arrived.put)
     state = await messages.consumer_info()
-    count = state.delivered.consumer_seq + state.num_pending  # They come without being asked for.
-    found = [json.loads((await arrived.get()).data) for _ in range(count)]
+    count = state.delivered.consumer_seq + state.num_pending  # The server pushes all of these.
+    elements = [json.loads((await arrived.get()).data) for _ in range(count)]
     await messages.unsubscribe()
-    return found
+    return elements

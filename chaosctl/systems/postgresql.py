@@ -12,11 +12,12 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
+from chaosctl.linux.programs import find_program
 from chaosctl.linux.users import make_data, make_folder, run_as
 from chaosctl.systems import postgresql_failover
 from chaosctl.systems.postgresql_failover import Member, State, state_of
 from chaosctl.systems.sql import TABLES, SqlSystem
-from chaosctl.systems.system import Options, path_of
+from chaosctl.systems.system import Options
 
 if TYPE_CHECKING:
     from psycopg import Connection
@@ -31,7 +32,7 @@ SET_UP = (
     *TABLES,
     f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {USER}",
 )
-WHO_MAY = f"host postgres,replication {USER} all trust\n"
+PG_HBA_CONF = f"host postgres,replication {USER} all trust\n"
 
 COMMON_SETTINGS = {
     "shared_buffers": "16MB",
@@ -53,7 +54,7 @@ SETTINGS = {
 
 
 class PostgreSqlOptions(Options, frozen=True):
-    """How the servers are configured, in PostgreSQL's words."""
+    """Server settings, under PostgreSQL's names."""
 
     isolation: Literal["read-committed", "repeatable-read", "serializable"] = "read-committed"
     """Isolation level of transactions."""
@@ -70,8 +71,8 @@ class PostgreSql(SqlSystem):
 
     programs: ClassVar[dict[str, str]] = {"postgres": "postgresql", "initdb": "postgresql"}
     drivers: ClassVar[dict[str, str]] = {"psycopg": "'chaosctl[postgresql]'"}
-    ports: ClassVar[tuple[int, ...]] = (PORT,)
-    failure_timeout_s: ClassVar[float] = 1.0  # Half of `wal_receiver_timeout`: then a standby pings its primary.
+    ports = (PORT,)
+    failure_timeout_s = 1.0  # Half of `wal_receiver_timeout`: then a standby pings its primary.
     upserts: ClassVar[dict[str, str]] = {
         "append": "INSERT INTO objects AS old VALUES (%s, %s) "
         "ON CONFLICT (name) DO UPDATE SET content = old.content || excluded.content",
@@ -87,15 +88,15 @@ class PostgreSql(SqlSystem):
         return "snapshot-isolation" if options.isolation == "repeatable-read" else options.isolation
 
     def start(self) -> list[list[str]]:
-        """Return the command of a node. The first one makes the data, and the others copy it."""
+        """The first node creates the data. In a cluster, each server runs under `postgresql_failover`."""
         home = Path(self.node.folder, "postgresql")
         data = home / "data"
         make_folder(home, "postgres")
         if self.node.name == self.node.names[0] and not data.exists():
             initdb(data)
-            alone = [path_of("postgres"), "--single", "-D", str(data), "postgres"]
-            make_data(home, "postgres", alone, "\n".join(SET_UP))
-            (data / "pg_hba.conf").write_text(WHO_MAY)
+            single_user = [find_program("postgres"), "--single", "-D", str(data), "postgres"]
+            make_data(home, "postgres", single_user, "\n".join(SET_UP))
+            (data / "pg_hba.conf").write_text(PG_HBA_CONF)
         host, _, port = self.node.listen(PORT).partition(":")
         settings = SETTINGS | {
             "listen_addresses": host,
@@ -106,35 +107,35 @@ class PostgreSql(SqlSystem):
         }
         server = server_command(data, settings)
         if len(self.node.names) > 1:
-            servers = {name: _server(self._address(name)) for name in self.node.names}
-            programs = str(Path(path_of("initdb")).resolve().parent)
-            member = Member(self.node.name, servers, self._primary(), str(data), server, programs)
+            servers = {name: _conninfo(self._address(name)) for name in self.node.names}
+            programs = str(Path(find_program("initdb")).resolve().parent)
+            member = Member(self.node.name, servers, self._primary_conninfo(), str(data), server, programs)
             server = [sys.executable, "-P", postgresql_failover.__file__, json.dumps(member._asdict())]
         return [[*run_as("postgres"), *server]]
 
     def _address(self, name: str) -> str:
         return self.node.listen(PORT) if name == self.node.name else self.node.address(PORT, name)
 
-    def _primary(self) -> str:
-        """Return a connection string for the first primary that is found, from this node on."""
+    def _primary_conninfo(self) -> str:
+        """Return a connection string that searches for the primary, starting at this node."""
         first = self.node.names.index(self.node.name)
         names = self.node.names[first:] + self.node.names[:first]
-        return f"{_server(*map(self._address, names))} target_session_attrs=read-write"
+        return f"{_conninfo(*map(self._address, names))} target_session_attrs=read-write"
 
     def connect(self) -> "Connection":
         """Return a connection to the primary, wherever it is."""
-        import psycopg  # noqa: PLC0415 - its package is an extra.
+        import psycopg  # noqa: PLC0415 - an optional dependency.
 
-        client = psycopg.connect(self._primary())
+        client = psycopg.connect(self._primary_conninfo())
         if random.random() < self.options.local_commits:
             client.execute("SET synchronous_commit = local")
             client.commit()
         if self.options.reads == "every-node":
-            self._readers[client] = psycopg.connect(_server(self.node.listen(PORT)))
+            self._readers[client] = psycopg.connect(_conninfo(self.node.listen(PORT)))
         return client
 
     def txn(self, client: "Connection", parts: list[list[Any]]) -> list[list[Any]]:
-        """Do a transaction, and return it with what it read."""
+        """Run a transaction. With `reads = "every-node"`, a read-only one runs on the local server."""
         only_reads = all(f == "r" for f, _key, _value in parts)
         return super().txn(self._readers.get(client, client) if only_reads else client, parts)
 
@@ -148,22 +149,24 @@ class PostgreSql(SqlSystem):
         return state.timeline if state.is_primary else None
 
     def _state(self) -> State:
-        return state_of(_server(self.node.listen(PORT)))
+        return state_of(_conninfo(self.node.listen(PORT)))
 
 
 def initdb(data: Path) -> None:
-    """Make the data of a server. WAL segments of 1 MB keep it small."""
-    words = "--auth=peer --username=postgres --no-locale --encoding=UTF8 --wal-segsize=1 --no-sync"
-    make_data(data, "postgres", [path_of("initdb"), *words.split(), "-D", str(data)])
+    """Create a data directory. WAL segments of 1 MB keep it small."""
+    arguments = "--auth=peer --username=postgres --no-locale --encoding=UTF8 --wal-segsize=1 --no-sync"
+    make_data(data, "postgres", [find_program("initdb"), *arguments.split(), "-D", str(data)])
 
 
 def server_command(data: Path, settings: dict[str, str]) -> list[str]:
     """Return the command that starts a server with these settings."""
-    words = [word for name, value in (COMMON_SETTINGS | settings).items() for word in ("-c", f"{name}={value}")]
-    return [path_of("postgres"), "-D", str(data), *words]
+    arguments = [
+        argument for name, value in (COMMON_SETTINGS | settings).items() for argument in ("-c", f"{name}={value}")
+    ]
+    return [find_program("postgres"), "-D", str(data), *arguments]
 
 
-def _server(*addresses: str) -> str:
-    """Return a connection string for the first server that is found."""
+def _conninfo(*addresses: str) -> str:
+    """Return a connection string that tries these addresses in order."""
     hosts, ports = zip(*(address.split(":") for address in addresses), strict=True)
     return f"host={','.join(hosts)} port={','.join(ports)} user={USER} dbname=postgres connect_timeout=2"

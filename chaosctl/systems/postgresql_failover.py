@@ -1,13 +1,13 @@
-"""Keeps one primary in a cluster of PostgreSQL, as Patroni or an operator does: PostgreSQL itself promotes no standby.
+"""A minimal failover agent in the style of Patroni, since PostgreSQL never promotes a standby by itself.
 
-This program runs on each node. It starts the server there, and looks at the servers of all nodes again and again:
+The agent runs on each node, starts the local server, and polls all servers:
 
-- The first two nodes can be primaries, and each is the other one's synchronous standby. So once the standby was
-  promoted, the old primary can acknowledge nothing that waits for it. Further nodes are asynchronous standbys.
-- A standby is promoted if a majority of nodes is left and none of them has a primary.
-- An old primary that finds a newer one starts anew as its standby. Changes that only it had are lost.
+- Only the first two nodes can be primary, and each is the other's synchronous standby. So after a promotion, the old
+  primary cannot acknowledge a synchronous commit. Further nodes are asynchronous standbys.
+- A standby is promoted if it reaches a majority of nodes and none of them has a primary.
+- An old primary that finds a newer one is rebuilt as its standby, and loses its unreplicated changes.
 
-It takes its instructions as JSON. It imports nothing of chaosctl, so that it can run as another user.
+The only argument is a `Member` as JSON. The module imports nothing from chaosctl, so it can run as another user.
 """
 
 import json
@@ -21,13 +21,12 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import NamedTuple
 
-LOOK_S, ASK_S = 0.3, 2
-"""Seconds between two looks, and seconds that a server may take to answer."""
+POLL_S, QUERY_TIMEOUT_S = 0.3, 2
 
-MOST_BEHIND = 10
-"""Looks at a standby that does not follow a new primary, until it counts as one that cannot do so by itself."""
+MAX_POLLS_BEHIND = 10
+"""A standby that has not followed a new primary after this many polls is rebuilt."""
 
-STATE = """SELECT NOT pg_is_in_recovery(), CASE
+STATE_QUERY = """SELECT NOT pg_is_in_recovery(), CASE
 WHEN pg_is_in_recovery() THEN
     coalesce((SELECT received_tli FROM pg_stat_wal_receiver WHERE status = 'streaming'), 0)
 ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END"""
@@ -47,43 +46,45 @@ class State(NamedTuple):
 
 def state_of(server: str) -> State:
     """Return the state of the server with this connection string; raises psycopg.Error."""
-    import psycopg  # noqa: PLC0415 - its package is an extra.
+    import psycopg  # noqa: PLC0415 - an optional dependency.
 
-    with psycopg.connect(server, connect_timeout=ASK_S, autocommit=True) as connection:
-        is_primary, timeline = connection.execute(STATE).fetchall()[0]
+    with psycopg.connect(server, connect_timeout=QUERY_TIMEOUT_S, autocommit=True) as connection:
+        is_primary, timeline = connection.execute(STATE_QUERY).fetchall()[0]
     return State(is_primary, timeline)
 
 
 class Member(NamedTuple):
-    """One node. `servers` are connection strings by node, and `primary` is one that finds the primary.
-
-    `command` starts the node's own server with its data in `data`. `programs` is the folder of PostgreSQL's programs.
-    """
+    """The agent of one node."""
 
     name: str
     servers: dict[str, str]
+    """Connection strings by node."""
     primary: str
+    """A connection string that finds the current primary."""
     data: str
+    """The local data directory."""
     command: list[str]
+    """Starts the local server."""
     programs: str
+    """The folder of pg_ctl and pg_basebackup."""
 
     def run(self) -> int:
-        """Keep the server running, and return its status when it has ended by itself."""
+        """Supervise the server until it exits on its own, and return its exit status."""
         if not Path(self.data).exists():
             self._copy_primary()
         server = subprocess.Popen(self.command)
-        looks_behind = 0
+        polls_behind = 0
         while server.poll() is None:
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
             states = self._states()
             if self.name not in states:
                 continue  # It is not ready yet.
             own, newest = states[self.name], max(state.timeline for state in states.values())
-            looks_behind = looks_behind + 1 if own.timeline < newest else 0
-            if looks_behind and (own.is_primary or looks_behind > MOST_BEHIND):
-                server.send_signal(signal.SIGQUIT)  # At once: nobody may see changes that wait for a standby.
+            polls_behind = polls_behind + 1 if own.timeline < newest else 0
+            if polls_behind and (own.is_primary or polls_behind > MAX_POLLS_BEHIND):
+                server.send_signal(signal.SIGQUIT)  # A clean shutdown would expose unreplicated commits.
                 server.wait()
-                Path(self.data).rename(f"{self.data}-{time.time_ns()}")  # To delete a thousand files can take seconds.
+                Path(self.data).rename(f"{self.data}-{time.time_ns()}")  # Deleting it can take seconds.
                 self._copy_primary()
                 server = subprocess.Popen(self.command)
             elif newest == 0 and len(states) > len(self.servers) // 2 and self.name in list(self.servers)[:2]:
@@ -92,15 +93,15 @@ class Member(NamedTuple):
 
     def _states(self) -> dict[str, State]:
         """Return the states of all servers that answer."""
-        asked = {name: THREADS.submit(state_of, server) for name, server in self.servers.items()}
-        wait(asked.values(), timeout=ASK_S)
-        return {name: answer.result() for name, answer in asked.items() if answer.done() and not answer.exception()}
+        futures = {name: THREADS.submit(state_of, server) for name, server in self.servers.items()}
+        wait(futures.values(), timeout=QUERY_TIMEOUT_S)
+        return {name: future.result() for name, future in futures.items() if future.done() and not future.exception()}
 
     def _copy_primary(self) -> None:
-        """Copy the data of the primary, to be a standby."""
+        """Create a standby's data directory from a base backup. Retries until there is a primary."""
         copy = Path(self.data).with_name("copy")
         source = f"{self.primary} application_name={self.name}"
-        words = [
+        arguments = [
             "--write-recovery-conf",
             "--checkpoint=fast",
             "--no-sync",
@@ -110,12 +111,12 @@ class Member(NamedTuple):
             "--pgdata",
             str(copy),
         ]
-        while subprocess.run([f"{self.programs}/pg_basebackup", *words], check=False).returncode:
+        while subprocess.run([f"{self.programs}/pg_basebackup", *arguments], check=False).returncode:
             shutil.rmtree(copy, ignore_errors=True)
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
         copy.rename(self.data)
 
 
 if __name__ == "__main__":
     status = Member(**json.loads(sys.argv[1])).run()
-    os._exit(status % 256)  # Without waiting for threads that wait for other nodes.
+    os._exit(status % 256)  # Do not join threads that are stuck on unreachable nodes.

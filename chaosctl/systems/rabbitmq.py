@@ -8,24 +8,25 @@ import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
-from chaosctl.systems.system import VERSION, Options, System, path_of
+from chaosctl.linux.programs import find_program
+from chaosctl.systems.system import VERSION, Options, System
 
 if TYPE_CHECKING:
     from amqp import Channel
 
-CLIENTS, PEERS, PORT_MAPPER = 5672, 25672, 4369
+CLIENT_PORT, PEER_PORT, EPMD_PORT = 5672, 25672, 4369
 """Erlang's port mapper tells nodes where others listen. Each node has one of its own, in its own network."""
 
 QUEUE = "queue"
 
 TICK_S = 8
-"""A node that is silent for so long counts as stopped, a quarter more or less (Erlang: net_ticktime)."""
+"""Erlang's net_ticktime. A node counts as down after 75 % to 125 % of this time without traffic."""
 
-ERLANG = f"+S 1:1 -kernel net_ticktime {TICK_S} -setcookie chaosctl"
+ERLANG_FLAGS = f"+S 1:1 -kernel net_ticktime {TICK_S} -setcookie chaosctl"
 
 
 class RabbitMqOptions(Options, frozen=True):
-    """Which queue it is, and what nodes do after a partition."""
+    """The queue type and the partition handling."""
 
     queue: Literal["mirrored", "quorum"] = "mirrored"
     """A classic queue with mirrors, or one that needs a majority of nodes. RabbitMQ 4 has no mirrors."""
@@ -41,10 +42,10 @@ class RabbitMq(System):
 
     programs: ClassVar[dict[str, str]] = {"rabbitmq-server": "rabbitmq-server", "erl": "rabbitmq-server"}
     drivers: ClassVar[dict[str, str]] = {"amqp": "'chaosctl[brokers]'"}
-    ports: ClassVar[tuple[int, ...]] = (CLIENTS, PEERS, PORT_MAPPER)
-    workloads: ClassVar[tuple[str, ...]] = ("queue",)
-    failure_timeout_s: ClassVar[float] = TICK_S * 0.75
-    defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "5m"}  # Nodes know no ports of others.
+    ports = (CLIENT_PORT, PEER_PORT, EPMD_PORT)
+    workloads = ("queue",)
+    failure_timeout_s = TICK_S * 0.75
+    defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "5m"}  # Peers use fixed ports.
     Options = RabbitMqOptions
 
     def start(self) -> list[list[str]]:
@@ -65,14 +66,14 @@ class RabbitMq(System):
             "RABBITMQ_MNESIA_BASE": folder / "mnesia",
             "RABBITMQ_LOG_BASE": folder,
             "RABBITMQ_LOGS": "-",
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG,
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS,
         }
         return [["env", *(f"{name}={value}" for name, value in variables.items()), str(_program())]]
 
     def _settings(self) -> list[str]:
         members = enumerate(self.node.names, 1)
         return [
-            f"listeners.tcp.1 = {self.node.listen(CLIENTS)}",
+            f"listeners.tcp.1 = {self.node.listen(CLIENT_PORT)}",
             "loopback_users = none",
             "log.console.level = warning",
             f"load_definitions = {self.node.folder}/definitions.json",
@@ -82,14 +83,14 @@ class RabbitMq(System):
         ]
 
     def _name(self, node: str) -> str:
-        return f"rabbit@{self.node.address(PEERS, node).partition(':')[0]}"
+        return f"rabbit@{self.node.address(PEER_PORT, node).partition(':')[0]}"
 
     def connect(self) -> "Channel":
         """Return a channel on which this node confirms messages."""
-        from amqp import Connection  # noqa: PLC0415 - its package is an extra.
+        from amqp import Connection  # noqa: PLC0415 - an optional dependency.
 
         connection = Connection(
-            self.node.listen(CLIENTS),
+            self.node.listen(CLIENT_PORT),
             connect_timeout=self.timeout,
             read_timeout=self.timeout,
             write_timeout=self.timeout,
@@ -99,10 +100,10 @@ class RabbitMq(System):
         return connection.channel()
 
     def is_ready(self, client: "Channel") -> bool:
-        """Return whether the queue is there. At first, it is made when all nodes run."""
+        """Check that the queue exists. On first start, the first node declares it once all nodes listen."""
         if self._is_new and self.node.name == self.node.names[0]:
             for name in self.node.names:
-                host, port = self.node.address(CLIENTS, name).split(":")
+                host, port = self.node.address(CLIENT_PORT, name).split(":")
                 socket.create_connection((host, int(port)), self.timeout).close()
             kind = {"x-queue-type": "quorum"} if self.options.queue == "quorum" else {}
             client.queue_declare(QUEUE, durable=True, auto_delete=False, arguments=kind)
@@ -113,7 +114,7 @@ class RabbitMq(System):
         """Publish a message, and wait until the queue has confirmed it."""
         from amqp import Message  # noqa: PLC0415
 
-        # Without `mandatory`, RabbitMQ also confirms what no queue takes.
+        # Without `mandatory`, RabbitMQ also confirms messages that reach no queue.
         client.basic_publish_confirm(
             Message(json.dumps(value), delivery_mode=2), routing_key=QUEUE, mandatory=True, confirm_timeout=self.timeout
         )
@@ -125,23 +126,23 @@ class RabbitMq(System):
 
     @classmethod
     def version(cls) -> str:
-        """Return the version in the name of its folder. To ask the program would start a server."""
-        found = VERSION.search(str(_program()))
-        return found[0] if found else ""
+        """Read the version from the installation path, because running the program would start a server."""
+        match = VERSION.search(str(_program()))
+        return match[0] if match else ""
 
 
 def _program() -> Path:
     """Return the program itself. Debian's command is a wrapper that changes the user."""
-    return (Path(path_of("rabbitmq-server")).resolve().parent / "rabbitmq-server").resolve()
+    return (Path(find_program("rabbitmq-server")).resolve().parent / "rabbitmq-server").resolve()
 
 
 def _definitions() -> dict[str, Any]:
-    """Return what each node must know: the user of the clients, and that all nodes mirror each queue."""
-    place = {"vhost": "/"}
+    """Return the definitions file: the clients' user, and a policy that mirrors every queue to all nodes."""
+    vhost = {"vhost": "/"}
     mirrored = {"ha-mode": "all", "ha-sync-mode": "automatic"}
     return {
         "vhosts": [{"name": "/"}],
         "users": [{"name": "guest", "password": "guest", "tags": ""}],
-        "permissions": [place | {"user": "guest", "configure": ".*", "write": ".*", "read": ".*"}],
-        "policies": [place | {"name": "mirrored", "pattern": "", "apply-to": "queues", "definition": mirrored}],
+        "permissions": [vhost | {"user": "guest", "configure": ".*", "write": ".*", "read": ".*"}],
+        "policies": [vhost | {"name": "mirrored", "pattern": "", "apply-to": "queues", "definition": mirrored}],
     }

@@ -1,6 +1,6 @@
 """Redis with Sentinel: a primary, replicas, and on each node a sentinel that watches them (Redis manual, "Sentinel").
 
-K. Kingsbury, "Call me maybe: Redis" (2013): a primary that is cut off goes on, and loses what it has acknowledged.
+K. Kingsbury, "Call me maybe: Redis" (2013): an isolated primary keeps acknowledging writes, which are then lost.
 """
 
 from pathlib import Path
@@ -11,10 +11,10 @@ from chaosctl.systems.system import Node, Options, Refused, System
 if TYPE_CHECKING:
     from redis import Redis
 
-REDIS, SENTINEL = 6379, 26379
+REDIS_PORT, SENTINEL_PORT = 6379, 26379
 
 DOWN_AFTER_MS = 1500
-"""A primary that does not answer for so long counts as stopped."""
+"""Sentinels consider a primary down after this time without an answer."""
 
 FAILOVER_MS = 5000
 
@@ -33,17 +33,17 @@ class RedisSentinel(System):
 
     programs: ClassVar[dict[str, str]] = {"redis-server": "redis-server"}
     drivers: ClassVar[dict[str, str]] = {"redis": "'chaosctl[brokers]'"}
-    ports: ClassVar[tuple[int, ...]] = (REDIS, SENTINEL)
-    workloads: ClassVar[tuple[str, ...]] = ("g-set", "key-value")
-    failure_timeout_s: ClassVar[float] = DOWN_AFTER_MS / 1000
+    ports = (REDIS_PORT, SENTINEL_PORT)
+    workloads = ("g-set", "key-value")
+    failure_timeout_s = DOWN_AFTER_MS / 1000
     Options = RedisSentinelOptions
 
     def start(self) -> list[list[str]]:
-        """Return the commands of a server and its sentinel. Both rewrite their files, which so survive a crash."""
+        """Start a server and its sentinel. Both keep state in their config files, so these are written only once."""
         folder = Path(self.node.folder)
         folder.chmod(0o700)  # The files have the password.
         self._is_new = not (folder / "redis.conf").exists()
-        for name, lines in (("redis.conf", self._server()), ("sentinel.conf", self._sentinel())):
+        for name, lines in (("redis.conf", self._server_config()), ("sentinel.conf", self._sentinel_config())):
             if not (folder / name).exists():
                 (folder / name).write_text("\n".join(lines) + "\n")
         return [
@@ -51,34 +51,34 @@ class RedisSentinel(System):
             ["redis-server", str(folder / "sentinel.conf"), "--sentinel"],
         ]
 
-    def _server(self) -> list[str]:
+    def _server_config(self) -> list[str]:
         node, first = self.node, self.node.names[0]
         lines = [
-            *_listening(node, REDIS),
+            *_listen_config(node, REDIS_PORT),
             f"dir {node.folder}",
             f"masterauth {node.password}",
             "appendonly yes",
             f"appendfsync {self.options.appendfsync}",
-            f"replica-announce-ip {_host(node.address(REDIS))}",
-            f"replica-announce-port {_port(node.address(REDIS))}",
+            f"replica-announce-ip {_host(node.address(REDIS_PORT))}",
+            f"replica-announce-port {_port(node.address(REDIS_PORT))}",
             "repl-diskless-sync-delay 0",
             "repl-ping-replica-period 1",
             "repl-timeout 5",
             f"min-replicas-to-write {self.options.min_replicas_to_write}",
             "min-replicas-max-lag 1",
         ]
-        primary = node.address(REDIS, first)
+        primary = node.address(REDIS_PORT, first)
         return lines if node.name == first else [*lines, f"replicaof {_host(primary)} {_port(primary)}"]
 
-    def _sentinel(self) -> list[str]:
+    def _sentinel_config(self) -> list[str]:
         node = self.node
-        primary, *others = (node.address(REDIS, name) for name in node.names)
+        primary, *others = (node.address(REDIS_PORT, name) for name in node.names)
         majority = len(node.names) // 2 + 1
         return [
-            *_listening(node, SENTINEL),
+            *_listen_config(node, SENTINEL_PORT),
             f"dir {node.folder}",
-            f"sentinel announce-ip {_host(node.address(SENTINEL))}",
-            f"sentinel announce-port {_port(node.address(SENTINEL))}",
+            f"sentinel announce-ip {_host(node.address(SENTINEL_PORT))}",
+            f"sentinel announce-port {_port(node.address(SENTINEL_PORT))}",
             f"sentinel monitor primary {_host(primary)} {_port(primary)} {majority}",
             f"sentinel auth-pass primary {node.password}",
             f"sentinel down-after-milliseconds primary {DOWN_AFTER_MS}",
@@ -89,10 +89,10 @@ class RedisSentinel(System):
 
     def connect(self) -> "_Client":
         """Return a client that asks this node's sentinel for the primary."""
-        return _Client(self._redis(self.node.listen(SENTINEL)), self._redis)
+        return _Client(self._redis(self.node.listen(SENTINEL_PORT)), self._redis)
 
     def _redis(self, address: str) -> "Redis":
-        from redis import Redis  # noqa: PLC0415 - its package is an extra.
+        from redis import Redis  # noqa: PLC0415 - an optional dependency.
 
         return Redis(
             host=_host(address),
@@ -106,8 +106,8 @@ class RedisSentinel(System):
         )
 
     def is_ready(self, client: "_Client") -> bool:
-        """Return whether the primary answers. At first, all sentinels must be known, and all replicas have its data."""
-        replication = client.ask("info", "replication")
+        """Return whether the primary answers. On first start, all sentinels and replicas must be online too."""
+        replication = client.execute("info", "replication")
         if not self._is_new:
             return True
         others = len(self.node.names) - 1
@@ -118,23 +118,21 @@ class RedisSentinel(System):
     def term_led(self, client: "_Client") -> int | None:
         """Return the epoch of the primary if it is this node."""
         state = client.sentinel.sentinel_master("primary")
-        leads = f"{state['ip']}:{state['port']}" == self.node.address(REDIS)
+        leads = f"{state['ip']}:{state['port']}" == self.node.address(REDIS_PORT)
         return int(state["config-epoch"]) if leads else None
 
     def read(self, client: "_Client", key: Any = None) -> Any:
-        """Return all elements of the set, or the value of a key; None where there is none."""
+        """Return the value of a key (None if it is missing) or, without a key, the elements of the set."""
         if key is None:
-            return sorted(map(int, client.ask("smembers", "set")))
-        value = client.ask("get", key)
+            return sorted(map(int, client.execute("smembers", "set")))
+        value = client.execute("get", key)
         return None if value is None else int(value)
 
     def add(self, client: "_Client", element: int) -> None:
-        """Add an element to the set."""
-        client.ask("sadd", "set", element)
+        client.execute("sadd", "set", element)
 
     def write(self, client: "_Client", key: Any, value: int) -> None:
-        """Set a key."""
-        client.ask("set", key, value)
+        client.execute("set", key, value)
 
 
 class _Client:
@@ -144,8 +142,8 @@ class _Client:
         self.sentinel, self._connect = sentinel, connect
         self._address, self._primary = "", None
 
-    def ask(self, command: str, *words: Any) -> Any:
-        """Return the primary's answer. Redis refuses before it changes anything."""
+    def execute(self, command: str, *arguments: Any) -> Any:
+        """Run a command on the current primary. An error reply means that nothing changed, and raises Refused."""
         from redis.exceptions import ResponseError  # noqa: PLC0415
 
         host, port = self.sentinel.sentinel_get_master_addr_by_name("primary")
@@ -153,13 +151,13 @@ class _Client:
             self._address = f"{host}:{port}"
             self._primary = self._connect(self._address)
         try:
-            return getattr(self._primary, command)(*words)
+            return getattr(self._primary, command)(*arguments)
         except ResponseError as error:
             raise Refused(str(error)) from error
 
 
-def _listening(node: Node, port: int) -> list[str]:
-    """Return where a server listens, and its password: a client of Redis can write files as its user."""
+def _listen_config(node: Node, port: int) -> list[str]:
+    """Return the address and password settings. Without a password, any local user could write files as ours."""
     return [f"bind {_host(node.listen(port))}", f"port {_port(node.listen(port))}", f"requirepass {node.password}"]
 
 

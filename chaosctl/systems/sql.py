@@ -1,6 +1,7 @@
-"""What clients do with every SQL server, through Python's common interface of databases (PEP 249).
+"""The operations that all SQL servers share, on top of the DB-API (PEP 249).
 
-K. Kingsbury, P. Alvaro, "Elle" (VLDB 2020), section 7: a list shows the order of its appends, so it finds the most.
+List-append is the default workload: a list reveals the order of its writes, so the most anomalies can be detected (K.
+Kingsbury, P. Alvaro, "Elle", VLDB 2020).
 """
 
 from collections.abc import Callable
@@ -18,15 +19,15 @@ TABLES = (
 
 
 class SqlSystem(System):
-    """A server with transactions. Clients use lists or registers in one table, or the set that another one is."""
+    """A server with transactions. The table `objects` holds lists or registers, and `elements` holds a set."""
 
     workloads: ClassVar[tuple[str, ...]] = ("txn-list-append", "txn-rw-register", "g-set")
     upserts: ClassVar[dict[str, str]]
-    """Statements that make an object or change it: `append` adds to its content, `w` replaces that."""
+    """The dialect's statements to extend an object (`append`) and to overwrite it (`w`). Both take key and text."""
 
     def txn(self, client: Any, parts: list[list[Any]]) -> list[list[Any]]:
-        """Do a transaction, and return it with what it read."""
-        return self._transact(client, lambda cursor: [self._do(cursor, *part) for part in parts])
+        """Run micro-operations `[f, key, value]` in one transaction, and return them with the reads filled in."""
+        return self._transact(client, lambda cursor: [self._micro_operation(cursor, *part) for part in parts])
 
     def add(self, client: Any, element: int) -> None:
         """Add an element to the set."""
@@ -36,18 +37,18 @@ class SqlSystem(System):
         """Return all elements of the set."""
         return self._transact(client, _elements)
 
-    def _do(self, cursor: Any, f: str, key: int, value: Any) -> list[Any]:
-        """Do one part of a transaction. The content of a list is `,1,2`, that of a register `2`."""
+    def _micro_operation(self, cursor: Any, f: str, key: int, value: Any) -> list[Any]:
+        """Run one read or write. A list is stored as `,1,2` and a register as `2`."""
         if f != "r":
             cursor.execute(self.upserts[f], (key, f",{value}" if f == "append" else f"{value}"))
             return [f, key, value]
         cursor.execute("SELECT content FROM objects WHERE name = %s", (key,))
-        found = cursor.fetchone()
-        first, *others = found[0].split(",") if found else [""]
-        return [f, key, [int(each) for each in others] or (int(first) if first else None)]
+        row = cursor.fetchone()
+        first, *others = row[0].split(",") if row else [""]
+        return [f, key, [int(item) for item in others] or (int(first) if first else None)]
 
     def _transact(self, client: Any, work: Callable[[Any], T]) -> T:
-        """Return what the work returns after its commit. An error means that the server has rolled back."""
+        """Call `work` with a cursor and commit. Raises Refused if the transaction certainly did not commit."""
         is_committing = False
         try:
             with client.cursor() as cursor:
@@ -59,7 +60,7 @@ class SqlSystem(System):
                 client.rollback()
             except client.Error:  # The connection is broken.
                 if is_committing:
-                    raise  # Nobody knows whether the commit was done.
+                    raise  # The commit is indeterminate.
                 raise Refused(str(error), is_broken=True) from error
             raise Refused(str(error), ErrorCode.TXN_CONFLICT) from error
         return answer

@@ -1,19 +1,18 @@
-"""System descriptions: what chaosctl must know of a server to test it. Each is a class in a file of its own.
+"""The base class that tells chaosctl how to start and use a server.
 
     class Etcd(System):
         def start(self): ...                  # the commands that start one node
         def connect(self): ...                # a client of this node
         def read(self, client, key): ...      # one method per operation of a workload
 
-A node's life: `start`, then `setup` (the first time only), then `is_ready` until it is, then operations and `term_led`.
+chaosctl calls `start`, then `setup` (first start only), polls `is_ready`, and then calls operations and `term_led`.
 
 An operation that returns has succeeded. It raises Refused if it has certainly changed nothing, such as a `cas` that
-finds another value. After any other exception nobody knows, and the next operation gets a new client.
+finds another value. Any other exception makes it indeterminate, and the next operation gets a new client.
 """
 
 import importlib.util
 import re
-import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Mapping, Sequence
@@ -25,21 +24,19 @@ from typing import Any, ClassVar
 import msgspec
 
 from chaosctl.errors import BadInput
+from chaosctl.linux.programs import find_program
 from chaosctl.node.messages import ErrorCode
 from chaosctl.registry import load
 from chaosctl.systems import SYSTEMS
 
 OWN_FILE = ".py"
-"""`kind = "zookeeper.py"` is a description of the user's own."""
-
-PLACES = ("usr/lib/postgresql/*/bin", "usr/share/zookeeper/bin", "usr/sbin", "usr/local/sbin")
-"""Where servers are installed besides PATH."""
+"""A `kind` with this suffix is the path of the user's own system description."""
 
 DEFAULT_FAILURE_TIMEOUT_S = 0.05
-"""Seconds. chaosctl does not know the timeouts of a user's program; few are shorter."""
+"""Assumed for programs whose timeouts are unknown. Few use shorter ones."""
 
 LEADER_EVENTS = ("became_leader", "stepped_down")
-"""What chaosctl records of a system that says who leads."""
+"""The events that chaosctl records for a system that implements `term_led`."""
 
 READ_ONLY = ("read", "audit")
 """Operations that change nothing, so they are never indeterminate."""
@@ -67,18 +64,17 @@ class Indeterminate(Exception):
 
 
 class Node(msgspec.Struct, frozen=True):
-    """One node of a system. A description numbers its ports as the server does by default; the real ones are free ones.
-
-    `folder` survives crashes. `names` are all nodes, in the same order everywhere. `password` is random, the same on
-    all nodes, and masked in results.
-    """
+    """One node of a system. Ports are identified by the server's default numbers, and mapped to free ports."""
 
     name: str
     names: list[str]
+    """All nodes, in the same order everywhere."""
     folder: str
+    """The data directory, which survives crashes."""
     listening: dict[int, str]
     addresses: dict[str, dict[int, str]]
     password: str = ""
+    """Random, the same on all nodes, and masked in results."""
 
     @property
     def peers(self) -> list[str]:
@@ -102,23 +98,24 @@ class System:
     """A server that chaosctl can start. `timeout` is how long a client waits for an answer, in seconds."""
 
     programs: ClassVar[dict[str, str]] = {}
-    """Programs that it needs, each with its package in Debian. The first one tells the version."""
+    """Required programs, each with its Debian package. The first one provides the version."""
     asks_version: ClassVar[str] = "--version"
-    """The argument with which the first program tells its version."""
+    """The argument that makes the first program print its version."""
     drivers: ClassVar[dict[str, str]] = {}
-    """Python modules that it needs, each with what pip installs."""
+    """Required Python modules, each with its pip requirement."""
     ports: ClassVar[tuple[int, ...]]
     """Ports where a node listens."""
     workloads: ClassVar[tuple[str, ...]] = ()
-    """What clients can do with it; the first is the default."""
+    """Supported workloads. The first is the default."""
     is_cluster: ClassVar[bool] = True
     """Whether several nodes work together. If not, there can be only one."""
     failure_timeout_s: ClassVar[float] = DEFAULT_FAILURE_TIMEOUT_S
-    """Seconds. The shortest time after which nodes treat one of them as dead. A busy machine can cause this."""
+    """The shortest silence after which nodes consider a peer down. Longer stalls of the machine can affect the verdict.
+    """
     is_private: ClassVar[bool] = True
     """Whether the nodes get a network of their own. Other users cannot reach it, and it reaches nothing else."""
     defaults: ClassVar[dict[str, str]] = {}
-    """Keys of `[system.service]`, where a file does not give them: `start_timeout`, and the `network` that it needs."""
+    """Defaults for `start_timeout` and `network` in `[system.service]`."""
     Options: ClassVar[type[Options]] = Options
     since: ClassVar[dict[str, str]] = {}
     """Options that older servers lack, each with the first version that has it."""
@@ -160,18 +157,18 @@ class System:
 
     @classmethod
     def has_leader(cls) -> bool:
-        """Return whether the description tells who leads."""
+        """Return whether the class implements `term_led`."""
         return cls.term_led is not System.term_led
 
     @classmethod
     def isolation_level(cls, options: Any) -> str:  # noqa: ARG003 - only some have transactions.
-        """Return the check of what transactions promise with these options; empty if the description does not tell."""
+        """Return the name of the isolation check that these options promise to pass, or "" if unknown."""
         return ""
 
     @classmethod
     def missing(cls) -> str:
         """Return the command that installs what is missing; empty if nothing is."""
-        packages = [package for program, package in cls.programs.items() if not path_of(program)]
+        packages = [package for program, package in cls.programs.items() if not find_program(program)]
         drivers = [name for module, name in cls.drivers.items() if not _can_import(module)]
         commands = {"apt-get install": packages, "pip install": drivers}
         return " && ".join(
@@ -182,61 +179,55 @@ class System:
     def too_old_for(cls, options: Mapping[str, Any]) -> str:
         """Return why the installed server cannot have these options; empty if it can."""
         for name, first in cls.since.items():
-            if options.get(name) and (found := cls.version()) and _numbers(found) < _numbers(first):
-                return f"{name}: needs {next(iter(cls.programs))} {first} or newer, but {found} is installed."
+            if options.get(name) and (installed := cls.version()) and _parse_version(installed) < _parse_version(first):
+                return f"{name}: needs {next(iter(cls.programs))} {first} or newer, but {installed} is installed."
         return ""
 
     @classmethod
     def version(cls) -> str:
-        """Return the version of the installed server; empty if it does not tell."""
-        command = [*map(path_of, tuple(cls.programs)[:1]), cls.asks_version]
+        """Return the version of the installed server, or "" if unknown."""
+        command = [*map(find_program, tuple(cls.programs)[:1]), cls.asks_version]
         with suppress(OSError, subprocess.TimeoutExpired):
-            said = subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=10)
-            if found := VERSION.search(said.stdout.decode(errors="replace")):
-                return found[0]
+            result = subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=10)
+            if match := VERSION.search(result.stdout.decode(errors="replace")):
+                return match[0]
         return ""
 
 
-def _numbers(version: str) -> list[int]:
+@cache
+def load_system(kind: str) -> type[System]:
+    """Return a built-in system, or load the user's from a Python file. Raises BadInput if that file is invalid."""
+    if not kind.endswith(OWN_FILE):
+        return load(SYSTEMS[kind])  # type: ignore[no-any-return]
+    path = Path(kind)
+    spec = importlib.util.spec_from_file_location(f"system of {path.stem}", path)
+    assert spec is not None, "the path ends in .py"
+    assert spec.loader is not None, "a file has a loader"
+    module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)  # Needed to resolve annotations.
+    try:
+        spec.loader.exec_module(module)
+    except Exception as error:
+        raise BadInput(f"{path}: cannot load this system description: {type(error).__name__}: {error}") from error
+    classes = [
+        value
+        for value in vars(module).values()
+        if isinstance(value, type) and issubclass(value, System) and value.__module__ == spec.name
+    ]
+    if len(classes) != 1:
+        raise BadInput(f"{path}: must have one class that derives from System, not {len(classes)}.")
+    for name, example in (("ports", "(6379,)"), ("workloads", '("key-value",)')):
+        if not isinstance(getattr(classes[0], name, None) or None, tuple):
+            raise BadInput(f"{path}: {classes[0].__name__} needs `{name}`, a tuple such as {example}.")
+    return classes[0]
+
+
+def _parse_version(version: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", version)]
-
-
-def path_of(name: str) -> str:
-    """Return where a program is installed, of several versions the latest; empty where it is not."""
-    folders = [str(folder) for place in PLACES for folder in sorted(Path("/").glob(place), reverse=True)]
-    return next(filter(None, (shutil.which(name, path=path) for path in (None, *folders))), "")
 
 
 def _can_import(module: str) -> bool:
     try:
         importlib.import_module(module)
-    except ImportError:  # Also where it is installed, and what it needs is not.
+    except ImportError:  # Includes an installed module that lacks a shared library.
         return False
     return True
-
-
-@cache
-def load_system(kind: str) -> type[System]:
-    """Return the description of this name, or in this file; raises BadInput where a file has none."""
-    if not kind.endswith(OWN_FILE):
-        return load(SYSTEMS[kind])  # type: ignore[no-any-return]
-    path = Path(kind)
-    spec = importlib.util.spec_from_file_location(f"system of {path.stem}", path)
-    assert spec is not None, "its name ends as a module's"
-    assert spec.loader is not None, "a file has a loader"
-    module_of_user = sys.modules[spec.name] = importlib.util.module_from_spec(spec)  # Types look their module up there.
-    try:
-        spec.loader.exec_module(module_of_user)
-    except Exception as error:
-        raise BadInput(f"{path}: cannot load this system description: {type(error).__name__}: {error}") from error
-    found = [
-        each
-        for each in vars(module_of_user).values()
-        if isinstance(each, type) and issubclass(each, System) and each.__module__ == spec.name
-    ]
-    if len(found) != 1:
-        raise BadInput(f"{path}: must have one class that derives from System, not {len(found)}.")
-    for name, example in (("ports", "(6379,)"), ("workloads", '("key-value",)')):
-        if not isinstance(getattr(found[0], name, None) or None, tuple):
-            raise BadInput(f"{path}: {found[0].__name__} needs `{name}`, a tuple such as {example}.")
-    return found[0]

@@ -8,29 +8,30 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
+from chaosctl.linux.programs import find_program
 from chaosctl.node.messages import ErrorCode
-from chaosctl.systems.system import Options, Refused, System, path_of
+from chaosctl.systems.system import Options, Refused, System
 
 if TYPE_CHECKING:
     from kazoo.client import KazooClient
 
-CLIENTS, PEERS, ELECTION = 2181, 2888, 3888
+CLIENT_PORT, PEER_PORT, ELECTION_PORT = 2181, 2888, 3888
 
 TICK_MS, SYNC_TICKS = 500, 10
-"""A node that follows nobody, or a leader without followers, stops after so many ticks."""
+"""A server stops serving after SYNC_TICKS ticks without its leader or, as the leader, without a majority."""
 
-SESSION_S = 10.0
+SESSION_TIMEOUT_S = 10.0
 
 
 class Sessions(NamedTuple):
-    """Sessions with a server. It answers each in order, so a read would wait for a write that has no majority."""
+    """Two sessions with one server. A session is FIFO, so in a shared one a blocked write would hold up all reads."""
 
     reads: "KazooClient"
     writes: "KazooClient"
 
 
 class ZooKeeperOptions(Options, frozen=True):
-    """How clients use it."""
+    """How clients read."""
 
     sync: bool = False
     """Before each read, the node catches up with the leader. The leader itself asks nobody."""
@@ -43,10 +44,10 @@ class ZooKeeper(System):
 
     programs: ClassVar[dict[str, str]] = {"zkServer.sh": "zookeeper"}
     drivers: ClassVar[dict[str, str]] = {"kazoo": "'chaosctl[zookeeper]'"}
-    asks_version: ClassVar[str] = "version"
-    ports: ClassVar[tuple[int, ...]] = (CLIENTS, PEERS, ELECTION)
-    workloads: ClassVar[tuple[str, ...]] = ("key-value",)
-    failure_timeout_s: ClassVar[float] = TICK_MS * SYNC_TICKS / 1000
+    asks_version = "version"
+    ports = (CLIENT_PORT, PEER_PORT, ELECTION_PORT)
+    workloads = ("key-value",)
+    failure_timeout_s = TICK_MS * SYNC_TICKS / 1000
     # The leader tells the others all addresses as it knows them, so these must be the same everywhere.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "2m"}
     Options = ZooKeeperOptions
@@ -55,7 +56,7 @@ class ZooKeeper(System):
     def start(self) -> list[list[str]]:
         """Return the command of a server. All servers know each other from the start."""
         node, folder = self.node, Path(self.node.folder)
-        host, port = node.listen(CLIENTS).split(":")
+        host, port = node.listen(CLIENT_PORT).split(":")
         settings = {
             "dataDir": folder,
             "clientPortAddress": host,
@@ -70,38 +71,37 @@ class ZooKeeper(System):
         (folder / "zoo.cfg").write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
         java = "-Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dzookeeper.root.logger=WARN,CONSOLE"
         variables = ["JMXDISABLE=true", f"SERVER_JVMFLAGS={java}"]
-        return [["env", *variables, path_of("zkServer.sh"), "start-foreground", str(folder / "zoo.cfg")]]
+        return [["env", *variables, find_program("zkServer.sh"), "start-foreground", str(folder / "zoo.cfg")]]
 
     def _member(self, name: str) -> str:
         """Return a server's address and its two ports. A server listens where its own line says."""
-        where = self.node.listen if name == self.node.name else lambda port: self.node.address(port, name)
-        return f"{where(PEERS)}:{where(ELECTION).partition(':')[2]}"
+        address = self.node.listen if name == self.node.name else lambda port: self.node.address(port, name)
+        return f"{address(PEER_PORT)}:{address(ELECTION_PORT).partition(':')[2]}"
 
-    def connect(self) -> "Sessions":
+    def connect(self) -> Sessions:
         """Return the sessions of this node's clients. All threads share them, and they connect again by themselves."""
         if self._sessions is None:
             self._sessions = Sessions(self._session(), self._session())
         return self._sessions
 
     def _session(self) -> "KazooClient":
-        from kazoo.client import KazooClient  # noqa: PLC0415 - its package is an extra.
+        from kazoo.client import KazooClient  # noqa: PLC0415 - an optional dependency.
 
-        client = KazooClient(self.node.listen(CLIENTS), timeout=SESSION_S)
+        client = KazooClient(self.node.listen(CLIENT_PORT), timeout=SESSION_TIMEOUT_S)
         client.start(self.timeout)
         return client
 
-    def is_ready(self, sessions: "Sessions") -> bool:
+    def is_ready(self, sessions: Sessions) -> bool:
         """Return whether a majority of servers answers."""
         sessions.reads.sync_async("/").get(timeout=self.timeout)
         return True
 
-    def term_led(self, sessions: "Sessions") -> int | None:
+    def term_led(self, sessions: Sessions) -> int | None:
         """Return the epoch in which this server leads."""
         leads = "Mode: leader" in sessions.reads.command(b"srvr")
         return int(Path(self.node.folder, "version-2", "currentEpoch").read_text()) if leads else None
 
-    def read(self, sessions: "Sessions", key: Any) -> Any:
-        """Return the value of a key; None where there is none."""
+    def read(self, sessions: Sessions, key: Any) -> Any:
         from kazoo.exceptions import NoNodeError  # noqa: PLC0415
 
         if self.options.sync:
@@ -113,7 +113,7 @@ class ZooKeeper(System):
         except NoNodeError:
             return None
 
-    def write(self, sessions: "Sessions", key: Any, value: Any) -> None:
+    def write(self, sessions: Sessions, key: Any, value: Any) -> None:
         """Set a key, or create it."""
         from kazoo.exceptions import NodeExistsError, NoNodeError  # noqa: PLC0415
 

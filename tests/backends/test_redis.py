@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from chaosctl.backends.connection import Lost
+from chaosctl.backends.connection import ConnectionLost
 from chaosctl.backends.launch import is_serving
 from chaosctl.backends.launch import server as described
 from chaosctl.backends.redis import RedisStreams
@@ -88,7 +88,7 @@ def test_what_was_acknowledged_is_there_when_the_broker_was_killed(broker):
     server, raw = broker
     server.client.publish(raw, "n2", "g", b"one")
     server.kill()
-    with pytest.raises(Lost):
+    with pytest.raises(ConnectionLost):
         server.client.publish(raw, "n2", "h", b"two")
     raw = server.start()
     server.client.open(raw, "n2")
@@ -102,7 +102,7 @@ def test_a_broker_that_stands_still_is_lost_and_not_waited_for_without_end(broke
     # Its threads stop one after the other: what is asked at once, the last of them may still answer.
     os.waitid(os.P_PID, server.process.pid, os.WSTOPPED | os.WNOWAIT)
     begun = time.monotonic()
-    with pytest.raises(Lost):
+    with pytest.raises(ConnectionLost):
         server.client.publish(raw, "n2", "g", b"one")
     assert time.monotonic() - begun < 60
 

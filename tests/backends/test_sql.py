@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from chaosctl.backends.connection import ServerLink, dialect_of
+from chaosctl.backends.connection import ServerLink, load_dialect
 from chaosctl.backends.sql import SqlDatabase
 from chaosctl.node.events import Events
 from chaosctl.node.host import NodeClock, Settings
@@ -156,7 +156,9 @@ async def test_what_the_server_did_is_told_by_the_next_incarnation_where_a_crash
     async with incarnation(server, disk, role) as node:
         await prepare(node.database, "p2", 2, gid)
         await node.database._notes.note("committed", gid, lambda: node.emit("committed"))
-        await node.database._finishers.persistently(lambda raw: node.database.dialect.finish(raw, gid, commits=True))
+        await node.database._finishers.call_until_answered(
+            lambda raw: node.database.dialect.finish(raw, gid, commits=True)
+        )
         assert names(node.told) == []
     async with incarnation(server, disk, role, 1) as node:
         assert names(node.told) == ["committed"]
@@ -247,7 +249,7 @@ MANY = 125
 def test_every_commit_that_the_server_acknowledged_is_there(server):
     """MariaDB 10.11 loses one in 200 if it is told to commit while the connection that prepared it ends."""
     kind, _, address = server.partition(":")
-    database = dialect_of(kind)(address, "commits")
+    database = load_dialect(kind)(address, "commits")
 
     def commit_many(client):
         finisher = database.connect()

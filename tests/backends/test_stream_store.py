@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from chaosctl.backends.streams import StreamStore
+from chaosctl.backends.stream_store import StreamStore
 from chaosctl.node.events import Events
 from chaosctl.node.host import Settings
 from chaosctl.node.points import Points

@@ -42,6 +42,6 @@ def test_a_power_cut_leaves_what_was_synced(folder):
 
 def test_a_machine_that_permits_no_power_cut_says_what_to_install(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    monkeypatch.setattr("chaosctl.linux.power_cut.path_of", lambda _name: "")
+    monkeypatch.setattr("chaosctl.linux.power_cut.find_program", lambda _name: "")
     with pytest.raises(Missing, match="apt-get install fuse3"), disks([tmp_path]):
         pass

@@ -1,0 +1,145 @@
+"""A role's `Store` in Redis, so that Redis acts as the disk of a transactional message broker.
+
+Each table, the part of a key before its first slash, is a stream, and each key is an entry. A sync writes all changes
+and durable events in one MULTI. After a broken connection the cache is reloaded, so the role loses what Redis has lost.
+"""
+
+from collections import defaultdict
+from typing import Any
+
+import trio
+
+from chaosctl.backends.connection import RETRY_S, Connection, ConnectionLost
+from chaosctl.backends.redis import Change, RedisStreams
+from chaosctl.node.calls import Incarnation
+from chaosctl.node.events import HeldEvent
+from chaosctl.node.points import Point
+from chaosctl.node.wire import encode, value_decoder
+
+OUTBOX = "told"
+"""The table of durable events that may not have reached the runner yet."""
+
+Entries = dict[str, dict[bytes, bytes]]
+"""Values by key and entry id. A retried write can leave several entries, of which the last counts."""
+
+
+class StreamStore:
+    """Implements `role.Store`. Reads and writes use a cache in memory until `sync`."""
+
+    def __init__(self, folder: str, incarnation: Incarnation, role: str) -> None:
+        self._client, self._incarnation, self._role = RedisStreams(folder), incarnation, role
+        self._connection = self._connect()
+        self._entries: Entries = {}
+        self._memory: dict[str, bytes] = {}
+        self._dirty: dict[str, bytes | None] = {}
+        self._sync_lock = trio.Lock()
+        self.held: list[HeldEvent] = []
+
+    async def open(self) -> None:
+        """Wait for Redis, load its data, and send the events that a crash held back."""
+        await self._read_all()
+        pending = sorted(key for key in self._entries if key.startswith(f"{OUTBOX}/"))
+        lines = [(key.removeprefix(OUTBOX), self._memory[key]) for key in pending]
+        self._incarnation.events.send_held(lines)
+        await self._incarnation.store.sync()
+        self._dirty |= dict.fromkeys(pending)
+
+    def put(self, key: str, value: object) -> None:
+        self._memory[key] = self._dirty[key] = encode(value)
+
+    def get(self, key: str, kind: Any, default: Any = None) -> Any:
+        value = self._memory.get(key)
+        return default if value is None else value_decoder(kind)(value)
+
+    def delete(self, key: str) -> None:
+        self._memory.pop(key, None)
+        self._dirty[key] = None
+
+    def scan(self, prefix: str, kind: Any) -> dict[str, Any]:
+        decode = value_decoder(kind)
+        return {key: decode(value) for key, value in sorted(self._memory.items()) if key.startswith(prefix)}
+
+    async def sync(self, point: str = "sync") -> None:
+        """Wait until Redis has acknowledged all earlier writes. Retries for as long as Redis is down."""
+        name = Point.of(self._role, point)
+        await self._incarnation.points.reach(name.pre)
+        async with self._sync_lock:
+            await self._write_all()
+        await self._incarnation.points.reach(name.post)
+
+    async def _write_all(self) -> None:
+        held, self.held = self.held, []
+        changes, self._dirty = self._dirty, {}
+        changes |= {OUTBOX + key: line for key, line in held}
+        is_done = False
+        try:
+            while changes and not is_done:
+                is_done = await self._try_to_write(changes)
+            is_done = True
+        finally:
+            if not is_done:  # Cancelled: the next sync writes it.
+                self.held, self._dirty = held + self.held, changes | self._dirty
+                self._replace_connection()
+        if held:
+            self._incarnation.events.send_held(held)
+            await self._incarnation.store.sync()
+            self._dirty |= dict.fromkeys(OUTBOX + key for key, _ in held)
+
+    async def _try_to_write(self, changes: dict[str, bytes | None]) -> bool:
+        """Return whether Redis acknowledged the changes. If not, reconnect and reload."""
+        try:
+            await self._write(changes)
+        except ConnectionLost:
+            await self._reconnect()
+            await self._reload(changes)
+            return False
+        return True
+
+    async def _write(self, changes: dict[str, bytes | None]) -> None:
+        rows = [
+            Change(self._stream(key), key, list(self._entries.get(key, ())), value) for key, value in changes.items()
+        ]
+        entry_ids = await self._connection.call(self._client.replace, rows)
+        for (key, value), entry_id in zip(changes.items(), entry_ids, strict=True):
+            self._entries.pop(key, None)
+            if value is not None:
+                self._entries[key] = {entry_id: value}
+
+    async def _read_all(self) -> None:
+        """Load the cache, and retry until Redis answers."""
+        while True:
+            try:
+                return await self._read()
+            except ConnectionLost:
+                await self._reconnect()
+
+    async def _read(self) -> None:
+        rows = await self._connection.call(self._client.read_all, self._stream(""))
+        entries: defaultdict[str, dict[bytes, bytes]] = defaultdict(dict)
+        for entry_id, key, value in rows:
+            entries[key][entry_id] = value
+        self._entries = dict(entries)
+        self._memory = {key: list(versions.values())[-1] for key, versions in entries.items()}
+
+    async def _reload(self, changes: dict[str, bytes | None]) -> None:
+        """Load the cache again, and reapply the writes that Redis has not acknowledged."""
+        await self._read_all()
+        for key, value in (changes | self._dirty).items():
+            if value is None:
+                self._memory.pop(key, None)
+            elif not key.startswith(OUTBOX):
+                self._memory[key] = value
+
+    async def _reconnect(self) -> None:
+        self._replace_connection()
+        await trio.sleep(RETRY_S)
+
+    def _replace_connection(self) -> None:
+        self._connection.abandon()
+        self._connection = self._connect()
+
+    def _connect(self) -> Connection:
+        return Connection(self._client, trio.CapacityLimiter(1))
+
+    def _stream(self, key: str) -> str:
+        return f"{self._role}.{key.partition('/')[0]}"
