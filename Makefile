@@ -1,39 +1,39 @@
-# Everything a fresh clone needs: Python >= 3.11, git and make. `make demo` and `make test` set up by themselves.
+# Needs Python 3.11 or newer, git and make. Targets create the virtual environment on first use.
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 SEEDS := 10000
-# Tests: half of the time of most is waiting for processes, in real time.
+# Test workers. Many tests wait for processes, so more workers than cores pay off.
 AT_ONCE := 3
-# A test that hangs ends after 300 seconds; the longest takes less on a machine that is ten times slower.
+# The timeout only catches hangs: no test needs that long, even on a machine ten times slower.
 PYTEST := $(BIN)/pytest -n $(AT_ONCE) --dist loadgroup --timeout 300
-# CI runs all but those of `make conformance`: also some seeds of each pattern, a browser and real servers.
+# CI overrides this to include the `thorough` tests.
 TESTS := not thorough and not conformance
 PYTHONS := python3.12 python3.13
 BLIND := --seeds 1000 --seconds 20
 MUTANTS := --seed 1 --count 50
 
-# Hundreds of processes start here: without bytecode on the disk, each would compile everything again.
+# Tests start hundreds of processes. Without cached bytecode, each would compile the package again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test setup conformance databases findings soak convictions versions bench browser servers clean docs
+.PHONY: demo test setup conformance databases findings soak violations versions bench browser servers clean docs
 
-demo: $(VENV)/.installed  ## A partition, twice: acknowledged withdrawals are lost; then one line of the file prevents it.
+demo: $(VENV)/.installed  ## A partition loses acknowledged withdrawals, and one changed line prevents it.
 	@$(BIN)/python examples/split-brain/demo.py
 
-test: $(VENV)/.developer  ## What to run before a commit: ruff, mypy, and all tests that need nothing but Python.
+test: $(VENV)/.developer  ## Run before each commit: ruff, mypy, and the tests that need only Python.
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(PYTEST) -m '$(TESTS)'
 
-conformance: $(VENV)/.developer  ## All that CI has no time for: more seeds, each experiment on processes too, each command of the docs in full.
+conformance: $(VENV)/.developer  ## The long tests: more seeds, every experiment on processes, every command in the docs.
 	CHAOSCTL_CONFORMANCE=1 $(PYTEST) -m 'thorough or conformance'
 
 databases: $(VENV)/.developer servers  ## The transaction experiments on PostgreSQL and MariaDB too: half an hour.
 	$(BIN)/python -m tests.backends.databases
 
-findings: $(VENV)/.developer  ## Published findings about the servers that are installed here, repeated, each with its control. ONLY=redis chooses some.
+findings: $(VENV)/.developer  ## Reproduce published bugs of the installed servers. ONLY=redis selects some.
 	$(BIN)/python docs/write_findings.py $(ONLY)
 
 docs: $(VENV)/.developer  ## Brings tables, outputs and pictures in README, docs/ and results/ up to date.
@@ -45,34 +45,34 @@ docs: $(VENV)/.developer  ## Brings tables, outputs and pictures in README, docs
 baselines: $(VENV)/.developer  ## Saves every committed baseline again. Read the diff before you commit it.
 	$(BIN)/chaosctl report --save-baseline $(patsubst %.baseline.json,%.toml,$(shell git ls-files '*.baseline.json'))
 
-soak: $(VENV)/.developer  ## 10,000 seeds of each pattern under a swarm of faults; interrupted, it goes on where it stopped.
+soak: $(VENV)/.developer  ## 10,000 seeds of each pattern under random faults. Resumes after an interrupt.
 	$(BIN)/chaosctl sweep --swarm --seeds $(SEEDS) $(wildcard tests/soak/*.toml)
 
-versions: $(VENV)/.developer  ## The same bytes from other versions of Python (PYTHONS) as from this one.
+versions: $(VENV)/.developer  ## Check that the interpreters in PYTHONS simulate the same bytes as this one.
 	for each in $(PYTHONS); do $$each -m venv $(VENV)/$$each && $(VENV)/$$each/bin/pip install -q -e '.[dev]' || exit 1; done
 	CHAOSCTL_PYTHONS="$(PYTHONS:%=$(CURDIR)/$(VENV)/%/bin/python)" \
 		$(BIN)/pytest -n 2 tests/runtimes/test_simulation_reproducible.py
 
-convictions: $(VENV)/.developer  ## Every broken variant and mutant convicted: aimed, and blind within a bound (BLIND).
+violations: $(VENV)/.developer  ## Check that every broken variant and mutant fails, in its own experiment and in a blind search (BLIND).
 	$(BIN)/python benchmarks/first_violation.py --check $(BLIND)
 
 .PHONY: mutation
-mutation: $(VENV)/.developer  ## How many mistakes at random places of the patterns go unseen (MUTANTS="--seed 7 --count 100").
+mutation: $(VENV)/.developer  ## Count random mutations of the patterns that go undetected (MUTANTS="--seed 7 --count 100").
 	$(BIN)/python -m tests.mutants.mutation $(MUTANTS)
 
-browser:  ## Debian's Chromium for the tests of pages; without it they are skipped, with the reason.
+browser:  ## Install Chromium on Debian. Without it, the tests of HTML reports are skipped.
 	@command -v chromium >/dev/null && command -v chromedriver >/dev/null || \
 		{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
 		chromium chromium-driver >/dev/null; } || \
 		{ echo "not installed: needs root and Debian: apt-get install chromium chromium-driver"; exit 1; }
 
-servers:  ## Debian's database servers and message brokers for the tests on real ones; without them those are skipped, with the reason.
+servers:  ## Install databases and brokers on Debian. Without them, their tests are skipped.
 	@ls /usr/lib/postgresql/*/bin/initdb /usr/sbin/mariadbd /usr/bin/redis-server /usr/bin/etcd >/dev/null 2>&1 || \
 		{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends \
 		postgresql mariadb-server redis-server etcd-server >/dev/null; } || \
 		{ echo "not installed: needs root and Debian: apt-get install postgresql mariadb-server redis-server etcd-server"; exit 1; }
 
-bench: $(VENV)/.developer  ## The speeds we claim, as ratios.
+bench: $(VENV)/.developer  ## Run the benchmarks.
 	for file in $(filter-out %/measuring.py %/ping_pong.py,$(wildcard benchmarks/*.py)); do $(BIN)/python $$file || exit 1; done
 
 setup: $(VENV)/.developer

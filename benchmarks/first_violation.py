@@ -1,4 +1,4 @@
-"""Seconds to the first violation: every broken variant and every mutant, aimed and blind (`make convictions`).
+"""Seconds to the first violation: every broken variant and every mutant, aimed and blind (`make violations`).
 
 Aimed is the schedule made for it; blind is the soak of its pattern (tests/soak), seed after seed under `--swarm`. The
 time is CPU time of one process. Blind is bounded by --seeds and --seconds for each; who was not found within that is

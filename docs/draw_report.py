@@ -38,7 +38,7 @@ def draw() -> Console:
 
 
 def words_of(svg: str) -> str:
-    """Return what stands in a picture, without spaces: Rich cuts lines where the style changes."""
+    """Return the text of an SVG without whitespace, because Rich splits lines at each change of style."""
     texts = re.findall(r"<text[^>]*>([^<]*)</text>", svg.partition('-matrix">')[2])
     return "".join("".join(html.unescape(text).split()) for text in texts)
 

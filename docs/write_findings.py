@@ -1,4 +1,4 @@
-"""Repeat what is published about real systems, and write it into the table of docs/results.md.
+"""Reproduce published findings about real systems, and write them into the table of docs/results.md.
 
     python docs/write_findings.py          # every experiment with a `source` whose servers are installed
     python docs/write_findings.py redis    # only those whose names contain this word
@@ -28,45 +28,45 @@ from chaosctl.systems.system import load_system
 ROOT = Path(__file__).parents[1]
 PAGE = ROOT / "docs" / "results.md"
 TABLE = re.compile(r"(?<=<!-- findings -->\n)(?:\|.*\n)*(?=<!-- end -->)")
-HEAD = ["experiment", "version", "setting", "fault", "what clients saw", "control", "source"]
+HEADER = ["experiment", "version", "setting", "fault", "what clients saw", "control", "source"]
 
 
 def findings() -> dict[str, Experiment]:
-    """Return the built-in experiments that repeat something published."""
+    """Return the built-in experiments that cite a source."""
     found = {name: load_file(library.find(name), catalogue()) for name in library.names()}
     return {name: experiment for name, experiment in found.items() if experiment.expect.source}
 
 
 def repeat(name: str, experiment: Experiment) -> list[str] | None:
-    """Run a finding and its control, and return its row; None where either did not end as expected."""
-    seen, prevented = _run(name), _run(experiment.expect.control)
-    if seen is None or prevented is None:
+    """Run a finding and its control. Return its table row, or None if either ended unexpectedly."""
+    report, control_report = _run(name), _run(experiment.expect.control)
+    if report is None or control_report is None:
         return None
     control = load_file(library.find(experiment.expect.control), catalogue())
     title, _, link = experiment.expect.source.rpartition(" ")
     return [
         f"`{name}`",
-        seen["versions"]["system"],
+        report["versions"]["system"],
         _setting(experiment, control),
-        _faults(Path(seen["folder"])),
-        _seen(seen),
-        f"{_setting(control, experiment, experiment.expect.control)}: {_seen(prevented)}",
+        _faults(Path(report["folder"])),
+        _outcome(report),
+        f"{_setting(control, experiment, experiment.expect.control)}: {_outcome(control_report)}",
         f"[{title}]({link})",
     ]
 
 
 def _run(name: str) -> dict[str, Any] | None:
-    """Return the report of a run, and say how it ended; None where that was not as expected."""
+    """Run an experiment and print its verdict. Return the JSON report, or None if the verdict was unexpected."""
     print(f"{name} ...", end=" ", file=sys.stderr, flush=True)
-    words = [sys.executable, "-m", "chaosctl", "run", "--json", name]
-    done = subprocess.run(words, cwd=ROOT, check=False, capture_output=True, text=True)
-    report: dict[str, Any] = json.loads(done.stdout) if done.stdout else {}
-    print(report["verdict"]["why"] if report else done.stderr.strip(), file=sys.stderr)
-    return report if done.returncode == 0 else None
+    command = [sys.executable, "-m", "chaosctl", "run", "--json", name]
+    result = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
+    report: dict[str, Any] = json.loads(result.stdout) if result.stdout else {}
+    print(report["verdict"]["why"] if report else result.stderr.strip(), file=sys.stderr)
+    return report if result.returncode == 0 else None
 
 
 def _setting(one: Experiment, other: Experiment, name: str = "") -> str:
-    """Return the options in which two experiments on a system differ; if none do, the name, or those of its file."""
+    """Format the options in which `one` differs from `other`. Fall back to `name`, then to its explicit options."""
     mine, others = _options(one), _options(other)
     service = one.system.service
     shown = {key: value for key, value in mine.items() if value != others[key]} or (service.options if not name else {})
@@ -85,18 +85,18 @@ def _faults(folder: Path) -> str:
     return "; ".join(dict.fromkeys(clauses)) or "none"
 
 
-def _seen(report: dict[str, Any]) -> str:
-    """Return what the check that failed says first."""
+def _outcome(report: dict[str, Any]) -> str:
+    """Return the first sentence of the first failed check."""
     failed = [check["why"] for check in report["verdict"]["checks"].values() if check["valid"] == "fail"]
     return re.split(r"\.(?= |$)", failed[0])[0] if failed else "all checks passed"
 
 
 def write(row: list[str]) -> None:
-    """Put a row into the table, in place of the one that this experiment had."""
+    """Insert or replace an experiment's row in the table."""
     text = PAGE.read_text(encoding="utf-8")
     rows = {line.split("|")[1].strip(): line for line in TABLE.findall(text)[0].splitlines()[2:]}
     rows[row[0]] = _line(row)
-    lines = [_line(HEAD), _line(["---"] * len(HEAD)), *(rows[key] for key in sorted(rows))]
+    lines = [_line(HEADER), _line(["---"] * len(HEADER)), *(rows[key] for key in sorted(rows))]
     PAGE.write_text(TABLE.sub(lambda _: "".join(f"{line}\n" for line in lines), text), encoding="utf-8")
 
 

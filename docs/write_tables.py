@@ -1,4 +1,4 @@
-"""Write the tables and command outputs in the documentation: pages say which command, this runs it.
+"""Update the tables and command outputs in the documentation by running the commands that the pages show.
 
     python docs/write_tables.py             # everything: a few minutes
     python docs/write_tables.py elections   # only commands that contain this word
@@ -35,13 +35,13 @@ CONSOLE = re.compile(r"^```console\n\$ (?P<command>chaosctl .+)\n(?P<written>(?:
 
 @dataclass(frozen=True)
 class Shown:
-    """What a page shows of a command: a table of its values, or its output."""
+    """A generated block of a page: a table of a command's metrics, or its output."""
 
     page: Path
     command: str
     written: tuple[str, ...]
     rows: tuple[tuple[str, str], ...]
-    """Of a table: label, and metric/phase/slice."""
+    """The (label, "metric/phase/slice") of each table row. Empty for an output."""
 
     def today(self) -> list[str]:
         """Run the command, and return the lines that the page should have."""
@@ -55,8 +55,8 @@ class Shown:
 def shown(page: Path) -> list[Shown]:
     """Return the tables and outputs of a page, in its order."""
     text = page.read_text(encoding="utf-8")
-    found = sorted([*TABLE.finditer(text), *CONSOLE.finditer(text)], key=lambda match: match.start())
-    return [_shown(page, match) for match in found]
+    matches = sorted([*TABLE.finditer(text), *CONSOLE.finditer(text)], key=lambda match: match.start())
+    return [_shown(page, match) for match in matches]
 
 
 def _shown(page: Path, match: re.Match[str]) -> Shown:
@@ -66,7 +66,7 @@ def _shown(page: Path, match: re.Match[str]) -> Shown:
 
 
 def arguments(command: str) -> list[str]:
-    """Return the words of a command after `chaosctl`, as a shell in the project's folder gives them."""
+    """Return the arguments of a `chaosctl` command, expanded by a shell in the project's folder."""
     words = ["bash", "-c", f"printf '%s\\0' {command.removeprefix('chaosctl ')}"]
     return subprocess.run(words, cwd=ROOT, check=True, capture_output=True, text=True).stdout.split("\0")[:-1]
 
@@ -75,17 +75,17 @@ def _output(command: str) -> str:
     with tempfile.TemporaryDirectory() as folder:
         words = [sys.executable, "-m", "chaosctl", *arguments(command)]
         environment = {"COLUMNS": COLUMNS, "PYTHONUTF8": "1"}
-        done = subprocess.run(words, cwd=folder, env=environment, check=False, capture_output=True, text=True)
-    if not done.stdout:
-        raise SystemExit(f"{command}: {done.stderr}")
-    return done.stdout
+        result = subprocess.run(words, cwd=folder, env=environment, check=False, capture_output=True, text=True)
+    if not result.stdout:
+        raise SystemExit(f"{command}: {result.stderr}")
+    return result.stdout
 
 
 def _table(document: dict[str, Any], rows: Sequence[tuple[str, str]]) -> list[str]:
     columns = document["columns"]
     lines = [["", *(", ".join(column["label"]) for column in columns)], ["---", *["---:"] * len(columns)]]
     lines.append(["verdict", *map(_verdict, columns)])
-    metrics = {"/".join((each["metric"], each["phase"], *each["slice"])): each for each in document["metrics"]}
+    metrics = {"/".join((entry["metric"], entry["phase"], *entry["slice"])): entry for entry in document["metrics"]}
     for label, place in rows:
         metric = metrics.get(place, {"values": [None] * len(columns), "unit": ""})
         lines.append([label, *(_cell(value, metric["unit"]) for value in metric["values"])])
@@ -108,18 +108,18 @@ def _cell(value: dict[str, Any] | None, unit: str) -> str:
 
 
 def write(page: Path, word: str) -> None:
-    """Write those parts of a page anew whose command contains a word, each as soon as it is there."""
-    for each in shown(page):
-        if word in each.command:
-            print(each.command, file=sys.stderr, flush=True)
-            replace = _replacement(each, each.today())
+    """Regenerate the blocks whose command contains `word`, and save the page after each."""
+    for entry in shown(page):
+        if word in entry.command:
+            print(entry.command, file=sys.stderr, flush=True)
+            replace = _replacement(entry, entry.today())
             text = page.read_text(encoding="utf-8")
             page.write_text(CONSOLE.sub(replace, TABLE.sub(replace, text)), encoding="utf-8")
 
 
-def _replacement(each: Shown, lines: Sequence[str]) -> Callable[[re.Match[str]], str]:
+def _replacement(entry: Shown, lines: Sequence[str]) -> Callable[[re.Match[str]], str]:
     def replace(match: re.Match[str]) -> str:
-        if _shown(each.page, match) != each:
+        if _shown(entry.page, match) != entry:
             return match[0]
         start = match.start("written") - match.start()
         return match[0][:start] + "".join(f"{line}\n" for line in lines)

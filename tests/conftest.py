@@ -1,4 +1,4 @@
-"""What tests of whole runs share: an experiment in, a verdict and figures out (STYLE.md, "Tests")."""
+"""Fixtures for whole runs: an experiment goes in, and a verdict and metrics come out."""
 
 import os
 import signal
@@ -17,21 +17,21 @@ from chaosctl.patterns import PATTERNS
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import RunResult, run_in_simulation
 
-# A shell without job control starts what it puts into the background deaf to ctrl-c, and so would be all that starts
-# here: tests that interrupt a run would wait for ever.
+# A shell without job control starts background jobs with SIGINT ignored, and child processes inherit that.
+# Tests that interrupt a run would then hang.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 settings.register_profile("any-machine", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
-settings.load_profile("any-machine")  # Else a test fails because the machine is busy, or by luck.
+settings.load_profile("any-machine")  # No test may fail because of a busy machine or bad luck.
 
 SHIPPED_PATTERNS = tuple(name for name, place in PATTERNS.items() if place.startswith("chaosctl."))
-"""Without those that tests have brought along."""
+"""The built-in patterns, without those that tests register."""
 
 IS_FULL = bool(os.environ.get("CHAOSCTL_CONFORMANCE"))
-"""Whether tests take the time that they need: `make conformance`. CI runs some shorter."""
+"""True under `make conformance`. Otherwise some tests run a shorter version."""
 
 HANGS = 240
-"""Seconds after which a process hangs, and is not slow: on a busy machine one may take a minute to start."""
+"""Seconds after which a process counts as hung. On a busy machine, starting alone can take a minute."""
 
 ASK = """
 name = "ask"
@@ -46,19 +46,18 @@ clients = 1
 [expect]
 verdict = "pass"
 """
-"""The quickest experiment that there is, with a few operations and a verdict."""
+"""A minimal experiment that passes."""
 
 
 GROUPS = {"cli": "commands", "search": "commands", "backends": "servers", "systems": "servers"}
-"""Of the tests in a folder that start processes: which run one by one."""
+"""The xdist group for the process tests of each folder."""
 
 
 @pytest.hookimpl(tryfirst=True)  # xdist reads the groups in a hook of its own.
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Have tests that start processes run one by one: beside each other they would only measure themselves.
+    """Serialize tests that start processes, so that they do not disturb each other's timing.
 
-    Those of commands look at what is printed, not at how long it takes, and those of real servers mostly wait. Both may
-    run beside the others.
+    CLI tests ignore timing and server tests mostly wait, so each kind has its own group.
     """
     for item in items:
         if item.get_closest_marker("processes") and not item.get_closest_marker("xdist_group"):
@@ -87,7 +86,7 @@ def every_third(rows: Iterable[Any]) -> list[Any]:
 
 @dataclass(frozen=True)
 class Run:
-    """A finished run, asked as a reader of its report would."""
+    """Shortcuts for assertions about a finished run."""
 
     finished: RunResult
 
@@ -97,7 +96,7 @@ class Run:
 
     @property
     def as_expected(self) -> bool:
-        """Whether the run ended as its file expects; the test is skipped where this machine was too busy to tell."""
+        """Whether the run ended as its file expects. Skips the test if the machine was too busy to tell."""
         if self.verdict == "unknown" and (why := self.finished.verdict.disturbance):
             pytest.skip(why)
         return self.finished.verdict.as_expected
@@ -120,7 +119,7 @@ class Run:
         return [{"node": row.node, **row.fields} for row in self.finished.recording.events if row.event == name]
 
     def metric(self, metric: str, **dimensions: str) -> float | None:
-        """Return one value of a figure, for the whole run where no phase is asked for."""
+        """Return one value of a metric, by default for the whole run."""
         wanted = {"phase": "all", "side": "", "f": "", "node": ""} | dimensions
         for value in self.finished.metrics[metric]["values"]:
             if all(value.get(key, "") == expected for key, expected in wanted.items()):
@@ -137,13 +136,13 @@ def plan_of(text: str, seed: int | None = None, overrides: list[str] | None = No
 
 
 def text_of(experiment: str) -> str:
-    """Return the text of an experiment by its name, or of one that is a text already."""
+    """Return the TOML of a named experiment. TOML itself is returned unchanged."""
     return experiment if "\n" in experiment else EXPERIMENTS[experiment].read_text(encoding="utf-8")
 
 
 @pytest.fixture
 def install(monkeypatch):
-    """Have a pattern of a test's own beside those that ship, while it lasts: `install(name, place)`."""
+    """Register a pattern for one test: `install(name, "module:PATTERN")`."""
 
     def register(name: str, place: str) -> None:
         monkeypatch.setitem(PATTERNS, name, place)
@@ -155,7 +154,7 @@ def install(monkeypatch):
 
 @pytest.fixture
 def simulate() -> Callable[..., Run]:
-    """Run an experiment (a text, or a shipped one's name) in simulation."""
+    """Simulate an experiment, given as TOML or by name."""
 
     def run(experiment: str, seed: int | None = None, overrides: list[str] | None = None) -> Run:
         return Run(run_in_simulation(plan_of(text_of(experiment), seed, overrides), None))
@@ -165,7 +164,7 @@ def simulate() -> Callable[..., Run]:
 
 @pytest.fixture
 def on_processes(tmp_path: Path) -> Callable[..., Run]:
-    """Run an experiment on real processes, as slow as this machine needs, its results in a folder of its own."""
+    """Run an experiment on real processes, in slow motion if the machine is busy."""
 
     def run(
         experiment: str, seed: int | None = None, overrides: list[str] | None = None, slowdown: float | None = None

@@ -1,4 +1,4 @@
-# What CI has no time for: more seeds, every experiment on processes, and every command of the docs in full.
+# The tests that are too long for each commit: more seeds, every experiment on processes, every command in the docs.
 name: nightly
 on:
   schedule:

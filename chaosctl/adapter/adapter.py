@@ -1,6 +1,6 @@
 """The process beside each node of a service: it starts the service, and sends it the operations of clients.
 
-To the runner it is a node: it reads and writes Maelstrom's messages, one a line. It answers `init` when the service is
+To the runner it is a node: it reads and writes Maelstrom's messages, one per line. It answers `init` when the service is
 ready, and ends when the service ends. A crash kills it together with the service. A pause does not stop it.
 
 A graceful stop has three steps, so that the adapter itself drops no request. The runner sends `terminate`, and goes on
@@ -36,25 +36,25 @@ from chaosctl.node.messages import RUNNER, ErrorCode
 from chaosctl.systems.system import READ_ONLY, VALUE_FIELDS, Indeterminate, Refused, System
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.adapter.adapter import main; main()"
-"""It imports what the runner would: `-m` would look in the node's data folder first."""
+"""Uses the runner's import path. With `-m`, a module in the node's data folder could shadow one of ours."""
 
 SET_CHILD_SUBREAPER = 36
-"""What the service starts in the background stays below this process, where faults find it (Linux: prctl.h)."""
+"""The prctl(2) option that keeps the service's daemonized children in our process tree, where faults find them."""
 
 POLL_S = 0.05
 
 Body = dict[str, Any]
 
-_ending = threading.Lock()
+_exit_lock = threading.Lock()
 
 
 def command() -> tuple[str, ...]:
     """Return the argv that starts the adapter of any node. It finds its instructions beside its data folder."""
-    return (sys.executable, "-P", "-c", PROGRAM, *(str(Path(place).absolute()) for place in sys.path))
+    return (sys.executable, "-P", "-c", PROGRAM, *(str(Path(path).absolute()) for path in sys.path))
 
 
 def main() -> None:
-    """Serve the runner until it has gone, or the service has."""
+    """Start the service, and serve the runner until either of them exits."""
     ctypes.CDLL(None).prctl(SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     instructions = msgspec.json.decode(Path("..", FILE).read_bytes(), type=Instructions)
     enter(instructions.namespaces)  # Before anything starts a thread.
@@ -70,9 +70,9 @@ def main() -> None:
         for program in programs:
             threading.Thread(target=_watch, args=(program, stopping), daemon=True).start()
         steps = [driver.why_not_ready] if incarnation else [driver.try_setup, driver.why_not_ready]
-        _become_ready(steps, instructions.start_timeout)
+        _wait_until_ready(steps, instructions.start_timeout)
         if has_disk and not incarnation:
-            sync_disk(Path.cwd())  # A power cut takes no server that was installed long ago.
+            sync_disk(Path.cwd())  # A power cut must not undo the initial setup.
     init = msgspec.json.decode(sys.stdin.buffer.readline())
     node = init["body"]["node_id"]
     send = partial(_send, threading.Lock(), node)
@@ -84,14 +84,14 @@ def main() -> None:
     threads = ThreadPoolExecutor(driver.system.max_clients)
     for message in map(msgspec.json.decode, sys.stdin.buffer):
         if message["src"] != RUNNER:
-            threads.submit(_do, driver, message, answer, time.monotonic() + instructions.timeout)
+            threads.submit(_perform, driver, message, answer, time.monotonic() + instructions.timeout)
         elif message["body"]["type"] == "terminate":
             stopping.set()
             threading.Thread(target=_terminate, args=(programs, report), daemon=True).start()
         elif message["body"]["type"] == "exit":
             threads.shutdown()
-            _end("the service ended after SIGTERM", status=0)
-    _end("the runner has gone")
+            _exit("the service ended after SIGTERM", status=0)
+    _exit("the runner has gone")
 
 
 def _restore_power(timeout: float) -> None:
@@ -107,11 +107,11 @@ def _start(command: list[str], system: System) -> subprocess.Popen[bytes]:
     try:
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=variables, cwd=folder)
     except OSError as error:
-        _end(f"cannot start {command[0]!r}: {error.strerror}")
+        _exit(f"cannot start {command[0]!r}: {error.strerror}")
 
 
 def _wait_for_ports(ports: list[int], timeout: float) -> None:
-    """Wait until nothing is left of the service that was killed here before."""
+    """Wait until the previous, killed incarnation has released its ports."""
     # The kernel may need a moment to free the memory of a large process, and closes its ports after that.
     deadline = time.monotonic() + timeout
     while _has_listener(ports) and time.monotonic() < deadline:
@@ -122,8 +122,8 @@ def _has_listener(ports: list[int]) -> bool:
     """Return whether anything listens at one of these ports, at any address."""
     wanted = {f"{port:04X}" for port in ports}
     for table in ("tcp", "tcp6"):
-        place = Path("/proc/net", table)
-        for row in place.read_text().splitlines()[1:] if place.exists() else ():
+        path = Path("/proc/net", table)
+        for row in path.read_text().splitlines()[1:] if path.exists() else ():
             _number, local, _remote, state, *_ = row.split()
             if state == "0A" and local.rpartition(":")[2] in wanted:
                 return True
@@ -131,12 +131,12 @@ def _has_listener(ports: list[int]) -> bool:
 
 
 def _watch(service: subprocess.Popen[bytes], stopping: threading.Event) -> None:
-    """End with the service: the runner notes that this node has exited."""
+    """Exit when the service does, so that the runner sees the node exit."""
     status = service.wait()
     if stopping.is_set():
         return
     how = f"by signal {-status}" if status < 0 else f"with status {status}"
-    _end(f"the service ended {how}" + ("; it must stay in the foreground" if status == 0 else ""), max(status, 1))
+    _exit(f"the service ended {how}" + ("; it must stay in the foreground" if status == 0 else ""), max(status, 1))
 
 
 def _terminate(programs: list[subprocess.Popen[bytes]], report: Callable[[str], None]) -> None:
@@ -149,17 +149,17 @@ def _terminate(programs: list[subprocess.Popen[bytes]], report: Callable[[str], 
     report(TERMINATED)
 
 
-def _become_ready(steps: list[Callable[[], str]], timeout: float) -> None:
-    """Repeat each step until it returns no complaint."""
+def _wait_until_ready(steps: list[Callable[[], str]], timeout: float) -> None:
+    """Retry each step until it returns an empty string instead of an error."""
     deadline = time.monotonic() + timeout
     for step in steps:
         while why := step():
             if time.monotonic() > deadline:
-                _end(f"the service was not ready after {timeout:g} s: {why}")
+                _exit(f"the service was not ready after {timeout:g} s: {why}")
             time.sleep(POLL_S)
 
 
-def _do(driver: SystemDriver, message: Body, answer: Callable[[Body, Body], None], deadline: float) -> None:
+def _perform(driver: SystemDriver, message: Body, answer: Callable[[Body, Body], None], deadline: float) -> None:
     """Do one operation and answer it. An error says whether the operation may have happened."""
     operation = message["body"]
     name = operation["type"]
@@ -169,9 +169,9 @@ def _do(driver: SystemDriver, message: Body, answer: Callable[[Body, Body], None
         value = mask(driver.do(operation))
     except Refused as refused:
         answer(message, {"type": "error", "code": int(refused.code), "text": mask(str(refused))})
-    except Indeterminate as doubt:
+    except Indeterminate as error:
         code = ErrorCode.TEMPORARILY_UNAVAILABLE if name in READ_ONLY else ErrorCode.CRASH
-        answer(message, {"type": "error", "code": int(code), "text": mask(str(doubt))})
+        answer(message, {"type": "error", "code": int(code), "text": mask(str(error))})
     else:
         try:
             answer(message, {"type": f"{name}_ok"} | ({VALUE_FIELDS[name]: value} if name in VALUE_FIELDS else {}))
@@ -190,13 +190,13 @@ def _report(send: Callable[[str, Body], None], names: Iterator[str], event: str,
 
 
 def _send(lock: threading.Lock, node: str, dest: str, body: Body) -> None:
-    line = msgspec.json.encode({"src": node, "dest": dest, "body": body}, enc_hook=_plain) + b"\n"
+    line = msgspec.json.encode({"src": node, "dest": dest, "body": body}, enc_hook=_to_builtin) + b"\n"
     with lock:
         while line:
             line = line[os.write(1, line) :]
 
 
-def _plain(value: Any) -> Any:
+def _to_builtin(value: Any) -> Any:
     """Return the built-in value for an instance of a subclass, such as the Int64 of MongoDB's driver."""
     for kind in (int, float, str):
         if isinstance(value, kind):
@@ -212,12 +212,12 @@ def _kill_descendants() -> None:
 
 def _abort(why: str) -> NoReturn:
     """End the whole run without a verdict: the service is not to blame."""
-    _end(why, prefix=REFUSED)
+    _exit(why, prefix=REFUSED)
 
 
-def _end(why: str, status: int = 1, prefix: str = "chaosctl: ") -> NoReturn:
-    """Say why, and end with everything that the service has started."""
-    _ending.acquire()  # For good: another thread must not report the end of the service that this one kills.
+def _exit(why: str, status: int = 1, prefix: str = "chaosctl: ") -> NoReturn:
+    """Kill all processes of the service, print the reason, and exit."""
+    _exit_lock.acquire()  # Never released, so that no other thread reports the exits that this one causes.
     _kill_descendants()
     sys.stderr.write(f"{prefix}{mask(why)}\n")  # After the kills, because the runner reads the last line.
     sys.stderr.flush()

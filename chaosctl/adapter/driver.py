@@ -95,7 +95,7 @@ class SystemDriver:
                 raise Refused(f"{refused}; if this is no outage, add ErrorCode.PRECONDITION_FAILED") from refused
             raise
 
-    def watch_leader(self, tell: Callable[[str, int], None]) -> NoReturn:
+    def watch_leader(self, report: Callable[[str, int], None]) -> NoReturn:
         """Report when this node begins or ceases to lead, with the term."""
         led, was_silent = None, False
         while True:
@@ -104,11 +104,11 @@ class SystemDriver:
             except (Refused, Indeterminate):
                 term, is_silent = led, True
             if led is not None and term == led and is_silent != was_silent:
-                tell(LEADER_SILENT if is_silent else LEADER_CONFIRMED, led)
+                report(LEADER_SILENT if is_silent else LEADER_CONFIRMED, led)
             if led is not None and term != led:
-                tell(LEADER_EVENTS[1], led)
+                report(LEADER_EVENTS[1], led)
             if term is not None and term != led:
-                tell(LEADER_EVENTS[0], term)
+                report(LEADER_EVENTS[0], term)
             led, was_silent = term, is_silent
             time.sleep(LEADER_POLL_S)
 
@@ -145,10 +145,10 @@ class SystemDriver:
         except (Refused, Indeterminate):
             raise
         except Exception as error:
-            said = self._located(error, method)
+            description = self._describe(error, method)
             if not may_fail or self._is_bug(error, method):
-                self._abort(said)
-            raise Indeterminate(said) from error
+                self._abort(description)
+            raise Indeterminate(description) from error
 
     def _is_bug(self, error: Exception, method: Callable[..., Any]) -> bool:
         if self._own_file is None:
@@ -159,13 +159,13 @@ class SystemDriver:
         is_own = traceback.extract_tb(error.__traceback__)[-1].filename in (self._own_file, __file__)
         return isinstance(error, BUGS) or (is_own and isinstance(error, BUGS_IN_OWN_CODE))
 
-    def _located(self, error: Exception, method: Callable[..., Any]) -> str:
+    def _describe(self, error: Exception, method: Callable[..., Any]) -> str:
         """Return an exception as one line, with its place in the user's file."""
-        said = " ".join(f"{type(error).__name__}: {error}".split())
+        description = " ".join(f"{type(error).__name__}: {error}".split())
         if self._own_file is None:
-            return said
+            return description
         code = getattr(method, "__code__", None)
         places = [(code, code.co_firstlineno)] if code else []
         places += [(frame.f_code, line) for frame, line in traceback.walk_tb(error.__traceback__)]
         lines = [f":{line}" for place, line in places if place.co_filename == self._own_file]
-        return f"{Path(self._own_file).name}{''.join(lines[-1:])}: {getattr(method, '__name__', 'it')} raised {said}"
+        return f"{Path(self._own_file).name}{''.join(lines[-1:])}: {getattr(method, '__name__', 'it')} raised {description}"

@@ -1,4 +1,4 @@
-"""Places in the body of an answer, such as `kvs.0.value|base64`: keys and list indexes, then an optional encoding."""
+"""Paths into a JSON response, such as `kvs.0.value|base64`: keys and list indexes, then an optional encoding."""
 
 import json
 import re
@@ -12,10 +12,10 @@ from typing import Any
 from chaosctl.experiment.placeholders import BASE64
 
 ABSENT: Any = object()
-"""What `find` returns for a place that the body does not have."""
+"""The result of `find` for a path that does not exist. None would mean JSON's null."""
 
-MAX_PLACES = 200
-"""So many places of a body are considered for a suggestion."""
+MAX_CANDIDATES = 200
+"""Paths that `suggest` considers."""
 
 
 def parse(body: bytes) -> Any:
@@ -27,7 +27,7 @@ def parse(body: bytes) -> Any:
 
 
 def find(document: Any, path: str) -> Any:
-    """Return the value at a place, or ABSENT. The empty path is the whole document."""
+    """Return the value at a path, or ABSENT. The empty path is the whole document."""
     steps, _, encoding = path.partition("|")
     for step in steps.split(".") if steps else ():
         try:
@@ -43,17 +43,22 @@ def find(document: Any, path: str) -> Any:
 
 
 def suggest(document: Any, written: str, fits: Callable[[Any], bool]) -> str:
-    """Return a sentence that names the place with a fitting value that is most like `written`; empty if none fits."""
-    places = list(islice(_places(document), MAX_PLACES))
-    fitting = [path for end in ("", f"|{BASE64}") for place in places if fits(find(document, path := place + end))]
+    """Return a hint that names the path most like `written` whose value fits, or "" if none fits."""
+    candidates = list(islice(_all_paths(document), MAX_CANDIDATES))
+    fitting = [
+        path
+        for suffix in ("", f"|{BASE64}")
+        for candidate in candidates
+        if fits(find(document, path := candidate + suffix))
+    ]
     if not fitting:
         return ""
     likely = max(fitting, key=lambda path: SequenceMatcher(None, written or "value", path).ratio())
     return f" Did you mean answer = {json.dumps(likely)}?" if likely else " Remove `answer`."
 
 
-def _places(document: Any, path: str = "") -> Iterator[str]:
+def _all_paths(document: Any, path: str = "") -> Iterator[str]:
     yield path
     if isinstance(document, dict | list):
         for step, item in document.items() if isinstance(document, dict) else enumerate(document):
-            yield from _places(item, f"{path}.{step}" if path else str(step))
+            yield from _all_paths(item, f"{path}.{step}" if path else str(step))

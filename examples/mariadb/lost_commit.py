@@ -1,6 +1,6 @@
 """MariaDB answers OK to XA COMMIT and commits nothing, while the connection that prepared the transaction is closing.
 
-Starts a MariaDB of its own, commits 4,000 transactions so, and counts the rows. Then it restarts the server, which
+Starts a MariaDB of its own, commits 4,000 transactions that way, and counts the rows. Then it restarts the server, which
 finds the missing ones: still prepared. It needs mariadb-server and `pip install 'chaosctl[mariadb]'`.
 """
 
@@ -34,7 +34,7 @@ def run(connection, statement):
 
 @contextmanager
 def running(folder):
-    """Start the server over this folder, and stop it in the end."""
+    """Run a server on this data directory for the duration of the block."""
     mariadb = server("mariadb", folder, ADDRESS)
     with subprocess.Popen(mariadb.start()[0], stderr=subprocess.DEVNULL) as process:
         while not is_serving(mariadb):

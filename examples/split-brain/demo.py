@@ -25,7 +25,7 @@ Next page:  docs/tutorial.md"""
 
 
 def main() -> int:
-    """Print both stories; return 0 if they are the expected ones, else the exit code of the run that differs."""
+    """Summarize both runs. Return 0, or the exit code of a run that ended unexpectedly."""
     print(INTRODUCTION, flush=True)
     print('Run 1: both sides may work (rule = "none")', flush=True)
     both = run("both-sides-serve.toml")
@@ -46,7 +46,7 @@ def main() -> int:
 
 
 def run(name: str) -> dict:
-    """Return the report of one run on real processes; end the program where there is none."""
+    """Return the report of one run on real processes, or exit if the run produced none."""
     done = subprocess.run([CHAOSCTL, "run", "--json", HERE / name], stdout=subprocess.PIPE, text=True, check=False)
     if not done.stdout:
         sys.exit(done.returncode)
@@ -80,7 +80,7 @@ def metric(report: dict, name: str) -> int:
 
 
 def tell_surprise(report: dict) -> int:
-    """Say that a run ended in another way than this demonstration expects, and how to look at it."""
+    """Report an unexpected result, and how to inspect it."""
     verdict = report["verdict"]
     print(f"  This run is not as expected. Its verdict is {verdict['verdict']}: {verdict['why']}")
     print(f"  To see more, run: {shortest(CHAOSCTL)} report {shortest(Path(report['folder']).absolute())}")

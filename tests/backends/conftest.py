@@ -1,4 +1,4 @@
-"""Real database servers for tests: one for a session, in a folder of its own; skipped where none is installed."""
+"""Real database servers, each started once per test session. Tests are skipped if a server is not installed."""
 
 import os
 import secrets
@@ -9,22 +9,22 @@ import time
 import pytest
 
 from chaosctl.backends.launch import is_serving, load_server
-from chaosctl.backends.launch import server as described
+from chaosctl.backends.launch import server as make_server
+from chaosctl.linux import programs
 from chaosctl.linux.process_tree import signal_tree
-from chaosctl.systems import system
 
 
-def until(is_so):
-    """Wait for what other processes do."""
+def until(condition):
+    """Poll until a condition holds."""
     for _ in range(1500):
-        if is_so():
+        if condition():
             return
         time.sleep(0.02)
-    raise AssertionError("it did not come to that in 30 s")
+    raise AssertionError("the condition was still false after 30 s")
 
 
 def need(*kinds):
-    """Skip the test where a server or its driver is missing, with the word what to install; in CI that is a failure."""
+    """Skip the test if a server or its driver is missing. Fail instead if CHAOSCTL_SERVERS is "required"."""
     for kind in kinds:
         if missing := load_server(kind).missing():
             if os.environ.get("CHAOSCTL_SERVERS") == "required":
@@ -36,7 +36,7 @@ def need(*kinds):
 def nothing_installed(monkeypatch, tmp_path):
     """Hide every server that the machine has."""
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(system, "PLACES", ())
+    monkeypatch.setattr(programs, "SERVER_FOLDERS", ())
 
 
 @pytest.fixture(scope="session", params=["postgresql", "mariadb"])
@@ -45,11 +45,11 @@ def server(request, tmp_path_factory):
     kind = request.param
     need(kind)
     folder, address = tmp_path_factory.mktemp(kind) / "data", f"@:chaosctl-test-{secrets.token_hex(6)}"
-    it = described(kind, folder, address)
-    (command,) = it.start()
+    database = make_server(kind, folder, address)
+    (command,) = database.start()
     process = subprocess.Popen(command, cwd=folder, stderr=subprocess.DEVNULL)
     try:
-        until(lambda: is_serving(it))
+        until(lambda: is_serving(database))
         yield f"{kind}:{address}"
     finally:
         signal_tree(process.pid, signal.SIGKILL)

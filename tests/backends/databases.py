@@ -31,23 +31,23 @@ FOLDERS = (ROOT / "experiments", ROOT / "tests" / "experiments")
 
 SLOWER = 4
 PACE = {
-    "message-transaction/dead-letter": 1,  # Else between two operations were more than the 500 ms that must see one.
+    "message-transaction/dead-letter": 1,  # Any slower, and the 500 ms before the fault would have no operation.
     "two-phase-commit/hot-account": 20,  # MariaDB waits for a row in whole seconds, and a vote must have the time.
     "two-phase-commit/deadlock": 1,  # How long it may be in doubt is a threshold in seconds.
 }
-"""How many times slower others run."""
+"""Exceptions to SLOWER."""
 
-AT_ONCE = 3
+PARALLEL_RUNS = 3
 BACKENDS = ("embedded", "postgresql", "mariadb")
 HEADER = ("| experiment | expected | embedded | PostgreSQL | MariaDB |", "|---|---|---|---|---|")
 
-OTHERWISE = {
+EMBEDDED_ONLY = {
     "two-phase-commit/resource-wiped": "it wipes the node's own store, and the accounts are the server's",
     "two-phase-commit/explore-slow-disk": "what is slow is the node's own store, and the accounts are the server's",
     "outbox/sender-wiped": "it wipes the node's own store, and the message table is the server's",
     "two-phase-commit/deadlock": "its 250 ms in doubt are the embedded store's; postgresql-deadlock is for servers",
 }
-"""What is not run on servers, and why."""
+"""Experiments that make no sense on a server, with the reason."""
 
 DURATION = re.compile(r'"(\d+(?:\.\d+)?\s*(?:ns|us|ms|s|m|h))"')
 RATE = re.compile(r"^rate = ([0-9.]+)", re.MULTILINE)
@@ -114,7 +114,7 @@ def _times(options: type[Options]) -> Iterator[tuple[str, float]]:
 
 
 def verdict(case: Case) -> tuple[str, str]:
-    """Run a case; return its verdict, with what it violated, and what is to be said where that is not as expected."""
+    """Run a case. Return its verdict with the failed checks, and an explanation if that was unexpected."""
     settings = [f"system.options.backend={case.backend}", *slowed_defaults(case.text, case.slower)]
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "experiment.toml"
@@ -125,9 +125,9 @@ def verdict(case: Case) -> tuple[str, str]:
     if not done.stdout:
         return "broke", done.stderr.strip()[-300:]
     found = json.loads(done.stdout)["verdict"]
-    violated = [check for check, said in found["checks"].items() if said["valid"] == "fail"]
-    said = f"{found['verdict']}: {', '.join(violated)}" if violated else found["verdict"]
-    return said, "" if found["as_expected"] else "; ".join([found["why"], *found["reasons"]])
+    violated = [check for check, outcome in found["checks"].items() if outcome["valid"] == "fail"]
+    outcome = f"{found['verdict']}: {', '.join(violated)}" if violated else found["verdict"]
+    return outcome, "" if found["as_expected"] else "; ".join([found["why"], *found["reasons"]])
 
 
 def expected(name: str) -> str:
@@ -140,21 +140,24 @@ def expected(name: str) -> str:
 def rows(wanted: list[str]) -> tuple[list[str], list[str]]:
     """Return the table's rows of these experiments, and what was not as expected."""
     cases = [
-        Case(name, backend) for name in wanted for backend in BACKENDS if backend == "embedded" or name not in OTHERWISE
+        Case(name, backend)
+        for name in wanted
+        for backend in BACKENDS
+        if backend == "embedded" or name not in EMBEDDED_ONLY
     ]
-    with ThreadPoolExecutor(AT_ONCE) as pool:
-        found = dict(zip(cases, pool.map(_told, cases), strict=True))
+    with ThreadPoolExecutor(PARALLEL_RUNS) as pool:
+        found = dict(zip(cases, pool.map(_run_and_log, cases), strict=True))
     lines, wrong = [], []
     for name in wanted:
         cells = [found.get(Case(name, backend), ("not run", ""))[0] for backend in BACKENDS]
         lines.append(f"| {name} | {expected(name)} | {' | '.join(cells)} |")
-    for case, (said, why) in found.items():
+    for case, (outcome, why) in found.items():
         if why:
-            wrong.append(f"{case.name} on {case.backend}: {said}: {why}")
+            wrong.append(f"{case.name} on {case.backend}: {outcome}: {why}")
     return lines, wrong
 
 
-def _told(case: Case) -> tuple[str, str]:
+def _run_and_log(case: Case) -> tuple[str, str]:
     found = verdict(case)
     print(f"{case.name} on {case.backend}: {': '.join(filter(None, found))}", file=sys.stderr, flush=True)
     return found

@@ -1,4 +1,4 @@
-"""Runs whose messages go through a real broker: what it acknowledged is there after its crash, or it is convicted."""
+"""Runs with Redis as the broker: acknowledged messages survive a crash, or a check fails."""
 
 import pytest
 
@@ -17,13 +17,13 @@ LONG = pytest.mark.conformance
     "name",
     ["redis-append-only", pytest.param("redis-relay-crash", marks=LONG), pytest.param("redis-order", marks=LONG)],
 )
-def test_what_a_broker_on_disk_acknowledged_is_delivered_through_its_crash_or_pause(name, on_processes):
+def test_a_persistent_broker_delivers_despite_faults(name, on_processes):
     need("redis")
     run = on_processes(f"outbox/{name}")
     assert run.as_expected, run.why
 
 
-def test_what_a_broker_in_memory_acknowledged_is_lost_in_its_crash_and_found_by_reconciliation(on_processes):
+def test_reconciliation_repairs_messages_lost_by_an_in_memory_broker(on_processes):
     need("redis")
     run = on_processes("outbox/redis-snapshots")
     assert run.as_expected, run.why
@@ -35,13 +35,13 @@ def test_what_a_broker_in_memory_acknowledged_is_lost_in_its_crash_and_found_by_
     "name",
     ["redis-append-only", pytest.param("redis-snapshots", marks=LONG), pytest.param("redis-order", marks=LONG)],
 )
-def test_half_messages_in_redis_are_kept_or_lost_with_their_money_as_its_persistence_promises(name, on_processes):
+def test_half_messages_are_as_durable_as_redis_is_configured(name, on_processes):
     need("redis")
     run = on_processes(f"message-transaction/{name}")
     assert run.as_expected, run.why
 
 
-def test_an_order_that_nobody_pays_is_a_dead_letter_in_redis_and_no_loss_of_it(on_processes):
+def test_a_dead_letter_does_not_count_as_lost(on_processes):
     need("redis")
     redis = ['system.options.broker="redis"', 'system.options.broker_sync="everysec"']
     run = on_processes(
@@ -53,7 +53,7 @@ def test_an_order_that_nobody_pays_is_a_dead_letter_in_redis_and_no_loss_of_it(o
 
 
 @pytest.mark.usefixtures("nothing_installed")
-def test_a_broker_that_is_not_installed_makes_the_verdict_unknown_with_the_word_what_to_install(on_processes):
+def test_a_missing_broker_names_its_package(on_processes):
     with pytest.raises(
         Missing, match=r"unknown, not run: redis is not installed\. Run: apt-get install redis-server"
     ) as missing:
@@ -61,7 +61,7 @@ def test_a_broker_that_is_not_installed_makes_the_verdict_unknown_with_the_word_
     assert missing.value.exit_code == 4
 
 
-def test_a_misspelt_broker_is_refused_with_the_nearest_right_name_though_a_fault_aims_at_it():
-    with pytest.raises(BadInput, match=r'not "rediss"\. Did you mean "redis"') as mistakes:
+def test_a_misspelt_broker_gets_one_error_with_a_suggestion():
+    with pytest.raises(BadInput, match=r'not "rediss"\. Did you mean "redis"') as raised:
         load(text_of("outbox/redis-append-only"), catalogue(), overrides=["system.options.broker=rediss"])
-    assert len(mistakes.value.diagnostics) == 1
+    assert len(raised.value.diagnostics) == 1

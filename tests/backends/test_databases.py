@@ -5,8 +5,8 @@ from chaosctl.experiment.load import load
 from tests.backends import databases
 
 
-def test_what_is_not_run_on_servers_is_an_experiment_of_the_library():
-    assert {*databases.OTHERWISE, *databases.PACE} <= set(databases.names())
+def test_the_exceptions_name_existing_experiments():
+    assert {*databases.EMBEDDED_ONLY, *databases.PACE} <= set(databases.names())
 
 
 def test_slow_motion_changes_times_and_the_rate_and_nothing_else():

@@ -10,18 +10,21 @@ import pytest
 
 from chaosctl.backends.connection import ConnectionLost
 from chaosctl.backends.launch import is_serving
-from chaosctl.backends.launch import server as described
-from chaosctl.backends.redis import RedisStreams
+from chaosctl.backends.launch import server as make_server
+from chaosctl.backends.redis import REDELIVER_MS, RedisStreams
 from tests.backends.conftest import need, until
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
+
+
+PAST_REDELIVERY_S = 1.2 * REDELIVER_MS / 1000
 
 
 class Server:
     """A broker that can be killed, and started again over its data."""
 
     def __init__(self, sync, folder):
-        self.broker, self.folder = described("redis", folder, str(folder), sync=sync), folder
+        self.broker, self.folder = make_server("redis", folder, str(folder), sync=sync), folder
         self.process = None
         self.client = RedisStreams(str(folder))
 
@@ -67,14 +70,14 @@ def test_a_message_is_delivered_until_it_is_acknowledged_and_then_no_more(broker
     server.client.open(raw, "n2")  # As every incarnation of its consumer does.
     server.client.publish(raw, "n2", "g", b"one")
     assert fetched(server, raw) == [b"one"]
-    time.sleep(0.6)  # Real time: the brokers' own.
+    time.sleep(PAST_REDELIVERY_S)
     ((token, payload),) = server.client.fetch(raw, "n2")
     server.client.acknowledge(raw, "n2", token)
-    time.sleep(0.6)
+    time.sleep(PAST_REDELIVERY_S)
     assert (payload, fetched(server, raw)) == (b"one", [])
 
 
-def test_queues_are_apart_and_in_order(broker):
+def test_queues_are_separate_and_ordered(broker):
     server, raw = broker
     for queue in ("n2", "n3"):
         server.client.open(raw, queue)
@@ -84,7 +87,7 @@ def test_queues_are_apart_and_in_order(broker):
     assert fetched(server, raw) == [b"0", b"1", b"2"]
 
 
-def test_what_was_acknowledged_is_there_when_the_broker_was_killed(broker):
+def test_published_messages_survive_a_crash(broker):
     server, raw = broker
     server.client.publish(raw, "n2", "g", b"one")
     server.kill()
@@ -95,11 +98,11 @@ def test_what_was_acknowledged_is_there_when_the_broker_was_killed(broker):
     assert fetched(server, raw) == [b"one"]
 
 
-def test_a_broker_that_stands_still_is_lost_and_not_waited_for_without_end(broker):
+def test_a_call_to_a_paused_broker_times_out(broker):
     server, raw = broker
     server.client.open(raw, "n2")
     os.kill(server.process.pid, signal.SIGSTOP)
-    # Its threads stop one after the other: what is asked at once, the last of them may still answer.
+    # Threads stop one by one, so an immediate request could still be answered.
     os.waitid(os.P_PID, server.process.pid, os.WSTOPPED | os.WNOWAIT)
     begun = time.monotonic()
     with pytest.raises(ConnectionLost):
@@ -107,7 +110,7 @@ def test_a_broker_that_stands_still_is_lost_and_not_waited_for_without_end(broke
     assert time.monotonic() - begun < 60
 
 
-def test_a_redis_that_has_forgotten_everything_serves_again_the_group_too(tmp_path):
+def test_a_lost_consumer_group_is_created_again(tmp_path):
     with started("default", tmp_path) as (server, raw):
         server.client.publish(raw, "n2", "g", b"one")
         server.kill()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.errors import BadInput, Missing
+from chaosctl.errors import Missing
 from tests.backends.conftest import need, until
 from tests.conftest import EXPERIMENTS
 
@@ -34,7 +34,7 @@ def test_two_phase_commit_on_real_databases_ends_as_on_the_embedded_one(name, on
 @pytest.mark.parametrize(
     "name", [pytest.param("postgresql-fifty-one", marks=pytest.mark.conformance), "postgresql-disconnect"]
 )
-def test_what_a_participants_database_refuses_or_is_gone_for_comes_to_nothing_by_participant_error(name, on_processes):
+def test_database_errors_abort_with_participant_error(name, on_processes):
     need("postgresql")
     run = on_processes(f"two-phase-commit/{name}")
     assert run.as_expected, run.why
@@ -45,7 +45,7 @@ def test_what_a_participants_database_refuses_or_is_gone_for_comes_to_nothing_by
 
 
 @pytest.mark.usefixtures("nothing_installed")
-def test_a_server_that_is_not_installed_makes_the_verdict_unknown_with_the_word_what_to_install(on_processes):
+def test_a_missing_server_names_its_package(on_processes):
     with pytest.raises(
         Missing, match=r"unknown, not run: postgresql is not installed\. Run: apt-get install postgresql"
     ) as missing:
@@ -53,13 +53,7 @@ def test_a_server_that_is_not_installed_makes_the_verdict_unknown_with_the_word_
     assert missing.value.exit_code == 4
 
 
-def test_a_server_that_the_environment_names_is_refused_with_what_happens_instead(on_processes, monkeypatch):
-    monkeypatch.setenv("CHAOSCTL_POSTGRES_DSN", "postgresql://localhost")
-    with pytest.raises(BadInput, match="CHAOSCTL_POSTGRES_DSN is no longer supported: chaosctl starts"):
-        on_processes("two-phase-commit/postgresql-manager-crash")
-
-
-def test_a_full_disk_where_nobody_may_mount_a_small_one_is_refused_by_name_and_unknown(on_processes, monkeypatch):
+def test_a_full_disk_fault_needs_root(on_processes, monkeypatch):
     need("postgresql")
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     with pytest.raises(Missing, match="unknown, not run: only root on Linux can fill a server's disk"):

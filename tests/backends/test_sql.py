@@ -1,4 +1,4 @@
-"""A role's database on a real server keeps what the embedded one promises: locks, doubt, no hang, the truth told."""
+"""`SqlDatabase` on real servers: durability, locks, prepared transactions, durable events and disconnects."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
 
 class Disk:
-    """What a node's own store keeps, over its incarnations."""
+    """An in-memory disk that outlives incarnations."""
 
     def __init__(self):
         self.kept = {}
@@ -39,7 +39,7 @@ class Disk:
 
 
 def host_with(disk):
-    """Return what the store, the points and the clock of a node ask of its host, and no more."""
+    """Return a minimal fake of a node's host."""
     return SimpleNamespace(
         disk=disk,
         now_ns=lambda: 0,
@@ -51,11 +51,11 @@ def host_with(disk):
 
 @asynccontextmanager
 async def incarnation(server, disk, role, number=0, lock_timeout=0.2):
-    """Yield a role's database as one incarnation of its node has it; `told` is what it told the runner."""
+    """Yield one incarnation of a node with its database. `sent` collects its lines to the runner."""
     host = host_with(disk)
     store = NodeStore(host, 0.0, 0)
-    told = []
-    events = Events(Settings(events=True, incarnation=number), Composer("n1", ("n1",), number), store, told.append)
+    sent = []
+    events = Events(Settings(events=True, incarnation=number), Composer("n1", ("n1",), number), store, sent.append)
 
     async def die(why):
         raise AssertionError(why)
@@ -71,7 +71,7 @@ async def incarnation(server, disk, role, number=0, lock_timeout=0.2):
         yield SimpleNamespace(
             database=database,
             link=link,
-            told=told,
+            sent=sent,
             emit=lambda name: events.emit("n1", role, name, {}, durable=True),
         )
         nursery.cancel_scope.cancel()
@@ -111,12 +111,12 @@ async def write_while_it_is_cut(node):
         await tx.put("w4", 1)
 
 
-def names(told):
-    return [name for name in ("prepared", "committed", "moved") if any(f'"{name}"'.encode() in line for line in told)]
+def names(sent):
+    return [name for name in ("prepared", "committed", "moved") if any(f'"{name}"'.encode() in line for line in sent)]
 
 
 @pytest.mark.trio
-async def test_a_transaction_is_there_for_the_next_incarnation_and_one_that_raised_is_not(server, role):
+async def test_only_committed_transactions_survive_a_restart(server, role):
     disk = Disk()
     async with incarnation(server, disk, role) as node:
         await write(node.database, "a1", 1)
@@ -134,61 +134,61 @@ async def test_a_transaction_is_there_for_the_next_incarnation_and_one_that_rais
 
 
 @pytest.mark.trio
-async def test_a_prepared_transaction_survives_its_node_and_keeps_its_row_until_it_is_decided(server, role):
+async def test_a_prepared_transaction_keeps_its_lock_across_a_restart(server, role):
     disk, gid = Disk(), f"g-{role}"
     async with incarnation(server, disk, role) as node:
         await write(node.database, "p1", 1)
         await prepare(node.database, "p1", 2, gid, then=lambda: node.emit("prepared"))
-        assert names(node.told) == ["prepared"]
+        assert names(node.sent) == ["prepared"]
     async with incarnation(server, disk, role, 1) as node:
         assert gid in node.database.prepared()
         with pytest.raises(LockTimeout):
             await read(node.database, "p1")
         assert await node.database.commit_prepared(gid, then=lambda: node.emit("committed"))
-        assert "committed" in names(node.told)
+        assert "committed" in names(node.sent)
         assert not await node.database.commit_prepared(gid)
         assert await read(node.database, "p1") == 2
 
 
 @pytest.mark.trio
-async def test_what_the_server_did_is_told_by_the_next_incarnation_where_a_crash_came_between(server, role):
+async def test_the_event_of_a_finished_commit_is_sent_after_a_crash(server, role):
     disk, gid = Disk(), f"g-{role}"
     async with incarnation(server, disk, role) as node:
         await prepare(node.database, "p2", 2, gid)
-        await node.database._notes.note("committed", gid, lambda: node.emit("committed"))
+        await node.database._intents.record("committed", gid, lambda: node.emit("committed"))
         await node.database._finishers.call_until_answered(
             lambda raw: node.database.dialect.finish(raw, gid, commits=True)
         )
-        assert names(node.told) == []
+        assert names(node.sent) == []
     async with incarnation(server, disk, role, 1) as node:
-        assert names(node.told) == ["committed"]
+        assert names(node.sent) == ["committed"]
 
 
 @pytest.mark.trio
-async def test_what_the_server_did_not_do_is_never_told(server, role):
+async def test_the_event_of_an_unfinished_commit_is_discarded(server, role):
     disk, gid = Disk(), f"g-{role}"
     async with incarnation(server, disk, role) as node:
         await prepare(node.database, "p3", 2, gid)
-        await node.database._notes.note("committed", gid, lambda: node.emit("committed"))
+        await node.database._intents.record("committed", gid, lambda: node.emit("committed"))
     async with incarnation(server, disk, role, 1) as node:
-        assert names(node.told) == []
+        assert names(node.sent) == []
         assert await node.database.rollback_prepared(gid)
 
 
 @pytest.mark.trio
-async def test_an_event_of_a_transaction_that_raised_is_not_told(server, role):
+async def test_a_rollback_discards_its_events(server, role):
     async with incarnation(server, Disk(), role) as node:
         with pytest.raises(ZeroDivisionError):
             await move_and_raise(node)
-        assert names(node.told) == []
+        assert names(node.sent) == []
         async with node.database.transaction() as tx:
             await tx.put("a", 1)
             node.emit("moved")
-        assert names(node.told) == ["moved"]
+        assert names(node.sent) == ["moved"]
 
 
 @pytest.mark.trio
-async def test_the_first_transaction_beyond_those_that_may_be_prepared_is_refused_not_kept_waiting(server, role):
+async def test_one_prepared_transaction_too_many_is_refused(server, role):
     if server.startswith("mariadb"):
         pytest.skip("MariaDB has no such limit")
     async with incarnation(server, Disk(), role) as node:
@@ -204,18 +204,18 @@ async def test_the_first_transaction_beyond_those_that_may_be_prepared_is_refuse
 
 
 @pytest.mark.trio
-async def test_a_wait_for_a_row_that_is_cancelled_ends_at_once_and_its_connection_with_it(server, role):
+async def test_a_lock_wait_can_be_cancelled(server, role):
     async with incarnation(server, Disk(), role, lock_timeout=30.0) as node:
         async with node.database.transaction() as holder:
             await holder.put("c", 1)
-            with trio.move_on_after(0.1) as patience, trio.fail_after(HANGS):
+            with trio.move_on_after(0.1) as timeout, trio.fail_after(HANGS):
                 await read(node.database, "c")
-            assert patience.cancelled_caught
+            assert timeout.cancelled_caught
         assert await read(node.database, "c") == 1
 
 
 @pytest.mark.trio
-async def test_a_node_that_is_cut_off_from_its_server_is_refused_at_once_and_goes_on_when_it_is_healed(server, role):
+async def test_a_disconnect_fails_new_transactions_and_delays_decisions(server, role):
     gid = f"g-{role}"
     async with incarnation(server, Disk(), role) as node, trio.open_nursery() as nursery:
         await prepare(node.database, "w1", 1, gid)
@@ -233,7 +233,7 @@ async def test_a_node_that_is_cut_off_from_its_server_is_refused_at_once_and_goe
 
 
 @pytest.mark.trio
-async def test_what_was_under_way_when_the_connection_broke_ends_with_an_error_and_leaves_no_lock(server, role):
+async def test_a_disconnect_aborts_the_transaction_and_frees_its_locks(server, role):
     async with incarnation(server, Disk(), role, lock_timeout=5.0) as node:
         with pytest.raises(RpcError, match="the database is gone"):
             await write_while_it_is_cut(node)
@@ -242,8 +242,8 @@ async def test_what_was_under_way_when_the_connection_broke_ends_with_an_error_a
         assert await read(node.database, "w3") == 2
 
 
-MANY = 125
-"""Commits of each of eight clients: of 1,000, such a MariaDB loses five."""
+COMMITS_PER_CLIENT = 125
+"""With eight clients, enough to hit MariaDB's bug about five times."""
 
 
 def test_every_commit_that_the_server_acknowledged_is_there(server):
@@ -253,7 +253,7 @@ def test_every_commit_that_the_server_acknowledged_is_there(server):
 
     def commit_many(client):
         finisher = database.connect()
-        for number in range(MANY):
+        for number in range(COMMITS_PER_CLIENT):
             gid = f"many-{client}-{number}"
             preparer = database.connect()
             database.begin(preparer, gid, 1.0)
@@ -266,4 +266,4 @@ def test_every_commit_that_the_server_acknowledged_is_there(server):
     database.open(first := database.connect())
     first.close()
     with ThreadPoolExecutor(8) as threads:
-        assert list(threads.map(commit_many, range(8))) == [MANY] * 8
+        assert list(threads.map(commit_many, range(8))) == [COMMITS_PER_CLIENT] * 8

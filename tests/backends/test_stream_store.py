@@ -27,10 +27,10 @@ def redis(tmp_path):
 
 @asynccontextmanager
 async def incarnation(server, number=0):
-    """Yield a role's store as one incarnation of its node has it; `told` is what it told the runner."""
+    """Yield one incarnation of a node with its store. `sent` collects its lines to the runner."""
     host = host_with(Disk())
-    own, told = NodeStore(host, 0.0, 0), []
-    events = Events(Settings(events=True, incarnation=number), Composer("n1", ("n1",), number), own, told.append)
+    own, sent = NodeStore(host, 0.0, 0), []
+    events = Events(Settings(events=True, incarnation=number), Composer("n1", ("n1",), number), own, sent.append)
 
     async def die(why):
         raise AssertionError(why)
@@ -43,17 +43,17 @@ async def incarnation(server, number=0):
             await store.open()
         yield SimpleNamespace(
             store=store,
-            told=told,
+            sent=sent,
             emit=lambda name: events.emit("n1", "broker", name, {}, durable=True, held=store.held),
         )
         nursery.cancel_scope.cancel()
 
 
 def moved(node):
-    return sum(b'"moved"' in line for line in node.told)
+    return sum(b'"moved"' in line for line in node.sent)
 
 
-async def test_what_was_synced_is_there_for_the_next_incarnation_and_what_was_not_is_not(redis):
+async def test_only_synced_writes_survive_a_restart(redis):
     async with incarnation(redis) as node:
         node.store.put("message/g", 1)
         node.store.put("over/f", value=True)
@@ -69,7 +69,7 @@ async def test_what_was_synced_is_there_for_the_next_incarnation_and_what_was_no
         assert node.store.get("over/f", bool) is None
 
 
-async def test_an_event_is_told_with_the_sync_that_makes_it_true_and_once(redis):
+async def test_a_durable_event_is_sent_once_after_its_sync(redis):
     async with incarnation(redis) as node:
         node.store.put("message/g", 1)
         node.emit("moved")
@@ -83,7 +83,7 @@ async def test_an_event_is_told_with_the_sync_that_makes_it_true_and_once(redis)
         assert moved(node) == 0
 
 
-async def test_an_event_that_a_crash_kept_from_being_told_is_told_by_the_next_incarnation(redis):
+async def test_an_unsent_event_is_sent_after_a_restart(redis):
     async with incarnation(redis) as node:
         node.store.put("message/g", 1)
         node.emit("moved")
@@ -95,15 +95,15 @@ async def test_an_event_that_a_crash_kept_from_being_told_is_told_by_the_next_in
         assert node.store.get("message/g", int) == 1
 
 
-async def test_a_sync_lasts_as_long_as_redis_is_gone_and_nothing_is_lost(redis):
+async def test_a_sync_waits_for_redis_to_restart(redis):
     async with incarnation(redis) as node:
         node.store.put("message/g", 1)
         await node.store.sync()
         redis.kill()
         node.store.put("message/h", 2)
-        with trio.move_on_after(0.3) as patience:
+        with trio.move_on_after(0.3) as timeout:
             await node.store.sync()
-        assert patience.cancelled_caught
+        assert timeout.cancelled_caught
         redis.start()
         with trio.fail_after(HANGS):
             await node.store.sync()
@@ -111,7 +111,7 @@ async def test_a_sync_lasts_as_long_as_redis_is_gone_and_nothing_is_lost(redis):
         assert node.store.scan("message/", int) == {"message/g": 1, "message/h": 2}
 
 
-async def test_an_entry_that_was_written_twice_because_an_answer_was_lost_counts_once_and_goes_whole(redis):
+async def test_a_retried_write_reads_and_deletes_as_one_key(redis):
     async with incarnation(redis) as node:
         for _ in range(2):
             node.store._entries.clear()  # As if the answer to the first had been lost.
@@ -124,7 +124,7 @@ async def test_an_entry_that_was_written_twice_because_an_answer_was_lost_counts
         assert node.store.scan("message/", int) == {}
 
 
-async def test_what_redis_has_forgotten_is_forgotten_by_a_node_that_lived_through_it(tmp_path):
+async def test_a_running_node_loses_what_redis_has_lost(tmp_path):
     with started("default", tmp_path) as (server, _):
         async with incarnation(server) as node:
             node.store.put("message/g", 1)

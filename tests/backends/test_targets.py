@@ -1,4 +1,4 @@
-"""Which faults may aim at a database server, and at what else: told before anything starts."""
+"""The loader checks which faults may target a database server."""
 
 import pytest
 
@@ -40,7 +40,7 @@ def test_a_server_may_be_killed_paused_and_cut_off_and_its_disk_filled(fault):
         ("embedded", CUT.format("n2-db"), '"n2-db" is not a database server'),
     ],
 )
-def test_a_fault_that_can_t_hurt_its_target_is_refused(backend, fault, why):
+def test_a_fault_with_an_unsuitable_target_is_rejected(backend, fault, why):
     with pytest.raises(BadInput) as refused:
         plan_of(TEXT.format(backend=backend, fault=fault))
     assert why in str(refused.value)

@@ -1,7 +1,7 @@
-"""Every experiment ends as its file expects, in both runtimes (processes: a stated sample in CI).
+"""Every experiment ends as its file expects, in both runtimes.
 
-`make test` simulates the one of each folder to start with, CI a third of the others that are built in, and
-`make conformance` all, those that only tests need too, and each on processes.
+`make test` simulates one experiment per pattern. CI adds a third of the others, and a sample on processes. `make
+conformance` runs all of them in both runtimes.
 """
 
 import os
@@ -21,7 +21,7 @@ SAMPLE = [
     "raft-election/leader-crash",
     "two-phase-commit/log-after-send",
 ]
-"""On processes CI runs these: a crash, a partition and a conviction of each kind."""
+"""CI runs these on processes: a crash, a partition and two expected failures."""
 
 
 HEAVY = {"leader-workers/bottleneck", "eventual/counter-partition"}
@@ -29,7 +29,7 @@ HEAVY = {"leader-workers/bottleneck", "eventual/counter-partition"}
 
 
 def runtimes_of(name: str) -> list[str]:
-    """Return where an experiment runs by its own word."""
+    """Return the runtimes that an experiment's file allows."""
     lines = [line for line in text_of(name).splitlines() if line.startswith("runtimes")]
     return ["processes", "simulation"] if not lines else [r for r in ("processes", "simulation") if r in lines[0]]
 

@@ -1,4 +1,4 @@
-"""A pattern whose nodes keep nothing and ask the runner's service lin-kv: for tests of services under both runtimes."""
+"""A stateless pattern that forwards requests to lin-kv, for testing Maelstrom's services in both runtimes."""
 
 import os
 
@@ -8,21 +8,21 @@ from chaosctl.node.role import Role
 from chaosctl.patterns.key_value import Cas, CasOk, Read, ReadOk, Write, WriteOk
 from chaosctl.runtimes import node_process
 
-PATIENCE = 0.5
+TIMEOUT_S = 0.5
 
 
 class Proxy(Role):
-    """Passes every request on, and its answer, error or silence back."""
+    """Forwards each request and relays the result."""
 
     async def on_read(self, read: Read) -> None:
-        await self.reply(read, await self.rpc("lin-kv", Read(key=read.key), PATIENCE, ReadOk))
+        await self.reply(read, await self.rpc("lin-kv", Read(key=read.key), TIMEOUT_S, ReadOk))
 
     async def on_write(self, write: Write) -> None:
-        await self.reply(write, await self.rpc("lin-kv", Write(key=write.key, value=write.value), PATIENCE, WriteOk))
+        await self.reply(write, await self.rpc("lin-kv", Write(key=write.key, value=write.value), TIMEOUT_S, WriteOk))
 
     async def on_cas(self, cas: Cas) -> None:
         request = Cas(key=cas.key, from_=cas.from_, to=cas.to)
-        await self.reply(cas, await self.rpc("lin-kv", request, PATIENCE, CasOk))
+        await self.reply(cas, await self.rpc("lin-kv", request, TIMEOUT_S, CasOk))
 
 
 ASKS_SERVICE = Pattern(
@@ -33,5 +33,5 @@ ASKS_SERVICE = Pattern(
     checks=("linearizable",),
 )
 
-if __name__ == "__main__":  # A process of its own: the supervisor, another one, does not know this pattern.
+if __name__ == "__main__":  # Run as a command, because the supervisor process does not know this pattern.
     node_process.main(ASKS_SERVICE, read_settings(os.environ))

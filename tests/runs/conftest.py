@@ -1,4 +1,4 @@
-"""Whole runs of small command nodes: in this process, or by the whole program."""
+"""Fixtures that run small external nodes, through the runner's API or through the CLI."""
 
 import pytest
 
@@ -7,11 +7,11 @@ from tests.runs.whole_program import Program, experiment
 
 @pytest.fixture
 def run_nodes(on_processes):
-    """Run nodes with a habit on processes, in this process; returns the run."""
+    """Run `misbehaving.py` with the given habit, and return the finished run."""
     return lambda habit, *arguments, **keys: on_processes(experiment(habit, *arguments, **keys))
 
 
 @pytest.fixture
 def program(tmp_path):
-    """The whole program, in an empty folder."""
+    """The chaosctl CLI, in an empty folder."""
     return Program(tmp_path)

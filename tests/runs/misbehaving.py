@@ -1,6 +1,6 @@
 """An echo node with one bad habit: `misbehaving.py HABIT [NODE]`; with a NODE only that one has it.
 
-It starts no faster than Python does, so it imports little.
+It imports little, to start quickly.
 """
 
 import json
@@ -9,7 +9,7 @@ import signal
 import sys
 import time
 
-FLOOD, BURST = 80_000, 8_000  # The latter is read in time on any machine, and is still a hundred times a pipe's worth.
+FLOOD, BURST = 80_000, 8_000  # Lines. A burst is a hundred pipe buffers, but any machine reads it in time.
 FLOOD_LINE = b"x" * 1000
 LONG_LINE = 2 << 20
 NESTED = b'{"src": "n2", "dest": "c1", "body": {"type": "echo_ok", "in_reply_to": 1, "echo": %b%b}}' % (

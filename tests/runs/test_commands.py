@@ -1,4 +1,4 @@
-"""Faults of the kind `command`: what they began is undone however the run ends, and one that failed proves nothing."""
+"""A `command` fault is always undone, and a command that fails makes the verdict unknown."""
 
 import json
 import signal
@@ -26,7 +26,7 @@ def wait_until(is_true):
 
 
 @pytest.mark.parametrize("how", [None, signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
-def test_what_a_command_began_is_undone_however_the_run_ends(program, how):
+def test_the_end_command_runs_however_the_run_ends(program, how):
     disturbed = program.folder / "disturbed"
     fault = command(["touch", str(disturbed)], ["rm", str(disturbed)])
     file = program.write(experiment("", duration="10m" if how else "300ms", more=fault))
@@ -48,7 +48,7 @@ def test_what_a_command_began_is_undone_however_the_run_ends(program, how):
         (["true"], ["sleep", "600"], 'timeout = "100ms"', "did not end within 0.1 s"),
     ],
 )
-def test_a_run_proves_nothing_if_a_command_failed(run_nodes, start, end, more, why):
+def test_a_failed_command_makes_the_verdict_unknown(run_nodes, start, end, more, why):
     run = run_nodes("", more=command(start, end, more))
     assert run.verdict == "unknown"
     assert why in run.why

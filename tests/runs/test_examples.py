@@ -17,18 +17,18 @@ from tests.runs.whole_program import Program
 EXAMPLES = Path(__file__).parents[2] / "examples"
 FOLDERS = (".", "broadcast", "g-counter", "unique-ids", "lin-kv", "kafka", "services")
 FILES = sorted(path for folder in FOLDERS for path in (EXAMPLES / folder).glob("*.toml"))
-AT_ONCE = 4
-"""They wait, mostly: for faults to come and go."""
+PARALLEL_RUNS = 4
+"""The runs mostly wait for their faults."""
 
 UNKNOWN = 4
-"""Nothing was proven, as on a machine too busy to be steady: such a run is made again, alone."""
+"""The exit code of a run that a busy machine may have disturbed. It is repeated alone."""
 
 CHALLENGES = dict(
     re.findall(
         r"^\| [^|]+ \| `-w (\S+) ([^`]*)`", (EXAMPLES.parent / "docs" / "your-system.md").read_text("utf-8"), re.M
     )
 )
-"""Each workload with the options of Gossip Glomers, as the page says them; of two challenges the harder one."""
+"""The documented Gossip Glomers options for each workload. Of two challenges, the harder one counts."""
 
 PROGRAMS = [
     (workload, path)
@@ -51,18 +51,18 @@ def test_every_example_ends_as_its_file_expects(tmp_path):
     files = FILES if IS_FULL else in_one_language()
     files = [path for path in files if shutil.which("node") or not path.stem.endswith("-js")]
     run = Program(tmp_path).run
-    with ThreadPoolExecutor(AT_ONCE) as pool:
+    with ThreadPoolExecutor(PARALLEL_RUNS) as pool:
         runs = dict(zip(files, pool.map(lambda path: run("run", str(path)), files), strict=True))
     runs |= {path: run("run", str(path)) for path, first in runs.items() if first.returncode == UNKNOWN}
     wrong = {path.stem: done.stdout + done.stderr for path, done in runs.items() if done.returncode}
-    busy = {name for name, said in wrong.items() if "The machine was busy" in said and said.startswith("?")}
-    assert {name: said for name, said in wrong.items() if name not in busy} == {}
+    busy = {name for name, output in wrong.items() if "The machine was busy" in output and output.startswith("?")}
+    assert {name: output for name, output in wrong.items() if name not in busy} == {}
 
 
 @pytest.mark.conformance
 @pytest.mark.processes
 @pytest.mark.parametrize(("workload", "program"), PROGRAMS, ids=lambda value: getattr(value, "name", value))
-def test_each_program_is_found_right_or_wrong_by_the_command_of_its_challenge(workload, program, tmp_path):
+def test_challenge_commands_fail_only_the_broken_programs(workload, program, tmp_path):
     is_broken = "broken" in program.read_text("utf-8")
     options = CHALLENGES[workload].split()
     if workload == "unique-ids" and is_broken:

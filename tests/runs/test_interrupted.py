@@ -1,4 +1,4 @@
-"""Ctrl-C and SIGTERM in mid-run: what was measured stays and can be read, faults are healed, nothing is left."""
+"""After Ctrl-C or SIGTERM, the recording is readable, all faults have ended, and no process is left."""
 
 import json
 import signal
@@ -44,14 +44,14 @@ def interrupted(request, program):
     folder = wait_for_fault(program)
     assert len(marked(program.mark)) >= 4  # chaosctl, its supervisor, two nodes.
     process.send_signal(request.param)
-    output, complaints = process.communicate(timeout=HANGS)
+    output, stderr = process.communicate(timeout=HANGS)
     assert left_after(program.mark, patience=0) == []
-    return process.returncode, folder, output, complaints
+    return process.returncode, folder, output, stderr
 
 
-def test_an_interrupted_run_keeps_what_it_saw_and_says_so(interrupted, program):
-    code, folder, output, complaints = interrupted
-    assert (code, complaints) == (130, "")
+def test_an_interrupted_run_is_saved_as_incomplete(interrupted, program):
+    code, folder, output, stderr = interrupted
+    assert (code, stderr) == (130, "")
     assert "The recording is incomplete" in output
     about = json.loads((folder / "run.json").read_text())
     assert (about["complete"], about["interrupted"]) == (False, True)
@@ -64,7 +64,7 @@ def test_an_interrupted_run_keeps_what_it_saw_and_says_so(interrupted, program):
     assert (judged.returncode, judged.stderr) == (4, "")
 
 
-def test_a_run_that_was_killed_outright_can_be_read_as_far_as_it_came(program):
+def test_a_killed_run_stays_readable(program):
     process = program.start("run", program.write(experiment("", duration="10m", more=PAUSE)))
     folder = wait_for_fault(program)
     process.kill()
@@ -75,7 +75,7 @@ def test_a_run_that_was_killed_outright_can_be_read_as_far_as_it_came(program):
     assert "NO VERDICT" in shown.stdout.splitlines()[0]
 
 
-def test_of_several_experiments_those_after_an_interrupt_are_not_run(program):
+def test_an_interrupt_skips_the_remaining_experiments(program):
     first = program.write(experiment("first", duration="10m", more=PAUSE), "first.toml")
     second = program.write(experiment("second", more=""), "second.toml")
     process = program.start("run", first, second)
@@ -86,14 +86,14 @@ def test_of_several_experiments_those_after_an_interrupt_are_not_run(program):
     assert not (program.folder / "results" / "second").exists()
 
 
-def test_an_impatient_second_ctrl_c_does_no_harm(program):
+def test_repeated_ctrl_c_does_not_disturb_the_cleanup(program):
     process = program.start("run", program.write(experiment("", duration="10m", more=PAUSE)))
     folder = wait_for_fault(program)
     for _ in range(5):
         process.send_signal(signal.SIGINT)
         time.sleep(0.005)
-    _, complaints = process.communicate(timeout=HANGS)
-    assert (process.returncode, complaints) in {(130, ""), (-signal.SIGINT, "")}  # To a shell both are 130.
+    _, stderr = process.communicate(timeout=HANGS)
+    assert (process.returncode, stderr) in {(130, ""), (-signal.SIGINT, "")}  # To a shell both are 130.
     assert left_after(program.mark) == []
     assert [row["phase"] for row in rows(folder / "faults.jsonl")][-1] == "healed"
     assert program.run("report", str(folder)).returncode == 0
@@ -107,9 +107,9 @@ def test_a_simulation_can_be_interrupted(program):
     time.sleep(0.2)  # A while into the simulation itself.
     process.send_signal(signal.SIGINT)
     try:
-        _, complaints = process.communicate(timeout=HANGS)
+        _, stderr = process.communicate(timeout=HANGS)
     except subprocess.TimeoutExpired:
         process.kill()
         raise
-    assert (process.returncode, complaints) == (130, "")
+    assert (process.returncode, stderr) == (130, "")
     assert program.run("report").returncode == 0

@@ -1,4 +1,4 @@
-"""A node that misbehaves is named, with what it did; the runner goes on reading it, and the run goes on."""
+"""The runner reports a node that violates the protocol, and continues the run."""
 
 import itertools
 import signal
@@ -17,13 +17,16 @@ from tests.runtimes.leftovers import MARK, left_after
 
 pytestmark = pytest.mark.processes
 
+SHORT_INIT_TIMEOUT_NS = 3 * 10**9
+"""Still enough for Python to start on a slow machine."""
+
 
 def problem_events(run, problem):
     """Return (node, line) of the recorded events of a problem."""
     return [(event["node"], event.get("line", "")) for event in run.events(problem)]
 
 
-def counted(run):
+def problem_counts(run):
     """Return how often each node had each problem, as run.json says it."""
     return read_run(run.finished.folder).about["problems"]
 
@@ -33,57 +36,57 @@ def answering(run):
     return {row.node for row in run.finished.recording.operations if row.type == "ok"}
 
 
-def told(run):
+def reported(run):
     """Return what the report says of problems that are the nodes' own, and not this machine's."""
     found = summary.problems(read_run(run.finished.folder))
     return "\n".join(problem for problem in found if not problem.startswith("Latency was not measured"))
 
 
-def test_a_polite_node_has_no_problems(run_nodes):
+def test_a_correct_node_has_no_problems(run_nodes):
     run = run_nodes("")
-    assert (run.verdict, counted(run), told(run)) == ("pass", {}, "")
+    assert (run.verdict, problem_counts(run), reported(run)) == ("pass", {}, "")
 
 
-def test_lines_that_are_no_messages_are_counted_and_the_node_is_read_on(run_nodes):
+def test_malformed_lines_are_counted_and_skipped(run_nodes):
     run = run_nodes("nonsense", "n2")
-    assert counted(run) == {"n2": {"malformed-line": len(IMPOLITE)}}
+    assert problem_counts(run) == {"n2": {"malformed-line": len(IMPOLITE)}}
     assert problem_events(run, "malformed-line")[0] == ("n2", "hello")
-    assert "hello" in told(run)
+    assert "hello" in reported(run)
     assert run.verdict == "pass"
     assert run.outcomes("echo").count("ok") == len(run.outcomes("echo"))
 
 
-def test_an_answer_of_a_thousand_lists_in_one_another_is_a_problem_of_its_node(run_nodes):
+def test_deeply_nested_json_is_a_malformed_line(run_nodes):
     run = run_nodes("nest", "n2")
     assert run.verdict == "pass"
     assert run.events("malformed-line")[0]["node"] == "n2"
 
 
-def test_an_over_long_line_is_one_problem_and_the_node_is_read_on(run_nodes):
+def test_an_overlong_line_is_counted_once_and_skipped(run_nodes):
     run = run_nodes("long-line", "n1")
-    assert counted(run) == {"n1": {"line-too-long": 1}}
+    assert problem_counts(run) == {"n1": {"line-too-long": 1}}
     assert problem_events(run, "line-too-long")[0][1].startswith("yyyy")
-    assert "yyyy" in told(run)
+    assert "yyyy" in reported(run)
     assert run.verdict == "pass"
 
 
-def test_a_message_to_nobody_is_a_problem_of_its_sender(run_nodes):
+def test_an_unknown_destination_is_reported(run_nodes):
     run = run_nodes("to-nobody", "n1")
-    assert counted(run) == {"n1": {"unknown-destination": 1}}
+    assert problem_counts(run) == {"n1": {"unknown-destination": 1}}
     assert [event["why"] for event in run.events("unknown-destination")] == ["there is no node or client 'n99'"]
-    assert "n99" in told(run)
+    assert "n99" in reported(run)
     assert run.verdict == "pass"
 
 
-def test_a_message_in_a_name_that_nobody_has_is_a_problem_of_who_wrote_it(run_nodes):
+def test_an_unknown_source_is_reported(run_nodes):
     run = run_nodes("as-nobody", "n2")
-    assert counted(run)["n2"] == {"unknown-source": 1}
+    assert problem_counts(run)["n2"] == {"unknown-source": 1}
     assert [event["why"] for event in run.events("unknown-source")] == ["there is no node or client 'n99'"]
 
 
 def test_a_body_that_is_no_object_is_no_answer(run_nodes):
     run = run_nodes("answer-no-object", "n2")
-    assert set(counted(run)) == {"n2"}
+    assert set(problem_counts(run)) == {"n2"}
     assert {"ok", "fail"} == set(run.outcomes("echo"))
 
 
@@ -93,11 +96,11 @@ def test_a_body_that_is_no_object_is_no_answer(run_nodes):
 )
 def test_a_malformed_answer_is_a_problem_of_its_node_and_fails(run_nodes, habit, why):
     run = run_nodes(habit, "n2")
-    assert counted(run) == {"n2": {"malformed-answer": run.outcomes("echo").count("info")}}
+    assert problem_counts(run) == {"n2": {"malformed-answer": run.outcomes("echo").count("info")}}
     assert (run.verdict, run.why) == ("fail", f"answers: n2 sent a malformed answer: {why}.")
 
 
-def test_a_wrong_answer_is_convicted(run_nodes):
+def test_a_wrong_answer_fails(run_nodes):
     run = run_nodes("wrong", "n2")
     assert (run.verdict, run.violated) == ("fail", {"echo"})
 
@@ -108,20 +111,20 @@ def test_a_node_that_exits_by_itself_fails_with_its_last_error(run_nodes):
     assert "on fire" in run.why
     assert "n2 exited on its own" in run.why
     assert "status 7" in run.why
-    assert counted(run) == {"n2": {"died": 1}}
-    assert "n2: exited on its own 1x" in told(run)
+    assert problem_counts(run) == {"n2": {"died": 1}}
+    assert "n2: exited on its own 1x" in reported(run)
     assert (run.finished.folder / "nodes" / "n2" / "stderr.log").read_text() == "the disk is \x1b[5mon fire\n"
 
 
 def test_a_node_that_hangs_without_any_fault_is_named(run_nodes):
     run = run_nodes("hang", "n2", duration="1500ms")
-    assert run.outcomes("echo").count("ok") > 5  # n1 was served on.
-    assert counted(run) == {}  # It said nothing wrong.
+    assert run.outcomes("echo").count("ok") > 5  # n1 kept serving.
+    assert problem_counts(run) == {}  # It said nothing wrong.
     assert run.verdict != "pass"
     assert "n2 did not serve echo, although chaosctl waited" in run.finished.verdict.checks["progress"].why
 
 
-def test_verbose_shows_what_nodes_write_to_stderr_while_the_run_goes_on(program):
+def test_verbose_streams_the_stderr_of_nodes(program):
     file = program.write(experiment("speak", duration="30s"))
     process = program.start("run", "--verbose", file)
     shown = [process.stderr.readline() for _ in range(2)]
@@ -140,65 +143,65 @@ def test_an_unfinished_last_line_is_a_problem(run_nodes):
 def test_a_node_that_may_exit_is_started_again_and_goes_on_serving(run_nodes):
     run = run_nodes("one-shot", "n2", on_exit="restart", duration="600ms")
     assert run.verdict == "pass"
-    assert counted(run)["n2"]["died"] >= 2
+    assert problem_counts(run)["n2"]["died"] >= 2
     incarnations = [event["incarnation"] for event in run.events("ready") if event["node"] == "n2"]
     assert incarnations[:3] == [0, 1, 2]
 
 
-def test_a_node_that_exits_at_once_is_not_started_more_than_ten_times_a_second(run_nodes):
+def test_automatic_restarts_are_throttled(run_nodes):
     run = run_nodes("one-shot", on_exit="restart", nodes=1, duration="900ms")
     starts = [row.time for row in run.finished.recording.events if row.event == "started"]
     gaps = [late - early for early, late in itertools.pairwise(starts)]
     assert len(gaps) >= 3
-    assert min(gaps) > 95_000_000
+    assert min(gaps) > 0.95 * members.MIN_RESTART_INTERVAL_NS
 
 
-def test_a_run_none_of_whose_nodes_starts_breaks_with_their_last_words(run_nodes):
-    with pytest.raises(RunError) as broke:
+def test_the_error_quotes_stderr_if_no_node_starts(run_nodes):
+    with pytest.raises(RunError) as raised:
         run_nodes("die-at-init")
-    assert "ended before answering init (exit status 7)" in str(broke.value)
-    assert "n2: the disk is \\x1b[5mon fire" in str(broke.value)
+    assert "ended before answering init (exit status 7)" in str(raised.value)
+    assert "n2: the disk is \\x1b[5mon fire" in str(raised.value)
 
 
-def test_a_run_goes_on_without_a_node_that_ends_at_once_and_names_it_with_what_it_said(run_nodes):
+def test_a_run_continues_if_one_node_exits_at_init(run_nodes):
     run = run_nodes("die-at-init", "n2")
-    assert counted(run) == {"n2": {"died": 1}}
+    assert problem_counts(run) == {"n2": {"died": 1}}
     assert answering(run) == {"n1"}
     assert run.verdict == "fail"
     assert "n2 could not start: it exited" in run.why
-    assert "(exit status 7); its stderr begins with 'the disk is \\x1b[5mon fire'" in told(run)
+    assert "(exit status 7); its stderr begins with 'the disk is \\x1b[5mon fire'" in reported(run)
 
 
-def test_a_run_goes_on_without_a_node_that_is_started_again_and_never_answers_init(run_nodes):
+def test_a_run_continues_if_one_node_keeps_exiting_at_init(run_nodes):
     run = run_nodes("die-at-init", "n2", on_exit="restart")
-    assert counted(run)["n2"]["died"] > 1
+    assert problem_counts(run)["n2"]["died"] > 1
     assert answering(run) == {"n1"}
     assert run.verdict == "fail"
     assert "during the start with status 7" in run.why
 
 
-def test_a_run_goes_on_without_a_node_that_does_not_answer_init_within_the_limit(run_nodes, monkeypatch):
+def test_a_run_continues_if_one_node_times_out_at_init(run_nodes, monkeypatch):
     assert members.INIT_TIMEOUT_NS == 10_000_000_000  # Maelstrom's.
-    monkeypatch.setattr(members, "INIT_TIMEOUT_NS", 3_000_000_000)  # Python must have started, on a slow machine too.
+    monkeypatch.setattr(members, "INIT_TIMEOUT_NS", SHORT_INIT_TIMEOUT_NS)
     run = run_nodes("silent-at-init", "n2")
-    assert counted(run) == {"n2": {"no-init-ok": 1}}
+    assert problem_counts(run) == {"n2": {"no-init-ok": 1}}
     assert "n1" in answering(run)
     assert run.verdict == "unknown"
     assert "n2: it did not answer init" in run.why
-    assert "no answer within 3 s" in told(run)
+    assert "no answer within 3 s" in reported(run)
 
 
-def test_the_time_in_which_the_machine_kept_a_node_waiting_does_not_count_against_it(run_nodes, monkeypatch):
+def test_waiting_for_a_cpu_extends_the_init_timeout(run_nodes, monkeypatch):
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", 1_000_000)  # No Python starts so fast.
     monkeypatch.setattr(Processes, "kept_waiting_ns", lambda _self, _node: 60_000_000_000)
     assert run_nodes("").verdict == "pass"
 
 
-def test_a_run_whose_nodes_greet_people_in_place_of_the_runner_says_what_it_read(run_nodes, monkeypatch):
-    monkeypatch.setattr(members, "INIT_TIMEOUT_NS", 3_000_000_000)  # As above.
-    with pytest.raises(RunError) as broke:
+def test_the_start_error_quotes_a_log_line_on_stdout(run_nodes, monkeypatch):
+    monkeypatch.setattr(members, "INIT_TIMEOUT_NS", SHORT_INIT_TIMEOUT_NS)
+    with pytest.raises(RunError) as raised:
         run_nodes("greets")
-    assert "wrote 'Hello, I am \\x1b[5mready' to stdout, which is not a message" in str(broke.value)
+    assert "wrote 'Hello, I am \\x1b[5mready' to stdout, which is not a message" in str(raised.value)
 
 
 CRASH = '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "600ms"\nrestart_after = "100ms"\n'
@@ -218,25 +221,25 @@ CRASH = '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "600ms"\nrestart_after 
     ],
 )
 def test_a_node_that_does_not_come_back_after_a_crash_fails(run_nodes, monkeypatch, habit, problems, why):
-    monkeypatch.setattr(members, "INIT_TIMEOUT_NS", 3_000_000_000)  # As above.
+    monkeypatch.setattr(members, "INIT_TIMEOUT_NS", SHORT_INIT_TIMEOUT_NS)
     run = run_nodes(habit, "n2", duration="1800ms", more=CRASH)
-    assert counted(run) == {"n2": problems}
+    assert problem_counts(run) == {"n2": problems}
     progress = run.finished.verdict.checks["progress"]
     assert run.verdict == "fail" or (progress.is_suspected and run.events("machine_busy")), progress.why
     assert why in progress.why
 
 
-def test_a_message_in_a_clients_name_is_remarked_and_nothing_more_for_it_may_be_passed_on(run_nodes):
+def test_a_forwarded_message_is_only_a_remark(run_nodes):
     run = run_nodes("pass-on", "n2")
     assert (run.verdict, set(run.outcomes("echo"))) == ("pass", {"ok"})
     count = sum(row.node == "n2" and row.type == "ok" for row in run.finished.recording.operations)
-    assert counted(run) == {"n2": {"foreign-source": count}}
-    assert "foreign-source: src is c2. This is correct only if the node forwards a message" in told(run)
+    assert problem_counts(run) == {"n2": {"foreign-source": count}}
+    assert "foreign-source: src is c2. This is correct only if the node forwards a message" in reported(run)
 
 
 def test_a_flood_is_counted_and_its_first_lines_are_kept(run_nodes):
     run = run_nodes("burst", "n2", duration="600ms", grace="1s")
-    assert 3 < counted(run)["n2"]["malformed-line"] <= BURST  # The run may end before it has read them all.
+    assert 3 < problem_counts(run)["n2"]["malformed-line"] <= BURST  # The run may end before it has read them all.
     assert len(problem_events(run, "malformed-line")) == 3
     assert run.outcomes("echo")[-1] == "ok"
 
@@ -255,9 +258,9 @@ def test_a_program_that_does_not_exist_is_named(run_nodes):
         run_nodes("", command=["no-such-program", "--fast"])
 
 
-def test_answers_to_requests_that_nobody_made_are_counted_and_the_verdict_says_so(run_nodes):
+def test_answers_with_a_wrong_in_reply_to_make_the_verdict_unknown(run_nodes):
     run = run_nodes("wrong-reply")
-    count = sum(problems["never-asked"] for problems in counted(run).values())
+    count = sum(problems["never-asked"] for problems in problem_counts(run).values())
     assert run.verdict == "unknown"
     assert f"{count} answers matched no request" in run.why
     assert "in_reply_to" in run.why

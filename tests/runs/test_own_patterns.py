@@ -1,4 +1,4 @@
-"""Our own nodes as a user's command, in Maelstrom's protocol: they pass the same workloads, though they crash."""
+"""Built-in patterns also work as external commands that speak Maelstrom's protocol."""
 
 import json
 import sys
@@ -13,9 +13,9 @@ SERVED = (
     ("raft", "key-value", "linearizable"),
 )
 
-AT_ONCE = 3
+PARALLEL_RUNS = 3
 UNKNOWN = 4
-"""Nothing was proven, as on a machine too busy to be steady: such a run is made again, alone."""
+"""The exit code of a run that a busy machine may have disturbed. It is repeated alone."""
 
 
 def experiment(pattern, workload, check):
@@ -52,13 +52,13 @@ def experiment(pattern, workload, check):
 
 @pytest.mark.conformance
 @pytest.mark.processes
-def test_our_own_nodes_pass_maelstroms_workloads_as_external_commands_though_they_crash(tmp_path):
+def test_built_in_patterns_survive_crashes_as_external_commands(tmp_path):
     files = {}
     for served in SERVED:
         files[served] = tmp_path / f"{'-'.join(served)}.toml"
         files[served].write_text(experiment(*served))
     run = Program(tmp_path).run
-    with ThreadPoolExecutor(AT_ONCE) as pool:
+    with ThreadPoolExecutor(PARALLEL_RUNS) as pool:
         runs = dict(zip(SERVED, pool.map(lambda served: run("run", str(files[served])), SERVED), strict=True))
     runs |= {served: run("run", str(files[served])) for served, done in runs.items() if done.returncode == UNKNOWN}
     assert {served: done.stdout + done.stderr for served, done in runs.items() if done.returncode} == {}

@@ -1,4 +1,4 @@
-"""A disk that fails while its node is paused: what a node reads late must not keep it down for good."""
+"""A paused node notices a disk fault late, perhaps after the fault has ended. It must still be restarted."""
 
 import pytest
 
@@ -33,19 +33,20 @@ WITHIN = 'faults[0].at="350ms"'
 """The disk's fault then begins and ends while the node is paused."""
 
 
-def lives(run):
+def life_cycle(run):
     return [
         row.event for row in run.finished.recording.events if row.node == "n2" and row.event in ("started", "exited")
     ]
 
 
 @pytest.mark.thorough
-def test_a_node_that_dies_late_of_a_disk_that_was_mended_meanwhile_starts_again(simulate):
+def test_a_node_that_exits_after_its_disk_fault_has_ended_restarts(simulate):
     run = simulate(PAUSED, seed=1)
-    assert lives(run) == ["started", "exited", "started"]
+    assert life_cycle(run) == ["started", "exited", "started"]
     assert run.verdict == "pass"
 
 
+SLOW_SYNC_NS = 30_000_000
 SLOW = """
 [[faults]]
 name = "crawling"
@@ -58,26 +59,26 @@ at = "250ms"
 
 
 @pytest.mark.thorough
-def test_a_node_that_starts_again_after_a_late_death_still_has_the_slow_disk_of_its_machine(simulate):
+def test_a_slow_disk_stays_slow_after_that_restart(simulate):
     run = simulate(PAUSED.replace("[expect]", SLOW + "[expect]"), seed=1)
     rows = [row for row in run.finished.recording.events if row.node == "n2"]
-    restarted, load_end = [row.time for row in rows if row.event == "started"][-1], 700_000_000
+    restarted, load_end = [row.time for row in rows if row.event == "started"][-1], run.finished.plan.faults_end_ns
     syncs = [row for row in rows if row.event == "synced" and restarted < row.time < load_end]
     assert syncs
-    assert min(row.fields["duration_ns"] for row in syncs) >= 30_000_000
+    assert min(row.fields["duration_ns"] for row in syncs) >= SLOW_SYNC_NS
 
 
 @pytest.mark.thorough
-def test_a_disk_that_failed_only_while_its_node_was_paused_kills_nobody_and_proves_nothing(simulate):
+def test_a_disk_fault_entirely_within_a_pause_has_no_effect(simulate):
     run = simulate(PAUSED, seed=1, overrides=[WITHIN])
-    assert lives(run) == ["started"]
+    assert life_cycle(run) == ["started"]
     assert run.verdict == "unknown"
     assert "failing" in run.why
 
 
 @pytest.mark.thorough
 @pytest.mark.processes
-def test_on_processes_too_it_is_up_in_the_end(on_processes):
+def test_the_node_also_restarts_on_processes(on_processes):
     run = on_processes(PAUSED, seed=1)
-    assert lives(run)[-1] == "started"
+    assert life_cycle(run)[-1] == "started"
     assert run.verdict == "pass"

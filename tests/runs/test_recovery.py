@@ -23,7 +23,7 @@ expect = {{ checks = ["linearizable"] }}
 """
 
 
-def seldom(*values):
+def conformance_only(*values):
     return pytest.param(*values, marks=pytest.mark.conformance)
 
 
@@ -36,7 +36,7 @@ def run_with(on_processes, tmp_path):
     return run
 
 
-@pytest.mark.parametrize("habit", ["leader-serves", seldom("leader-writes"), seldom("slow")])
+@pytest.mark.parametrize("habit", ["leader-serves", conformance_only("leader-writes"), conformance_only("slow")])
 def test_a_slow_starter_and_a_demoted_leader_pass(run_with, habit):
     run = run_with(habit)
     assert run.verdict == "pass", run.why
@@ -46,13 +46,13 @@ def test_a_slow_starter_and_a_demoted_leader_pass(run_with, habit):
     ("habit", "nodes", "unserved"),
     [
         ("read-only", 3, {"write", "cas"}),
-        seldom("wedged", 3, {"read"}),
-        seldom("one-key", 3, {"read"}),
-        seldom("lucky", 1, {"write"}),
-        seldom("conflicts", 1, {"cas"}),
+        conformance_only("wedged", 3, {"read"}),
+        conformance_only("one-key", 3, {"read"}),
+        conformance_only("lucky", 1, {"write"}),
+        conformance_only("conflicts", 1, {"cas"}),
     ],
 )
-def test_a_node_that_serves_only_a_part_again_does_not_pass(run_with, habit, nodes, unserved):
+def test_a_partial_recovery_does_not_pass(run_with, habit, nodes, unserved):
     run = run_with(habit, nodes, "1s")
     [event] = run.events("not_recovered")
     assert {one["kind"] for one in event["unserved"] if one["node"] == "n1" and one["is_required"]} == unserved
@@ -76,15 +76,15 @@ class Mine(System):
 
 
 @pytest.mark.parametrize(
-    ("method", "said"),
+    ("method", "message"),
     [
         ("write(self, client, key, value): valeus", "write raised NameError"),
-        seldom("read(self, key): pass", "read raised TypeError"),
-        seldom("start(self): self.nod", "start raised AttributeError"),
-        seldom("term_led(self, client): {}['term']", "term_led raised KeyError"),
+        conformance_only("read(self, key): pass", "read raised TypeError"),
+        conformance_only("start(self): self.nod", "start raised AttributeError"),
+        conformance_only("term_led(self, client): {}['term']", "term_led raised KeyError"),
     ],
 )
-def test_a_programming_error_in_a_description_ends_the_run_with_its_line(on_processes, tmp_path, method, said):
+def test_a_programming_error_in_a_description_ends_the_run_with_its_line(on_processes, tmp_path, method, message):
     (tmp_path / "mine.py").write_text(DESCRIPTION.format(method))
-    with pytest.raises(RunError, match=f"mine.py:8: {said}"):
+    with pytest.raises(RunError, match=f"mine.py:8: {message}"):
         on_processes(f'name = "a"\nduration = "60s"\n[system]\nnodes = 1\nservice.kind = "{tmp_path}/mine.py"\n')

@@ -1,4 +1,4 @@
-"""Where results can't be written, or no longer: a message, exit 3, nothing left; what was written stays readable."""
+"""An unwritable or full results folder gives a clear error and exit code 3. Partial results stay readable."""
 
 import os
 import subprocess
@@ -55,7 +55,7 @@ def test_a_file_in_the_place_of_the_results_folder_is_named(program):
     assert done.stderr == ("results/polite cannot be written: Not a directory. Choose another folder with --results.\n")
 
 
-def test_a_disk_that_fills_up_ends_the_run_and_what_was_written_can_be_read(program, in_mount):
+def test_a_full_disk_ends_the_run_and_leaves_it_readable(program, in_mount):
     file = program.write(experiment("", duration="10s"))
     done = in_mount("size=192k", f"{CHAOSCTL} run {file}; echo exit $?; {CHAOSCTL} report")
     assert "No space left on device" in done.stderr
@@ -65,7 +65,7 @@ def test_a_disk_that_fills_up_ends_the_run_and_what_was_written_can_be_read(prog
     assert done.returncode == 0
 
 
-def test_a_disk_too_full_for_what_nodes_say_to_stderr_ends_the_run_in_order(program, in_mount):
+def test_a_disk_filled_by_stderr_ends_the_run_cleanly(program, in_mount):
     file = program.write(experiment("talk", duration="10s"))
     done = in_mount("size=192k", f"{CHAOSCTL} run {file}; echo exit $?")
     assert "No space left on device" in done.stderr
@@ -73,7 +73,7 @@ def test_a_disk_too_full_for_what_nodes_say_to_stderr_ends_the_run_in_order(prog
     assert done.stdout == "exit 3\n"
 
 
-def test_a_disk_too_full_for_what_is_printed_is_named_and_no_verdict():
+def test_a_full_stdout_is_a_run_error():
     with open("/dev/full", "w") as full:
         command = [sys.executable, "-m", "chaosctl", "list"]
         done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
@@ -81,14 +81,14 @@ def test_a_disk_too_full_for_what_is_printed_is_named_and_no_verdict():
     assert done.returncode == 3
 
 
-def test_a_search_into_a_read_only_folder_names_it_and_is_no_verdict(in_mount):
+def test_a_search_into_a_read_only_folder_is_a_run_error(in_mount):
     done = in_mount("ro", f"{CHAOSCTL} shrink two-phase-commit/no-retry --results results")
     assert "Read-only file system" in done.stderr
     assert "Traceback" not in done.stderr
     assert done.returncode == 3
 
 
-def test_the_runners_memory_does_not_grow_with_what_a_node_floods_it_with(program):
+def test_a_flood_of_output_does_not_grow_the_runners_memory(program):
     quiet = _peak_bytes(program, experiment("", duration="500ms"))
     flooded = _peak_bytes(program, experiment("flood", "n2", duration="500ms"))
     assert flooded - quiet < FLOOD * len(FLOOD_LINE) / 10
@@ -101,5 +101,5 @@ def _peak_bytes(program, text):
     process.stderr.read()
     _, status, usage = os.wait4(process.pid, 0)
     process.returncode = os.waitstatus_to_exitcode(status)
-    assert process.returncode in (ExitCode.PASSED, ExitCode.UNKNOWN)  # Unknown: who floods the runner answers late.
+    assert process.returncode in (ExitCode.PASSED, ExitCode.UNKNOWN)  # A flooding node may answer too late.
     return usage.ru_maxrss * 1024

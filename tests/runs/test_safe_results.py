@@ -73,7 +73,7 @@ def chaosctl(*words):
 
 
 @pytest.mark.processes
-def test_a_service_gets_its_secrets_and_no_result_has_them_though_it_repeats_them(tmp_path):
+def test_secrets_reach_the_service_but_not_the_results(tmp_path):
     (tmp_path / "service.py").write_text(TALKATIVE)
     (tmp_path / "secrets.toml").write_text(EXPERIMENT)
     assert "secrets.toml:5: the environment variable MINE is not set" in chaosctl("run", "secrets.toml")
@@ -94,7 +94,7 @@ def test_a_service_gets_its_secrets_and_no_result_has_them_though_it_repeats_the
         {"login": {"post": "/in?access_token=made-up&key={key}", "body": '{"password": "made-up"}'}},
     ],
 )
-def test_a_password_that_is_written_out_leaves_the_experiment_and_comes_back_unchanged(service):
+def test_literal_passwords_are_hidden_and_restored(service):
     hidden = dict(service)
     hide_secrets({"system": {"service": hidden}})
     assert "made-up" not in str(hidden)

@@ -1,4 +1,4 @@
-"""Faults between nodes and the services that they ask: roles of ours in both runtimes, a partition seen and healed."""
+"""Network faults between nodes and Maelstrom's services, in both runtimes."""
 
 import json
 import sys
@@ -47,7 +47,7 @@ def run(request):
     return lambda text: runtime(text.replace('pattern = "asks-service"', by) + EXPECT)
 
 
-def test_who_asks_a_service_that_is_cut_off_is_not_answered_until_it_is_healed(run):
+def test_an_isolated_service_is_unavailable_until_the_partition_heals(run):
     seen = run(EXPERIMENT + ALONE)
     assert seen.verdict == "pass"
     before, during, after = (seen.metric("availability", phase=phase) for phase in ("before", "faults", "after"))
@@ -64,7 +64,7 @@ def test_who_asks_a_service_that_is_cut_off_is_not_answered_until_it_is_healed(r
         'kind = "delay"\nlatency = { distribution = "constant", mean = "300ms" }\nfrom = "lin-kv"\nto = "n1"\n',
     ],
 )
-def test_one_node_may_be_kept_from_a_service_while_the_others_are_served(simulate, fault):
+def test_a_fault_can_separate_one_node_from_a_service(simulate, fault):
     seen = simulate(EXPERIMENT + fault + EXPECT)
     assert seen.verdict == "pass"
     kept_away, served = (seen.metric("availability", phase="faults", node=node) for node in ("n1", "n2"))
@@ -87,6 +87,6 @@ def test_a_service_beside_nodes_in_a_group_is_on_their_side(simulate):
         ('kind = "pause"\ntarget = "lww-kv"\n', '"lww-kv" is a service'),
     ],
 )
-def test_a_service_that_is_misspelt_or_can_not_be_hurt_so_is_refused(fault, complaint):
+def test_invalid_service_targets_are_rejected(fault, complaint):
     with pytest.raises(BadInput, match=complaint):
         load(EXPERIMENT + fault, catalogue())

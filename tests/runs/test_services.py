@@ -1,4 +1,4 @@
-"""Nodes that ask the services which the runner has: over the network, and with faults between."""
+"""External nodes can use Maelstrom's services, each with its own consistency level."""
 
 import json
 import sys
@@ -32,11 +32,11 @@ def experiment(service, fault=""):
     """
 
 
-def test_a_node_before_lin_kv_is_linearizable(on_processes):
+def test_a_proxy_for_lin_kv_is_linearizable(on_processes):
     assert on_processes(experiment("lin-kv")).verdict == "pass"
 
 
-def test_a_node_before_seq_kv_is_convicted_of_stale_reads(on_processes):
+def test_a_proxy_for_seq_kv_has_stale_reads(on_processes):
     run = on_processes(experiment("seq-kv"))
     assert (run.verdict, run.violated) == ("fail", {"linearizable"})
 

@@ -32,7 +32,7 @@ rate = 20
 SCRIPT = "workload.script=[{ at = '1ms', node = 'n1', f = 'who-leads' }]"
 
 
-def test_runner_nodes_and_disks_run_slower_together_and_files_keep_the_runs_own_time(on_processes):
+def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
     begun = time.monotonic()
     finished = on_processes(EXPERIMENT, overrides=["disk.sync=20ms"], slowdown=4).finished
     elapsed_ns = (time.monotonic() - begun) * 1e9
@@ -47,7 +47,7 @@ def test_runner_nodes_and_disks_run_slower_together_and_files_keep_the_runs_own_
 
 
 @pytest.mark.parametrize(
-    ("stalls", "overrides", "said"),
+    ("stalls", "overrides", "message"),
     [
         ((0.004, 0.0), [], ""),
         ((0.004, 0.0015), [], "This machine is busy: running 3 times slower.\n"),
@@ -60,29 +60,25 @@ def test_runner_nodes_and_disks_run_slower_together_and_files_keep_the_runs_own_
         ((9.0, 0.0), [], "This machine is busy: running 20 times slower.\n"),
     ],
 )
-def test_a_run_is_slower_by_as_much_as_its_timeouts_and_links_need_on_this_machine(
-    monkeypatch, capsys, tmp_path, stalls, overrides, said
-):
+def test_slowdown_follows_from_stalls_timeouts_and_latency(monkeypatch, capsys, tmp_path, stalls, overrides, message):
     monkeypatch.setattr(delays, "probe", lambda: delays.Stalls(*stalls))
     factors = []
     run = SimpleNamespace(exit_code=ExitCode.PASSED)
     monkeypatch.setattr(running_plans, "run_on_processes", lambda *given: factors.append(given[-1]) or run)
     assert plans.run_one(plan_of(EXPERIMENT, overrides=overrides), tmp_path, simulate=False) is run
-    assert capsys.readouterr().err == said
+    assert capsys.readouterr().err == message
     assert len(factors) == 1
-    assert f"{factors[0]:g}" in (said or "1")
+    assert f"{factors[0]:g}" in (message or "1")
 
 
 @pytest.mark.parametrize(("nodes", "share", "factor"), [(20, 0.1, 1), (100, 1.0, 15), (100, 0.5, 30), (100, 0.01, 100)])
-def test_many_nodes_get_the_time_to_elect_a_leader_on_the_processors_that_there_are(monkeypatch, nodes, share, factor):
+def test_slowdown_grows_with_nodes_per_cpu(monkeypatch, nodes, share, factor):
     monkeypatch.setattr(delays, "probe", lambda: delays.Stalls(0.0, 0.0, share))
     monkeypatch.setattr("os.cpu_count", lambda: 2)
     assert delays.choose_slowdown(shortest_timeout=0.02, latency=0.001, nodes=nodes) == factor
 
 
-def test_a_run_that_met_longer_delays_than_a_timeout_is_repeated_slower_unless_it_proved_something(
-    monkeypatch, capsys, tmp_path
-):
+def test_an_unknown_run_on_a_busy_machine_is_repeated_more_slowly(monkeypatch, capsys, tmp_path):
     monkeypatch.setattr(delays, "probe", lambda: delays.Stalls(0.0, 0.0))
     monkeypatch.setattr(Plan, "shortest_timeout", TimeLimit(1e-6, "timeout"))  # Any machine is too busy for this.
     nothing_proven = ["expect.thresholds=[{metric = 'elections', min = 1e6}]"]

@@ -29,7 +29,7 @@ def test_every_pattern_passes_on_a_slow_network_with_its_defaults(pattern, simul
     assert simulate(far_apart(pattern)).verdict == "pass"
 
 
-def test_the_values_that_validate_and_the_run_name_work_at_the_next_try(simulate, tmp_path):
+def test_the_suggested_timeouts_work(simulate, tmp_path):
     text = far_apart("raft-election")
     short = ["system.options.election_timeout_min=100ms", "system.options.election_timeout_max=201ms"]
     short += ["workload.timeout=300ms"]
@@ -46,7 +46,7 @@ def test_the_values_that_validate_and_the_run_name_work_at_the_next_try(simulate
     assert simulate(text, overrides=better).verdict == "pass"
 
 
-def test_a_saved_experiment_keeps_the_timeouts_of_the_file_and_derives_the_others_again():
+def test_only_explicit_timeouts_are_saved():
     given = dump(plan_of(far_apart("raft"), overrides=["workload.timeout=1s"]).experiment)
     assert plan_of(given).experiment.workload.timeout == 1
     derived = dump(plan_of(far_apart("raft")).experiment)

@@ -1,4 +1,4 @@
-"""The whole program, run as a user runs it, and experiments for it whose nodes have a habit (misbehaving.py)."""
+"""Runs the chaosctl CLI as a subprocess, and writes experiments for `misbehaving.py`."""
 
 import json
 import os
@@ -30,7 +30,7 @@ def experiment(habit: str, *arguments: str, more: str = "", **keys: object) -> s
 
 @dataclass
 class Program:
-    """The whole program, in a folder of its own; every process that comes of it carries `mark`."""
+    """The CLI in its own folder. Every process that it starts has `mark` in its environment."""
 
     folder: Path
     mark: str = field(default_factory=lambda: uuid.uuid4().hex)
@@ -52,13 +52,13 @@ class Program:
         )
 
     def run(self, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
-        """Run `chaosctl ARGUMENTS` to its end; only what hangs is ended before."""
+        """Run `chaosctl ARGUMENTS` to completion, and kill it if it hangs."""
         process = self.start(*arguments, **environment)
         try:
-            output, complaints = process.communicate(timeout=HANGS)
+            output, stderr = process.communicate(timeout=HANGS)
         finally:
             process.kill()
-        return subprocess.CompletedProcess(arguments, process.returncode, output, complaints)
+        return subprocess.CompletedProcess(arguments, process.returncode, output, stderr)
 
     def newest(self) -> Path:
         """Return the folder of the newest run."""

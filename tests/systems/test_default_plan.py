@@ -33,7 +33,7 @@ ready = "http://{{listen:80}}/"
     return run_one(load_plan(file, seed=1, overrides=overrides, simulate=False), folder, simulate=False)
 
 
-def test_a_lock_has_an_owner_at_the_crash_and_the_report_says_what_was_tried(tmp_path):
+def test_a_lock_is_held_during_the_crash_and_skipped_faults_are_reported(tmp_path):
     finished = run(tmp_path, "lock", "forgets-owner", "system.nodes=1", "duration=2.1s", "workload.timeout=10s")
     recording = finished.recording
     assert finished.verdict.checks["mutual-exclusion"].valid == "fail"

@@ -101,7 +101,7 @@ def test_a_description_of_the_user_finds_what_redis_forgets(run_file):
     assert run_file(ALONE).violated == {"linearizable"}
 
 
-def test_where_linux_forbids_packets_only_what_needs_them_is_refused(monkeypatch):
+def test_only_packet_faults_need_namespaces(monkeypatch):
     monkeypatch.setattr("chaosctl.cli.programs.why_not", lambda: "Linux forbids it. Run: sudo sysctl")
     store, loss = Path(__file__).parents[2] / "examples/kvd/majority.toml", 'faults=[{ kind = "loss" }]'
     assert mechanism(load_plan(store, seed=1, overrides=(), simulate=False).experiment) == "streams"
@@ -109,13 +109,13 @@ def test_where_linux_forbids_packets_only_what_needs_them_is_refused(monkeypatch
         load_plan(store, seed=1, overrides=(loss,), simulate=False)
 
 
-def test_a_system_that_is_not_installed_is_an_error_with_the_command_that_installs_it(monkeypatch, tmp_path):
+def test_a_missing_server_names_its_package(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(BadInput, match=r"etcd is not installed\. Run: apt-get install etcd-server"):
         load_plan(library.find("etcd/partition"), seed=1, overrides=(), simulate=False)
 
 
-def test_a_server_that_is_too_old_for_an_option_is_an_error_with_the_version_that_has_it(monkeypatch, tmp_path):
+def test_an_unsupported_option_names_the_required_version(monkeypatch, tmp_path):
     server = tmp_path / "nats-server"
     server.write_text("#!/bin/sh\necho nats-server: v2.9.10")
     server.chmod(0o755)
@@ -127,7 +127,7 @@ def test_a_server_that_is_too_old_for_an_option_is_an_error_with_the_version_tha
 
 
 @pytest.mark.parametrize(
-    ("service", "more", "told"),
+    ("service", "more", "message"),
     [
         ('kind = "ectd"', "", 'Did you mean "etcd"?'),
         ('kind = "mine.py"', "", "no such file: "),
@@ -139,23 +139,23 @@ def test_a_server_that_is_too_old_for_an_option_is_an_error_with_the_version_tha
         ('kind = "etcd"', '[[faults]]\nkind = "duplicate"\nmessage = "write"', "would have to do them twice"),
     ],
 )
-def test_a_mistake_about_a_system_is_told_with_what_to_do(service, more, told):
+def test_an_invalid_system_gets_one_helpful_error(service, more, message):
     text = f'name = "mine"\nduration = "12s"\n[system.service]\n{service}\n{more}\n'
     with pytest.raises(BadInput) as raised:
         load(text, catalogue())
-    assert told in str(raised.value)
+    assert message in str(raised.value)
     assert len(raised.value.diagnostics) == 1
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "message"),
     [
         ("import no_such_module", "ModuleNotFoundError"),
         ("x = 1", "must have one class"),
         ("from chaosctl.systems.system import System\nclass Mine(System): ...", "Mine needs `ports`"),
     ],
 )
-def test_a_file_that_describes_no_system_is_an_error(tmp_path, text, told):
+def test_a_file_that_describes_no_system_is_an_error(tmp_path, text, message):
     (tmp_path / "mine.py").write_text(text)
-    with pytest.raises(BadInput, match=told):
+    with pytest.raises(BadInput, match=message):
         load_system(str(tmp_path / "mine.py"))

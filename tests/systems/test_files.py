@@ -1,4 +1,4 @@
-"""Files with `[system.service]`: what they need not say, and what each mistake in one is told."""
+"""Defaults and error messages for `[system.service]`."""
 
 import pytest
 
@@ -45,7 +45,7 @@ endpoints = [{endpoints}]
 SINGLE = 'name = "mine"\nduration = "12s"\n[system.service]\nkind = "mariadb"\n'
 
 
-def test_a_server_that_knows_no_others_is_tested_alone():
+def test_a_standalone_server_defaults_to_one_node():
     assert load(SINGLE, catalogue()).system.nodes == 1
 
 
@@ -59,7 +59,7 @@ def test_a_server_that_knows_no_others_is_tested_alone():
         ("mariadb", "innodb_snapshot_isolation = true", "snapshot-isolation"),
     ],
 )
-def test_transactions_of_a_database_must_keep_the_isolation_level_that_it_promises(kind, options, promised):
+def test_the_isolation_level_selects_the_check(kind, options, promised):
     experiment = load(f"{SINGLE.replace('mariadb', kind)}options = {{ {options} }}", catalogue())
     assert experiment.expect.checks == [promised]
 
@@ -137,7 +137,7 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "message"),
     [
         (service(READ), "operations: do not fit together"),
         (service(f"{READ}\n{WRITE}\nred = 1"), 'unknown key "red". Did you mean "read"?'),
@@ -175,8 +175,8 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
         (service(top='stepwise = true\nfaults = [{ kind = "reset" }]'), "needs `at` and `duration`"),
     ],
 )
-def test_a_mistake_is_told_with_what_to_do(text, told):
+def test_an_invalid_service_gets_one_helpful_error(text, message):
     with pytest.raises(BadInput) as raised:
         load(text, catalogue())
-    assert told in str(raised.value)
+    assert message in str(raised.value)
     assert len(raised.value.diagnostics) == 1

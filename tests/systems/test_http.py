@@ -1,4 +1,4 @@
-"""What a service's answer says of an operation: done, certainly not done, or nobody knows."""
+"""How HTTP requests are built, and which answers make an operation ok, failed or indeterminate."""
 
 import gzip
 import shutil
@@ -109,7 +109,7 @@ def test_a_write_is_indeterminate_unless_the_answer_is_certain(server, status, e
     assert len(server.asked) == (6 if status == 307 else 1)  # Nothing is sent twice to the same place.
 
 
-def test_a_request_has_the_operation_in_its_path_and_body_and_a_read_finds_its_value(server):
+def test_requests_and_answers_follow_their_templates(server):
     requests = requests_to(server.server_port)
     requests.do(WRITE)
     server.answer = 200, b'{"node": {"value": "5"}}'
@@ -117,14 +117,14 @@ def test_a_request_has_the_operation_in_its_path_and_body_and_a_read_finds_its_v
     assert server.asked == [("PUT", "/kv/1", b'{"new": 5}'), ("GET", "/kv/1", b"")]
 
 
-def test_nothing_there_is_an_answer_to_a_read(server):
+def test_the_missing_status_means_that_the_key_does_not_exist(server):
     server.answer = 404, b""
     with pytest.raises(Refused) as refused:
         requests_to(server.server_port).do(READ)
     assert refused.value.code == ErrorCode.KEY_DOES_NOT_EXIST
 
 
-def test_an_empty_queue_is_no_failure_and_a_message_that_cannot_be_read_may_be_lost(server):
+def test_an_empty_dequeue_is_ok_and_an_unreadable_one_indeterminate(server):
     requests = requests_to(server.server_port)
     server.answer = 404, b""
     assert requests.do({"type": "dequeue"}) is None

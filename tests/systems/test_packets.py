@@ -48,7 +48,7 @@ def mark(monkeypatch):
 
 
 @pytest.mark.usefixtures("mark")
-def test_a_correct_store_passes_while_its_packets_are_lost_doubled_reordered_and_cut(tmp_path):
+def test_a_correct_store_passes_under_packet_faults(tmp_path):
     overrides = (f"faults={FAULTS}", "duration=3s", "system.service.capture=true")
     plan = load_plan(STORE, seed=1, overrides=overrides, simulate=False)
     finished = run_one(plan, tmp_path, simulate=False)
@@ -61,16 +61,16 @@ def test_a_correct_store_passes_while_its_packets_are_lost_doubled_reordered_and
 
 def interfaces_of(capture):
     """Return how many packets a pcapng file has by interface, as Wireshark would."""
-    names, counts, place = [], Counter(), 0
-    while place < len(capture):
-        kind, size = struct.unpack_from("=II", capture, place)
-        assert struct.unpack_from("=I", capture, place + size - 4) == (size,)
+    names, counts, offset = [], Counter(), 0
+    while offset < len(capture):
+        kind, size = struct.unpack_from("=II", capture, offset)
+        assert struct.unpack_from("=I", capture, offset + size - 4) == (size,)
         if kind == 1:
-            (length,) = struct.unpack_from("=H", capture, place + 18)
-            names.append(capture[place + 20 : place + 20 + length].decode())
+            (length,) = struct.unpack_from("=H", capture, offset + 18)
+            names.append(capture[offset + 20 : offset + 20 + length].decode())
         elif kind == 6:
-            counts[names[struct.unpack_from("=I", capture, place + 8)[0]]] += 1
-        place += size
+            counts[names[struct.unpack_from("=I", capture, offset + 8)[0]]] += 1
+        offset += size
     return counts
 
 
@@ -130,7 +130,7 @@ with socket.create_connection((sys.argv[1], 80)) as first:
 
 @pytest.mark.parametrize(("loses_power", "arrives"), [(False, "b'b'"), (True, "nothing")])
 @pytest.mark.usefixtures("mark")
-def test_connections_from_before_a_power_cut_bring_nothing_more(loses_power, arrives):
+def test_a_power_cut_drops_unsent_data(loses_power, arrives):
     """The operating system of a killed process still sends what it has written; a machine without power does not."""
     with (
         Packets(["n1", "n2"], [80], Network(), seed=1) as network,
@@ -147,12 +147,14 @@ def test_connections_from_before_a_power_cut_bring_nothing_more(loses_power, arr
 
 @contextmanager
 def started(network, node, program):
-    """Run a program in the network of a node, with the address of n1. There, it is a server, and listens afterwards."""
+    """Run a program in a node's namespace, with n1's address as its argument. On n1, wait until it listens."""
     words = [network.places["n1", 80].outside.partition(":")[0], *network.namespaces[node]]
-    with subprocess.Popen([sys.executable, "-c", ENTER + program, *words], stdin=PIPE, stdout=PIPE, text=True) as one:
-        while node == "n1" and not _listens(one.pid):
+    with subprocess.Popen(
+        [sys.executable, "-c", ENTER + program, *words], stdin=PIPE, stdout=PIPE, text=True
+    ) as process:
+        while node == "n1" and not _listens(process.pid):
             time.sleep(0.01)
-        yield one
+        yield process
 
 
 @pytest.mark.usefixtures("mark")
@@ -181,7 +183,7 @@ def test_nothing_is_left_when_an_ordinary_user_kills_chaosctl(mark, tmp_path):
     deadline = time.monotonic() + HANGS
     while sum("kvd.py --listen" in line for line in marked(mark)) < 3 and time.monotonic() < deadline:
         time.sleep(0.05)
-    assert any("systems.switch" in line for line in marked(mark))
+    assert any("linux.switch" in line for line in marked(mark))
     assert len([*tmp_path.rglob("nodes/*/data")]) == 3
     os.kill(chaosctl.pid, signal.SIGKILL)
     chaosctl.wait()

@@ -1,4 +1,4 @@
-"""What a power cut leaves of files, for users who may not mount a disk; an experiment proves it for root."""
+"""Power cuts on the FUSE disk. The experiment redis-sentinel/power-cut covers the ext4 disk."""
 
 import os
 

@@ -76,7 +76,7 @@ def test_the_store_loses_writes_behind_a_partition_and_its_option_prevents_it(ru
         pytest.param("bank-no-failover", set(), marks=pytest.mark.conformance),
     ],
 )
-def test_two_primaries_are_found_out_by_what_they_lose(run_example, name, failed):
+def test_two_primaries_fail_the_checks(run_example, name, failed):
     checks = run_example(f"failover/{name}.toml", *(() if IS_FULL else IN_CI)).verdict.checks
     found = {name for name, check in checks.items() if check.valid == "fail"}
     assert found <= failed
@@ -93,7 +93,7 @@ def test_a_crashed_service_comes_back_with_its_data(run_example):
 
 
 @pytest.mark.thorough
-def test_nothing_passes_if_nodes_reach_each_other_where_no_partition_can_separate_them(run_example, tmp_path):
+def test_bypassing_the_proxy_makes_the_verdict_unknown(run_example, tmp_path):
     program = tmp_path / "avoids.py"
     program.write_text(AVOIDS_CHAOSCTL)
     words = [program, KVD / "kvd.py", "{listen:8080}", "{data}"]
@@ -133,14 +133,14 @@ write = {{ put = "/kv/{{key}}", body = "{{value}}" }}
 
 
 @pytest.mark.parametrize(
-    ("override", "told"),
+    ("override", "message"),
     [
         ('system.service.operations.read.get="/wrong/{key}"', "Correct the path of `read` or `write`"),
         ('system.service.start=["python3", "kvd.py", "--wrong"]', "the following arguments are required"),
     ],
 )
-def test_a_wrong_path_or_program_ends_the_run_before_it_can_blame_the_service(run_example, override, told):
-    with pytest.raises(RunError, match=told):
+def test_a_wrong_path_or_program_is_a_run_error(run_example, override, message):
+    with pytest.raises(RunError, match=message):
         run_example("kvd/majority.toml", override)
 
 
@@ -175,7 +175,7 @@ operations.cas = { get = "/{key}/{from}/{to}", success.done = true }
 
 
 @pytest.mark.parametrize(
-    ("right", "wrong", "told"),
+    ("right", "wrong", "message"),
     [
         ("0.data", "0.version", 'Did you mean answer = "items.0.data"'),
         ("0.data", "0.date", '"version": 1.*Did you mean answer = "items.0.data"'),
@@ -184,11 +184,11 @@ operations.cas = { get = "/{key}/{from}/{to}", success.done = true }
         ("success.done", "success.dome", "Correct `success`"),
     ],
 )
-def test_a_misread_answer_is_an_error_in_the_file(run_example, tmp_path, monkeypatch, right, wrong, told):
+def test_a_misread_answer_is_an_error_in_the_file(run_example, tmp_path, monkeypatch, right, wrong, message):
     monkeypatch.setattr("chaosctl.runner.preflight.READ_RETRY_S", 0)
     (tmp_path / "store.py").write_text(WRAPPING_STORE)
     (tmp_path / "store.toml").write_text(WRAPPING_FILE.replace(right, wrong))
-    with pytest.raises(RunError, match=told):
+    with pytest.raises(RunError, match=message):
         run_example(tmp_path / "store.toml")
 
 

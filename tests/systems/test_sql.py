@@ -1,4 +1,4 @@
-"""What an error of a database says of a transaction: it was certainly not done, or nobody knows."""
+"""Which database errors make a transaction failed, and which make it indeterminate."""
 
 import sqlite3
 from contextlib import closing
@@ -54,7 +54,7 @@ class Connection(sqlite3.Connection):
         ({"commit", "rollback"}, Indeterminate),
     ],
 )
-def test_only_a_connection_that_breaks_during_the_commit_leaves_doubt(tmp_path, fails, raised):
+def test_only_a_disconnect_during_commit_is_indeterminate(tmp_path, fails, raised):
     (tmp_path / "fake.py").write_text(DESCRIPTION)
     node = Node("n1", ["n1"], str(tmp_path), {}, {})
     fake = SystemDriver(Instructions(str(tmp_path / "fake.py"), {}, node, [], 1, 1))

@@ -106,14 +106,14 @@ async def conversation(nodes, address, random):
     return seen
 
 
-async def test_without_faults_both_sides_see_what_they_see_over_a_direct_connection():
+async def test_the_proxy_is_transparent_without_faults():
     async with cluster() as nodes:
         for seed in range(60):
             direct = await conversation(nodes, nodes.place.inside, Random(seed))
             assert await conversation(nodes, nodes.place.outside, Random(seed)) == direct, seed
 
 
-async def test_who_writes_to_a_closed_connection_gets_an_error_and_still_reads_the_last_answer():
+async def test_the_last_answer_arrives_before_the_reset():
     async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client:
         nodes.network.add_effect(Effect(lambda source, *_: source == "n2", delay=lambda _: 0.05))
         async with await nodes.accept() as server:
@@ -148,7 +148,7 @@ async def test_a_bandwidth_limit_holds_until_its_fault_ends_and_no_longer():
         assert await receive(server) == (bytes(30_000 - len(early)), "closed")
 
 
-async def test_a_sender_that_closes_at_once_does_not_pass_a_partition_and_the_run_is_told():
+async def test_an_unidentified_sender_is_partitioned_and_reported():
     async with cluster() as nodes:
         nodes.network.add_effect(partition := Effect(lambda source, *_: source == "n1", cut=True))
         for _ in range(MAX_GUESSES + 1):
@@ -163,7 +163,7 @@ async def test_a_sender_that_closes_at_once_does_not_pass_a_partition_and_the_ru
 
 
 @pytest.mark.parametrize(("loses_power", "seen"), [(False, (b"written", "closed")), (True, (b"", "reset"))])
-async def test_what_waits_for_a_partition_to_heal_is_lost_if_its_sender_loses_power(loses_power, seen):
+async def test_a_power_cut_drops_data_that_waits_behind_a_partition(loses_power, seen):
     """A killed process is another matter: its operating system still sends what it has written."""
     async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client, await nodes.accept() as server:
         nodes.network.add_effect(partition := Effect(lambda *_: True, cut=True))
@@ -175,7 +175,7 @@ async def test_what_waits_for_a_partition_to_heal_is_lost_if_its_sender_loses_po
         assert await receive(server) == seen
 
 
-async def test_nobody_on_the_machine_reaches_a_private_network():
+async def test_a_private_network_is_unreachable_from_outside():
     if refused := why_not():
         pytest.skip(refused)
     with TcpProxy(["n1"], [80], is_private=True) as proxy, pytest.raises(ConnectionRefusedError):
