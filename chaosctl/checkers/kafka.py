@@ -1,7 +1,7 @@
-"""Logs as Kafka keeps them: each message has one offset, nothing is skipped, and what was committed is not forgotten.
+"""The `kafka` check for append-only logs with committed offsets.
 
-Stricter than Maelstrom's check (jepsen.tests.kafka): there a message is lost only if no client ever saw it. Here every
-node must show all messages in the end, and committed offsets are judged too.
+It is stricter than Maelstrom's (jepsen.tests.kafka), for which a message is lost only if no client ever saw it. Here
+every node must return every acknowledged message in its final polls, and committed offsets are checked too.
 """
 
 from bisect import bisect_left
@@ -16,11 +16,10 @@ from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import unsettled
 from chaosctl.verdict.result import CheckResult, passed, violated
 
-MOST_SHOWN = 10
-"""Of the offsets that a poll returned, so many are named."""
+MAX_SHOWN_OFFSETS = 10
 
 Finding = tuple[str, list[Call]]
-"""What is wrong, and the calls that show it."""
+"""The reason for a violation, and the calls that show it."""
 
 
 class Kafka:
@@ -32,7 +31,6 @@ class Kafka:
     needs: ClassVar[tuple[str, ...]] = ("ok:send", "ok:poll", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on all logs."""
         logs = _Logs(calls_of(recording))
         counts = {"messages": len(logs.acknowledged), "polls": len(logs.polls)}
         for search in (
@@ -44,14 +42,14 @@ class Kafka:
             logs.forgotten,
         ):
             for why, calls in search():
-                return violated(why, *(operation_evidence(call.last, _text(call)) for call in calls), **counts)
+                return violated(why, *(operation_evidence(call.last, _describe(call)) for call in calls), **counts)
         if why := logs.unread(recording):
             return unsettled(recording, why, **counts)
         return passed("Every message kept its offset, and every node returned it.", **counts)
 
 
 class _Logs:
-    """What clients learned of the logs."""
+    """The calls of a history by type, with one method for each kind of violation."""
 
     def __init__(self, calls: list[Call]) -> None:
         self.sends = [call for call in calls if call.invoked.f == "send"]
@@ -64,14 +62,14 @@ class _Logs:
         self.known: dict[str, dict[int, Call]] = defaultdict(dict)
         """By key and offset, the first call that showed a message there."""
         for call in sorted((*self.acknowledged, *self.polls), key=lambda call: call.last.index):
-            for key, offset, _message in _shown(call):
+            for key, offset, _message in _entries(call):
                 self.known[key].setdefault(offset, call)
 
     def wrong_messages(self) -> Iterator[Finding]:
-        """Find polls that return what nobody had sent to that log."""
+        """Find polled messages that were never sent to that log, or whose send failed."""
         sent = {(call.invoked.value[0], key_of(call.invoked.value[1])): call for call in self.sends}
         for poll in self.polls:
-            for key, offset, message in _shown(poll):
+            for key, offset, message in _entries(poll):
                 send = sent.get((key, key_of(message)))
                 if send is None or send.invoked.index > poll.last.index:
                     yield (
@@ -86,19 +84,19 @@ class _Logs:
 
     def wrong_offsets(self) -> Iterator[Finding]:
         """Find two messages at one offset, and one message at two."""
-        at: dict[tuple[str, int], tuple[bytes, Any, Call]] = {}
-        places: dict[tuple[str, bytes], tuple[int, Call]] = {}
+        by_offset: dict[tuple[str, int], tuple[bytes, Any, Call]] = {}
+        by_message: dict[tuple[str, bytes], tuple[int, Call]] = {}
         for call in (*self.acknowledged, *self.polls):
-            for key, offset, message in _shown(call):
+            for key, offset, message in _entries(call):
                 identity = key_of(message)
-                there, other, first = at.setdefault((key, offset), (identity, message, call))
-                if there != identity:
+                other_identity, other, first = by_offset.setdefault((key, offset), (identity, message, call))
+                if other_identity != identity:
                     both = f"{value_text(other)} and {value_text(message)}"
                     yield f"Two messages have offset {offset} in log {key}: {both}.", [first, call]
-                place, first = places.setdefault((key, identity), (offset, call))
-                if place != offset:
+                first_offset, first = by_message.setdefault((key, identity), (offset, call))
+                if first_offset != offset:
                     yield (
-                        f"{value_text(message)} is twice in log {key}, at offsets {place} and {offset}.",
+                        f"{value_text(message)} is twice in log {key}, at offsets {first_offset} and {offset}.",
                         [first, call],
                     )
 
@@ -110,7 +108,7 @@ class _Logs:
                 offsets = [offset for offset, _message in log]
                 start = poll.invoked.value.get(key, 0)
                 if offsets != sorted(set(offsets)) or (offsets and offsets[0] < start):
-                    shown = ", ".join(map(str, offsets[:MOST_SHOWN]))
+                    shown = ", ".join(map(str, offsets[:MAX_SHOWN_OFFSETS]))
                     yield f"A poll of log {key} from offset {start} returned offset {shown}.", [poll]
                 elif offsets:
                     known, returned = in_order[key], set(offsets)
@@ -133,9 +131,9 @@ class _Logs:
                     yield f"Log {key} has a new message at offset {send.result}, before older ones.", [highest, send]
 
     def lost(self) -> Iterator[Finding]:
-        """Find acknowledged messages that a node does not return in the end."""
-        for node, polls in self._final(self.polls).items():
-            shown = {(key, offset) for poll in polls for key, offset, _message in _shown(poll)}
+        """Find acknowledged messages that are missing from a node's final polls."""
+        for node, polls in self._final_by_node(self.polls).items():
+            shown = {(key, offset) for poll in polls for key, offset, _message in _entries(poll)}
             for send in self.acknowledged:
                 key = send.invoked.value[0]
                 if (key, send.result) in shown:
@@ -146,61 +144,63 @@ class _Logs:
                     yield f"{node} lost the acknowledged message {what}.", [send, asked[-1]]
 
     def forgotten(self) -> Iterator[Finding]:
-        """Find committed offsets that nobody committed, and in the end those that a node does not know."""
+        """Find listed offsets that no client committed, and commits that a node's final list lacks."""
         committed = {part for commit in self.commits for part in commit.invoked.value.items()}
         for listed in self.lists:
             for key, offset in listed.result.items():
                 if (key, offset) not in committed:
                     yield f"Offset {offset} of log {key} counts as committed, but no client had committed it.", [listed]
-        for node, lists in self._final(self.lists).items():
+        for node, lists in self._final_by_node(self.lists).items():
             for key in lists[-1].invoked.value:
                 listed = lists[-1].result.get(key, -1)
-                sure = [commit for commit in self.commits if commit.outcome == "ok" and key in commit.invoked.value]
-                unsure = {commit.invoked.value.get(key) for commit in self.commits if commit.outcome != "ok"}
-                last = max(sure, key=lambda commit: commit.invoked.value[key], default=None)
-                if last is not None and listed < last.invoked.value[key] and listed not in unsure:
+                acknowledged = [
+                    commit for commit in self.commits if commit.outcome == "ok" and key in commit.invoked.value
+                ]
+                indeterminate = {commit.invoked.value.get(key) for commit in self.commits if commit.outcome != "ok"}
+                last = max(acknowledged, key=lambda commit: commit.invoked.value[key], default=None)
+                if last is not None and listed < last.invoked.value[key] and listed not in indeterminate:
                     yield (
                         f"{node} forgot the committed offset {last.invoked.value[key]} of log {key}.",
                         [last, lists[-1]],
                     )
 
     def unread(self, recording: Recording) -> str:
-        """Return which nodes have not shown all messages; empty if all have."""
-        finals = self._final(self.polls)
+        """Return why the final polls are incomplete, or "" if every node returned every message."""
+        finals = self._final_by_node(self.polls)
         wanted = {(call.invoked.value[0], call.result) for call in self.acknowledged}
         behind = [
             node
             for node in sorted({row.node for row in recording.operations if row.final} or finals)
-            if wanted - {(key, offset) for poll in finals.get(node, ()) for key, offset, _message in _shown(poll)}
+            if wanted - {(key, offset) for poll in finals.get(node, ()) for key, offset, _message in _entries(poll)}
         ]
         if not finals:
             return "Nothing was compared: no final poll was answered."
         return f"{', '.join(behind)} did not return all messages before the run ended." if behind else ""
 
-    def _final(self, calls: list[Call]) -> dict[str, list[Call]]:
-        """Return the final ones of some calls, by node. Histories of others mark none, and may name no nodes."""
-        found: dict[str, list[Call]] = defaultdict(list)
+    def _final_by_node(self, calls: list[Call]) -> dict[str, list[Call]]:
+        """Group final reads by node. In an imported history, they are the reads after the last send or commit."""
+        by_node: dict[str, list[Call]] = defaultdict(list)
         for call in calls:
             if call.invoked.final or (not self.marks_final and call.invoked.index > self.last_change):
-                found[call.last.node or "The log"].append(call)
-        return found
+                by_node[call.last.node or "The log"].append(call)
+        return by_node
 
 
-def _shown(call: Call) -> list[tuple[str, int, Any]]:
-    """Return the key, offset and content of each message that an answered send or poll tells of."""
+def _entries(call: Call) -> list[tuple[str, int, Any]]:
+    """Return (key, offset, message) for each message of a successful send or poll."""
     if call.invoked.f == "send":
         return [(call.invoked.value[0], call.result, call.invoked.value[1])]
     return [(key, offset, message) for key, log in call.result.items() for offset, message in log]
 
 
-def _text(call: Call) -> str:
-    who, asked, answer = call.last.node or call.last.client or "the log", call.invoked.value, value_text(call.result)
+def _describe(call: Call) -> str:
+    node, asked, answer = call.last.node or call.last.client or "the log", call.invoked.value, value_text(call.result)
     match call.invoked.f:
         case "send":
-            return f"{who} received {value_text(asked[1])} for log {asked[0]}: offset {answer}"
+            return f"{node} received {value_text(asked[1])} for log {asked[0]}: offset {answer}"
         case "poll":
-            return f"{who} answered the poll {value_text(asked)} with {answer}"
+            return f"{node} answered the poll {value_text(asked)} with {answer}"
         case "commit_offsets":
-            return f"{who} acknowledged the committed offsets {value_text(asked)}"
+            return f"{node} acknowledged the committed offsets {value_text(asked)}"
         case _:
-            return f"{who} returned the committed offsets {answer}"
+            return f"{node} returned the committed offsets {answer}"

@@ -1,7 +1,7 @@
-"""What objects do, one operation at a time: registers, key-value stores, mutexes, queues, sets and logs.
+"""Sequential specifications of the data types that `linearizable` and `sequential` can check.
 
-An operation's value is its argument, or, for those of `answers`, what it answered: a read's, a dequeue's. An operation
-that is possible makes one state of one state; what nobody heard the answer of has the value UNHEARD.
+A model is a deterministic state machine: `apply` returns the next state, or IMPOSSIBLE if the operation cannot have had
+its result in this state. verdict.json stores the class names.
 """
 
 from collections.abc import Hashable
@@ -11,43 +11,35 @@ from typing import Any, ClassVar
 from chaosctl.checkers.values import hashable
 
 IMPOSSIBLE: Any = object()
-"""What an operation makes of a state in which it can't have ended as it did."""
+"""Returned by `Model.apply` if the state contradicts the operation's result."""
 
-UNHEARD: Any = object()
-"""The answer of an operation whose client never heard it: any that is possible."""
+ANY_ANSWER: Any = object()
+"""The result of an indeterminate operation, which matches every state."""
 
 
 EMPTY = (None, (), "")
-"""Answers that an object gives which keeps nothing."""
+"""Answers that even a system without storage would give."""
 
 READS, WRITES = ("r", "read"), ("w", "write")
-"""What the parts of a transaction are called."""
-
-PART = 3
-"""A part of a transaction has a name, a key and a value."""
-
-
-OLD_AND_NEW = 2
-"""A compare-and-set has two values."""
 
 
 class Model:
-    """An object, as a function from state to state. States and values are hashable.
-
-    `operations` it has; of these `reads` change nothing, `answers` have their answer as value (reads among them), and
-    `blind` ones make the same state of whatever was there.
-    """
+    """Base class of the specifications. States and values must be hashable."""
 
     operations: ClassVar[frozenset[str]]
     reads: ClassVar[frozenset[str]] = frozenset()
+    """Operations that return the whole state and do not change it."""
     answers: ClassVar[frozenset[str]] = frozenset()
+    """Operations whose value is their result, such as a read or a dequeue. For others it is the argument."""
     blind: ClassVar[frozenset[str]] = frozenset()
+    """Updates whose effect does not depend on the previous state."""
     resets: ClassVar[frozenset[str]] = frozenset()
-    shows_before: ClassVar[bool] = False
-    """Whether a state shows what it was before, but for `resets`: then `may_become` has something to say."""
+    """Updates that can remove data from a state that `accumulates`."""
+    accumulates: ClassVar[bool] = False
+    """Whether the state only grows between `resets`. The search then prunes with `may_become`."""
 
     keyed: bool | None = None
-    """Whether values are pairs of a key and the value proper (of a mutex: name it); None: `is_keyed` tells."""
+    """Whether values are `[key, value]` or, for a mutex, its name. None: detect it from the history."""
 
     initial: Hashable = None
 
@@ -55,44 +47,41 @@ class Model:
         """Return the state after an operation with this value, or IMPOSSIBLE."""
         raise NotImplementedError
 
-    def shown(self, answer: Any) -> Any:
-        """Return the state that a read with this answer shows: the only one in which it is possible."""
+    def state_of(self, answer: Any) -> Any:
+        """Return the only state in which a read gives this answer."""
         return answer
 
-    def holding(self, value: Any) -> "Model":
-        """Return the model of an object that holds this value at first."""
-        found = copy(self)
-        found.initial = self.shown(hashable(value))
-        return found
+    def starting_with(self, value: Any) -> "Model":
+        """Return a copy of the model with this initial value."""
+        model = copy(self)
+        model.initial = self.state_of(hashable(value))
+        return model
 
-    def accepts(self, f: str, value: Any) -> bool:  # noqa: ARG002 - most take any value.
-        """Return whether the object can have such an operation, with this argument or answer.
-
-        As a read's answer `value` is what the object may hold at first, whether clients can read it or not.
-        """
+    def accepts(self, f: str, value: Any) -> bool:
+        """Return whether the value has the right form for `f`. An initial value is checked as a "read"."""
         return True
 
-    def may_become(self, state: Any, answer: Any) -> bool:  # noqa: ARG002 - asked of models that have reads.
+    def may_become(self, state: Any, answer: Any) -> bool:
         """Return whether a read can give this answer later, if no operation of `resets` comes in between."""
         return True
 
-    def unheard(self, asked: Any) -> Any:  # noqa: ARG002 - what was asked matters where it is more than one thing.
-        """Return the value of an operation of `answers` whose client heard none."""
-        return UNHEARD
+    def without_answer(self, argument: Any) -> Any:
+        """Return the value to use for an indeterminate operation in `answers`."""
+        return ANY_ANSWER
 
-    def is_update(self, f: str, value: Any) -> bool:  # noqa: ARG002 - a transaction's value tells.
-        """Return whether an operation leaves something that later answers show."""
+    def is_update(self, f: str, value: Any) -> bool:
+        """Return whether the operation stores something that later answers can show."""
         return f not in self.answers
 
-    def shows(self, f: str, value: Any) -> bool | None:
-        """Return whether an answer shows what an update left; None where the operation has no answer to judge."""
+    def observes_update(self, f: str, value: Any) -> bool | None:
+        """Return whether the result shows the effect of an update, or None if the operation has no result."""
         if f == "cas":
             return True
         return value not in EMPTY if f in self.answers else None
 
 
 class Register(Model):
-    """A value that is read, written, and replaced where it is what the caller thinks (cas: [old, new])."""
+    """One value with read, write and compare-and-set. The value of a cas is [old, new]."""
 
     operations: ClassVar[frozenset[str]] = frozenset({"read", "write", "cas"})
     reads: ClassVar[frozenset[str]] = frozenset({"read"})
@@ -103,11 +92,9 @@ class Register(Model):
         self.initial: Hashable = initial
 
     def accepts(self, f: str, value: Any) -> bool:
-        """Return whether a cas has an old and a new value."""
-        return f != "cas" or (isinstance(value, list) and len(value) == OLD_AND_NEW)
+        return f != "cas" or (isinstance(value, list) and len(value) == 2)
 
     def apply(self, state: Any, f: str, value: Any) -> Any:
-        """Return the state after an operation."""
         if f == "write":
             return value
         if f == "cas":
@@ -125,12 +112,12 @@ class MultiRegister(Model):
     operations: ClassVar[frozenset[str]] = frozenset({"txn"})
     answers: ClassVar[frozenset[str]] = operations
     is_initial_assumed: bool = False
-    """Whether what it holds at first was taken from the answers: they prove nothing then."""
+    """Whether `initial` was inferred from the reads. Reads of these values then do not count as compared."""
 
     def __init__(self, initial: frozenset[Any] = frozenset()) -> None:
         self.initial: frozenset[Any] = initial
 
-    def apply(self, state: Any, f: str, value: Any) -> Any:  # noqa: ARG002 - there is one operation.
+    def apply(self, state: Any, f: str, value: Any) -> Any:
         """Return the state after a transaction, which sees what it has written itself."""
         values, written = dict(state), {}
         for kind, key, part in value:
@@ -138,34 +125,32 @@ class MultiRegister(Model):
                 values[key] = written[key] = part
             elif kind not in READS:
                 raise ValueError(f"a transaction reads (r) and writes (w), and {kind!r} is neither")
-            elif part is not UNHEARD and values.get(key) != part:
+            elif part is not ANY_ANSWER and values.get(key) != part:
                 return IMPOSSIBLE
         if not written:
             return state
-        others = [pair for pair in state if pair[0] not in written]  # They are the same in all states, not copies.
+        others = [pair for pair in state if pair[0] not in written]  # States share these pairs, to save memory.
         return frozenset([*others, *((key, part) for key, part in written.items() if part is not None)])
 
-    def accepts(self, f: str, value: Any) -> bool:  # noqa: ARG002 - there is one operation.
-        """Return whether it is a list of reads and writes."""
+    def accepts(self, f: str, value: Any) -> bool:
         return isinstance(value, list) and all(
-            isinstance(part, list) and len(part) == PART and part[0] in (*READS, *WRITES) for part in value
+            isinstance(part, list) and len(part) == 3 and part[0] in (*READS, *WRITES) for part in value
         )
 
-    def holding(self, value: Any) -> Model:
-        """Return the model where registers hold these values at first, by key."""
-        found = copy(self)
-        found.initial = frozenset((key, hashable(part)) for key, part in value.items() if part is not None)
-        return found
+    def starting_with(self, value: Any) -> Model:
+        """Take the initial values as a dict by key."""
+        model = copy(self)
+        model.initial = frozenset((key, hashable(part)) for key, part in value.items() if part is not None)
+        return model
 
-    def unheard(self, asked: Any) -> Any:
+    def without_answer(self, argument: Any) -> Any:
         """Return the transaction with its writes, and reads that may have answered anything."""
-        return tuple((kind, key, part if kind in WRITES else UNHEARD) for kind, key, part in asked)
+        return tuple((kind, key, part if kind in WRITES else ANY_ANSWER) for kind, key, part in argument)
 
-    def is_update(self, f: str, value: Any) -> bool:  # noqa: ARG002 - there is one operation.
-        """Return whether a transaction writes."""
+    def is_update(self, f: str, value: Any) -> bool:
         return any(kind in WRITES for kind, _key, _part in value)
 
-    def shows(self, f: str, value: Any) -> bool | None:  # noqa: ARG002
+    def observes_update(self, f: str, value: Any) -> bool | None:
         """Return whether a read shows what another transaction wrote; its own writes prove nothing."""
         written: set[Any] = set()
         read = []
@@ -174,14 +159,14 @@ class MultiRegister(Model):
                 written.add(key)
             elif key not in written:
                 read.append((key, part))
-        proves_nothing = self.initial if self.is_initial_assumed else ()
-        return any(part[1] is not None and part not in proves_nothing for part in read) if read else None
+        assumed = self.initial if self.is_initial_assumed else ()
+        return any(part[1] is not None and part not in assumed for part in read) if read else None
 
 
 class KeyValue(Model):
-    """Text under a key: got, put, and appended to. What was never put reads as null, or as what `initial` says."""
+    """The text under one key, with get, put and append."""
 
-    shows_before: ClassVar[bool] = True
+    accumulates: ClassVar[bool] = True
     operations: ClassVar[frozenset[str]] = frozenset({"get", "put", "append"})
     reads: ClassVar[frozenset[str]] = frozenset({"get"})
     answers: ClassVar[frozenset[str]] = reads
@@ -192,7 +177,6 @@ class KeyValue(Model):
         self.initial: Hashable = initial
 
     def apply(self, state: Any, f: str, value: Any) -> Any:
-        """Return the state after an operation."""
         if f == "put":
             return value
         if f == "append":
@@ -200,7 +184,6 @@ class KeyValue(Model):
         return state if state == value else IMPOSSIBLE
 
     def may_become(self, state: Any, answer: Any) -> bool:
-        """Return whether appending alone leads there: what is there stays, in front."""
         return _text(answer).startswith(_text(state))
 
 
@@ -217,61 +200,56 @@ class Counter(Model):
     initial: Hashable = 0
 
     def apply(self, state: Any, f: str, value: Any) -> Any:
-        """Return the state after an operation."""
         if f == "read":
             return state if state == value else IMPOSSIBLE
         return state + (1 if value is None else value)
 
     def accepts(self, f: str, value: Any) -> bool:
-        """Return whether the value is a whole number."""
         return type(value) is int or (f == "increment" and value is None)
 
-    def shows(self, f: str, value: Any) -> bool | None:
-        """Return whether a read shows what was added."""
+    def observes_update(self, f: str, value: Any) -> bool | None:
         return value != 0 if f == "read" else None
 
 
 class Mutex(Model):
-    """A lock: whoever acquires it finds it free, whoever releases it finds it held. Who holds it, it does not know."""
+    """A lock without an owner: acquires and releases must alternate."""
 
     operations: ClassVar[frozenset[str]] = frozenset({"acquire", "release"})
     initial: Hashable = "free"
 
-    def accepts(self, f: str, value: Any) -> bool:  # noqa: ARG002 - a value names the lock, or who asks.
-        """Return whether it is no read: a lock begins free."""
+    def accepts(self, f: str, value: Any) -> bool:
+        """Reject initial values, because a lock starts free."""
         return f != "read"
 
-    def apply(self, state: Any, f: str, value: Any) -> Any:  # noqa: ARG002 - there is one lock.
-        """Return the state after an operation."""
+    def apply(self, state: Any, f: str, value: Any) -> Any:
         if f == "acquire":
             return "held" if state == "free" else IMPOSSIBLE
         return "free" if state == "held" else IMPOSSIBLE
 
 
-Held = tuple[Any, int, int | None]
-"""A lock with an owner: who holds it, how often it was acquired since it was free, and the highest fencing token."""
+LockState = tuple[Any, int, int | None]
+"""The holder, its number of unreleased acquires, and the highest fencing token so far."""
 
 
 class OwnerAwareMutex(Mutex):
-    """A lock that only its owner releases. Each owner gets a greater fencing token than those before, if it gets one.
+    """A lock that only its holder may release, with increasing fencing tokens.
 
-    Values are [owner, token], with null for what nobody knows.
+    Values are [owner, token]. Either may be None if it is unknown.
     """
 
     is_reentrant: ClassVar[bool] = False
     initial: Hashable = (None, 0, None)
 
-    def apply(self, state: Held, f: str, value: Any) -> Any:
-        """Return the state after an operation."""
-        holder, times, highest = state
+    def apply(self, state: LockState, f: str, value: Any) -> Any:
+        holder, depth, highest = state
         owner, token = value
-        is_holder = times > 0 and (holder == owner or None in (holder, owner))
+        is_holder = depth > 0 and (holder == owner or None in (holder, owner))
         if f == "release":
-            return (holder if times > 1 else None, times - 1, highest) if is_holder else IMPOSSIBLE
-        if times and not (self.is_reentrant and is_holder):
+            return (holder if depth > 1 else None, depth - 1, highest) if is_holder else IMPOSSIBLE
+        if depth and not (self.is_reentrant and is_holder):
             return IMPOSSIBLE
-        if token is None or highest is None or token > highest or (times and token == highest):
-            return owner, times + 1, highest if token is None else token
+        if token is None or highest is None or token > highest or (depth and token == highest):
+            return owner, depth + 1, highest if token is None else token
         return IMPOSSIBLE
 
 
@@ -282,34 +260,31 @@ class ReentrantMutex(OwnerAwareMutex):
 
 
 class Queue(Model):
-    """First in, first out: enqueue a value; dequeue answers the oldest, or null where there is none."""
+    """A FIFO queue. A dequeue returns the oldest value, or null if the queue is empty."""
 
     operations: ClassVar[frozenset[str]] = frozenset({"enqueue", "dequeue"})
     answers: ClassVar[frozenset[str]] = frozenset({"dequeue"})
     initial: Hashable = ()
 
     def apply(self, state: Any, f: str, value: Any) -> Any:
-        """Return the state after an operation: the values in it, the oldest first."""
         if f == "enqueue":
             return (*state, value)
-        if value is UNHEARD:
+        if value is ANY_ANSWER:
             return state[1:]
         oldest = state[0] if state else None
         return state[1:] if oldest == value else IMPOSSIBLE
 
     def accepts(self, f: str, value: Any) -> bool:
-        """Return whether what it holds is a list."""
         return f != "read" or isinstance(value, list)
 
-    def shown(self, answer: Any) -> Any:
-        """Return what is in it."""
+    def state_of(self, answer: Any) -> Any:
         return answer or ()
 
 
 class Set(Model):
     """Elements are added and removed; a read answers all of them, in any order."""
 
-    shows_before: ClassVar[bool] = True
+    accumulates: ClassVar[bool] = True
     operations: ClassVar[frozenset[str]] = frozenset({"add", "remove", "read"})
     reads: ClassVar[frozenset[str]] = frozenset({"read"})
     answers: ClassVar[frozenset[str]] = reads
@@ -317,53 +292,45 @@ class Set(Model):
     initial: Hashable = frozenset()
 
     def apply(self, state: Any, f: str, value: Any) -> Any:
-        """Return the state after an operation."""
         if f == "add":
             return state | {value}
         if f == "remove":
             return state - {value}
-        return state if state == self.shown(value) else IMPOSSIBLE
+        return state if state == self.state_of(value) else IMPOSSIBLE
 
     def accepts(self, f: str, value: Any) -> bool:
-        """Return whether a read answers a list."""
         return f != "read" or value is None or isinstance(value, list)
 
-    def shown(self, answer: Any) -> Any:
-        """Return the elements as a set."""
+    def state_of(self, answer: Any) -> Any:
         elements = frozenset(answer or ())
-        return elements if len(elements) == len(answer or ()) else answer  # Of no set an element comes twice.
+        return elements if len(elements) == len(answer or ()) else answer  # A read with duplicates matches no state.
 
     def may_become(self, state: Any, answer: Any) -> bool:
-        """Return whether adding alone leads there."""
         return bool(state <= frozenset(answer or ()))
 
 
 class Log(Model):
     """Values are appended; a read answers the whole log, in order."""
 
-    shows_before: ClassVar[bool] = True
+    accumulates: ClassVar[bool] = True
     operations: ClassVar[frozenset[str]] = frozenset({"append", "read"})
     reads: ClassVar[frozenset[str]] = frozenset({"read"})
     answers: ClassVar[frozenset[str]] = reads
     initial: Hashable = ()
 
     def apply(self, state: Any, f: str, value: Any) -> Any:
-        """Return the state after an operation."""
         if f == "append":
             return (*state, value)
-        return state if state == self.shown(value) else IMPOSSIBLE
+        return state if state == self.state_of(value) else IMPOSSIBLE
 
     def accepts(self, f: str, value: Any) -> bool:
-        """Return whether a read answers a list."""
         return f != "read" or value is None or isinstance(value, list)
 
-    def shown(self, answer: Any) -> Any:
-        """Return the log; null is an empty one."""
+    def state_of(self, answer: Any) -> Any:
         return answer or ()
 
     def may_become(self, state: Any, answer: Any) -> bool:
-        """Return whether what is there stands in front."""
-        return bool(self.shown(answer)[: len(state)] == state)
+        return bool(self.state_of(answer)[: len(state)] == state)
 
 
 MODELS: dict[str, type[Model]] = {
@@ -377,4 +344,4 @@ MODELS: dict[str, type[Model]] = {
     "counter": Counter,
     "log": Log,
 }
-"""Models by name; a history is judged by the first that has all of its operations, with their values and answers."""
+"""Models by name, in the order in which `objects.model_of` tries them."""

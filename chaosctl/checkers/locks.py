@@ -1,7 +1,9 @@
-"""Locks: one owner at a time, and each with a greater fencing token than the one before.
+"""Checks for lock services: mutual exclusion, no refusal of a free lock, and increasing fencing tokens.
 
-M. Kleppmann, "How to do distributed locking" (2016): a lock that expires may have two owners who both believe in it.
-Only a resource that compares tokens is safe then.
+If a lock can expire, two clients may both believe that they hold it. Only a resource that compares fencing tokens is
+then safe: M. Kleppmann, "How to do distributed locking" (2016).
+
+`with_owners` prepares an imported lock history for the `linearizable` check.
 """
 
 from dataclasses import replace
@@ -16,7 +18,10 @@ from chaosctl.history.records import OWN_RULES, Operation
 from chaosctl.verdict.advice import too_few
 from chaosctl.verdict.result import CheckResult, Rank, passed, untested, violated
 
-FOREVER = 2**63
+FOREVER_NS = 2**63
+
+OWNER_FIELDS, TOKEN_FIELDS = ("owner", "client"), ("token", "fence")
+"""Field names in chaosctl's histories and in those of Jepsen's Hazelcast tests."""
 
 
 class MutualExclusion:
@@ -29,12 +34,11 @@ class MutualExclusion:
     needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on all owners, by the times at which clients knew that they had the lock."""
         released: dict[str, Call] = {}
         for call in calls_of(recording, "release"):
-            if call.outcome != "fail" or call.error in OWN_RULES:  # Others were certainly not done.
+            if call.outcome != "fail" or call.error in OWN_RULES:  # Other failures never reached the lock.
                 released.setdefault(_owner(call), call)
-        lease_ns = round(float(recording.declared.workload_options.get("lease") or 0) * 1e9) or FOREVER
+        lease_ns = round(float(recording.declared.workload_options.get("lease") or 0) * 1e9) or FOREVER_NS
         acquired = _acquired(recording)
         if len(acquired) < 2:
             return too_few(recording, "Nothing was compared: fewer than two acquires succeeded.")
@@ -45,8 +49,8 @@ class MutualExclusion:
                 return violated(
                     why,
                     *(
-                        operation_evidence(one.last, f"{one.last.node} gave it to {_owner(one)}")
-                        for one in (holder, call)
+                        operation_evidence(grant.last, f"{grant.last.node} gave it to {_owner(grant)}")
+                        for grant in (holder, call)
                     ),
                 )
             end_ns, release = call.invoked.time + lease_ns, released.get(_owner(call))
@@ -69,23 +73,22 @@ class FreeLockGranted:
     needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on all requests that were refused, by who may have held the lock in the meantime.
-
-        An acquire without an answer may take effect at any later time.
-        """
+        """Look for a refusal while no client can have held the lock. An indeterminate acquire may hold it for ever."""
         released = {_owner(call): call.last.time for call in calls_of(recording, "release") if call.outcome == "ok"}
         until_ns, last, refused = -1, None, 0
         acquires = calls_of(recording, "acquire")
         for call, following in zip(acquires, [*acquires[1:], None], strict=True):
-            is_alone = until_ns < call.invoked.time and (following is None or call.last.time < following.invoked.time)
+            is_uncontended = until_ns < call.invoked.time and (
+                following is None or call.last.time < following.invoked.time
+            )
             if call.outcome == "fail" and call.error in OWN_RULES:
                 refused += 1
-                if is_alone and last is not None:
+                if is_uncontended and last is not None:
                     why = f"{call.last.node} refused {_owner(call)}, but no client held the lock after {_owner(last)}."
                     return violated(why, operation_evidence(call.last, f"{call.last.node} answered {call.error}"))
             end_ns = call.last.time
             if call.outcome != "fail":
-                end_ns = released.get(_owner(call), FOREVER) if call.outcome == "ok" else FOREVER
+                end_ns = released.get(_owner(call), FOREVER_NS) if call.outcome == "ok" else FOREVER_NS
                 last = call
             until_ns = max(until_ns, end_ns)
         return passed("Each refused request met another owner.", refused=refused)
@@ -97,52 +100,50 @@ class FencingTokens:
     needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on all pairs of which one was answered before the other one was requested."""
+        """Compare the tokens of acquires that did not overlap. Concurrent ones need only differ."""
         acquired = _acquired(recording)
         if len(acquired) < 2:
             return too_few(recording, "Nothing was compared: fewer than two acquires succeeded.")
-        if without := next((call for call in acquired if "token" not in call.result), None):
+        if tokenless := next((call for call in acquired if "token" not in call.result), None):
             why = "An answer to acquire has no whole number as its token. For a service, set `answer` of acquire."
             return untested(
-                why, operation_evidence(without.last, f"{without.last.node} gave the lock to {_owner(without)}")
+                why, operation_evidence(tokenless.last, f"{tokenless.last.node} gave the lock to {_owner(tokenless)}")
             )
-        given: dict[int, Call] = {}
+        by_token: dict[int, Call] = {}
         for call in acquired:
-            if (other := given.setdefault(call.result["token"], call)) is not call:
-                return _wrong(other, call, "the same token as")
+            if (other := by_token.setdefault(call.result["token"], call)) is not call:
+                return _token_violation(other, call, "the same token as")
         answered = iter(acquired)
         before, highest = next(answered), acquired[0]
         for call in sorted(acquired, key=lambda call: call.invoked.time):
             while before.last.time < call.invoked.time:
-                highest = max(highest, before, key=lambda one: one.result["token"])
+                highest = max(highest, before, key=lambda grant: grant.result["token"])
                 before = next(answered)
             if highest.last.time < call.invoked.time and call.result["token"] < highest.result["token"]:
-                return _wrong(highest, call, "a lower token than")
+                return _token_violation(highest, call, "a lower token than")
         return passed("Each owner had a greater token than all owners before.", owners=len(acquired))
-
-
-OWNERS, TOKENS = ("owner", "client"), ("token", "fence")
-"""What recordings call the owner of a lock and its fencing token: ours, and those of Jepsen's tests of Hazelcast."""
 
 
 def names_owners(calls: list[Call]) -> bool:
     """Return whether answers or requests say who owns a lock."""
-    return any(_told(call, OWNERS) is not None for call in calls)
+    return any(_field(call, OWNER_FIELDS) is not None for call in calls)
 
 
 def with_owners(recording: Recording) -> Recording:
-    """Return the history of a lock in which each value is [owner, token]; null is what the rows do not say.
+    """Return the history with each value as [owner, token], the form that `OwnerAwareMutex` expects.
 
-    Where no row names an owner, each process is one.
+    Unknown parts are None. If no row names an owner, the process is the owner.
     """
     calls = calls_of(recording)
     are_named = names_owners(calls)
-    owners = {call.invoked.process: _told(call, OWNERS) for call in calls if _told(call, OWNERS) is not None}
+    owners = {
+        call.invoked.process: _field(call, OWNER_FIELDS) for call in calls if _field(call, OWNER_FIELDS) is not None
+    }
     rows: list[Operation] = []
     for call in calls:
         process = call.invoked.process
-        owner = (_told(call, OWNERS) or owners.get(process)) if are_named else process
-        token = _told(call, TOKENS) if call.invoked.f == "acquire" else None
+        owner = (_field(call, OWNER_FIELDS) or owners.get(process)) if are_named else process
+        token = _field(call, TOKEN_FIELDS) if call.invoked.f == "acquire" else None
         is_token = type(token) is int and (token or "token" in call.result)  # Hazelcast's 0 stands for no fence.
         rows += [
             changed(row, value=[owner, token if is_token else None])
@@ -152,15 +153,15 @@ def with_owners(recording: Recording) -> Recording:
     return replace(recording, operations=sorted(rows, key=lambda row: row.index))
 
 
-def _told(call: Call, names: tuple[str, ...]) -> Any:
-    """Return what a call says under one of these names; None where it says nothing."""
+def _field(call: Call, names: tuple[str, ...]) -> Any:
+    """Return the first of these fields from the call's result or argument, or None."""
     for value in (call.result, call.invoked.value):
-        if isinstance(value, dict) and (found := next((value[name] for name in names if name in value), None)):
-            return found
+        if isinstance(value, dict) and (content := next((value[name] for name in names if name in value), None)):
+            return content
     return None
 
 
-def _wrong(earlier: Call, later: Call, how: str) -> CheckResult:
+def _token_violation(earlier: Call, later: Call, how: str) -> CheckResult:
     evidence = [
         operation_evidence(call.last, f"{_owner(call)} got token {call.result['token']}") for call in (earlier, later)
     ]

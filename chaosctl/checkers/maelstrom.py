@@ -1,4 +1,9 @@
-"""Checks for Maelstrom's simple workloads: echo, unique IDs, grow-only sets (also broadcast) and counters."""
+"""Checks for Maelstrom's simple workloads: echo, unique IDs, grow-only sets (also broadcast) and counters.
+
+Two are stricter than the originals. Unlike Jepsen's `set-full`, ours requires each element on every node, and rejects
+duplicate and unknown elements. Unlike Maelstrom's counter check, `counter-sums` also checks the reads before the final
+ones.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -12,8 +17,20 @@ from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import no_answer, too_few, unsettled
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 
-MOST_SHOWN = 5
-"""Wrong answers are alike; so many are evidence enough."""
+MAX_SHOWN_ANSWERS = 5
+
+
+ADDS = ("add", "broadcast")
+
+MAX_SUMS = 100_000
+"""Limit on the possible sums of indeterminate adds. The built-in workloads stay far below it."""
+
+PLAIN = {int, str}
+"""Types for which Python's equality agrees with JSON's."""
+
+
+NO_FINAL_READ = "Nothing was compared: no read began after the last add. End the history with a read."
+QUANTILES = (("p50", 0.5), ("p95", 0.95), ("p99", 0.99), ("max", 1.0))
 
 
 class Echo:
@@ -23,7 +40,6 @@ class Echo:
     needs: ClassVar[tuple[str, ...]] = ("ok:echo",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording."""
         completed = [call for call in calls_of(recording, "echo") if call.outcome == "ok"]
         wrong = [call for call in completed if key_of(call.invoked.value) not in map(key_of, _echoes(call.result))]
         if not wrong:
@@ -36,19 +52,11 @@ class Echo:
                 f"{call.last.node or 'a node'} received {value_text(call.invoked.value)} "
                 f"and answered {value_text(call.result)},",
             )
-            for call in wrong[:MOST_SHOWN]
+            for call in wrong[:MAX_SHOWN_ANSWERS]
         )
         return violated(
             f"{len(wrong)} of {len(completed)} answers differ from the request.", *evidence, echoes=len(completed)
         )
-
-
-def _echoes(answer: Any) -> list[Any]:
-    """Return what an answer may have sent back: itself, or its text, for Maelstrom records the whole message."""
-    return [answer, answer["echo"]] if isinstance(answer, dict) and "echo" in answer else [answer]
-
-
-# Unique ids: nobody is ever given an id that somebody was given before.
 
 
 class UniqueIds:
@@ -58,43 +66,26 @@ class UniqueIds:
     needs: ClassVar[tuple[str, ...]] = ("ok:generate",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording."""
-        given: dict[bytes, list[Call]] = defaultdict(list)
+        by_id: dict[bytes, list[Call]] = defaultdict(list)
         for call in calls_of(recording, "generate"):
             if call.outcome == "ok":
-                given[key_of(call.result)].append(call)
-        twice = [calls for calls in given.values() if len(calls) > 1]
-        counts = {"ids": len(given), "given_twice": len(twice)}
-        if not twice and len(given) == 1:
+                by_id[key_of(call.result)].append(call)
+        duplicates = [calls for calls in by_id.values() if len(calls) > 1]
+        counts = {"ids": len(by_id), "given_twice": len(duplicates)}
+        if not duplicates and len(by_id) == 1:
             return too_few(recording, "Nothing was compared: only one ID was generated.", **counts)
-        if not twice:
-            return passed(f"All {len(given)} IDs are different.", **counts)
-        first = [
+        if not duplicates:
+            return passed(f"All {len(by_id)} IDs are different.", **counts)
+        evidence = [
             operation_evidence(
                 call.last, f"{who(call)} received {value_text(call.result)} from {call.last.node or 'a node'}"
             )
-            for call in twice[0][:2]
+            for call in duplicates[0][:2]
         ]
-        times = "twice" if len(twice[0]) == 2 else f"{len(twice[0])} times"
-        why = f"Clients received the ID {value_text(twice[0][0].result)} {times}."
-        others = f" {count_text(len(twice) - 1, 'other ID')} came more than once." if len(twice) > 1 else ""
-        return violated(why + others, *first, **counts)
-
-
-# Objects that only gather: no element lost, doubled or made up; no sum that the adds don't explain, in any read.
-#
-# `set-full` is Jepsen's of that name (jepsen.checker/set-full) without its holes: there an element that one node never
-# shows passes where another's read came later, and doubled and invented ones pass. `counter-sums` judges every read of
-# a counter, where Maelstrom's judges the final ones alone.
-
-
-ADDS = ("add", "broadcast")
-
-MOST_SUMS = 100_000
-"""So many sums of unanswered adds are told apart; a workload's small deltas never make as many."""
-
-PLAIN = {int, str}
-"""Types whose equal values are equal JSON, and no others."""
+        times = "twice" if len(duplicates[0]) == 2 else f"{len(duplicates[0])} times"
+        why = f"Clients received the ID {value_text(duplicates[0][0].result)} {times}."
+        others = f" {count_text(len(duplicates) - 1, 'other ID')} came more than once." if len(duplicates) > 1 else ""
+        return violated(why + others, *evidence, **counts)
 
 
 class SetFull:
@@ -108,20 +99,20 @@ class SetFull:
     needs: ClassVar[tuple[str, ...]] = ("f:add|broadcast", "f:read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on all reads, and on what the final ones lack."""
         calls = calls_of(recording)
         adds = [call for call in calls if call.invoked.f in ADDS]
         reads = [call for call in calls if call.invoked.f == "read" and call.outcome == "ok"]
         if wrong := _first_wrong_read(adds, reads, recording.declared.initial or []):
-            return violated(wrong[1], operation_evidence(wrong[0].last, f"{_reader(wrong[0])} answered"))
+            read, why = wrong
+            return violated(why, operation_evidence(read.last, f"{_reader(read)} answered"))
         finals = _final_reads(recording, adds, reads)
-        unread = _unread(recording, finals)
+        unread = _unread_nodes(recording, finals)
         if not any(call.outcome == "ok" for call in adds):
             return too_few(recording, "No added element was acknowledged.")
         if not finals and not unread:
             return untested(NO_FINAL_READ)
         by_element = {_key(call.invoked.value): call for call in sorted(adds, key=lambda call: call.outcome == "ok")}
-        known = _known(*([call for call in some if call.last.node not in unread] for some in (adds, reads)))
+        known = _known_since(*([call for call in some if call.last.node not in unread] for some in (adds, reads)))
         known = {element: since for element, since in known.items() if element in by_element}
         lost: dict[Any, Call] = {}
         late: dict[Any, Call] = {}
@@ -137,10 +128,10 @@ class SetFull:
             return no_answer(recording, _why_unread(unread), **counts)
         if not lost:
             everywhere = passed(f"Every final read has all elements: {len(known)} compared with each.", **counts)
-            return _perhaps_late(recording, late, counts) if late else everywhere
-        element = min(lost, key=lambda each: (by_element[each].outcome != "ok", known[each]))
+            return _possibly_added_later(recording, late, counts) if late else everywhere
+        element = min(lost, key=lambda lost_element: (by_element[lost_element].outcome != "ok", known[lost_element]))
         lacking = [read for read in finals if element not in _elements(read.result)]
-        why, evidence = _told_lost(recording, by_element[element], reads, lacking)
+        why, evidence = _explain_loss(recording, by_element[element], reads, lacking)
         noun = _noun(by_element[element])
         missing = f"{acknowledged} of {count_text(len(known), noun)} {'is' if acknowledged == 1 else 'are'} missing"
         if acknowledged < len(lost):
@@ -148,48 +139,6 @@ class SetFull:
             missing = f"{some} {'are' if acknowledged > 1 else 'is'} missing"
         finding = violated(f"{missing} from final reads. {why}", *evidence, **counts)
         return missing_from_read(recording, lacking[-1], known[element], finding)
-
-
-def _perhaps_late(recording: Recording, late: dict[Any, Call], counts: dict[str, int]) -> CheckResult:
-    """Return that an add without an answer may have come after a final read that lacks its element."""
-    element, read = next(iter(late.items()))
-    why = f"The final read of {_reader(read)} lacks {_text(element)}, whose add was not acknowledged."
-    return unsettled(recording, f"{why} It may have been added after this read.", **counts)
-
-
-def _told_lost(recording: Recording, add: Call, reads: list[Call], lacking: list[Call]) -> tuple[str, list[Evidence]]:
-    """Return what became of one lost element: who should have it, and the rows that say so.
-
-    `lacking` are the final reads without it. A node that had the element says more than one that never showed it.
-    """
-    what = f"{_noun(add)} {value_text(add.invoked.value)}"
-    shown = [read for read in reads if _key(add.invoked.value) in _elements(read.result)]
-    had = {read.last.node: read.last for read in reversed(shown)}
-    if add.outcome == "ok":
-        had[add.last.node] = add.last
-    read = next((read for read in lacking if read.last.node in had), lacking[0])
-    witness = add if add.outcome == "ok" else min(shown, key=lambda each: each.last.time)
-    first = witness.last
-    known = "acknowledged" if first is add.last else "returned"
-    evidence = [operation_evidence(first, f"{_reader(witness)} {known} {what}")]
-    node = _reader(read)
-    if read.last.node in had:
-        since = had[read.last.node]
-        if since is not first:
-            evidence.append(operation_evidence(since, f"{node} returned {what}"))
-        crashes = (row for row in recording.faults if row.phase == "applied" and row.kind == "crash")
-        killed = next((row for row in crashes if node in row.targets and row.time > since.time), None)
-        if killed is not None:
-            text = f"{node} was killed {at(killed.time)}"
-            evidence.append(Evidence(text, faults=(killed.occurrence,), time_ns=killed.time))
-    evidence.append(operation_evidence(read.last, f"{node} returned its final read without {what}"))
-    if add.outcome != "ok" and read.last.node in had:
-        return f"Dirty read: {what} was read, but never acknowledged, and later undone.", evidence
-    return f"{node} {'lost' if read.last.node in had else 'never returned'} {what}.", evidence
-
-
-def _noun(add: Call) -> str:
-    return "message" if add.invoked.f == "broadcast" else "element"
 
 
 class CounterSums:
@@ -202,36 +151,35 @@ class CounterSums:
     needs: ClassVar[tuple[str, ...]] = ("ok:add", "f:read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on all reads."""
         calls = calls_of(recording)
         adds = [call for call in calls if call.invoked.f == "add" and call.outcome != "fail"]
         reads = [call for call in calls if call.invoked.f == "read" and call.outcome == "ok"]
-        first = recording.declared.initial or 0
+        initial = recording.declared.initial or 0
         for read in reads:
-            asked = [call.invoked.value for call in adds if call.invoked.time <= read.last.time]
-            low, high = (first + sum(pick(0, delta) for delta in asked) for pick in (min, max))
+            requested = [call.invoked.value for call in adds if call.invoked.time <= read.last.time]
+            low, high = (initial + sum(pick(0, delta) for delta in requested) for pick in (min, max))
             if isinstance(read.result, bool) or not low <= read.result <= high:
                 why = f"a read shows {value_text(read.result)}, and by then all adds made between {low} and {high}"
                 return violated(
                     why, operation_evidence(read.last, f"{_reader(read)} answered {value_text(read.result)}")
                 )
         finals = _final_reads(recording, adds, reads)
-        unread = _unread(recording, finals)
+        unread = _unread_nodes(recording, finals)
         if not finals and not unread:
             return untested(NO_FINAL_READ)
-        sure = [call.invoked.value for call in adds if call.outcome == "ok" and call.last.node not in unread]
-        unsure = [call.invoked.value for call in adds if call.outcome != "ok" or call.last.node in unread]
-        made = first + sum(sure)
-        reachable = _sums(made, unsure)
+        certain = [call.invoked.value for call in adds if call.outcome == "ok" and call.last.node not in unread]
+        uncertain = [call.invoked.value for call in adds if call.outcome != "ok" or call.last.node in unread]
+        total = initial + sum(certain)
+        reachable = _possible_sums(total, uncertain)
         counts = {"adds": len(adds), "reads": len(reads)}
         if reachable is None:
             return no_answer(
-                recording, f"Indeterminate adds allow more than {MOST_SUMS} sums: too many to compare.", **counts
+                recording, f"Indeterminate adds allow more than {MAX_SUMS} sums: too many to compare.", **counts
             )
         for read in finals:
             if read.result not in reachable:
                 more = f", or {len(reachable) - 1} other sums with indeterminate adds" if len(reachable) > 1 else ""
-                why = f"{_reader(read)} returned {read.result}, but the acknowledged adds sum up to {made}{more}."
+                why = f"{_reader(read)} returned {read.result}, but the acknowledged adds sum up to {total}{more}."
                 shown = operation_evidence(read.last, f"{_reader(read)} answered {read.result}")
                 added_ns = max(call.last.time for call in adds if call.outcome == "ok")
                 return missing_from_read(recording, read, added_ns, violated(why, shown, **counts))
@@ -242,39 +190,79 @@ class CounterSums:
         )
 
 
-def _first_wrong_read(adds: list[Call], reads: list[Call], first: list[Any]) -> tuple[Call, str] | None:
-    """Return the first read with an element twice, or with one that nobody had asked to add by then, and why.
+def _echoes(answer: Any) -> list[Any]:
+    """Return the possible echoes in a result. Maelstrom records the whole reply, and chaosctl only its text."""
+    return [answer, answer["echo"]] if isinstance(answer, dict) and "echo" in answer else [answer]
 
-    `first` are the elements that were there before.
+
+def _possibly_added_later(recording: Recording, late: dict[Any, Call], counts: dict[str, int]) -> CheckResult:
+    """Report that a final read lacks the element of an indeterminate add, which may have taken effect later."""
+    element, read = next(iter(late.items()))
+    why = f"The final read of {_reader(read)} lacks {_text(element)}, whose add was not acknowledged."
+    return unsettled(recording, f"{why} It may have been added after this read.", **counts)
+
+
+def _explain_loss(
+    recording: Recording, add: Call, reads: list[Call], lacking: list[Call]
+) -> tuple[str, list[Evidence]]:
+    """Return the reason and the evidence for one lost element.
+
+    `lacking` are the final reads without it. A node that once had the element is preferred as the example.
     """
-    asked: dict[Any, int] = {}
+    what = f"{_noun(add)} {value_text(add.invoked.value)}"
+    shown = [read for read in reads if _key(add.invoked.value) in _elements(read.result)]
+    first_seen = {read.last.node: read.last for read in reversed(shown)}
+    if add.outcome == "ok":
+        first_seen[add.last.node] = add.last
+    read = next((read for read in lacking if read.last.node in first_seen), lacking[0])
+    witness = add if add.outcome == "ok" else min(shown, key=lambda call: call.last.time)
+    first = witness.last
+    known = "acknowledged" if first is add.last else "returned"
+    evidence = [operation_evidence(first, f"{_reader(witness)} {known} {what}")]
+    node = _reader(read)
+    if read.last.node in first_seen:
+        since = first_seen[read.last.node]
+        if since is not first:
+            evidence.append(operation_evidence(since, f"{node} returned {what}"))
+        crashes = (row for row in recording.faults if row.phase == "applied" and row.kind == "crash")
+        killed = next((row for row in crashes if node in row.targets and row.time > since.time), None)
+        if killed is not None:
+            text = f"{node} was killed {at(killed.time)}"
+            evidence.append(Evidence(text, faults=(killed.occurrence,), time_ns=killed.time))
+    evidence.append(operation_evidence(read.last, f"{node} returned its final read without {what}"))
+    if add.outcome != "ok" and read.last.node in first_seen:
+        return f"Dirty read: {what} was read, but never acknowledged, and later undone.", evidence
+    return f"{node} {'lost' if read.last.node in first_seen else 'never returned'} {what}.", evidence
+
+
+def _noun(add: Call) -> str:
+    return "message" if add.invoked.f == "broadcast" else "element"
+
+
+def _first_wrong_read(adds: list[Call], reads: list[Call], initial: list[Any]) -> tuple[Call, str] | None:
+    """Return the first read with a duplicate, unknown or refused element, and the reason."""
+    requested: dict[Any, int] = {}
     refused = {_key(call.invoked.value) for call in adds if call.outcome == "fail"}
     for call in adds:
-        asked.setdefault(_key(call.invoked.value), call.invoked.time)
+        requested.setdefault(_key(call.invoked.value), call.invoked.time)
         if call.outcome != "fail":
             refused.discard(_key(call.invoked.value))
-    fine = _elements(first)
+    valid = _elements(initial)
     for read in sorted(reads, key=lambda read: read.last.time):
         elements = _elements(read.result)
         if len(elements) != len(read.result or ()):
-            return read, f"{_reader(read)} returned {_doubled(read.result)} twice in one read."
-        for element in elements - fine:
-            if element not in asked or asked[element] > read.last.time:
+            return read, f"{_reader(read)} returned {_first_duplicate(read.result)} twice in one read."
+        for element in elements - valid:
+            if element not in requested or requested[element] > read.last.time:
                 return read, f"{_reader(read)} returned {_text(element)}, but no client had added it."
             if element in refused:
                 return read, f"{_reader(read)} returned {_text(element)}, but this add was refused."
-        fine |= elements
+        valid |= elements
     return None
 
 
-NO_FINAL_READ = "Nothing was compared: no read began after the last add. End the history with a read."
-
-
 def _final_reads(recording: Recording, adds: list[Call], reads: list[Call]) -> list[Call]:
-    """Return the reads that must show everything: of those that are marked as final, each node's last.
-
-    Histories of others mark none. There a read counts if it began after all adds had ended.
-    """
+    """Return each node's last final read. In an imported history, every read after the last add is final."""
     if recording.declared.nodes or any(row.final for row in recording.operations):
         finals = [read for read in reads if read.invoked.final]
     else:
@@ -284,22 +272,22 @@ def _final_reads(recording: Recording, adds: list[Call], reads: list[Call]) -> l
 
 
 def _reader(read: Call) -> str:
-    """Return who answered a read; where the history does not say it, who asked."""
+    """Return the node that answered, or the client if the history names no nodes."""
     return read.last.node or who(read)
 
 
-def _unread(recording: Recording, finals: list[Call]) -> set[str]:
-    """Return the nodes without a final read: only what others acknowledged or showed must be in the final reads."""
-    asked = {row.node for row in recording.operations if row.final}
-    return (asked or set(recording.declared.nodes)) - {read.last.node for read in finals}
+def _unread_nodes(recording: Recording, finals: list[Call]) -> set[str]:
+    """Return the nodes without a final read. Updates that only they saw may be missing elsewhere."""
+    requested = {row.node for row in recording.operations if row.final}
+    return (requested or set(recording.declared.nodes)) - {read.last.node for read in finals}
 
 
 def _why_unread(unread: set[str]) -> str:
     return f"{', '.join(sorted(unread))} answered no final read."
 
 
-def _known(adds: list[Call], reads: list[Call]) -> dict[Any, int]:
-    """Return since when each element is known: acknowledged, or shown by a read."""
+def _known_since(adds: list[Call], reads: list[Call]) -> dict[Any, int]:
+    """Return the time (ns) at which each element was first acknowledged or read."""
     known = {_key(call.invoked.value): call.last.time for call in adds if call.outcome == "ok"}
     shown: set[Any] = set()
     for read in sorted(reads, key=lambda read: read.last.time):
@@ -311,40 +299,35 @@ def _known(adds: list[Call], reads: list[Call]) -> dict[Any, int]:
 
 
 def _staleness(known: dict[Any, int], reads: list[Call]) -> dict[str, int]:
-    """Return how many elements some read lacked after they were known, and how long that went on, by quantiles."""
+    """Count the known elements that a read lacked, and give quantiles of the time until the last such read."""
     waiting = sorted(known, key=lambda element: known[element], reverse=True)
-    so_far: set[Any] = set()
+    expected: set[Any] = set()
     lacked_ns: dict[Any, int] = {}
     for read in sorted(reads, key=lambda read: read.invoked.time):
         while waiting and known[waiting[-1]] < read.invoked.time:
-            so_far.add(waiting.pop())
-        lacked_ns |= dict.fromkeys(so_far - _elements(read.result), read.invoked.time)
+            expected.add(waiting.pop())
+        lacked_ns |= dict.fromkeys(expected - _elements(read.result), read.invoked.time)
     if not known:
         return {"stale": 0}
     stable_ms = sorted((lacked_ns.get(element, since) - since) // 1_000_000 for element, since in known.items())
-    if not stable_ms:
-        return {"stale": 0}
     quantiles = {name: stable_ms[min(len(stable_ms) - 1, int(part * len(stable_ms)))] for name, part in QUANTILES}
     return {"stale": len(lacked_ns)} | {f"stable_ms_{name}": value for name, value in quantiles.items()}
 
 
-QUANTILES = (("p50", 0.5), ("p95", 0.95), ("p99", 0.99), ("max", 1.0))
-
-
-def _sums(sure: int, unsure: list[int]) -> set[int] | None:
-    """Return every sum of what is sure and some of the rest; None where these are more than MOST_SUMS."""
-    reachable = {sure}
-    for delta in unsure:
+def _possible_sums(certain: int, uncertain: list[int]) -> set[int] | None:
+    """Return `certain` plus each subset sum of `uncertain`, or None if there are more than MAX_SUMS."""
+    reachable = {certain}
+    for delta in uncertain:
         reachable |= {value + delta for value in reachable}
-        if len(reachable) > MOST_SUMS:
+        if len(reachable) > MAX_SUMS:
             return None
     return reachable
 
 
-def _elements(shown: list[Any] | None) -> set[Any]:
-    """Return a read's elements as keys; plain ones, the usual case, without a loop of ours."""
-    shown = shown or []  # Null is an empty set.
-    return set(shown) if set(map(type, shown)) <= PLAIN else set(map(_key, shown))
+def _elements(result: list[Any] | None) -> set[Any]:
+    """Return a read's elements as hash keys."""
+    result = result or []  # Null is an empty set.
+    return set(result) if set(map(type, result)) <= PLAIN else set(map(_key, result))
 
 
 def _key(element: Any) -> Any:
@@ -355,9 +338,9 @@ def _text(key: Any) -> str:
     return key.decode() if isinstance(key, bytes) else value_text(key)
 
 
-def _doubled(shown: Iterable[Any]) -> str:
+def _first_duplicate(result: Iterable[Any]) -> str:
     seen: set[Any] = set()
-    for element in shown:
+    for element in result:
         if _key(element) in seen:
             return value_text(element)
         seen.add(_key(element))

@@ -1,227 +1,42 @@
-"""Histories as the objects they are of: which model fits, which operations belong together, what the search needs.
+"""Splits a history into independent objects for the consistency checks, and describes their operations in words.
 
-Linearizability is local (M. Herlihy, J. Wing, 1990, theorem 1), so each key is judged by itself. Values are bare, or
-`[key, value]` in all operations of a history. A transaction names its registers. A value in a mutex's operations names
-the mutex, or who asks for it.
+A history has one object with bare values, or several with `[key, value]` in every operation. There are two exceptions.
+Registers that appear in one transaction form one object, and the value of a mutex operation names either the mutex or
+the client.
 """
 
-import sys
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from heapq import heappop, heappush
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 
 from msgspec.structs import replace
 
 from chaosctl.checkers.check import value_text
-from chaosctl.checkers.linearizable_models import IMPOSSIBLE, MODELS, Model, MultiRegister, Mutex, OwnerAwareMutex
+from chaosctl.checkers.linearizable_models import MODELS, Model, MultiRegister, Mutex, OwnerAwareMutex
+from chaosctl.checkers.linearizable_plan import NEVER, Step
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording, RunInfo
 
-# A history of one object prepared for the search: its returns in order, and what is under way at each.
-#
-# An operation has a bit for as long as it is under way, so that a set of them is a whole number. Operations of one name
-# and value are of one kind, states are numbered, and what a kind makes of a state is worked out once (`Moves`). The
-# plan grows as the search gets on: most histories that have no order show it early.
-
-
-NEVER = 1 << 62
-"""When an operation returns of which nobody knows how it ended."""
-
-NOWHERE = -1
-"""What a kind makes of a state in which it is impossible."""
-
-STATE_BYTES = 400
-"""What a state takes, about, besides itself: its number, and what kinds make of it."""
-
-
-class Step(NamedTuple):
-    """An operation: `returned` is None where nobody knows whether it took effect; positions are of the history.
-
-    `value` is its argument, or its answer where the model says so; `number` is whatever the caller knows it by.
-    """
-
-    number: int
-    f: str
-    value: Any
-    invoked: int
-    returned: int | None
-
-
-Open = tuple[int, int, int, int, int]
-"""An operation while it is under way: when it returns, its bit, its kind, a state, its place among the steps.
-
-The state is the only one that a read fits, and the one that a blind update makes; of others it is NOWHERE."""
-
-Point = tuple[int, int, int, int, int, tuple[Open, ...], tuple[Open, ...], dict[int, int]]
-"""A return: its bit, where it is, the bits that began since the one before of what must take effect, and of what may;
-the bits of the blind updates under way, the updates and the reads under way; and, by state, the bits of the reads that
-fit it."""
-
-Candidates = tuple[list[Open], dict[int, int] | None]
-"""The updates that may be next, those that return last in front; and where there are twins, for each bit the bits of
-those of its twins that return before it."""
-
-
-class Moves:
-    """What each kind makes of each state, by number, worked out on first use."""
-
-    def __init__(self, model: Model) -> None:
-        self.model = model
-        self.kinds: list[tuple[str, Any]] = []
-        self.states: list[Any] = []
-        self.rows: list[dict[int, int]] = []
-        self.size = 0
-        """Bytes that the states take, about: of a queue, a set or a log each is as large as what it holds."""
-        self._numbers: dict[Any, int] = {}
-
-    def state(self, state: Any) -> int:
-        """Return the number of a state."""
-        number = self._numbers.get(state)
-        if number is None:
-            number = self._numbers[state] = len(self.states)
-            self.states.append(state)
-            self.rows.append({})
-            self.size += STATE_BYTES + sys.getsizeof(state)
-        return number
-
-    def move(self, state: int, kind: int) -> int:
-        """Return the state that a kind makes of a state, or NOWHERE."""
-        row = self.rows[state]
-        found = row.get(kind)
-        if found is None:
-            f, value = self.kinds[kind]
-            after = self.model.apply(self.states[state], f, value)
-            found = row[kind] = NOWHERE if after is IMPOSSIBLE else self.state(after)
-        return found
-
-
-class Plan:
-    """The returns of a history, in order, as far as they were asked for; `steps` are in the order of invocation."""
-
-    def __init__(self, steps: Sequence[Step], model: Model) -> None:
-        self.steps = steps
-        self.moves = Moves(model)
-        self.points: list[Point] = []
-        self.bits: list[int] = []
-        """The bit of each step that has begun."""
-        self._coming = _returns(steps, self.moves, self.bits)
-        self._candidates: dict[int, Candidates] = {}
-
-    def grow(self) -> bool:
-        """Add the next return and all that began before it; return whether there is one."""
-        point = next(self._coming, None)
-        if point is None:
-            return False
-        self.points.append(point)
-        return True
-
-    def candidates(self, place: int) -> Candidates:
-        """Return the updates under way at a return."""
-        found = self._candidates.get(place)
-        if found is None:
-            updates = sorted(self.points[place][5], reverse=True)
-            twins = None
-            if len({one[2] for one in updates}) < len(updates):
-                twins, of = {}, dict[int, int]()
-                for _returned, bit, kind, _state, _place in reversed(updates):
-                    twins[bit] = of.get(kind, 0)
-                    of[kind] = twins[bit] | bit
-            found = self._candidates[place] = updates, twins
-        return found
-
-
-def _returns(steps: Sequence[Step], moves: Moves, bits: list[int]) -> Iterator[Point]:
-    """Go through the history: what begins gets a bit, and stands among what is under way until it returns.
-
-    No method: with the plan it would be in a cycle, and stay when the plan goes.
-    """
-    reads_of, blind_of = moves.model.reads, moves.model.blind
-    kinds: dict[tuple[str, Any], tuple[int, int]] = {}
-    pending: list[tuple[int, int]] = []
-    free: list[int] = []
-    updates: dict[int, Open] = {}
-    reads: dict[int, Open] = {}
-    shown_updates: tuple[Open, ...] | None = ()
-    shown_reads: tuple[Open, ...] | None = ()
-    fits: dict[int, int] = {}
-    needed = optional = blind = 0
-    for place, (_number, f, value, invoked, returned) in enumerate((*steps, LAST)):
-        while pending and pending[0][0] < invoked:
-            ends, ending = heappop(pending)
-            bit = bits[ending]
-            if shown_updates is None:
-                shown_updates = tuple(updates.values())
-            if shown_reads is None:
-                shown_reads, fits = tuple(reads.values()), {}
-                for _returned, read, _kind, shown, _place in shown_reads:
-                    fits[shown] = fits.get(shown, 0) | read
-            yield bit, ends, needed, optional, blind, shown_updates, shown_reads, fits
-            needed = optional = 0
-            free.append(bit)
-            if ending in reads:
-                del reads[ending]
-                shown_reads = None
-            else:
-                del updates[ending]
-                blind &= ~bit
-                shown_updates = None
-        if place == len(steps):
-            return
-        kind, state = kinds.get((f, value)) or _new_kind(moves, kinds, f, value)
-        bit = free.pop() if free else 1 << len(updates) + len(reads)
-        bits.append(bit)
-        if returned is None:
-            optional |= bit
-        else:
-            needed |= bit
-            heappush(pending, (returned, place))
-        one = (NEVER if returned is None else returned, bit, kind, state, place)
-        if f in reads_of:
-            reads[place], shown_reads = one, None
-        else:
-            updates[place], shown_updates = one, None
-            blind |= bit if f in blind_of else 0
-
-
-def _new_kind(moves: Moves, kinds: dict[tuple[str, Any], tuple[int, int]], f: str, value: Any) -> tuple[int, int]:
-    """Add a new kind, and the state that belongs to it: what a read shows, what a blind update makes."""
-    model = moves.model
-    state = NOWHERE
-    if f in model.reads:
-        state = moves.state(model.shown(value))
-    elif f in model.blind:
-        state = moves.state(model.apply(model.initial, f, value))
-    found = kinds[f, value] = len(kinds), state
-    moves.kinds.append((f, value))
-    return found
-
-
-LAST = Step(-1, "", None, NEVER, None)
-"""Stands for the end of a history: all that returns has returned before it."""
-
-
 Objects = dict[Any, list[Call]]
-
-PAIR = 2
+"""The calls of each object, by key."""
 
 ANSWERING = frozenset().union(*(model.answers for model in MODELS.values()))
-"""Operations of which it is to be said what they answered, were it null."""
+"""Operations whose result is always shown, even if it is null."""
 
 
 def model_of(calls: Sequence[Call]) -> Model | None:
-    """Return the first model that has all of these operations, with their values and answers; None where none has."""
+    """Return the first of MODELS that fits all calls, or None."""
     names = {call.invoked.f for call in calls}
     return next((kind() for kind in MODELS.values() if names <= kind.operations and accepts(kind(), calls)), None)
 
 
 def accepts(model: Model, calls: Sequence[Call]) -> bool:
-    """Return whether an object of this model can have had all of these arguments and answers."""
+    """Return whether all arguments and results have a form that the model accepts."""
     keyed = has_keys(calls, model)
     for call in calls:
         if isinstance(model, MultiRegister) and not model.accepts("txn", call.invoked.value):
-            return False  # It says which registers belong together.
+            return False  # Even a failed transaction is needed to group the registers.
         if call.invoked.f in model.answers:
             if call.outcome != "ok":
                 continue
@@ -238,7 +53,7 @@ def accepts(model: Model, calls: Sequence[Call]) -> bool:
 
 
 def objects_of(calls: list[Call], model: Model) -> Objects:
-    """Return the calls of each object by its key; all under one name where their values name none."""
+    """Group calls by object. Without keys there is one object, with a name such as "the register"."""
     if isinstance(model, MultiRegister):
         return _by_transaction(calls)
     if isinstance(model, Mutex):
@@ -250,26 +65,26 @@ def objects_of(calls: list[Call], model: Model) -> Objects:
 
 
 def models_of(objects: Objects, model: Model, declared: RunInfo) -> dict[Any, Model]:
-    """Return the model of each object, with what it holds at first."""
+    """Return a model for each object that starts with the object's initial value."""
     if not declared.initial_by_key and declared.initial is None:
         return dict.fromkeys(objects, model)
     if isinstance(model, MultiRegister):
         parts = (part for calls in objects.values() for call in calls for part in call.invoked.value or ())
         keys = {hashable(part[1]): declared.held_at_first(part[1]) for part in parts}
-        return dict.fromkeys(objects, model.holding(keys))
+        return dict.fromkeys(objects, model.starting_with(keys))
     held = {key: declared.held_at_first(key) for key in objects}
-    return {key: model if value is None else model.holding(value) for key, value in held.items()}
+    return {key: model if value is None else model.starting_with(value) for key, value in held.items()}
 
 
 def is_keyed(calls: Iterable[Call]) -> bool:
-    """Return whether the values are pairs of a key and the value proper."""
+    """Return whether every argument looks like `[key, value]`."""
     return all(
         _is_pair(call.invoked.value) and (call.invoked.f != "cas" or _is_pair(call.invoked.value[1])) for call in calls
     )
 
 
 def is_named(calls: Iterable[Call], model: Mutex) -> bool:
-    """Return whether the values of a mutex's operations name it; what no two processes have in common names those."""
+    """Return whether values name mutexes. If no two processes use the same value, they name clients instead."""
     if isinstance(model, OwnerAwareMutex):
         return False
     if model.keyed is not None:
@@ -281,28 +96,28 @@ def is_named(calls: Iterable[Call], model: Mutex) -> bool:
 
 
 def has_keys(calls: Iterable[Call], model: Model) -> bool:
-    """Return whether the values of an object's operations are pairs of a key and the value proper."""
+    """Return whether values are `[key, value]`, as the model says or else as they look."""
     if isinstance(model, MultiRegister | Mutex):
         return False
     return is_keyed(calls) if model.keyed is None else model.keyed
 
 
 def recordings_of(recording: Recording, model: Model) -> dict[Any, Recording]:
-    """Return the history of each object alone, with bare values: for checks that know of one object only."""
-    found = {}
+    """Split a keyed recording into one per object, with bare values."""
+    by_key = {}
     for key, calls in objects_of(calls_of(recording), model).items():
         rows = [row for call in calls for row in (call.invoked, call.completed) if row is not None]
         bare = [replace(row, value=row.value[1] if _is_pair(row.value) else None) for row in rows]
         declared = recording.declared
-        begun = replace(declared, initial=declared.held_at_first(key), initial_by_key={})
-        found[key] = Recording(begun, sorted(bare, key=lambda row: row.index), faults=recording.faults)
-    return found
+        info = replace(declared, initial=declared.held_at_first(key), initial_by_key={})
+        by_key[key] = Recording(info, sorted(bare, key=lambda row: row.index), faults=recording.faults)
+    return by_key
 
 
 def steps_of(calls: list[Call], model: Model) -> list[Step]:
-    """Return what the search needs of one object's calls, numbered by their places.
+    """Convert one object's calls to steps, numbered by their position in `calls`.
 
-    Left out are those that failed, and reads that nobody heard the answer of.
+    Failed operations and unanswered reads constrain nothing, and are left out.
     """
     has_key = has_keys(calls, model)
     reads, answers = model.reads, model.answers
@@ -320,7 +135,7 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
         if type(value) is not int:
             value = hashable(value)
         if returned is None and f in answers:
-            value = model.unheard(value)
+            value = model.without_answer(value)
         steps.append(Step(number, f, value, invoked.index, returned))
     return steps
 
@@ -328,33 +143,35 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
 def count_compared(
     objects: Objects, steps: Mapping[Any, Sequence[Step]], models: Mapping[Any, Model], *, by_session: bool
 ) -> int:
-    """Return how many answers could have been wrong: 0 where a system that keeps nothing could have given them all.
+    """Count the answers that could have been wrong. Zero means that a system without storage would have passed.
 
-    An answer counts if it shows an update, or if it must: an update of that object had been acknowledged before
-    (`by_session`: to the same process). It counts too if it shows nothing of a write that was refused before: that
-    write must never take effect. Of a mutex those requests count that met a lock which another process held.
+    An answer counts if it observes an update, or follows an acknowledged update or a refused write. With `by_session`,
+    that update must be the same process's. For a mutex, the contended acquires count.
     """
     if any(isinstance(model, Mutex) for model in models.values()):
         return sum(map(_count_contended, objects.values()))
     count = 0
-    for key, of in steps.items():
+    for key, object_steps in steps.items():
         calls, model = objects[key], models[key]
         acknowledged: dict[int, int] = {}
         failed = (call.completed for call in calls if call.outcome == "fail" and call.invoked.f in model.blind)
         refused = min((row.index for row in failed if row is not None), default=NEVER)
-        for number, f, value, invoked, returned in of:
+        for number, f, value, invoked, returned in object_steps:
             if returned is None:
                 continue
             session = calls[number].invoked.process if by_session else 0
-            shows = model.shows(f, value)
-            count += bool(shows or (shows is False and min(acknowledged.get(session, NEVER), refused) < invoked))
+            observes_update = model.observes_update(f, value)
+            count += bool(
+                observes_update
+                or (observes_update is False and min(acknowledged.get(session, NEVER), refused) < invoked)
+            )
             if model.is_update(f, value):
                 acknowledged[session] = min(returned, acknowledged.get(session, NEVER))
     return count
 
 
 def why_nothing_compared(model: Model) -> str:
-    """Return why answers prove nothing where none of them could have been wrong."""
+    """Return the reason for the user when `count_compared` is zero."""
     if isinstance(model, Mutex):
         return "Nothing was compared: no client requested the lock while another one held it. Use more clients."
     asked = " or ".join(sorted(model.answers | ({"cas"} & model.operations)))
@@ -362,7 +179,7 @@ def why_nothing_compared(model: Model) -> str:
 
 
 def who(call: Call) -> str:
-    """Return the client of an operation, for people."""
+    """Return the name of a call's client, such as "c5" or "process 4"."""
     return call.invoked.client or f"process {call.invoked.process}"
 
 
@@ -370,34 +187,34 @@ def call_text(call: Call, key: Any = None) -> str:
     """Return an operation as a sentence: "c5 wrote 42 to key 1 through n5". With a `key`, its values name that key."""
     f, node = call.invoked.f, call.last.node or call.invoked.node
     is_answer = call.outcome == "ok" and (f in ANSWERING or call.result not in (None, call.invoked.value))
-    asked, answer = (_without(value, key) for value in (call.invoked.value, call.result))
-    of = "" if asked is call.invoked.value else f" key {value_text(key)}"
+    asked, answer = (_without_key(value, key) for value in (call.invoked.value, call.result))
+    key_text = "" if asked is call.invoked.value else f" key {value_text(key)}"
     through = f" through {node}" if node else ""
     unanswered = "" if call.outcome == "ok" else ", no answer"
     if f in ("write", "put") and not is_answer:
-        return f"{who(call)} wrote {value_text(asked)}{of and f' to{of}'}{through}{unanswered}"
+        return f"{who(call)} wrote {value_text(asked)}{key_text and f' to{key_text}'}{through}{unanswered}"
     if f == "cas" and _is_pair(asked) and not is_answer:
         old, new = map(value_text, asked)
-        return f"{who(call)} replaced {old} with {new}{of and f' in{of}'}{through}{unanswered}"
+        return f"{who(call)} replaced {old} with {new}{key_text and f' in{key_text}'}{through}{unanswered}"
     if unanswered:
         sent = f" {value_text(asked)}" if asked is not None else ""
-        return f"{who(call)} sent {f}{sent}{of and f' for{of}'}{f' to {node}' if node else ''} and got no answer"
+        return f"{who(call)} sent {f}{sent}{key_text and f' for{key_text}'}{f' to {node}' if node else ''} and got no answer"
     if f in ("read", "get"):
-        return f"{who(call)} read {value_text(answer)}{of and f' from{of}'}{through}"
+        return f"{who(call)} read {value_text(answer)}{key_text and f' from{key_text}'}{through}"
     argument = "" if asked is None else f" {value_text(asked)}"
     result = f": {value_text(answer)}" if is_answer else ""
-    return f"{who(call)} completed {f}{argument}{of and f' on{of}'}{through}{result}"
+    return f"{who(call)} completed {f}{argument}{key_text and f' on{key_text}'}{through}{result}"
 
 
-def _without(value: Any, key: Any) -> Any:
-    """Return the value proper of a pair of a key and a value; any other value as it is."""
+def _without_key(value: Any, key: Any) -> Any:
+    """Return the value of `[key, value]`, and anything else unchanged."""
     return value[1] if key is not None and _is_pair(value) and hashable(value[0]) == key else value
 
 
 def _count_contended(calls: list[Call]) -> int:
     """Return how many requests for a lock were under way while another process held it."""
     rows = [(row.index, row, call) for call in calls for row in (call.invoked, call.completed) if row is not None]
-    rows.sort(key=lambda each: each[0])
+    rows.sort(key=lambda entry: entry[0])
     holders: set[int] = set()
     waiting: set[int] = set()
     count = 0
@@ -419,34 +236,34 @@ def _count_contended(calls: list[Call]) -> int:
 
 
 def _is_pair(value: Any) -> bool:
-    return isinstance(value, list | tuple) and len(value) == PAIR
+    return isinstance(value, list | tuple) and len(value) == 2
 
 
 def _grouped(calls: list[Call], keys: list[Any]) -> Objects:
-    found: Objects = defaultdict(list)
+    by_key: Objects = defaultdict(list)
     for key, call in zip(keys, calls, strict=True):
-        found["the mutex" if key is None else key].append(call)
-    return dict(found)
+        by_key["the mutex" if key is None else key].append(call)
+    return dict(by_key)
 
 
 def _by_transaction(calls: list[Call]) -> Objects:
-    """Return the calls by what their transactions have to do with one another: registers used together are one."""
-    leader: dict[Any, Any] = {}
+    """Group transactions that share registers, directly or through others (union-find)."""
+    parent: dict[Any, Any] = {}
 
     def find(key: Any) -> Any:
-        while leader.setdefault(key, key) != key:
-            leader[key] = key = leader[leader[key]]
+        while parent.setdefault(key, key) != key:
+            parent[key] = key = parent[parent[key]]
         return key
 
     keys = [[hashable(part[1]) for part in call.invoked.value or ()] for call in calls]
     for used in keys:
         for key in used[1:]:
-            leader[find(key)] = find(used[0])
+            parent[find(key)] = find(used[0])
     names: dict[Any, list[Any]] = defaultdict(list)
-    for key in leader:
+    for key in parent:
         names[find(key)].append(key)
     for used in keys:
         for key in used[:1]:
             names.setdefault(find(key), [key])
-    whole = {root: ", ".join(sorted(map(str, of))) for root, of in names.items()}
-    return _grouped(calls, [whole[find(used[0])] if used else "nothing" for used in keys])
+    labels = {root: ", ".join(sorted(map(str, members))) for root, members in names.items()}
+    return _grouped(calls, [labels[find(used[0])] if used else "nothing" for used in keys])

@@ -1,7 +1,7 @@
-"""What was in a database before its transactions: values that they read, and that none of them wrote.
+"""Infers the initial values of an imported history whose database was filled before the test.
 
-A table that was filled before the test is no fault of the database. A value counts as there before only if all who read
-it may have come first; one that turns up after a write was acknowledged nobody has explained.
+A value that was read but never written is normally a violation. It counts as initial only if it is the key's only such
+value, and all of its reads began before the first write of the key was acknowledged.
 """
 
 from collections import defaultdict
@@ -12,60 +12,62 @@ from chaosctl.checkers.isolation.txns import NEVER, PARTS, READS
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call
 
-ALONE = "the register"
-"""The key of a register whose operations name none."""
+DEFAULT_KEY = "the register"
+"""The key of the only register in a history without keys."""
 
 
-@dataclass
-class _Key:
-    """Of a key: what was written, when a write was acknowledged first, and what was read by whom (its invocation)."""
+def infer_initial_values(calls: list[Call], *, keyed: bool = False) -> dict[str, Any]:
+    """Return the initial values that the reads reveal, by `str(key)`.
 
-    written: set[Any] = field(default_factory=set)
-    acknowledged: int = NEVER
-    read: list[tuple[int, Any]] = field(default_factory=list)
-
-
-def there_before(calls: list[Call], *, keyed: bool = False) -> dict[str, Any]:
-    """Return what keys held before the first operation, as far as reads tell: by key, as text.
-
-    The operations are transactions, or reads and writes of registers; `keyed`: their values name the key.
+    The calls are transactions or register operations. With `keyed`, the latter have `[key, value]`.
     """
-    keys: dict[str, _Key] = defaultdict(_Key)
+    keys: dict[str, _KeyHistory] = defaultdict(_KeyHistory)
     for call in calls:
-        for part in _parts(call, keyed=keyed):
+        for part in _micro_operations(call, keyed=keyed):
             if not isinstance(part, list) or len(part) != PARTS:
                 return {}
             f, key, value = part
-            of = keys[str(key)]
+            history = keys[str(key)]
             if f not in READS:
-                of.written.add(hashable(value))
-                of.acknowledged = min(of.acknowledged, call.last.index if call.outcome == "ok" else NEVER)
+                history.written.add(hashable(value))
+                history.acknowledged = min(history.acknowledged, call.last.index if call.outcome == "ok" else NEVER)
             elif call.outcome == "ok":
-                of.read.append((call.invoked.index, value))
-    found = {name: _first(of) for name, of in keys.items()}
-    return {name: value for name, value in found.items() if value is not None}
+                history.read.append((call.invoked.index, value))
+    initial = {name: _initial_value(history) for name, history in keys.items()}
+    return {name: value for name, value in initial.items() if value is not None}
 
 
-def _parts(call: Call, *, keyed: bool) -> list[Any]:
-    """Return what an operation read and wrote in the form that transactions have."""
-    f, told = call.invoked.f, call.result if call.outcome == "ok" else call.invoked.value
+@dataclass
+class _KeyHistory:
+    """The reads and writes of one key."""
+
+    written: set[Any] = field(default_factory=set)
+    acknowledged: int = NEVER
+    """Row index of the first acknowledgement of a write."""
+    read: list[tuple[int, Any]] = field(default_factory=list)
+    """Each read's invocation index and result."""
+
+
+def _micro_operations(call: Call, *, keyed: bool) -> list[Any]:
+    """Return a call's reads and writes as [f, key, value]."""
+    f, payload = call.invoked.f, call.result if call.outcome == "ok" else call.invoked.value
     if f == "txn":
-        return told if isinstance(told, list) else []
+        return payload if isinstance(payload, list) else []
     if f not in ("read", "write", "cas"):
         return []
-    told = told if f == "read" else call.invoked.value
-    key, value = told if keyed else (ALONE, told)
+    payload = payload if f == "read" else call.invoked.value
+    key, value = payload if keyed else (DEFAULT_KEY, payload)
     return [[f, key, value[1] if f == "cas" else value]]
 
 
-def _first(key: _Key) -> Any:
-    """Return the one value that was read of a key and that nobody wrote; None where there are several, or a list.
+def _initial_value(key: _KeyHistory) -> Any:
+    """Return the key's initial value, or None if it cannot be inferred.
 
-    What stands in a list stays there, so its time does not tell whether it was there before.
+    Lists never qualify. An element stays in a list, so the time of a read does not show that it was there first.
     """
-    others = {hashable(value): value for _begun, value in key.read if hashable(value) not in key.written}
-    readers = [begun for begun, value in key.read if hashable(value) in others]
-    if len(others) != 1 or any(begun > key.acknowledged for begun in readers):
+    unwritten = {hashable(value): value for _begun, value in key.read if hashable(value) not in key.written}
+    readers = [begun for begun, value in key.read if hashable(value) in unwritten]
+    if len(unwritten) != 1 or any(begun > key.acknowledged for begun in readers):
         return None
-    value = next(iter(others.values()))
+    value = next(iter(unwritten.values()))
     return None if isinstance(value, list) else value

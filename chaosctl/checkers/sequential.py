@@ -1,9 +1,8 @@
-"""Sequential consistency: one order of all operations explains every answer, and each process is in its own order.
+"""The `sequential` check: one order of all operations explains every answer and keeps the order of each process.
 
-L. Lamport, "How to Make a Multiprocessor Computer That Correctly Executes Multiprocess Programs" (1979). Real time does
-not count, so a read may be stale. It is not local: objects that are each sequential may not be so together, so all
-are searched at once, which is for small histories (P. Gibbons, E. Korach 1997, theorem 2.1: NP-complete).
-What is linearizable is sequential too.
+L. Lamport, "How to Make a Multiprocessor Computer That Correctly Executes Multiprocess Programs" (1979). Unlike
+linearizability, it allows stale reads and is not local, so all objects must be searched together. That is NP-complete
+(P. Gibbons and E. Korach, 1997). So the check first tries linearizability, which implies it.
 """
 
 from collections.abc import Iterator
@@ -13,10 +12,9 @@ from typing import Any, ClassVar
 
 from chaosctl.checkers.check import count_text, operation_evidence
 from chaosctl.checkers.linearizable_models import Model
+from chaosctl.checkers.linearizable_plan import NO_STATE, Transitions
 from chaosctl.checkers.linearizable_search import decide
 from chaosctl.checkers.objects import (
-    NOWHERE,
-    Moves,
     Objects,
     call_text,
     count_compared,
@@ -31,14 +29,14 @@ from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import no_answer, not_applicable, too_few
 from chaosctl.verdict.result import CheckResult, Evidence, Verdict, passed, untested, violated
 
-BUDGET = 300_000
-"""Configurations that are looked at: how far each process is, and what every object holds."""
+MAX_CONFIGURATIONS = 300_000
 
-MOST_SHOWN = 8
-"""So many processes are told where they can't go on."""
+MAX_SHOWN_PROCESSES = 8
 
 Positions = tuple[int, ...]
+"""For each lane, the number of its operations that have taken effect."""
 States = tuple[int, ...]
+"""The state number of each object."""
 
 
 class Sequential:
@@ -53,7 +51,6 @@ class Sequential:
         self._model = model
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording; unknown where the search ran out of its budget."""
         calls = calls_of(recording)
         model = self._model or model_of(calls)
         if model is None:
@@ -65,93 +62,27 @@ class Sequential:
             return no_answer(recording, "No operation succeeded.")
         objects = objects_of(calls, model)
         models = models_of(objects, model, recording.declared)
-        steps = {key: steps_of(of, model) for key, of in objects.items()}
+        steps = {key: steps_of(operations, model) for key, operations in objects.items()}
         compared = count_compared(objects, steps, models, by_session=True)
-        if all(decide(of, models[key], BUDGET).is_linearizable for key, of in steps.items()):
+        if all(
+            decide(operations, models[key], MAX_CONFIGURATIONS).is_linearizable for key, operations in steps.items()
+        ):
             why = f"One order, that of real time, explains {count_text(compared, 'answer')}."
-            found = passed(why, answers=compared, operations=len(calls))
+            result = passed(why, answers=compared, operations=len(calls))
         else:
-            found = _judge(objects, models, compared)
-        if found.valid is Verdict.PASS and not compared:
+            result = _search_all_objects(objects, models, compared)
+        if result.valid is Verdict.PASS and not compared:
             return too_few(recording, why_nothing_compared(model), operations=len(calls))
-        return found
+        return result
 
 
-@dataclass(frozen=True, slots=True)
-class _Turn:
-    """An operation of a process: of which object, of what kind, whether it reads, whether it must have happened."""
-
-    call: Call
-    place: int
-    kind: int
-    is_read: bool
-    is_needed: bool
-
-
-class _Search:
-    """Looks for an order: which operation is next in which lane (a process), and what every object holds by then."""
-
-    def __init__(self, objects: Objects, models: dict[Any, Model]) -> None:
-        model = next(iter(models.values()))  # They differ in what they hold at first.
-        self.moves = Moves(model)
-        self.lanes = _lanes_of(objects, model, self.moves)
-        self.start = tuple(self.moves.state(models[key].initial) for key in objects)
-        self.needed = [list(accumulate((turn.is_needed for turn in lane), initial=0)) for lane in self.lanes]
-        self.furthest: tuple[int, ...] = (0,) * len(self.lanes)
-
-    def run(self) -> bool | None:
-        """Return whether there is an order; None where the budget runs out. That of invocation is tried first."""
-        stack = [(self.furthest, self.start)]
-        seen: set[tuple[Positions, States]] = set()
-        all_needed = sum(counts[-1] for counts in self.needed)
-        while stack:
-            positions, states = self._read(*stack.pop())
-            if (positions, states) in seen:
-                continue
-            if len(seen) >= BUDGET:
-                return None
-            seen.add((positions, states))
-            if (done := self.explained(positions)) == all_needed:
-                return True
-            if done > self.explained(self.furthest):
-                self.furthest = positions
-            following = sorted(self._next(positions, states), key=lambda each: -each[0])
-            stack += [(positions, states) for _invoked, positions, states in following]
-        return False
-
-    def explained(self, positions: Positions) -> int:
-        """Return how many of the operations that must have happened lie before these positions."""
-        return sum(counts[at] for counts, at in zip(self.needed, positions, strict=True))
-
-    def _read(self, positions: Positions, states: States) -> tuple[Positions, States]:
-        """Let reads that fit take effect: they change nothing, so all that can follow without them can with them."""
-        found = list(positions)
-        for number, lane in enumerate(self.lanes):
-            while found[number] < len(lane):
-                turn = lane[found[number]]
-                if not turn.is_read or self.moves.move(states[turn.place], turn.kind) == NOWHERE:
-                    break
-                found[number] += 1
-        return tuple(found), states
-
-    def _next(self, positions: Positions, states: States) -> Iterator[tuple[int, Positions, States]]:
-        """Yield (its invocation, positions, states) for each operation that can take effect."""
-        for number, (lane, at) in enumerate(zip(self.lanes, positions, strict=True)):
-            if at == len(lane):
-                continue
-            turn, after = lane[at], (*positions[:number], at + 1, *positions[number + 1 :])
-            left = self.moves.move(states[turn.place], turn.kind)
-            if left != NOWHERE:
-                yield turn.call.invoked.index, after, (*states[: turn.place], left, *states[turn.place + 1 :])
-
-
-def _judge(objects: Objects, models: dict[Any, Model], compared: int) -> CheckResult:
+def _search_all_objects(objects: Objects, models: dict[Any, Model], compared: int) -> CheckResult:
     search = _Search(objects, models)
     is_sequential = search.run()
     count = sum(map(len, search.lanes))
     if is_sequential is None:
         return untested(
-            f"The search for a valid order was too large (more than {BUDGET} configurations). Use fewer clients.",
+            f"The search for a valid order was too large (more than {MAX_CONFIGURATIONS} configurations). Use fewer clients.",
             operations=count,
         )
     if is_sequential:
@@ -159,33 +90,108 @@ def _judge(objects: Objects, models: dict[Any, Model], compared: int) -> CheckRe
         return passed(why, answers=compared, operations=count)
     done = search.explained(search.furthest)
     evidence = [Evidence(f"the longest valid order has {done} of {count} operations")]
-    for lane, at in zip(search.lanes, search.furthest, strict=True):
-        if at < len(lane):
-            call = lane[at].call
+    for lane, position in zip(search.lanes, search.furthest, strict=True):
+        if position < len(lane):
+            call = lane[position].call
             evidence.append(operation_evidence(call.last, f"{call_text(call)}, which fits no order"))
     why = f"No order of all {count} operations keeps the order of each process and explains every answer."
-    return violated(why, *evidence[: MOST_SHOWN + 1], operations=count)
+    return violated(why, *evidence[: MAX_SHOWN_PROCESSES + 1], operations=count)
 
 
-def _lanes_of(objects: Objects, model: Model, moves: Moves) -> list[list[_Turn]]:
-    """Return the operations of each process in its order.
+@dataclass(frozen=True, slots=True)
+class _Operation:
+    """An operation in a lane. `kind` is its number in `Transitions`. An indeterminate one is not needed."""
 
-    One that was never answered may take effect at any later time: where its process went on, it is a lane of its own.
+    call: Call
+    object_index: int
+    kind: int
+    is_read: bool
+    is_needed: bool
+
+
+class _Search:
+    """A depth-first search over the interleavings of lanes. A lane is a sequence that must keep its order."""
+
+    def __init__(self, objects: Objects, models: dict[Any, Model]) -> None:
+        model = next(iter(models.values()))  # The models differ only in their initial state.
+        self.transitions = Transitions(model)
+        self.lanes = _lanes_of(objects, model, self.transitions)
+        self.start = tuple(self.transitions.state(models[key].initial) for key in objects)
+        self.needed = [list(accumulate((operation.is_needed for operation in lane), initial=0)) for lane in self.lanes]
+        self.furthest: tuple[int, ...] = (0,) * len(self.lanes)
+
+    def run(self) -> bool | None:
+        """Return whether a valid order exists, or None if the budget runs out. Earlier invocations are tried first."""
+        stack = [(self.furthest, self.start)]
+        seen: set[tuple[Positions, States]] = set()
+        all_needed = sum(counts[-1] for counts in self.needed)
+        while stack:
+            positions, states = self._apply_reads(*stack.pop())
+            if (positions, states) in seen:
+                continue
+            if len(seen) >= MAX_CONFIGURATIONS:
+                return None
+            seen.add((positions, states))
+            if (done := self.explained(positions)) == all_needed:
+                return True
+            if done > self.explained(self.furthest):
+                self.furthest = positions
+            following = sorted(self._successors(positions, states), key=lambda successor: -successor[0])
+            stack += [(positions, states) for _invoked, positions, states in following]
+        return False
+
+    def explained(self, positions: Positions) -> int:
+        """Return how many of the operations that must have happened lie before these positions."""
+        return sum(counts[position] for counts, position in zip(self.needed, positions, strict=True))
+
+    def _apply_reads(self, positions: Positions, states: States) -> tuple[Positions, States]:
+        """Advance past the reads that fit. They change nothing, so this excludes no order."""
+        advanced = list(positions)
+        for number, lane in enumerate(self.lanes):
+            while advanced[number] < len(lane):
+                operation = lane[advanced[number]]
+                if (
+                    not operation.is_read
+                    or self.transitions.move(states[operation.object_index], operation.kind) == NO_STATE
+                ):
+                    break
+                advanced[number] += 1
+        return tuple(advanced), states
+
+    def _successors(self, positions: Positions, states: States) -> Iterator[tuple[int, Positions, States]]:
+        """Yield (its invocation, positions, states) for each operation that can take effect."""
+        for number, (lane, position) in enumerate(zip(self.lanes, positions, strict=True)):
+            if position == len(lane):
+                continue
+            operation, after = lane[position], (*positions[:number], position + 1, *positions[number + 1 :])
+            state = self.transitions.move(states[operation.object_index], operation.kind)
+            if state != NO_STATE:
+                yield (
+                    operation.call.invoked.index,
+                    after,
+                    (*states[: operation.object_index], state, *states[operation.object_index + 1 :]),
+                )
+
+
+def _lanes_of(objects: Objects, model: Model, transitions: Transitions) -> list[list[_Operation]]:
+    """Return one lane per process.
+
+    An indeterminate operation may take effect at any later time. If its process continued, it gets a lane of its own.
     """
     kinds: dict[tuple[str, Any], int] = {}
-    lanes: dict[int, list[_Turn]] = {}
-    for place, calls in enumerate(objects.values()):
+    lanes: dict[int, list[_Operation]] = {}
+    for object_index, calls in enumerate(objects.values()):
         for step in steps_of(calls, model):
             kind = kinds.setdefault((step.f, step.value), len(kinds))
-            if kind == len(moves.kinds):
-                moves.kinds.append((step.f, step.value))
+            if kind == len(transitions.kinds):
+                transitions.kinds.append((step.f, step.value))
             call = calls[step.number]
-            turn = _Turn(call, place, kind, step.f in model.reads, step.returned is not None)
-            lanes.setdefault(call.invoked.process, []).append(turn)
-    found: list[list[_Turn]] = []
+            operation = _Operation(call, object_index, kind, step.f in model.reads, step.returned is not None)
+            lanes.setdefault(call.invoked.process, []).append(operation)
+    split: list[list[_Operation]] = []
     for lane in lanes.values():
-        lane.sort(key=lambda turn: turn.call.invoked.index)
+        lane.sort(key=lambda operation: operation.call.invoked.index)
         last = lane.pop()
-        found += [[turn] for turn in lane if not turn.is_needed]
-        found.append([*(turn for turn in lane if turn.is_needed), last])
-    return found
+        split += [[operation] for operation in lane if not operation.is_needed]
+        split.append([*(operation for operation in lane if operation.is_needed), last])
+    return split

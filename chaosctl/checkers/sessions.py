@@ -1,10 +1,12 @@
-"""Session guarantees: what a process may rely on in a store that is not linearizable, seen from outside.
+"""The four session guarantees: read your writes, monotonic reads, monotonic writes, and writes follow reads.
 
-D. Terry and others, "Session Guarantees for Weakly Consistent Replicated Data" (1994), section 3. A session is the
-operations of one process. Nobody outside knows the order in which a store puts its versions, so these convict only by
-what every order has in common: what a key held at first is the oldest version, a process's later write of a key is
-newer than its earlier one, and nobody sees a version again that he has seen replaced. The last two are meant as
-https://jepsen.io/consistency/models has them: what was written in an order is seen in that order by everybody.
+D. Terry et al., "Session Guarantees for Weakly Consistent Replicated Data" (1994), section 3. A session is the sequence
+of operations of one process. Clients cannot see how a store orders its versions, so the checks assume only what holds
+in every order:
+
+- The initial value is the oldest version.
+- A process's later write of a key is newer than its earlier one.
+- A version that a session saw replaced is older than its replacement.
 """
 
 from collections.abc import Iterator
@@ -24,7 +26,7 @@ READS, WRITES = ("read", "get"), ("write", "put", "cas")
 
 
 class Version(NamedTuple):
-    """A value of a key: which process wrote it (None: it was there at first), and as which operation of all."""
+    """A write, identified by its process and its position in the history. The initial value has no process."""
 
     process: int | None
     number: int
@@ -36,8 +38,11 @@ class Version(NamedTuple):
         return self.process == other.process and self.number < other.number
 
 
+INITIAL = Version(None, 0)
+
+
 class Access(NamedTuple):
-    """An operation that was ok: the key, and the version that it wrote, or those that it showed (siblings: several)."""
+    """A successful read or write. A read has several versions if the store returned siblings."""
 
     call: Call
     key: Any
@@ -45,38 +50,17 @@ class Access(NamedTuple):
     versions: tuple[Version, ...]
 
 
-class Broken(NamedTuple):
-    """What breaks a guarantee: the read, and the operations that had shown or made what it should have seen."""
+class Violation(NamedTuple):
+    """A stale read, and the earlier operations that required a newer version."""
 
     read: Call
-    because: tuple[Call, ...]
+    evidence: tuple[Call, ...]
     why: str
     is_keyed: bool
 
 
-@dataclass
-class _Known:
-    """The versions that a session must not fall behind, by key and by who wrote them, each with why."""
-
-    newest: dict[Any, dict[int | None, tuple[Version, tuple[Call, ...]]]] = field(default_factory=dict)
-
-    def note(self, key: Any, version: Version, because: tuple[Call, ...]) -> None:
-        """Add a version; of one writer's the newest is kept."""
-        of = self.newest.setdefault(key, {})
-        known = of.get(version.process)
-        if known is None or known[0].number < version.number:
-            of[version.process] = (version, because)
-
-    def behind(self, access: Access) -> tuple[Call, ...]:
-        """Return why a read should have seen something newer; empty where what it shows may be as new as anything."""
-        for version, because in self.newest.get(access.key, {}).values():
-            if all(shown.is_older(version) for shown in access.versions):
-                return because
-        return ()
-
-
 class SessionGuarantee:
-    """What the four have in common: sessions are read in order, and each read is held against what it must show."""
+    """Base class of the four checks. `promise` completes the reason of a pass."""
 
     needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
     promise: ClassVar[str]
@@ -85,27 +69,26 @@ class SessionGuarantee:
         self._model = model
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording; unknown where no read had anything to be held against."""
         if self._model is not None and not isinstance(self._model, Register | KeyValue):
             return not_applicable(recording, "Session guarantees are only checked for registers and key-value stores.")
         sessions, ambiguous = _sessions_of(recording, self._model or Register())
-        held = 0
-        for broken in self.find(sessions):
-            if broken is None:
-                held += 1
+        compared = 0
+        for violation in self.check_reads(sessions):
+            if violation is None:
+                compared += 1
                 continue
-            shown = (*broken.because, broken.read)
-            keys = [_split(call.invoked.value, broken.is_keyed)[0] for call in shown]
+            shown = (*violation.evidence, violation.read)
+            keys = [_split(call.invoked.value, violation.is_keyed)[0] for call in shown]
             texts = map(call_text, shown, keys)
             return violated(
-                broken.why, *(operation_evidence(call.last, text) for call, text in zip(shown, texts, strict=True))
+                violation.why, *(operation_evidence(call.last, text) for call, text in zip(shown, texts, strict=True))
             )
-        if not held:
+        if not compared:
             return too_few(recording, "Nothing was compared: no read came after anything that it had to show.")
-        return passed(f"{count_text(held, 'read')} compared: {self.promise}.", reads=held, ambiguous=ambiguous)
+        return passed(f"{count_text(compared, 'read')} compared: {self.promise}.", reads=compared, ambiguous=ambiguous)
 
-    def find(self, sessions: list[list[Access]]) -> Iterator[Broken | None]:
-        """Yield for every read that is held against something what it breaks, or None."""
+    def check_reads(self, sessions: list[list[Access]]) -> Iterator[Violation | None]:
+        """Yield one item per read that the guarantee constrains: its violation, or None."""
         raise NotImplementedError
 
 
@@ -114,15 +97,14 @@ class ReadYourWrites(SessionGuarantee):
 
     promise = "every process read its own writes"
 
-    def find(self, sessions: list[list[Access]]) -> Iterator[Broken | None]:
-        """Yield what reads make of the session's own writes."""
+    def check_reads(self, sessions: list[list[Access]]) -> Iterator[Violation | None]:
         for session in sessions:
-            written = _Known()
+            written = _LowerBounds()
             for access in session:
                 if access.is_write:
-                    written.note(access.key, access.versions[0], (access.call,))
+                    written.add(access.key, access.versions[0], (access.call,))
                 elif access.key in written.newest:
-                    yield _held(access, written.behind(access), "which is older than its own write")
+                    yield _violation(access, written.missed_by(access), "which is older than its own write")
 
 
 class MonotonicReads(SessionGuarantee):
@@ -130,24 +112,23 @@ class MonotonicReads(SessionGuarantee):
 
     promise = "no process read anything older than before"
 
-    def find(self, sessions: list[list[Access]]) -> Iterator[Broken | None]:
-        """Yield what reads make of the session's earlier reads."""
+    def check_reads(self, sessions: list[list[Access]]) -> Iterator[Violation | None]:
         for session in sessions:
-            seen = _Known()
+            seen = _LowerBounds()
             replaced: dict[tuple[Any, Version], tuple[Call, ...]] = {}
             last: dict[Any, Access] = {}
             for access in session:
                 if access.is_write:
                     continue
                 if (before := last.get(access.key)) is not None:
-                    because = seen.behind(access)
-                    if len(access.versions) == 1 and not because:
-                        because = replaced.get((access.key, access.versions[0]), ())
-                    yield _held(access, because, "which is older than its earlier read")
+                    evidence = seen.missed_by(access)
+                    if len(access.versions) == 1 and not evidence:
+                        evidence = replaced.get((access.key, access.versions[0]), ())
+                    yield _violation(access, evidence, "which is older than its earlier read")
                     if before.versions != access.versions and len(before.versions) == 1 == len(access.versions):
                         replaced.setdefault((access.key, before.versions[0]), (before.call, access.call))
                 for version in access.versions:
-                    seen.note(access.key, version, (access.call,))
+                    seen.add(access.key, version, (access.call,))
                 last[access.key] = access
 
 
@@ -156,8 +137,7 @@ class MonotonicWrites(SessionGuarantee):
 
     promise = "every process's writes were seen in its order"
 
-    def find(self, sessions: list[list[Access]]) -> Iterator[Broken | None]:
-        """Yield what reads make of the writes that came before those that the session had seen."""
+    def check_reads(self, sessions: list[list[Access]]) -> Iterator[Violation | None]:
         before = _before_each_write(sessions, of_writes=True)
         yield from _seen_in_order(sessions, before, "although it had seen a later write of the same client")
 
@@ -167,14 +147,34 @@ class WritesFollowReads(SessionGuarantee):
 
     promise = "every write was seen after what its writer had read"
 
-    def find(self, sessions: list[list[Access]]) -> Iterator[Broken | None]:
-        """Yield what reads make of what the writers of what the session had seen had read."""
+    def check_reads(self, sessions: list[list[Access]]) -> Iterator[Violation | None]:
         before = _before_each_write(sessions, of_writes=False)
         yield from _seen_in_order(sessions, before, "although it had seen a write that followed a newer value")
 
 
+@dataclass
+class _LowerBounds:
+    """The versions that a session's reads must not fall behind, by key and writer, each with its evidence."""
+
+    newest: dict[Any, dict[int | None, tuple[Version, tuple[Call, ...]]]] = field(default_factory=dict)
+
+    def add(self, key: Any, version: Version, evidence: tuple[Call, ...]) -> None:
+        """Raise the bound for the version's writer."""
+        by_writer = self.newest.setdefault(key, {})
+        known = by_writer.get(version.process)
+        if known is None or known[0].number < version.number:
+            by_writer[version.process] = (version, evidence)
+
+    def missed_by(self, access: Access) -> tuple[Call, ...]:
+        """Return the evidence for a bound that the read falls behind, or () if there is none."""
+        for version, evidence in self.newest.get(access.key, {}).values():
+            if all(shown.is_older(version) for shown in access.versions):
+                return evidence
+        return ()
+
+
 def _before_each_write(sessions: list[list[Access]], *, of_writes: bool) -> dict[Version, tuple[Access, ...]]:
-    """Return for each write its session's latest accesses before it, one a key, its writes or its reads; and itself."""
+    """Map each write to its session's latest earlier write (or read) of every key, followed by the write itself."""
     before: dict[Version, tuple[Access, ...]] = {}
     for session in sessions:
         latest: dict[Any, Access] = {}
@@ -188,40 +188,37 @@ def _before_each_write(sessions: list[list[Access]], *, of_writes: bool) -> dict
 
 def _seen_in_order(
     sessions: list[list[Access]], before: dict[Version, tuple[Access, ...]], why: str
-) -> Iterator[Broken | None]:
-    """Yield for reads of what must be there, since a write was seen before which others had to be.
-
-    `before` has for each write what its process had accessed before, and the write itself as the last.
-    """
+) -> Iterator[Violation | None]:
+    """Check that a session that has seen a write also sees its predecessors in `before`."""
     for session in sessions:
-        owed = _Known()
+        required = _LowerBounds()
         for access in session:
             if access.is_write:
                 continue
-            if access.key in owed.newest:
-                yield _held(access, owed.behind(access), why)
+            if access.key in required.newest:
+                yield _violation(access, required.missed_by(access), why)
             for version in access.versions:
                 *others, write = before.get(version, (access,))
                 for earlier in others:
-                    for each in earlier.versions:
-                        owed.note(earlier.key, each, (earlier.call, write.call, access.call))
+                    for earlier_version in earlier.versions:
+                        required.add(earlier.key, earlier_version, (earlier.call, write.call, access.call))
 
 
-def _held(access: Access, because: tuple[Call, ...], why: str) -> Broken | None:
+def _violation(access: Access, evidence: tuple[Call, ...], why: str) -> Violation | None:
     text = f"{call_text(access.call, access.key)}, {why}."
-    return Broken(access.call, because, text, access.key is not None) if because else None
+    return Violation(access.call, evidence, text, access.key is not None) if evidence else None
 
 
 def _sessions_of(recording: Recording, model: Model) -> tuple[list[list[Access]], int]:
-    """Return the accesses of each process in order, and how many are left out since their value was written twice."""
+    """Return each process's accesses in order, and the number skipped because their value has no unique write."""
     known = [call for call in calls_of(recording) if call.invoked.f in (*READS, *WRITES)]
     keyed = has_keys(known, model)
     versions: dict[tuple[Any, Any], Version | None] = {}
     for number, call in enumerate(known):
         if call.invoked.f in WRITES and call.outcome != "fail":
             key, value = _split(call.invoked.value, keyed)
-            place = (key, value[1] if call.invoked.f == "cas" else value)
-            versions[place] = None if place in versions else Version(call.invoked.process, number)
+            written = (key, value[1] if call.invoked.f == "cas" else value)
+            versions[written] = None if written in versions else Version(call.invoked.process, number)
     sessions: dict[int, list[Access]] = {}
     ambiguous = 0
     for call in known:
@@ -231,18 +228,14 @@ def _sessions_of(recording: Recording, model: Model) -> tuple[list[list[Access]]
         key, value = _split(call.invoked.value if is_write else call.result, keyed)
         shown = [value[1] if call.invoked.f == "cas" else value] if is_write else _values(value)
         held = recording.declared.held_at_first(key)
-        first = model.initial if held is None else hashable(held)
-        found = [versions.get((key, each), FIRST if each == first else None) for each in shown]
-        if None in found:
+        initial = model.initial if held is None else hashable(held)
+        observed = [versions.get((key, sibling), INITIAL if sibling == initial else None) for sibling in shown]
+        if None in observed:
             ambiguous += 1
             continue
-        access = Access(call, key, is_write, tuple(version for version in found if version is not None))
+        access = Access(call, key, is_write, tuple(version for version in observed if version is not None))
         sessions.setdefault(call.invoked.process, []).append(access)
     return list(sessions.values()), ambiguous
-
-
-FIRST = Version(None, 0)
-"""What a key holds that nobody has written."""
 
 
 def _split(value: Any, keyed: bool) -> tuple[Any, Any]:  # noqa: FBT001 - a fact about the history, not a switch.

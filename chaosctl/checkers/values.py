@@ -1,7 +1,6 @@
-"""Values as clients sent and received them: two are equal only if type and value are, in JSON and in EDN alike.
+"""Hash keys for JSON values that keep their types apart.
 
-Python takes True for 1 and 1.0 for 1. A store that returns one for the other has changed the value, and Jepsen, whose
-values are Clojure's, says so too.
+In Python, `True == 1 == 1.0`. But a store that returns one for another has changed the value, and checks must notice.
 """
 
 from typing import Any
@@ -9,11 +8,27 @@ from typing import Any
 import msgspec
 
 PLAIN = frozenset({int, str, type(None)})
-"""Types whose values Python takes for no value of another type, once bool and float are wrapped."""
+"""Types that are their own hash key."""
+
+
+def hashable(value: Any) -> Any:
+    """Return a hash key: lists become tuples, dicts become frozensets of pairs, and bools and floats are wrapped."""
+    if type(value) in PLAIN:
+        return value
+    if isinstance(value, list | tuple):
+        return tuple(map(hashable, value))
+    if isinstance(value, dict):
+        return frozenset((hashable(key), hashable(part)) for key, part in value.items())
+    return Typed(value) if isinstance(value, bool | float) else value
+
+
+def encode(value: Any) -> str:
+    """Return a value or its hash key as JSON."""
+    return msgspec.json.encode(value, enc_hook=_unwrapped).decode()
 
 
 class Typed:
-    """A bool or a float, which Python would take for an int; or a null that is told apart from another one."""
+    """Wraps a bool, float or None so that it equals only a wrapped value of the same type."""
 
     __slots__ = ("value",)
 
@@ -28,22 +43,6 @@ class Typed:
 
     def __repr__(self) -> str:
         return repr(self.value)
-
-
-def hashable(value: Any) -> Any:
-    """Return a value in a form that can be a state or a key: lists as tuples, tables as sets of pairs."""
-    if type(value) in PLAIN:
-        return value
-    if isinstance(value, list | tuple):
-        return tuple(map(hashable, value))
-    if isinstance(value, dict):
-        return frozenset((hashable(key), hashable(part)) for key, part in value.items())
-    return Typed(value) if isinstance(value, bool | float) else value
-
-
-def encode(value: Any) -> str:
-    """Return a value, or what `hashable` made of it, as JSON."""
-    return msgspec.json.encode(value, enc_hook=_unwrapped).decode()
 
 
 def _unwrapped(value: Any) -> Any:

@@ -9,7 +9,7 @@ import msgspec
 
 from chaosctl.checkers import QUEUE_CHECKS, SESSION_CHECKS
 from chaosctl.checkers.check import value_text
-from chaosctl.checkers.isolation.graph import LEVELS
+from chaosctl.checkers.isolation.anomalies import LEVELS
 from chaosctl.checkers.isolation.txns import PARTS, READS, WRITES
 from chaosctl.checkers.linearizable_models import (
     MODELS,

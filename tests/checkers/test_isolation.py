@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from chaosctl.checkers.isolation.graph import LEVELS, MEANINGS, SUFFIXES
+from chaosctl.checkers.isolation.anomalies import LEVELS, MEANINGS, SUFFIXES
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.decide import judge_check
 from chaosctl.verdict.result import CheckResult

@@ -1,7 +1,11 @@
-"""Isolation of transactions, as Elle infers it from what clients saw (K. Kingsbury, P. Alvaro, VLDB 2020).
+"""Checks of transaction isolation, after K. Kingsbury and P. Alvaro, "Elle" (VLDB 2020).
 
-Imports run downwards: checks -> list_append, rw_register -> saturation, cycles, inference -> anomalies -> graph ->
-txns. What a transaction saw of another makes an edge between them (A. Adya's dependencies, 1999): `ww` (b overwrote
-what a wrote), `wr` (b saw what a wrote), `rw` (b overwrote what a saw). Some cycles of such edges no isolation level
-allows, others only the weaker ones do.
+The values that transactions read reveal dependencies between them (A. Adya, "Weak Consistency", 1999):
+
+- ww: b overwrote a version that a wrote.
+- wr: b read a version that a wrote.
+- rw, an anti-dependency: b overwrote a version that a read.
+
+Each isolation level forbids certain cycles of dependencies. `txns` parses the history, `list_append` or `rw_register`
+infers the `graph`, `cycles` searches it, and `levels` reports the `anomalies`.
 """

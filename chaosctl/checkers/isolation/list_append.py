@@ -1,9 +1,8 @@
-"""Dependencies of transactions that append to lists: a list that was read tells all versions before it, in order.
+"""Infers dependencies between transactions that read lists and append unique elements to them.
 
-K. Kingsbury, P. Alvaro, "Elle" (VLDB 2020), sections 4.2 and 6. The longest list that anybody read of a key is the
-order of its versions; what was committed and stands in no list came after it. Where updates may be lost, what a
-transaction has appended itself is taken off the end of what it reads after that: what others append until it commits
-may come between, so its own view is no version that anybody else could see.
+A list shows all of its earlier versions as prefixes. So the longest read of a key gives the order of its appends, and a
+committed append that no read shows must come after those. K. Kingsbury and P. Alvaro, "Elle" (VLDB 2020), sections 4.2
+and 6.
 """
 
 from collections import Counter, defaultdict
@@ -11,48 +10,52 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from chaosctl.checkers.check import value_text
-from chaosctl.checkers.isolation.graph import MOST_EDGES, Anomaly, Edge, Graph, Kind, braced, lost_updates, shown
-from chaosctl.checkers.isolation.txns import SIMPLE, NoTransactions, Txn, simple
+from chaosctl.checkers.isolation.anomalies import Anomaly, Edge, Level
+from chaosctl.checkers.isolation.graph import Graph, Kind
+from chaosctl.checkers.isolation.inference import MAX_EDGES_PER_KEY, escape_braces, lost_updates, quote
+from chaosctl.checkers.isolation.txns import InvalidHistory, Txn
+from chaosctl.checkers.values import PLAIN, hashable
 
 Read = tuple[int, list[Any]]
-"""Who read, and what others had appended by then."""
+"""The number of the reading transaction, and the version that it read."""
 
 
 class ListAppend:
-    """What a history of appends and reads tells (see Inference).
+    """The `Inference` for lists. Raises InvalidHistory if an element is not unique or a read is not a list."""
 
-    `keeps_updates`: nobody appends to a list between what a transaction read of it and appended to it.
-    """
-
-    def __init__(self, txns: list[Txn], initial: Callable[[Any], Any], *, keeps_updates: bool) -> None:
+    def __init__(self, txns: list[Txn], initial: Callable[[Any], Any], level: Level) -> None:
         self._initial = initial
-        self._keeps_updates = keeps_updates
+        self._forbids_lost_updates = "lost-update" in level.forbids
         self.txns = txns
         self.graph = Graph(txns)
         self.anomalies: list[Anomaly] = []
-        self.is_whole, self.is_saturated, self.reads = True, True, 0
+        self.is_complete, self.is_saturated, self.reads = True, True, 0
         self.writers: dict[Any, dict[Any, int]] = defaultdict(dict)
+        """By key and element, the transaction that appended it."""
         self.orders: dict[Any, list[Any]] = {}
+        """By key, the longest list that was read."""
         self._reads: dict[Any, list[Read]] = defaultdict(list)
         self._intermediate: dict[Any, set[Any]] = defaultdict(set)
+        """By key, the elements after which the same transaction appended another."""
         self._longest: dict[Any, list[Any]] = {}
-        self._odd: set[Any] = set()
-        self._seen: set[int] = set()
-        self._nexts: dict[Any, list[list[int]]] = {}
+        self._incompatible_keys: set[Any] = set()
+        self._observed_txns: set[int] = set()
+        """Transactions of which a read shows an element. If indeterminate, they count as committed."""
+        self._next_writers: dict[Any, list[list[int]]] = {}
+        """By key and list length, the transactions that may have appended next."""
         for txn in txns:
-            self._take(txn)
+            self._index(txn)
         for key, reads in self._reads.items():
-            self._order(key, reads)
+            self._infer_order(key, reads)
         for key in self.writers:
             self._link(key)
-        self.anomalies += lost_updates(self._updates())
+        self.anomalies += lost_updates(self._updaters())
 
-    def why(self, edge: Edge) -> str:
-        """Return why a dependency is there."""
-        return next(self._why(edge))
+    def explain(self, edge: Edge) -> str:
+        return next(self._explanations(edge))
 
-    def _take(self, txn: Txn) -> None:
-        """Sort a transaction's micro-operations by key, and look whether they agree with each other."""
+    def _index(self, txn: Txn) -> None:
+        """Index a transaction's reads and appends by key, and check them against each other."""
         number, has_many = txn.number, len(txn.parts) > 1
         own: dict[Any, list[Any]] = {}
         known: dict[Any, list[Any]] = {}
@@ -61,7 +64,7 @@ class ListAppend:
                 writers = self.writers[key]
                 if value in writers:
                     what = f"{value_text(value)} was appended to key {value_text(key)} more than once"
-                    raise NoTransactions(f"{what}, but each value must be unique")
+                    raise InvalidHistory(f"{what}, but each value must be unique")
                 writers[value] = number
                 if has_many:
                     if key in own:
@@ -76,191 +79,198 @@ class ListAppend:
             if not has_many:
                 self._reads[key].append((number, elements))
                 continue
-            self._compare(txn, key, elements, known.get(key), own.get(key, []))
+            self._check_internal(txn, key, elements, known.get(key), own.get(key, []))
             known[key] = elements
-            self._reads[key].append((number, self._seen_by_others(elements, own.get(key, []))))
+            self._reads[key].append((number, self._external_version(elements, own.get(key, []))))
         if own and any(key in known for key in own):
-            self._look_ahead(txn)
+            self._check_future_reads(txn)
 
     def _elements(self, txn: Txn, value: Any) -> list[Any]:
         if value is None:
             return []
         if not isinstance(value, list):
-            raise NoTransactions(f"operation {txn.begun} read {value_text(value)}, which is not a list")
-        return value if set(map(type, value)) <= SIMPLE else list(map(simple, value))
+            raise InvalidHistory(f"operation {txn.begun} read {value_text(value)}, which is not a list")
+        return value if set(map(type, value)) <= PLAIN else list(map(hashable, value))
 
-    def _compare(self, txn: Txn, key: Any, elements: list[Any], known: list[Any] | None, own: list[Any]) -> None:
-        """Look whether a read shows what its own transaction had read and appended before."""
+    def _check_internal(self, txn: Txn, key: Any, elements: list[Any], known: list[Any] | None, own: list[Any]) -> None:
+        """Check that a read agrees with the same transaction's earlier reads (`known`) and appends (`own`)."""
         if known is None and (not own or elements[-len(own) :] == own):
             return
         if known is not None and elements == known:
             return
         expected = f"a list that ends with {value_text(own)}" if known is None else value_text(known)
-        line = f"{{T{txn.number}}} read key {shown(key)} as {shown(elements)}"
-        what = f"but its own earlier operations require {braced(expected)}"
+        line = f"{{T{txn.number}}} read key {quote(key)} as {quote(elements)}"
+        what = f"but its own earlier operations require {escape_braces(expected)}"
         self.anomalies.append(Anomaly("internal", (txn.number,), (f"{line}, {what}",)))
 
-    def _look_ahead(self, txn: Txn) -> None:
-        """Look whether a transaction reads what it appends only later."""
+    def _check_future_reads(self, txn: Txn) -> None:
+        """Check that a transaction reads no element that it appends only later."""
         read: dict[Any, list[Any]] = {}
         for f, key, value in txn.parts:
             if f == "r":
                 read[key] = read.get(key, []) + self._elements(txn, value)
             elif value in read.get(key, ()):
-                line = f"{{T{txn.number}}} read {shown(value)} from key {shown(key)} before it appended it"
+                line = f"{{T{txn.number}}} read {quote(value)} from key {quote(key)} before it appended it"
                 self.anomalies.append(Anomaly("future-read", (txn.number,), (line,)))
 
-    def _order(self, key: Any, reads: list[Read]) -> None:
-        """Find the order of a key's versions, and which reads do not fit it."""
+    def _infer_order(self, key: Any, reads: list[Read]) -> None:
+        """Take the longest read as the key's version order, and check that all other reads are prefixes of it."""
         first, longest = max(reads, key=lambda read: len(read[1]))
-        self._look_at_start(key, reads)
+        self._check_initial_prefix(key, reads)
         self._longest[key] = longest
-        self.orders[key] = [simple(element) for element in longest]
+        self.orders[key] = [hashable(element) for element in longest]
         self.reads += len(reads)
-        self._look_at(key, first, self.orders[key])
+        self._check_elements(key, first, self.orders[key])
         for number, elements in reads:
             if longest[: len(elements)] != elements:
-                self._odd.add(key)
-                line = f"{{T{number}}} read key {shown(key)} as {shown(elements)}, and {{T{first}}} as {shown(longest)}"
+                self._incompatible_keys.add(key)
+                line = f"{{T{number}}} read key {quote(key)} as {quote(elements)}, and {{T{first}}} as {quote(longest)}"
                 self.anomalies.append(Anomaly("incompatible-order", (number, first), (line,)))
-                self._look_at(key, number, [simple(element) for element in elements])
+                self._check_elements(key, number, [hashable(element) for element in elements])
 
-    def _look_at_start(self, key: Any, reads: list[Read]) -> None:
-        """Look whether every list begins with what was in it before the first transaction."""
-        if start := self._start(key):
+    def _check_initial_prefix(self, key: Any, reads: list[Read]) -> None:
+        """Check that every read starts with the key's initial elements."""
+        if start := self._initial_list(key):
             for number, elements in reads:
                 if elements[: len(start)] != start:
-                    line = f"{{T{number}}} read key {shown(key)} as {shown(elements)}, but it began as {shown(start)}"
+                    line = f"{{T{number}}} read key {quote(key)} as {quote(elements)}, but it began as {quote(start)}"
                     self.anomalies.append(Anomaly("incompatible-order", (number,), (line,)))
 
-    def _start(self, key: Any) -> list[Any]:
-        return [simple(element) for element in self._initial(key) or ()]
+    def _initial_list(self, key: Any) -> list[Any]:
+        return [hashable(element) for element in self._initial(key) or ()]
 
-    def _look_at(self, key: Any, number: int, elements: list[Any]) -> None:
-        """Look at each element of a list that was read: who appended it, and whether that was to be seen."""
+    def _check_elements(self, key: Any, number: int, elements: list[Any]) -> None:
+        """Check a read for duplicate elements, unknown elements, and elements of failed transactions."""
         writers = self.writers.get(key, {})
-        who = f"{{T{number}}} read key {shown(key)}"
+        reading = f"{{T{number}}} read key {quote(key)}"
         if len(set(elements)) < len(elements):
             twice = [element for element, count in Counter(elements).items() if count > 1]
-            line = f"{who} as {shown(elements)}, which contains {shown(twice[0])} more than once"
+            line = f"{reading} as {quote(elements)}, which contains {quote(twice[0])} more than once"
             self.anomalies.append(Anomaly("duplicate-elements", (number,), (line,)))
-        start = self._start(key)
+        start = self._initial_list(key)
         for element in dict.fromkeys(elements):
             writer = writers.get(element)
             if writer is None and element in start:
                 continue
             if writer is None:
-                line = f"{who} as {shown(elements)}, but no transaction appended {shown(element)}."
+                line = f"{reading} as {quote(elements)}, but no transaction appended {quote(element)}."
                 self.anomalies.append(Anomaly("garbage-read", (number,), (line,)))
                 continue
-            self._seen.add(writer)
+            self._observed_txns.add(writer)
             if self.txns[writer].outcome == "fail":
-                line = f"{who} with {shown(element)}, which the failed {{T{writer}}} had appended"
+                line = f"{reading} with {quote(element)}, which the failed {{T{writer}}} had appended"
                 self.anomalies.append(Anomaly("G1a", (number, writer), (line,)))
 
     def _link(self, key: Any) -> None:
-        """Add the dependencies by one key, and find what was seen of it too early or built on too much."""
+        """Add the edges of one key. In lists of writers, -1 stands for none."""
         writers, order = self.writers[key], self.orders.get(key, [])
-        by_place = [writers.get(element, -1) for element in order]
-        committed = [writer if writer >= 0 and self.txns[writer].outcome != "fail" else -1 for writer in by_place]
-        inside = set(order)
+        writer_at = [writers.get(element, -1) for element in order]
+        committed = [writer if writer >= 0 and self.txns[writer].outcome != "fail" else -1 for writer in writer_at]
+        observed = set(order)
         unread = [
             number
             for element, number in writers.items()
-            if element not in inside and (self.txns[number].outcome == "ok" or number in self._seen)
+            if element not in observed and (self.txns[number].outcome == "ok" or number in self._observed_txns)
         ]
-        nexts: list[list[int]] = [[] for _ in range(len(order) + 1)]
-        nexts[len(order)] = following = list(dict.fromkeys(unread))
-        for place in range(len(order) - 1, -1, -1):
-            if committed[place] >= 0:
+        next_writers: list[list[int]] = [[] for _ in range(len(order) + 1)]
+        next_writers[len(order)] = following = list(dict.fromkeys(unread))
+        for position in range(len(order) - 1, -1, -1):
+            if committed[position] >= 0:
                 for after in following:
-                    self.graph.link(committed[place], after, Kind.WW)
-                following = [committed[place]]
-            nexts[place] = following
-        self._nexts[key] = nexts
+                    self.graph.link(committed[position], after, Kind.WW)
+                following = [committed[position]]
+            next_writers[position] = following
+        self._next_writers[key] = next_writers
         reads = self._reads.get(key, [])
-        if len(nexts[-1]) * len(reads) > MOST_EDGES:
-            self.is_whole = False
-            nexts[-1] = nexts[-1][:1]
-        self._link_reads(key, reads, nexts, committed)
-        self._dirty(key, by_place)
+        if len(next_writers[-1]) * len(reads) > MAX_EDGES_PER_KEY:
+            self.is_complete = False
+            next_writers[-1] = next_writers[-1][:1]
+        self._link_reads(key, reads, next_writers, committed)
+        self._check_dirty_updates(key, writer_at)
 
-    def _link_reads(self, key: Any, reads: list[Read], nexts: list[list[int]], committed: list[int]) -> None:
-        has_odd, longest = key in self._odd, self._longest.get(key, [])
+    def _link_reads(self, key: Any, reads: list[Read], next_writers: list[list[int]], committed: list[int]) -> None:
+        """Add a wr edge from the writer of each read's last element, and rw edges to the next writers."""
+        has_incompatible, longest = key in self._incompatible_keys, self._longest.get(key, [])
         intermediate = self._intermediate.get(key, ())
         link, writers = self.graph.link, self.writers[key]
         for number, elements in reads:
             length = len(elements)
-            is_odd = has_odd and longest[:length] != elements
+            is_incompatible = has_incompatible and longest[:length] != elements
             if length:
-                last = simple(elements[-1])
-                writer = writers.get(last, -1) if is_odd else committed[length - 1]
+                last = hashable(elements[-1])
+                writer = writers.get(last, -1) if is_incompatible else committed[length - 1]
                 if writer >= 0 and self.txns[writer].outcome != "fail":
                     link(writer, number, Kind.WR)
                     if last in intermediate and writer != number:
-                        line = f"{{T{number}}} read key {shown(key)} up to {shown(last)}"
+                        line = f"{{T{number}}} read key {quote(key)} up to {quote(last)}"
                         self.anomalies.append(
                             Anomaly("G1b", (number, writer), (f"{line}, but {{T{writer}}} then appended more",))
                         )
-            if not is_odd:
-                for after in nexts[length]:
+            if not is_incompatible:
+                for after in next_writers[length]:
                     link(number, after, Kind.RW)
 
-    def _dirty(self, key: Any, by_place: list[int]) -> None:
+    def _check_dirty_updates(self, key: Any, writer_at: list[int]) -> None:
+        """Check that no committed append follows an append of a failed transaction."""
         failed = -1
-        for writer in by_place:
+        for writer in writer_at:
             if writer < 0:
                 continue
             if self.txns[writer].outcome == "fail":
                 failed = writer
             elif failed >= 0 and self.txns[writer].outcome == "ok":
-                line = f"{{T{writer}}} appended to key {shown(key)} after the failed {{T{failed}}}"
+                line = f"{{T{writer}}} appended to key {quote(key)} after the failed {{T{failed}}}"
                 self.anomalies.append(Anomaly("dirty-update", (failed, writer), (line,)))
                 failed = -1
 
-    def _updates(self) -> dict[tuple[Any, Any], list[int]]:
-        found: dict[tuple[Any, Any], list[int]] = defaultdict(list)
+    def _updaters(self) -> dict[tuple[Any, Any], list[int]]:
+        """Return, by key and version, the committed transactions that read this version and then appended."""
+        updaters: dict[tuple[Any, Any], list[int]] = defaultdict(list)
         for txn in self.txns:
             if txn.outcome != "ok" or len(txn.parts) < 2:
                 continue
-            first: dict[Any, list[Any] | None] = {}
+            first_read: dict[Any, list[Any] | None] = {}
             for f, key, value in txn.parts:
                 if f == "r":
-                    first.setdefault(key, value or [])
-                elif (read := first.get(key)) is not None:
-                    found[key, tuple(simple(element) for element in read)].append(txn.number)
-                    first[key] = None
+                    first_read.setdefault(key, value or [])
+                elif (read := first_read.get(key)) is not None:
+                    updaters[key, tuple(hashable(element) for element in read)].append(txn.number)
+                    first_read[key] = None
                 else:
-                    first[key] = None
-        return found
+                    first_read[key] = None
+        return updaters
 
-    def _why(self, edge: Edge) -> Iterator[str]:
+    def _explanations(self, edge: Edge) -> Iterator[str]:
         before, after = self.txns[edge.before], self.txns[edge.after]
         if edge.kind is Kind.WR:
             for key, elements in self._reads_of(after):
-                if elements and self.writers[key].get(simple(elements[-1])) == before.number:
-                    yield f"{{b}} read key {shown(key)} as {shown(elements)}, and {{a}} had appended the last element"
+                if elements and self.writers[key].get(hashable(elements[-1])) == before.number:
+                    yield f"{{b}} read key {quote(key)} as {quote(elements)}, and {{a}} had appended the last element"
         elif edge.kind is Kind.RW:
             for key, elements in self._reads_of(before):
-                if key in self._nexts and after.number in self._nexts[key][len(elements)]:
-                    missed = f"the {shown(self._next(after, key, len(elements)))} that {{b}} appended"
-                    yield f"{{a}} read key {shown(key)} as {shown(elements)}, without {missed}"
+                if key in self._next_writers and after.number in self._next_writers[key][len(elements)]:
+                    missed = f"the {quote(self._first_append_from(after, key, len(elements)))} that {{b}} appended"
+                    yield f"{{a}} read key {quote(key)} as {quote(elements)}, without {missed}"
         else:
             for key, order in self.orders.items():
-                for place, element in enumerate(order):
-                    is_its = self.writers[key].get(element) == before.number
-                    if is_its and after.number in self._nexts[key][place + 1]:
-                        what = f"{shown(self._next(after, key, place + 1))} to key {shown(key)}"
-                        yield f"{{b}} appended {what} after {{a}} had appended {shown(element)}"
+                for position, element in enumerate(order):
+                    is_source = self.writers[key].get(element) == before.number
+                    if is_source and after.number in self._next_writers[key][position + 1]:
+                        what = f"{quote(self._first_append_from(after, key, position + 1))} to key {quote(key)}"
+                        yield f"{{b}} appended {what} after {{a}} had appended {quote(element)}"
 
-    def _next(self, txn: Txn, key: Any, place: int) -> Any:
-        """Return what a transaction appended to a list first after a place, or where that was never read."""
-        mine = [value for f, of, value in txn.parts if f == "append" and of == key]
-        return next((element for element in self.orders.get(key, [])[place:] if element in mine), mine[-1])
+    def _first_append_from(self, txn: Txn, key: Any, position: int) -> Any:
+        """Return the transaction's first element at or after `position`, or its last one if no read shows any."""
+        appended = [value for f, part_key, value in txn.parts if f == "append" and part_key == key]
+        return next((element for element in self.orders.get(key, [])[position:] if element in appended), appended[-1])
 
-    def _seen_by_others(self, elements: list[Any], own: list[Any]) -> list[Any]:
-        """Return the version of a list that a read is of, having appended `own` before."""
-        is_own_view = own and not self._keeps_updates and elements[-len(own) :] == own
+    def _external_version(self, elements: list[Any], own: list[Any]) -> list[Any]:
+        """Return the version that a read observed, given the transaction's `own` earlier appends.
+
+        If the level allows lost updates, others may append before this transaction commits. Its private view is then no
+        version of the list, so its own elements are removed.
+        """
+        is_own_view = own and not self._forbids_lost_updates and elements[-len(own) :] == own
         return elements[: -len(own)] if is_own_view else elements
 
     def _reads_of(self, txn: Txn) -> Iterator[tuple[Any, list[Any]]]:
@@ -269,4 +279,4 @@ class ListAppend:
             if f == "append":
                 own[key].append(value)
             else:
-                yield key, self._seen_by_others(self._elements(txn, value), own[key])
+                yield key, self._external_version(self._elements(txn, value), own[key])

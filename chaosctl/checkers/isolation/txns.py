@@ -1,7 +1,7 @@
-"""Transactions of a history: lists of micro-operations, ["r", key, value], ["append", key, value], ["w", key, value].
+"""Parses the `txn` operations of a history.
 
-What a transaction that was not ok had read nobody knows. One that failed took no effect, so who sees its writes sees
-too much; one without an answer (info) took effect if anybody saw a write of it, and else counts for nothing.
+A transaction is a list of micro-operations: ["r", key, value], ["append", key, value] or ["w", key, value]. If it
+failed or is indeterminate, its reads are unknown and only its writes are kept.
 """
 
 from collections.abc import Iterable
@@ -17,92 +17,89 @@ Part = tuple[str, Any, Any]
 """A micro-operation: its name, the key, the value written or read."""
 
 NEVER = 1 << 62
-"""When a transaction ended that nobody saw end."""
+"""The end of a transaction that did not succeed: later than every row."""
 
 READS = frozenset({"r", "read"})
 WRITES = frozenset({"w", "write"})
-SIMPLE = frozenset({int, str, type(None)})
 PARTS = 3
+"""Length of a micro-operation."""
 
 
-class NoTransactions(Exception):
-    """What can't be judged about a history's transactions, in a sentence."""
+class InvalidHistory(Exception):
+    """The transactions cannot be checked. The message tells the user why."""
 
 
 @dataclass(slots=True)
 class Txn:
-    """A transaction; `begun` and `ended` are the indexes of its rows. Of one that was not ok only the writes count."""
+    """One transaction. `number` is its position in order of invocation."""
 
     number: int
     call: Call
     outcome: str
     parts: list[Part]
     begun: int
+    """Row index of the invocation."""
     ended: int
+    """Row index of the successful completion, or NEVER."""
     process: int
 
 
 def txns_of(recording: Recording) -> list[Txn]:
-    """Return the transactions, numbered in the order of their invocations; raises NoTransactions where one is none."""
-    return [_txn(number, call) for number, call in enumerate(calls_of(recording, "txn"))]
+    """Return the transactions in order of invocation. Raises InvalidHistory for a malformed one."""
+    return [_parse_txn(number, call) for number, call in enumerate(calls_of(recording, "txn"))]
 
 
 def kind_of(txns: Iterable[Txn]) -> str:
-    """Return what the transactions are of, by their writes: list-append or rw-register; raises NoTransactions."""
-    found = {f for txn in txns for f, _key, _value in txn.parts} - {"r"}
-    if len(found) > 1:
-        raise NoTransactions(
+    """Return "list-append" or "rw-register". Raises InvalidHistory if there are writes of both kinds, or none."""
+    writes = {f for txn in txns for f, _key, _value in txn.parts} - {"r"}
+    if len(writes) > 1:
+        raise InvalidHistory(
             "the history contains both appends and writes. Check lists and registers in separate histories"
         )
-    if not found:
-        raise NoTransactions("no transaction wrote anything")
-    return "list-append" if found == {"append"} else "rw-register"
-
-
-def simple(value: Any) -> Any:
-    """Return a JSON value in a form that can be a key of a table."""
-    return value if type(value) in SIMPLE else hashable(value)
+    if not writes:
+        raise InvalidHistory("no transaction wrote anything")
+    return "list-append" if writes == {"append"} else "rw-register"
 
 
 def parts_text(parts: Iterable[Any]) -> str:
-    """Return micro-operations for people: what was read (=), appended (+=) and written (:=)."""
-    signs = {"append": "+=", "w": ":=", "write": ":="}
-    return ", ".join(f"{value_text(key)} {signs.get(f, '=')} {value_text(value)}" for f, key, value in parts)
+    """Format micro-operations for a report: = is a read, += an append, and := a write."""
+    operators = {"append": "+=", "w": ":=", "write": ":="}
+    return ", ".join(f"{value_text(key)} {operators.get(f, '=')} {value_text(value)}" for f, key, value in parts)
 
 
-def _txn(number: int, call: Call) -> Txn:
+def _parse_txn(number: int, call: Call) -> Txn:
     invoked, outcome = call.invoked, call.outcome
-    told = call.result if outcome == "ok" else invoked.value
-    if not isinstance(told, list):
-        raise NoTransactions(f"operation {invoked.index} is not a list of micro-operations: {value_text(told)}")
-    parts = [_part(part, invoked.index) for part in told]
+    raw = call.result if outcome == "ok" else invoked.value
+    if not isinstance(raw, list):
+        raise InvalidHistory(f"operation {invoked.index} is not a list of micro-operations: {value_text(raw)}")
+    parts = [_parse_part(part, invoked.index) for part in raw]
     if outcome != "ok":
         parts = [part for part in parts if part[0] != "r"]
-    elif isinstance(invoked.value, list) and not _answers(invoked.value, parts):
-        raise NoTransactions(f"operation {invoked.index} got an answer with other micro-operations than it requested")
+    elif isinstance(invoked.value, list) and not _matches_request(invoked.value, parts):
+        raise InvalidHistory(f"operation {invoked.index} got an answer with other micro-operations than it requested")
     ended = call.completed.index if call.completed is not None and outcome == "ok" else NEVER
     return Txn(number, call, outcome, parts, invoked.index, ended, invoked.process)
 
 
-def _part(part: Any, index: int) -> Part:
+def _parse_part(part: Any, index: int) -> Part:
     if isinstance(part, list) and len(part) == PARTS and isinstance(part[0], str):
         f, key, value = part
-        key = key if type(key) in SIMPLE else simple(key)
+        key = hashable(key)
         if f in READS:
             return ("r", key, value)
         if f == "append" or f in WRITES:
-            return ("append" if f == "append" else "w", key, value if type(value) in SIMPLE else simple(value))
+            return ("append" if f == "append" else "w", key, hashable(value))
     what = 'a micro-operation is ["r", key, null], ["append", key, value] or ["w", key, value]'
-    raise NoTransactions(f"{what}, and operation {index} has {value_text(part)}")
+    raise InvalidHistory(f"{what}, and operation {index} has {value_text(part)}")
 
 
-def _answers(asked: list[Any], parts: list[Part]) -> bool:
-    """Return whether the answer is to what was asked: the same keys in the same order, and the same values written."""
-    if len(asked) != len(parts):
+def _matches_request(request: list[Any], parts: list[Part]) -> bool:
+    """Return whether a result has the request's micro-operations, apart from the values of reads."""
+    if len(request) != len(parts):
         return False
-    for part, (f, key, value) in zip(asked, parts, strict=True):
+    for part, (f, key, value) in zip(request, parts, strict=True):
         if not isinstance(part, list) or len(part) != PARTS or not isinstance(part[0], str):
             return False
-        if simple(part[1]) != key or (f == "r") != (part[0] in READS) or (f != "r" and simple(part[2]) != value):
+        if hashable(part[1]) != key or (f == "r") != (part[0] in READS) or (f != "r" and hashable(part[2]) != value):
             return False
     return True

@@ -1,0 +1,139 @@
+"""Derives further dependencies between transactions on registers, until no new one follows.
+
+No write can come between another write and a read of it. So if the reader of version v must have seen a write w of the
+same key, w precedes v. And if v precedes w, every reader of v missed w. R. Biswas and C. Enea, "On the Complexity of
+Checking Transactional Consistency" (OOPSLA 2019), section 4.
+
+Under serializability, a transaction sees all that precede it. Under snapshot isolation, an rw edge orders two commits,
+but the later transaction need not see the earlier one (A. Cerone and A. Gotsman, 2016).
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from chaosctl.checkers.isolation.graph import RW_KINDS, WW_KINDS, Adjacency, Graph, Kind, Order, View
+
+MAX_SATURATED_TXNS = 5_000
+"""The transitive closure needs n² bits. For 5,000 transactions it takes 6 MB and a few seconds."""
+
+WW_RW_KINDS = {
+    Order.NONE: (Kind.WW, Kind.RW),
+    Order.PROCESS: (Kind.WW_PROCESS, Kind.RW_PROCESS),
+    Order.REALTIME: (Kind.WW_REALTIME, Kind.RW_REALTIME),
+}
+"""The ww and rw kinds for edges that were inferred with the help of each order."""
+
+Writers = dict[Any, int]
+"""The writer of each version of a key."""
+Readers = dict[Any, list[int]]
+"""The readers of each version of a key."""
+
+MISSED_BY_READER, COMMIT_ORDER = -1, -2
+
+
+class Reason(NamedTuple):
+    """The two versions of a key from which an edge follows."""
+
+    key: Any
+    version: Any
+    other_version: Any
+    reader: int
+    """The third transaction whose read implies the edge, or else the rule: MISSED_BY_READER or COMMIT_ORDER."""
+
+
+def saturate(
+    graph: Graph, keys: list[tuple[Any, Writers, Readers]], order: Order, *, is_serial: bool
+) -> dict[tuple[int, int, Kind], Reason]:
+    """Add the implied edges to the graph, and return the reason for each. Stops once the graph has a cycle.
+
+    `is_serial` selects the rules of serializability instead of snapshot isolation.
+    """
+    kinds = (*WW_KINDS[order], Kind.WR, *RW_KINDS[order])
+    derived: dict[tuple[int, int, Kind], Reason] = {}
+    while True:
+        view = View(graph, range(len(graph.txns)), kinds, order, nonadjacent_rw=not is_serial)
+        closure = _closure(view, len(graph.txns), is_serial=is_serial)
+        if closure is None:
+            return derived
+        new = {
+            edge: reason for accesses in keys for edge, reason in _implied_edges(closure, *accesses, WW_RW_KINDS[order])
+        }
+        new = {edge: reason for edge, reason in new.items() if edge not in derived}
+        if not new:
+            return derived
+        derived |= new
+        for source, other, kind in new:
+            graph.link(source, other, kind)
+
+
+@dataclass(frozen=True)
+class _Closure:
+    """Two bit sets per transaction: those that commit after it, and those that must see its writes."""
+
+    commits_before: list[int]
+    visible_to: list[int]
+
+
+def _closure(view: View, count: int, *, is_serial: bool) -> _Closure | None:
+    """Return the transitive closure of a view with `count` transactions, or None if it has a cycle."""
+    if is_serial:
+        serial = _reachability(view.adjacent(), count)
+        return None if serial is None else _Closure(serial, serial)
+    # A path orders commits if it does not start with an rw edge, so it starts at an odd node (see `View`).
+    # It implies visibility if it does not end with one either, so it ends at an even node.
+    halves = _reachability(view.adjacent(), 2 * count)
+    if halves is None:
+        return None
+    commits_before, visible_to = [], []
+    for bits in halves[1 : 2 * count : 2]:
+        text = bin(bits)[:1:-1]  # Lowest bit first.
+        seen, missed = int(text[::2][::-1] or "0", 2), int(text[1::2][::-1] or "0", 2)
+        visible_to.append(seen)
+        commits_before.append(seen | missed)
+    return _Closure(commits_before, visible_to)
+
+
+def _implied_edges(
+    closure: _Closure, key: Any, writers: Writers, readers: Readers, kinds: tuple[Kind, Kind]
+) -> Iterator[tuple[tuple[int, int, Kind], Reason]]:
+    """Yield the edges that the reads of one key imply and the closure still lacks."""
+    ww, rw = kinds
+    commits_before, visible_to = closure.commits_before, closure.visible_to
+    for version, writer in writers.items():
+        its_readers = [number for number in readers.get(version, ()) if number != writer]
+        reader_bits = sum(1 << number for number in its_readers)
+        for other_version, other in writers.items():
+            if other == writer:
+                continue
+            if visible_to[other] & reader_bits and not visible_to[other] >> writer & 1:
+                reader = next(number for number in its_readers if visible_to[other] >> number & 1)
+                yield (other, writer, ww), Reason(key, version, other_version, reader)
+            if not commits_before[writer] >> other & 1:
+                continue
+            if not visible_to[writer] >> other & 1:
+                yield (writer, other, ww), Reason(key, other_version, version, COMMIT_ORDER)
+            for reader in its_readers:
+                if reader != other and not commits_before[reader] >> other & 1:
+                    yield (reader, other, rw), Reason(key, version, other_version, MISSED_BY_READER)
+
+
+def _reachability(adjacent: Adjacency, count: int) -> list[int] | None:
+    """Return for each node a bit set of the first `count` nodes that it reaches, or None if there is a cycle."""
+    incoming = [0] * len(adjacent)
+    for edges in adjacent:
+        for successor in edges:
+            incoming[successor] += 1
+    ready = [node for node, edges in enumerate(incoming) if not edges]
+    for node in ready:
+        for successor in adjacent[node]:
+            incoming[successor] -= 1
+            if not incoming[successor]:
+                ready.append(successor)
+    if len(ready) < len(adjacent):
+        return None
+    reachable = [0] * len(adjacent)
+    for node in reversed(ready):
+        for successor in adjacent[node]:
+            reachable[node] |= reachable[successor] | (1 << successor if successor < count else 0)
+    return reachable
