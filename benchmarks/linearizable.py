@@ -32,7 +32,8 @@ from measuring import Row, conclude
 
 from chaosctl.checkers.linearizable import first_without_order
 from chaosctl.checkers.linearizable_models import IMPOSSIBLE, KeyValue, Model, Register
-from chaosctl.checkers.objects import Step, model_of, objects_of, steps_of
+from chaosctl.checkers.linearizable_plan import Step
+from chaosctl.checkers.objects import model_of, objects_of, steps_of
 from chaosctl.history.calls import calls_of
 from chaosctl.history.importing import declare, import_history
 from chaosctl.history.recording import Recording

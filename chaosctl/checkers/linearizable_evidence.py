@@ -1,6 +1,4 @@
-"""Explains a violation of linearizability: which answer is wrong, which answers were possible, and which write it
-missed.
-"""
+"""Explains a violation of linearizability: the wrong answer, the valid answers, and the write that it missed."""
 
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
@@ -9,6 +7,7 @@ from msgspec.structs import replace
 
 from chaosctl.checkers.check import at, operation_evidence, value_text
 from chaosctl.checkers.linearizable_models import Model
+from chaosctl.checkers.linearizable_plan import Step
 from chaosctl.checkers.linearizable_search import Linearization, SearchResult, search
 from chaosctl.checkers.linearizable_shrink import (
     linearization_of,
@@ -17,10 +16,7 @@ from chaosctl.checkers.linearizable_shrink import (
     shrink,
     valid_answers,
 )
-from chaosctl.checkers.objects import (
-    Step,
-    call_text,
-)
+from chaosctl.checkers.objects import call_text
 from chaosctl.history.calls import Call
 from chaosctl.history.findings import Contradiction, Effect
 from chaosctl.verdict.result import CheckResult, Evidence, violated

@@ -19,8 +19,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from chaosctl.checkers.linearizable_plan import END_OF_HISTORY
-from chaosctl.checkers.objects import NEVER, Step
+from chaosctl.checkers.linearizable_plan import END_OF_HISTORY, NEVER, Step
 
 INITIAL_WRITE = -1
 """The row index at which the initial value counts as written."""

@@ -19,9 +19,8 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from chaosctl.checkers.linearizable_models import Model, Register
-from chaosctl.checkers.linearizable_plan import NO_STATE, ReturnPoint, Transitions
+from chaosctl.checkers.linearizable_plan import NEVER, NO_STATE, Plan, ReturnPoint, Step, Transitions
 from chaosctl.checkers.linearizable_registers import find_impossible_read, find_zone_conflict
-from chaosctl.checkers.objects import NEVER, Plan, Step
 
 NOT_CACHED = -2
 

@@ -8,11 +8,8 @@ needed. A search that exhausts its budget only leaves the counterexample larger.
 from typing import Any
 
 from chaosctl.checkers.linearizable_models import IMPOSSIBLE, Model, Register
+from chaosctl.checkers.linearizable_plan import Plan, Step
 from chaosctl.checkers.linearizable_search import Linearization, SearchResult, decide, order_of, search, search_plan
-from chaosctl.checkers.objects import (
-    Plan,
-    Step,
-)
 
 MAX_CONFIGURATIONS = 500_000
 """The budget of one search."""

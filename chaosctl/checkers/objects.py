@@ -198,7 +198,8 @@ def call_text(call: Call, key: Any = None) -> str:
         return f"{who(call)} replaced {old} with {new}{key_text and f' in{key_text}'}{through}{unanswered}"
     if unanswered:
         sent = f" {value_text(asked)}" if asked is not None else ""
-        return f"{who(call)} sent {f}{sent}{key_text and f' for{key_text}'}{f' to {node}' if node else ''} and got no answer"
+        to_node = f" to {node}" if node else ""
+        return f"{who(call)} sent {f}{sent}{key_text and f' for{key_text}'}{to_node} and got no answer"
     if f in ("read", "get"):
         return f"{who(call)} read {value_text(answer)}{key_text and f' from{key_text}'}{through}"
     argument = "" if asked is None else f" {value_text(asked)}"

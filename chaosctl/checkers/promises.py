@@ -36,9 +36,9 @@ class CounterCurrent:
             elif row.type == "ok":
                 highest, surplus = max(highest, call.result), max(surplus, call.result - sent)
             elif call.result < (lowest := max(highest, acknowledged + surplus)):
-                said = f"{call.last.node} returned {call.result}"
-                why = f"{said}, but earlier reads and acknowledged adds make at least {lowest}."
-                return violated(why, operation_evidence(call.last, said))
+                answer = f"{call.last.node} returned {call.result}"
+                why = f"{answer}, but earlier reads and acknowledged adds make at least {lowest}."
+                return violated(why, operation_evidence(call.last, answer))
         return passed("Every read included all earlier adds.", reads=len(reads))
 
 
@@ -49,7 +49,7 @@ class CacheReads:
     needs: ClassVar[tuple[str, ...]] = ("ok:write", "ok:read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Judge the history without its misses. A refused cas may be a miss too."""
+        """Check the history without its misses. A refused cas may be a miss too."""
         misses = [call for call in answered(recording, "read") if call.result[1] is None]
         misses += [call for call in calls_of(recording, "cas") if call.outcome == "fail"]
         ignored = {row.index for call in misses for row in (call.invoked, call.last)}
@@ -67,7 +67,6 @@ class EventualReads:
     needs: ClassVar[tuple[str, ...]] = ("ok:write", "ok:read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on all reads, and on the final reads of each key."""
         writes: defaultdict[Any, dict[bytes, Call]] = defaultdict(dict)
         for call in calls_of(recording):
             if call.invoked.f != "read" and call.outcome != "fail":
@@ -77,29 +76,30 @@ class EventualReads:
         for read in hits:
             write = writes[read.result[0]].get(key_of(read.result[1]))
             if write is None or write.invoked.index > read.last.index:
-                return _finding(read, "no client had written that")
+                return _violation(read, "no client had written that")
         if "cache" not in recording.declared.promises:
             finals = answered(recording, "read", final=True)
             if not finals:
                 return no_answer(recording, "No final read was answered.")
-            if finding := most_severe(_unsettled(finals, writes)):
+            if finding := most_severe(_final_read_violations(finals, writes)):
                 return missing_from_read(recording, finals[0], recording.declared.end_ns, finding)
         if not hits:
             return too_few(recording, "No read found a value.")
         return passed("Every read returned a value that the promise allows.", reads=len(hits))
 
 
-def _unsettled(finals: list[Call], writes: dict[Any, dict[bytes, Call]]) -> Iterator[CheckResult]:
+def _final_read_violations(finals: list[Call], writes: dict[Any, dict[bytes, Call]]) -> Iterator[CheckResult]:
+    """Yield the final reads that disagree with another node, or that lack a newer acknowledged write."""
     first_reads: dict[Any, Call] = {}
     for read in finals:
         key, value = read.result
         other, winner = first_reads.setdefault(key, read), writes[key].get(key_of(value))
         if other.result != read.result:
-            yield _finding(read, f"{other.last.node} returned {value_text(other.result[1])} at the end")
+            yield _violation(read, f"{other.last.node} returned {value_text(other.result[1])} at the end")
         for written, write in writes[key].items():
             is_newer = not winner or (winner.outcome == "ok" and _follows_on_one_node(write, winner))
             if write.outcome == "ok" and is_newer:
-                yield _finding(read, f"{write.last.node} had acknowledged the newer value {written.decode()}")
+                yield _violation(read, f"{write.last.node} had acknowledged the newer value {written.decode()}")
                 break
 
 
@@ -107,6 +107,6 @@ def _follows_on_one_node(later: Call, earlier: Call) -> bool:
     return later.last.node == earlier.last.node and later.invoked.index > earlier.last.index
 
 
-def _finding(read: Call, but: str) -> CheckResult:
-    said = f"{read.last.node} returned {value_text(read.result[1])} for key {value_text(read.result[0])}"
-    return violated(f"{said}, but {but}.", operation_evidence(read.last, said))
+def _violation(read: Call, but: str) -> CheckResult:
+    answer = f"{read.last.node} returned {value_text(read.result[1])} for key {value_text(read.result[0])}"
+    return violated(f"{answer}, but {but}.", operation_evidence(read.last, answer))

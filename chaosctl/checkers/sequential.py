@@ -82,7 +82,8 @@ def _search_all_objects(objects: Objects, models: dict[Any, Model], compared: in
     count = sum(map(len, search.lanes))
     if is_sequential is None:
         return untested(
-            f"The search for a valid order was too large (more than {MAX_CONFIGURATIONS} configurations). Use fewer clients.",
+            f"The search for a valid order was too large (more than {MAX_CONFIGURATIONS} configurations). "
+            "Use fewer clients.",
             operations=count,
         )
     if is_sequential:

@@ -26,7 +26,7 @@ from chaosctl.checkers.linearizable_models import (
 )
 from chaosctl.checkers.locks import with_owners
 from chaosctl.checkers.objects import accepts, has_keys, is_keyed, is_named, recordings_of
-from chaosctl.checkers.preloaded import there_before
+from chaosctl.checkers.preloaded import infer_initial_values
 from chaosctl.cli.history_models import BANK_CHECKS, CHECKS, FALLBACK_CHECKS, KINDS, OBJECTS, TXN_MODELS, choose_model
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput
@@ -139,7 +139,7 @@ def _prepare(path: Path, imported: Imported, options: HistoryOptions) -> _Histor
     recording.declared = msgspec.structs.replace(recording.declared, initial=imported.initial)
     if options.initial:
         recording.declared = _with_initial(recording.declared, kind, options, model, keyed=keyed)
-    preexisting = {} if options.initial else there_before(calls, keyed=keyed)
+    preexisting = {} if options.initial else infer_initial_values(calls, keyed=keyed)
     if preexisting and kind in (*TXN_MODELS, "multi-register"):
         recording.declared = msgspec.structs.replace(recording.declared, initial_by_key=preexisting)
         if isinstance(model, MultiRegister):

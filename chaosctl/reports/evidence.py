@@ -11,7 +11,7 @@ from operator import attrgetter
 import msgspec
 
 from chaosctl.checkers import CHECKS, load
-from chaosctl.checkers.linearizable import MOST_EXPECTED
+from chaosctl.checkers.linearizable_evidence import MAX_EXPECTED_ANSWERS
 from chaosctl.errors import BadInput
 from chaosctl.history.calls import calls_of
 from chaosctl.history.findings import CheckResult, Evidence
@@ -110,7 +110,9 @@ def _explain(run: StoredRun, name: str, check: CheckResult, index: "_RowIndex") 
 def _expected(name: str, check: CheckResult) -> str:
     """Return the answers that would have been correct, or else the summary line of the check's docstring."""
     if check.contradiction and (instead := check.contradiction.instead):
-        return printable(" or ".join(instead[:MOST_EXPECTED]) + (" or ..." if len(instead) > MOST_EXPECTED else ""))
+        return printable(
+            " or ".join(instead[:MAX_EXPECTED_ANSWERS]) + (" or ..." if len(instead) > MAX_EXPECTED_ANSWERS else "")
+        )
     text = inspect.getdoc(type(load(name))) if name in CHECKS else ""
     return " ".join((text or "").split("\n\n")[0].split())
 

@@ -1,4 +1,4 @@
-"""Planted anomalies: each name, the weakest level that forbids it, and a story (txn_stores.told) that has it.
+"""Planted anomalies: each name, the weakest level that forbids it, and a story (txn_stores.parse_history) that has it.
 
 A story is one row a transaction, each done before the next: "process outcome: micro-operations"; x[1,2] reads a list,
 x=1 reads a register, +x1 appends, x:=1 writes. "A | B" are concurrent, and a process with a star is with the next row.

@@ -1,4 +1,4 @@
-"""Small histories of every model, drawn by chance, and every order of theirs by brute force: the reference."""
+"""Random small histories for every model, and a brute-force checker as the reference."""
 
 from random import Random
 
@@ -15,7 +15,7 @@ from chaosctl.checkers.linearizable_models import (
     Register,
     Set,
 )
-from chaosctl.checkers.objects import Step
+from chaosctl.checkers.linearizable_plan import Step
 
 TEXTS = ("", "x", "y", "xy", "yx", "xx")
 LISTS = ((), (1,), (2,), (1, 2), (2, 1))
@@ -69,7 +69,7 @@ def _txn(random: Random) -> tuple[str, object]:
     return "txn", tuple(random.choice((("r", "a", 1), ("r", "b", None), ("w", "a", 1), ("w", "b", 2))) for _ in parts)
 
 
-DRAWN = {
+GENERATORS = {
     "register": (Register(), _register),
     "unique-register": (Register(), _unique),
     "kv": (KeyValue(""), _store),
@@ -81,13 +81,13 @@ DRAWN = {
     "log": (Log(), _log),
     "multi-register": (MultiRegister(), _txn),
 }
-"""A model for each name, and what draws an operation of it."""
+"""By name, a model and a function that returns a random operation for it."""
 
 
-def history(name: str, random: Random, most: int = 7) -> list[Step]:
-    """Draw some operations that overlap; of those that may change something some are never answered."""
-    model, draw = DRAWN[name]
-    count = random.randint(2, most)
+def history(name: str, random: Random, max_steps: int = 7) -> list[Step]:
+    """Return random overlapping operations. A quarter of the updates are indeterminate."""
+    model, draw = GENERATORS[name]
+    count = random.randint(2, max_steps)
     ends: list[tuple[float, int, bool]] = []
     for number in range(count):
         begin = random.random() * count
@@ -101,7 +101,7 @@ def history(name: str, random: Random, most: int = 7) -> list[Step]:
         if f not in model.reads and random.random() < 0.25:
             returned = None
             if f in model.answers:
-                value = model.unheard(value)
+                value = model.without_answer(value)
         steps.append(Step(number, f, value, places[number, False], returned))
     return sorted(steps, key=lambda step: step.invoked)
 
@@ -124,7 +124,7 @@ def _try(left: list[Step], model: Model, state: object) -> bool:
     return False
 
 
-def told(steps: list[Step]) -> str:
+def describe(steps: list[Step]) -> str:
     """Return a history as a failing test shows it."""
     ends = ["" if step.returned is None else step.returned for step in steps]
     return "; ".join(f"{step.invoked}-{end} {step.f} {step.value}" for end, step in zip(ends, steps, strict=True))

@@ -1,4 +1,4 @@
-"""Echo: an answer counts, and only an answer; whoever gets another's payload has evidence."""
+"""The `echo` check compares each answer with its own request."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def test_every_answer_must_be_the_payload_of_its_own_request(answers, verdict):
     assert judge_check("echo", story.recording()).valid == verdict
 
 
-def test_an_echo_without_an_answer_accuses_nobody():
+def test_an_unanswered_echo_is_no_violation():
     story = Story().call("echo", 0, 5, value="a", result="a").call("echo", 1, 6, "fail:net-timeout", value="b")
     assert judge_check("echo", story.recording()).valid == "pass"
 

@@ -1,4 +1,4 @@
-"""What Maelstrom's workloads are judged by: ids, sets that only grow, and counters, in every read."""
+"""The checks for unique IDs, grow-only sets and counters."""
 
 from ast import literal_eval
 
@@ -9,7 +9,7 @@ from tests.checkers.stories import Story
 
 
 def story(text, **others):
-    """Tell `add 1; add 2 info; n1 [1]; add 3; final n1 [1, 3]`: adds, reads and final reads, one after another."""
+    """Parse `add 1; add 2 info; n1 [1]; add 3; final n1 [1, 3]`: adds, reads and final reads, one after another."""
     told = Story(nodes=2, **others)
     for number, clause in enumerate(part.strip() for part in text.split(";")):
         words = clause.split(maxsplit=2)
@@ -29,7 +29,7 @@ def story(text, **others):
     ("ids", "expected"),
     [([1, 2, "1"], "pass"), ([1, 2, 1], "fail"), ([[1, "n1"], [1, "n2"]], "pass"), ([{"a": 1}, {"a": 1}], "fail")],
 )
-def test_ids_are_unique_as_json_is(ids, expected):
+def test_ids_are_compared_as_json(ids, expected):
     told = Story()
     for number, given in enumerate(ids):
         told.call("generate", number, number + 1, result=given)
@@ -59,7 +59,7 @@ def test_ids_are_unique_as_json_is(ids, expected):
         ("add 1; final n1 [True]; final n2 [1]", "fail"),  # JSON's true is not 1.
     ],
 )
-def test_a_set_that_only_grows_loses_doubles_and_invents_nothing(told, expected):
+def test_lost_duplicate_and_unknown_elements_fail(told, expected):
     assert judge_check("set-full", story(told).recording()).valid == expected
 
 
@@ -79,18 +79,18 @@ def test_a_set_that_only_grows_loses_doubles_and_invents_nothing(told, expected)
         ),
     ],
 )
-def test_the_evidence_is_of_the_one_element_that_the_reason_names(told, why, evidence):
-    judgement = judge_check("set-full", story(told).recording())
-    assert judgement.why == why
-    assert [one.text.partition(" at ")[0] for one in judgement.evidence] == evidence
+def test_evidence_and_reason_name_the_same_element(told, why, evidence):
+    checked = judge_check("set-full", story(told).recording())
+    assert checked.why == why
+    assert [one.text.partition(" at ")[0] for one in checked.evidence] == evidence
 
 
-def test_a_set_says_how_long_elements_were_missing_after_they_were_known():
-    judgement = judge_check("set-full", story("add 1; n2 []; n2 []; n2 [1]; final n1 [1]; final n2 [1]").recording())
-    assert (judgement.valid, judgement.counts["stale"], judgement.counts["stable_ms_max"]) == ("pass", 1, 195)
+def test_staleness_is_measured():
+    checked = judge_check("set-full", story("add 1; n2 []; n2 []; n2 [1]; final n1 [1]; final n2 [1]").recording())
+    assert (checked.valid, checked.counts["stale"], checked.counts["stable_ms_max"]) == ("pass", 1, 195)
 
 
-def test_what_a_node_that_is_down_in_the_end_may_have_is_not_called_lost():
+def test_elements_on_a_crashed_node_are_not_lost():
     told = story("add 1; final n1 []; final n2 -", events="@500 !n2 killed")
     assert judge_check("set-full", told.recording()).valid == "unknown"
 
@@ -110,16 +110,16 @@ def test_what_a_node_that_is_down_in_the_end_may_have_is_not_called_lost():
         ("add 2 info:net-timeout; final n1 2; final n2 2", "unknown"),
     ],
 )
-def test_a_counter_is_judged_in_every_read(told, expected):
+def test_every_counter_read_is_checked(told, expected):
     assert judge_check("counter-sums", story(told).recording()).valid == expected
 
 
 def test_a_counter_with_more_sums_than_can_be_tried_is_unknown():
     unanswered = "; ".join(f"add {1 << number} info:net-timeout" for number in range(20))
     told = story(f"add 1; {unanswered}; final n1 7; final n2 7")
-    judgement = judge_check("counter-sums", told.recording())
-    assert judgement.valid == "unknown"
-    assert "too many to compare" in judgement.why
+    checked = judge_check("counter-sums", told.recording())
+    assert checked.valid == "unknown"
+    assert "too many to compare" in checked.why
 
 
 @pytest.mark.parametrize(

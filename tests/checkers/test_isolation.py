@@ -1,4 +1,4 @@
-"""Isolation levels: planted anomalies are convicted by their names, and what a store of a level does passes it."""
+"""Isolation levels, tested with planted anomalies, stores of known levels, and brute force."""
 
 from itertools import permutations
 from random import Random
@@ -11,7 +11,7 @@ from chaosctl.history.recording import Recording
 from chaosctl.verdict.decide import judge_check
 from chaosctl.verdict.result import CheckResult
 from tests.checkers.planted import PLANTED
-from tests.checkers.txn_stores import Committed, Serial, Snapshot, history, told
+from tests.checkers.txn_stores import Committed, Serial, Snapshot, history, parse_history
 
 READ_COMMITTED = ["read-uncommitted", "read-committed", "strong-session-read-uncommitted"]
 SNAPSHOT = [*READ_COMMITTED, "strong-session-read-committed", "snapshot-isolation"]
@@ -19,7 +19,7 @@ SNAPSHOT += ["strong-session-snapshot-isolation", "strong-snapshot-isolation"]
 
 
 def judged(story: str, level: str) -> CheckResult:
-    return judge_check(level, told(story))
+    return judge_check(level, parse_history(story))
 
 
 WEAKER = {
@@ -34,13 +34,11 @@ WEAKER = {
     "strong-snapshot-isolation": ("strong-session-snapshot-isolation",),
     "strict-serializable": ("strong-session-serializable", "strong-snapshot-isolation"),
 }
-"""Levels, and those just below: what is wrong for one of them is wrong for whatever implies it."""
+"""For each level, the next weaker ones that it implies."""
 
 
 @pytest.mark.parametrize(("anomaly", "weakest", "story"), PLANTED)
-def test_a_planted_anomaly_is_convicted_by_its_name_from_the_level_on_that_forbids_it(
-    anomaly: str, weakest: str, story: str
-) -> None:
+def test_the_weakest_forbidding_level_names_the_anomaly(anomaly: str, weakest: str, story: str) -> None:
     found = judged(story, weakest)
     assert (found.valid, anomaly in found.counts) == ("fail", True), found
     assert anomaly in found.why
@@ -58,7 +56,7 @@ def test_a_planted_anomaly_is_convicted_by_its_name_from_the_level_on_that_forbi
         assert judged(story, weaker[weakest]).valid != "fail"
 
 
-def test_every_anomaly_is_planted_in_lists_and_in_registers_where_they_can_tell_it() -> None:
+def test_every_anomaly_has_a_planted_history() -> None:
     kinds = [each for each in MEANINGS if each[:2] in {"G0", "G-", "G2"} and each != "G-SI"] + ["G1c"]
     all_there_are = {*MEANINGS, *(kind + suffix for kind in kinds for suffix in SUFFIXES.values())}
     in_lists = {anomaly for anomaly, _weakest, story in PLANTED if "=" not in story}
@@ -68,14 +66,14 @@ def test_every_anomaly_is_planted_in_lists_and_in_registers_where_they_can_tell_
 
 
 @pytest.mark.parametrize(("anomaly", "weakest", "story"), PLANTED)
-def test_what_a_level_convicts_every_stronger_one_convicts_too(anomaly: str, weakest: str, story: str) -> None:
+def test_stronger_levels_fail_too(anomaly: str, weakest: str, story: str) -> None:
     failed = {level for level in LEVELS if judged(story, level).valid == "fail"}
     assert weakest in failed, anomaly
     assert all(level in failed for level in LEVELS if failed.intersection(WEAKER.get(level, ())))
 
 
 @pytest.mark.parametrize("anomaly", ["G2-item", "G-single", "lost-update"])
-def test_repeatable_read_forbids_what_goes_wrong_between_keys_that_are_read(anomaly: str) -> None:
+def test_repeatable_read_forbids_item_anomalies(anomaly: str) -> None:
     stories = {
         "G2-item": "0: x[] +y1 | 1: y[] +x1; 2: x[1] y[1]",
         "G-single": "0: +x1 +y1 | 1: x[1] y[]; 2: x[1] y[1]",
@@ -89,7 +87,7 @@ def test_a_transaction_without_an_answer_may_have_happened_or_not(story: str) ->
     assert judged(f"{story}; 2: +z1; 3: z[1]" if "[" in story else story, "strict-serializable").valid == "pass"
 
 
-def test_registers_are_convicted_too_where_it_is_only_who_wrote_between_that_can_not_be():
+def test_saturation_finds_a_derived_cycle():
     story = "0: x:=1 y:=1 | 1: x:=2 y:=2 | 2: x=1 z:=1 | 3: z=1 y=2 | 4: x=2 w:=1 | 5: w=1 y=1"
     found = judged(story, "serializable")
     assert found.valid == "fail"
@@ -102,19 +100,19 @@ def test_a_long_fork_of_registers_is_no_snapshot_isolation() -> None:
     assert judged(story, "read-committed").valid == "pass"
 
 
-def test_a_transaction_without_an_answer_happened_once_anybody_saw_it() -> None:
+def test_an_observed_indeterminate_transaction_is_committed() -> None:
     assert judged("0 info: +x1 +y1; 1: x[1] y[]", "serializable").counts == {"G-single": 1}
 
 
 @pytest.mark.parametrize(
     "story", ["0: +x1; 1: +y1", "0: x[]; 1: y[] +z1", "0: x:=1; 1: x:=2", "0: x:=1; 1: y=null y:=1", "0 fail: +x1"]
 )
-def test_nothing_is_proven_where_no_transaction_had_to_do_with_another(story: str) -> None:
+def test_independent_transactions_are_unknown(story: str) -> None:
     assert judged(story, "strict-serializable").valid == "unknown"
 
 
 @pytest.mark.parametrize("story", ["0: +x1; 1: +x1", "0: x:=1; 1: x:=1", "0: +x1 y:=1", "0: x=1; 1: +x2"])
-def test_a_history_that_can_not_be_judged_is_unknown(story: str) -> None:
+def test_an_invalid_history_is_unknown(story: str) -> None:
     assert judged(story, "serializable").valid == "unknown"
 
 
@@ -134,8 +132,8 @@ def test_a_store_passes_the_levels_that_it_keeps_and_fails_serializable(
 ) -> None:
     recording = history(store(), kind, Random(seed), count=400, unanswered=0.05, keys=3)
     for level in levels:
-        judgement = judge_check(level, recording)
-        assert judgement.valid == "pass", judgement
+        checked = judge_check(level, recording)
+        assert checked.valid == "pass", checked
     if kind == "list-append" or store is Committed:
         assert judge_check("serializable", recording).valid == "fail"
 
@@ -148,13 +146,13 @@ def test_the_example_of_elles_paper_is_read_skew() -> None:
     assert sorted(step.kind for step in found.cycle.steps) == ["rw", "wr", "ww"]
 
 
-def test_cycles_in_which_two_missed_writes_are_neighbours_are_snapshot_isolation() -> None:
+def test_snapshot_isolation_allows_adjacent_rw_edges() -> None:
     story = "0: +x2 | 1: +y1 x[] | 2: z[] y[] +x5 | 3: +z2 x[2]"
     assert judged(story, "snapshot-isolation").valid == "pass"
     assert judged(story, "serializable").counts == {"G2-item": 1}
 
 
-def test_a_cycle_is_told_by_its_shortest_form() -> None:
+def test_the_shortest_cycle_is_reported() -> None:
     ring = "; ".join(f"0: +r{number}" for number in range(1, 9))
     story = f"{ring}; 1: +a1; 2: r[1,2,3,4,5,6,7,8] a[]; 3: a[1]"
     cycle = judged(story, "strict-serializable").cycle
@@ -164,7 +162,7 @@ def test_a_cycle_is_told_by_its_shortest_form() -> None:
 
 @pytest.mark.parametrize("kind", ["list-append", "rw-register"])
 @pytest.mark.parametrize("is_strict", [False, True])
-def test_small_histories_are_convicted_exactly_where_no_order_explains_them(kind: str, is_strict: bool) -> None:
+def test_serializability_agrees_with_brute_force(kind: str, is_strict: bool) -> None:
     level = "strict-serializable" if is_strict else "serializable"
     random = Random(f"{kind} {is_strict}")
     seen = {"pass": 0, "fail": 0}
@@ -184,7 +182,7 @@ def test_small_histories_are_convicted_exactly_where_no_order_explains_them(kind
 
 @pytest.mark.parametrize("kind", ["list-append", "rw-register"])
 @pytest.mark.parametrize("level", [each for each in SNAPSHOT if "snapshot" in each])
-def test_small_histories_are_convicted_where_no_snapshots_explain_them(kind: str, level: str) -> None:
+def test_snapshot_isolation_agrees_with_brute_force(kind: str, level: str) -> None:
     random = Random(f"{kind} {level}")
     seen, missed = {"pass": 0, "fail": 0}, 0
     for number in range(150):
@@ -272,8 +270,8 @@ def _explains(order: Any, *, last: bool = False) -> bool:
     store = Serial()
     for place, (_begun, _ended, _process, row) in enumerate(order):
         for f, key, value in row.value:
-            is_told = f == "r" and row.type == "ok" and (not last or place == len(order) - 1)
-            if is_told and (values.get(key) or None) != (value or None):
+            is_compared = f == "r" and row.type == "ok" and (not last or place == len(order) - 1)
+            if is_compared and (values.get(key) or None) != (value or None):
                 return False
             if f != "r":
                 store.apply(values, f, key, value)
@@ -283,7 +281,7 @@ def _explains(order: Any, *, last: bool = False) -> bool:
 ODD = [None, True, 1.5, "{0}", "{T1}", -1, [1, 2], {"a": [1]}, [], [[None]], "r", 1 << 70]
 
 
-def test_nothing_that_a_node_may_answer_breaks_a_check() -> None:
+def test_malformed_answers_do_not_crash_a_check() -> None:
     random = Random(1)
     for number in range(300):
         recording = history(Committed(), ("list-append", "rw-register")[number % 2], random, count=8, clients=3, keys=2)

@@ -1,18 +1,18 @@
-"""Linearizability: small histories in words, and recorded histories with known verdicts."""
+"""The `linearizable` check on handwritten and generated histories."""
 
 import json
+from random import Random
 
 import pytest
 
 from chaosctl.checkers import linearizable, linearizable_search
 from chaosctl.checkers.linearizable import judge_objects
-from chaosctl.checkers.linearizable_models import KeyValue, Queue, Register
+from chaosctl.checkers.linearizable_models import Queue, Register
 from chaosctl.checkers.linearizable_search import search
 from chaosctl.checkers.objects import steps_of
 from chaosctl.history.calls import calls_of
 from chaosctl.history.importing import import_history
 from chaosctl.verdict.decide import judge_check
-from tests.checkers.porcupine_files import FOLDER, verdicts
 from tests.checkers.stories import Story
 
 PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
@@ -37,13 +37,13 @@ PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
         ("0-10 write 1; 20-60 cas [1,2]; 30-50 cas [1,3]", FAIL),  # both can't have found 1
         ("0-10 write 1; 20-60 cas [1,2]; 30-50 cas [2,1]; 70-80 read 1", PASS),
         ("0-10 write 1; 20-30 fail cas [1,2]; 40-50 read 1", PASS),
-        ("0-10 info read 5; 20-30 write 1; 40-50 read 1", PASS),  # nobody heard that answer
+        ("0-10 info read 5; 20-30 write 1; 40-50 read 1", PASS),  # no client got that answer
         ("0-10 read 0; 20-30 read null", FAIL),  # nought is not nothing
         ("0-10 fail write 1", UNKNOWN),
     ],
 )
 def test_a_register_is_linearizable_only_if_no_read_goes_back(history, verdict):
-    assert judge_check("linearizable", _told(history).recording()).valid == verdict
+    assert judge_check("linearizable", _story(history).recording()).valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -56,16 +56,16 @@ def test_a_register_is_linearizable_only_if_no_read_goes_back(history, verdict):
         ('0-10 append ["a","x"]; 20- put ["a",""]; 30-40 get ["a",""]', PASS),  # a reset on its way
     ],
 )
-def test_a_key_value_store_is_judged_key_by_key(history, verdict):
-    assert judge_check("linearizable", _told(history).recording()).valid == verdict
+def test_keys_are_checked_separately(history, verdict):
+    assert judge_check("linearizable", _story(history).recording()).valid == verdict
 
 
-def test_registers_by_key_are_told_apart_by_their_values():
+def test_values_may_name_their_register():
     assert (
-        judge_check("linearizable", _told("0-10 write [1,7]; 20-30 read [2,null]; 40-50 read [1,7]").recording()).valid
+        judge_check("linearizable", _story("0-10 write [1,7]; 20-30 read [2,null]; 40-50 read [1,7]").recording()).valid
         == PASS
     )
-    assert judge_check("linearizable", _told("0-10 write [1,7]; 20-30 read [1,null]").recording()).valid == FAIL
+    assert judge_check("linearizable", _story("0-10 write [1,7]; 20-30 read [1,null]").recording()).valid == FAIL
 
 
 @pytest.mark.parametrize("check", ["linearizable", "sequential"])
@@ -73,7 +73,7 @@ def test_registers_by_key_are_told_apart_by_their_values():
     "history",
     [
         "0-10 write 1; 20-30 write 2",
-        "0-10 write 1; 20- read 1",  # nobody heard the answer
+        "0-10 write 1; 20- read 1",  # no client got the answer
         "0-10 write 1; 20-30 fail cas [2,3]",
         "0- write 1; 20-30 read null",
         "0-10 read null; 20-30 write 1",
@@ -85,20 +85,20 @@ def test_registers_by_key_are_told_apart_by_their_values():
         "0-10 acquire null; 20-30 release null",
     ],
 )
-def test_answers_that_a_system_without_memory_would_give_prove_nothing(history, check):
-    judgement = judge_check(check, _told(history).recording())
-    assert (judgement.valid, judgement.why.split(":")[0]) == (UNKNOWN, "Nothing was compared")
+def test_a_history_that_needs_no_storage_is_unknown(history, check):
+    checked = judge_check(check, _story(history).recording())
+    assert (checked.valid, checked.why.split(":")[0]) == (UNKNOWN, "Nothing was compared")
 
 
-def test_a_read_after_a_refused_write_proves_that_the_refusal_was_kept():
-    assert judge_check("linearizable", _told("0-10 fail write 1; 20-30 read null").recording()).valid == PASS
-    assert judge_check("linearizable", _told("0-10 fail write 1; 20-30 read 1").recording()).valid == FAIL
+def test_a_refused_write_must_stay_invisible():
+    assert judge_check("linearizable", _story("0-10 fail write 1; 20-30 read null").recording()).valid == PASS
+    assert judge_check("linearizable", _story("0-10 fail write 1; 20-30 read 1").recording()).valid == FAIL
 
 
-def test_a_mutex_is_proven_by_those_who_had_to_wait_for_it():
+def test_a_contended_mutex_has_one_holder():
     held = "0-10 acquire null; 20-50 acquire null; 40-45 release null"
-    assert judge_check("linearizable", _told(held).recording()).valid == PASS
-    assert judge_check("linearizable", _told("0-10 acquire null; 20-30 acquire null").recording()).valid == FAIL
+    assert judge_check("linearizable", _story(held).recording()).valid == PASS
+    assert judge_check("linearizable", _story("0-10 acquire null; 20-30 acquire null").recording()).valid == FAIL
 
 
 def test_operations_of_one_instant_count_in_the_order_of_the_history():
@@ -106,15 +106,15 @@ def test_operations_of_one_instant_count_in_the_order_of_the_history():
     assert judge_check("linearizable", after.recording()).valid == FAIL
 
 
-def test_a_contradiction_is_shown_by_the_answer_that_nothing_explains():
-    judgement = judge_check("linearizable", _told("0-10 write 1; 20-30 write 2; 40-50 read 1").recording())
-    assert judgement.why == "c2 read 1 through n1, but 2 had already replaced it."
-    assert [one.text for one in judgement.evidence] == [
+def test_a_stale_read_is_explained():
+    checked = judge_check("linearizable", _story("0-10 write 1; 20-30 write 2; 40-50 read 1").recording())
+    assert checked.why == "c2 read 1 through n1, but 2 had already replaced it."
+    assert [one.text for one in checked.evidence] == [
         "c0 wrote 1 through n1 at 0.010 s",
         "c1 wrote 2 through n1 at 0.030 s",
         "c2 read 1 through n1 at 0.050 s",
     ]
-    assert judgement.contradiction.instead == ["2"]
+    assert checked.contradiction.instead == ["2"]
 
 
 @pytest.mark.parametrize(
@@ -137,11 +137,11 @@ def test_a_contradiction_is_shown_by_the_answer_that_nothing_explains():
          ["2"], ["c1 wrote 2 through n1 at 0.030 s"]),
     ],
 )  # fmt: skip
-def test_each_value_that_a_read_should_have_shown_has_its_write_as_evidence(history, why, instead, written):
-    judgement = judge_check("linearizable", _told(history).recording())
-    assert judgement.why == why
-    assert judgement.contradiction.instead == instead
-    texts = [one.text for one in judgement.evidence]
+def test_each_expected_value_has_its_write_as_evidence(history, why, instead, written):
+    checked = judge_check("linearizable", _story(history).recording())
+    assert checked.why == why
+    assert checked.contradiction.instead == instead
+    texts = [one.text for one in checked.evidence]
     assert [text for text in written if text not in texts] == []
     assert len(texts) <= 7
 
@@ -155,7 +155,7 @@ def test_each_value_that_a_read_should_have_shown_has_its_write_as_evidence(hist
     ],
 )
 def test_transactions_see_several_registers_at_one_instant(transactions, verdict):
-    assert judge_check("linearizable", _told(transactions).recording()).valid == verdict
+    assert judge_check("linearizable", _story(transactions).recording()).valid == verdict
 
 
 def test_operations_without_a_model_are_unknown():
@@ -163,47 +163,62 @@ def test_operations_without_a_model_are_unknown():
 
 
 def test_a_budget_that_runs_out_is_unknown_and_never_a_pass():
-    story = _told("; ".join([*(f"0-100 enqueue {number}" for number in range(8)), "200-300 dequeue 99"]))
+    story = _story("; ".join([*(f"0-100 enqueue {number}" for number in range(8)), "200-300 dequeue 99"]))
     calls = calls_of(story.recording())
     assert judge_objects({"q": calls}, Queue(), budgets=(10, 100)).valid == UNKNOWN
 
 
 def test_a_search_that_would_take_too_much_memory_is_unknown(monkeypatch):
-    monkeypatch.setattr(linearizable_search, "MOST_BYTES", 100_000)
-    story = _told("; ".join([*(f"0-100 enqueue {number}" for number in range(8)), "200-300 dequeue 99"]))
+    monkeypatch.setattr(linearizable_search, "MAX_MEMORY_BYTES", 100_000)
+    story = _story("; ".join([*(f"0-100 enqueue {number}" for number in range(8)), "200-300 dequeue 99"]))
     assert judge_objects({"q": calls_of(story.recording())}, Queue()).valid == UNKNOWN
 
 
 def test_all_objects_share_a_budget(monkeypatch):
-    story = _told("; ".join([*(f"0-100 enqueue {number}" for number in range(4)), "200-300 dequeue 99"]))
+    story = _story("; ".join([*(f"0-100 enqueue {number}" for number in range(4)), "200-300 dequeue 99"]))
     queues = {"q": calls_of(story.recording())}
     assert judge_objects(queues, Queue()).valid == FAIL
-    monkeypatch.setattr(linearizable, "MOST_IN_ALL", 10)
+    monkeypatch.setattr(linearizable, "MAX_TOTAL_CONFIGURATIONS", 10)
     assert judge_objects(queues, Queue()).valid == UNKNOWN
 
 
 def test_equal_writes_without_answers_do_not_multiply_the_search():
     writes = "; ".join("0- write 1" for _ in range(40))
-    steps = steps_of(calls_of(_told(f"{writes}; 0-10 write 2; 20-30 read 1; 40-50 read 3").recording()), Register())
+    steps = steps_of(calls_of(_story(f"{writes}; 0-10 write 2; 20-30 read 1; 40-50 read 3").recording()), Register())
     found = search(steps, Register(), budget=1000)
     assert found.is_linearizable is False
 
 
-@pytest.mark.thorough
-@pytest.mark.skipif(not FOLDER.is_dir(), reason="the recorded histories lie in ../shared, which is not here")
-def test_recorded_histories_get_the_verdicts_that_porcupine_gives():
-    wrong = []
-    for name, is_linearizable in verdicts():
-        imported = import_history(FOLDER / name)
-        model = Register() if name.endswith(".log") else KeyValue(imported.initial)
-        judgement = judge_check("linearizable", imported.recording, model)
-        if judgement.valid != (PASS if is_linearizable else FAIL):
-            wrong.append((name, judgement.why))
-    assert wrong == []
+@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize(("final_read", "verdict"), [(2, PASS), (1, FAIL)])
+def test_a_long_jepsen_log_fails_only_with_a_planted_stale_read(tmp_path, seed, final_read, verdict):
+    rows = _atomic_register_log(Random(seed))
+    rows += ["0 :invoke :write 2", "0 :ok :write 2", "1 :invoke :read nil", f"1 :ok :read {final_read}"]
+    path = tmp_path / "jepsen.log"
+    path.write_text("\n".join(rows))
+    assert judge_check("linearizable", import_history(path).recording, Register()).valid == verdict
 
 
-def _told(history: str) -> Story:
-    """Tell `0-10 write 1; 20- info read 5`: times in ms, an outcome other than ok, what, its argument or answer."""
+def _atomic_register_log(random: Random, clients: int = 5, steps: int = 600) -> list[str]:
+    """Log concurrent clients of a correct register. Values repeat, so the check has to search."""
+    rows, pending, state = [], {}, "nil"
+    for _ in range(steps):
+        process = random.randrange(clients)
+        if process in pending:
+            rows.append(pending.pop(process))
+            continue
+        f, old, new = random.choice(("read", "write", "cas")), random.randrange(4), random.randrange(4)
+        value = {"read": state, "write": new, "cas": f"[{old} {new}]"}[f]
+        outcome = "fail" if f == "cas" and state != old else "ok"
+        if f != "read" and outcome == "ok":
+            state = new
+        rows.append(f"{process} :invoke :{f} {'nil' if f == 'read' else value}")
+        pending[process] = f"{process} :{outcome} :{f} {value}"
+    return rows + list(pending.values())
+
+
+def _story(history: str) -> Story:
+    """Parse `0-10 write 1; 20- info read 5`: times in ms, an outcome other than ok, what, its argument or answer."""
     story = Story()
     for clause in history.split("; "):
         span, *rest, f, text = clause.split()

@@ -12,7 +12,7 @@ REFUSED = "fail:precondition-failed"
 
 
 def owners(text: str, **options) -> Story:
-    """Tell `a:0-5=7 a!20`: a requests the lock at 0 ms, gets it at 5 ms with token 7, and releases it at 20 ms.
+    """Parse `a:0-5=7 a!20`: a requests the lock at 0 ms, gets it at 5 ms with token 7, and releases it at 20 ms.
 
     `a!20?` was not answered, `a!20-` was refused: a does not hold the lock.
     """
@@ -78,7 +78,7 @@ def test_fencing_tokens_grow_with_each_owner(text, verdict):
         ("a:0-5 a!20 b:38-45", PASS),  # Both requested it at the same time.
     ],
 )
-def test_a_lock_that_nobody_holds_is_not_refused(text, verdict):
+def test_a_free_lock_must_be_granted(text, verdict):
     story = owners(text).call("acquire", 30, 40, REFUSED, value={"owner": "z"})
     assert judge_check("free-lock-granted", story.recording()).valid == verdict
 

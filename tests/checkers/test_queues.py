@@ -9,7 +9,7 @@ PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
 
 
 def queue(text: str) -> Story:
-    """Tell `+1 +2! -1 -? -`: sent, sent without an answer, received, no answer, found empty; one after the other."""
+    """Parse `+1 +2! -1 -? -`: sent, sent without an answer, received, no answer, found empty; one after the other."""
     story = Story()
     for place, word in enumerate(text.split()):
         f, value = "enqueue" if word[0] == "+" else "dequeue", word[1:].rstrip("!?")
@@ -33,13 +33,13 @@ def queue(text: str) -> Story:
         ("+1! -1 -", PASS, PASS),
         ("+1! +2 -2 -", PASS, PASS),  # It was not acknowledged.
         ("+1 +2 -1", UNKNOWN, UNKNOWN),  # It may be in the queue yet.
-        ("+1 +2 -1 -? -", UNKNOWN, UNKNOWN),  # Or whoever heard no answer has it.
+        ("+1 +2 -1 -? -", UNKNOWN, UNKNOWN),  # The unanswered dequeue may have taken it.
         ("+1 +2 +3 -1 -? -", FAIL, FAIL),  # But not both.
         ("+1 +2", UNKNOWN, UNKNOWN),
         ("+1! -", UNKNOWN, UNKNOWN),
     ],
 )
-def test_what_was_acknowledged_comes_out_of_a_queue_and_nothing_else(text, total, fifo):
+def test_exactly_the_acknowledged_messages_must_arrive(text, total, fifo):
     recording = queue(text).recording()
     assert (judge_check("total-queue", recording).valid, judge_check("fifo-queue", recording).valid) == (total, fifo)
 
@@ -52,6 +52,6 @@ def test_a_drain_receives_all_that_is_left():
 
 
 def test_a_queue_that_fails_says_how_many_messages_it_lost():
-    judgement = judge_check("total-queue", queue("+1 +2 +3 -1 -").recording())
-    assert judgement.why == "2 of 3 acknowledged messages never came out of the queue."
-    assert judgement.counts["lost"] == 2
+    checked = judge_check("total-queue", queue("+1 +2 +3 -1 -").recording())
+    assert checked.why == "2 of 3 acknowledged messages never came out of the queue."
+    assert checked.counts["lost"] == 2

@@ -1,4 +1,4 @@
-"""Session guarantees and sequential consistency: histories that keep them, and such as break one and not another."""
+"""Session guarantees and sequential consistency, on histories that tell them apart."""
 
 import re
 from random import Random
@@ -8,7 +8,7 @@ import pytest
 from chaosctl.checkers.linearizable_models import IMPOSSIBLE
 from chaosctl.checkers.values import hashable
 from chaosctl.verdict.decide import judge_check
-from tests.checkers.small_histories import DRAWN, history
+from tests.checkers.small_histories import GENERATORS, history
 from tests.checkers.stories import Story
 
 PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
@@ -16,7 +16,7 @@ RYW, MR, MW, WFR = "read-your-writes", "monotonic-reads", "monotonic-writes", "w
 
 
 def told(text: str) -> Story:
-    """Tell `A x=1; B x? 1; A y!2`: processes, one after the other; = writes, ? reads, ! writes and has no answer."""
+    """Parse `A x=1; B x? 1; A y!2`: processes, one after the other; = writes, ? reads, ! writes and has no answer."""
     story = Story()
     for place, clause in enumerate(text.split("; ")):
         found = re.fullmatch(r"(\w) (\w)(=|\?|!) ?(.+)", clause)
@@ -56,14 +56,14 @@ def told(text: str) -> Story:
         ("A x=1; A x? 1; B x=1; A x? 1", {RYW: UNKNOWN, MR: UNKNOWN}),  # Whose is it?
     ],
 )
-def test_a_guarantee_is_broken_only_where_no_order_of_versions_excuses_it(text, verdicts):
+def test_a_guarantee_fails_only_if_no_version_order_fits(text, verdicts):
     recording = told(text).recording()
     assert {name: judge_check(name, recording).valid for name in verdicts} == verdicts
 
 
-def test_a_broken_guarantee_is_shown_by_the_reads_and_writes_that_it_takes():
-    judgement = judge_check(MW, told("A x=1; A y=2; B y? 2; B x? null").recording())
-    assert [one.text.rpartition(" at ")[0] for one in judgement.evidence] == [
+def test_a_violation_shows_its_reads_and_writes():
+    checked = judge_check(MW, told("A x=1; A y=2; B y? 2; B x? null").recording())
+    assert [one.text.rpartition(" at ")[0] for one in checked.evidence] == [
         'A wrote 1 to key "x" through n1',
         'A wrote 2 to key "y" through n1',
         'B read 2 from key "y" through n1',
@@ -87,18 +87,18 @@ def test_a_broken_guarantee_is_shown_by_the_reads_and_writes_that_it_takes():
         ("A x=1; B x? null", UNKNOWN),
     ],
 )
-def test_what_is_sequential_keeps_each_process_in_its_order(text, verdict):
+def test_sequential_consistency_keeps_process_order(text, verdict):
     assert judge_check("sequential", told(text).recording()).valid == verdict
 
 
-def test_what_can_not_go_on_is_shown():
-    judgement = judge_check("sequential", told("A x=1; B x? 1; B x? null").recording())
-    assert judgement.evidence[0].text == "the longest valid order has 2 of 3 operations"
-    assert judgement.evidence[1].text.startswith("B read ")
+def test_evidence_shows_the_stuck_operations():
+    checked = judge_check("sequential", told("A x=1; B x? 1; B x? null").recording())
+    assert checked.evidence[0].text == "the longest valid order has 2 of 3 operations"
+    assert checked.evidence[1].text.startswith("B read ")
 
 
 def test_a_history_too_large_for_the_search_is_unknown(monkeypatch):
-    monkeypatch.setattr("chaosctl.checkers.sequential.BUDGET", 5)
+    monkeypatch.setattr("chaosctl.checkers.sequential.MAX_CONFIGURATIONS", 5)
     many = "; ".join(f"{name} x={number}" for number, name in enumerate("ABCDEF"))
     assert judge_check("sequential", told(f"{many}; G x? 1; G x? 2; G x? 1").recording()).valid == UNKNOWN
 
@@ -106,10 +106,10 @@ def test_a_history_too_large_for_the_search_is_unknown(monkeypatch):
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["register", "queue", "set", "multi-register"])
 def test_the_search_finds_what_every_interleaving_finds(name):
-    model, random = DRAWN[name][0], Random(f"sequential {name}")
+    model, random = GENERATORS[name][0], Random(f"sequential {name}")
     for _ in range(250):
         story, lanes = Story(), {}
-        for step in history(name, random, most=6):
+        for step in history(name, random, max_steps=6):
             process = random.randrange(3)
             f, is_answer = step.f, step.f in model.answers
             asked = step.value if not is_answer or name == "multi-register" else None

@@ -1,4 +1,4 @@
-"""Stores of transactions with the isolation that they are named after, and histories of clients that use them."""
+"""In-memory stores with known isolation levels, and generators of their histories."""
 
 import re
 from collections import defaultdict
@@ -40,7 +40,7 @@ class Serial:
 
 
 class Snapshot(Serial):
-    """Reads a snapshot of the beginning; of two that write one key at once the first to commit wins."""
+    """Reads a snapshot from the transaction's start. The first of two concurrent writers wins."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -65,7 +65,7 @@ class Snapshot(Serial):
 
 
 class Committed(Serial):
-    """Reads what is committed, each read anew; writes are its own until the commit, and replace or append then."""
+    """Reads the latest committed value, and buffers writes until the commit."""
 
     def begin(self) -> dict[str, Any]:
         return {"done": [], "writes": []}
@@ -87,7 +87,7 @@ class Committed(Serial):
 
 
 class Generator:
-    """Micro-operations as Maelstrom generates them: a few keys at a time, each replaced after so many writes."""
+    """Generates micro-operations as Maelstrom does, and retires keys after some writes."""
 
     def __init__(self, kind: str, random: Random, keys: int = KEYS, most_writes: int = MOST_WRITES) -> None:
         self.write, self.random, self.most_writes = ("append" if kind == "list-append" else "w"), random, most_writes
@@ -122,7 +122,7 @@ class _Rows:
 def history(
     store: Any, kind: str, random: Random, *, count: int, clients: int = 5, unanswered: float = 0.0, keys: int = KEYS
 ) -> Recording:
-    """Return what so many clients saw of a store: steps of their transactions at random, some never answered."""
+    """Interleave the steps of the clients' transactions at random. Some get no answer."""
     generator, rows = Generator(kind, random, keys), _Rows()
     under_way: dict[int, tuple[int, list[list[Any]], list[list[Any]], Any]] = {}
     processes = list(range(clients))
@@ -158,7 +158,7 @@ PART = re.compile(
 )
 
 
-def told(story: str) -> Recording:
+def parse_history(story: str) -> Recording:
     """Return a history from a story: rows one after another, parted by ";", and what is concurrent by "|".
 
     A process with a star is done with the next row only.

@@ -289,7 +289,7 @@ def test_transactions_may_read_preexisting_values(check, level):
 
 
 def test_set_check_takes_over_if_linearizable_gives_up(check, monkeypatch):
-    monkeypatch.setattr("chaosctl.checkers.linearizable.MOST_IN_ALL", 0)
+    monkeypatch.setattr("chaosctl.checkers.linearizable.MAX_TOTAL_CONFIGURATIONS", 0)
     code, output = check(history_of("0 add 1", "0 add 2", "1 read null = [1]"))
     assert (code, output.split()[0]) == (FAIL, "UNKNOWN")
     assert "FAIL    set-full: 1 of 2 elements" in output

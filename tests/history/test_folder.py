@@ -49,13 +49,13 @@ def test_no_experiment_name_leads_out_of_the_results(tmp_path, name):
     assert not made.parent.name.startswith((".", "-"))
 
 
-def test_results_that_cannot_be_written_break_the_run_with_the_path(tmp_path):
+def test_unwritable_results_are_a_run_error(tmp_path):
     (tmp_path / "results").write_text("a file, not a folder")
     with pytest.raises(RunError, match="results/x cannot be written"):
         folder.create(tmp_path / "results", "x", 1, STARTED)
 
 
-def test_json_is_written_whole_and_replaces_what_was_there(tmp_path):
+def test_json_is_replaced_atomically(tmp_path):
     path = tmp_path / "run.json"
     for content in ({"a": 1}, {"b": [1, 2]}):
         folder.write_json(path, content)
@@ -64,6 +64,6 @@ def test_json_is_written_whole_and_replaces_what_was_there(tmp_path):
     assert [file.name for file in tmp_path.iterdir()] == ["run.json"]
 
 
-def test_json_that_cannot_be_written_breaks_the_run_with_the_path(tmp_path):
+def test_unwritable_json_is_a_run_error(tmp_path):
     with pytest.raises(RunError, match=r"run\.json"):
         folder.write_json(tmp_path / "nowhere" / "run.json", {})

@@ -1,4 +1,4 @@
-"""Histories of others are read as they mean it, and what is no history is told with its line."""
+"""Importing EDN, Jepsen logs and JSON, and the errors for invalid files."""
 
 import gzip
 
@@ -90,7 +90,7 @@ def test_a_jepsen_log_is_read_with_what_its_nemesis_did(read):
     assert not imported.has_times
 
 
-def test_what_the_nemesis_starts_by_name_it_stops_by_name(read):
+def test_nemesis_faults_end_by_name(read):
     nemesis = "{{:process :nemesis :type :info :f :{}}}\n"
     steps = ("start-partition", "start-partition", "kill", "stop-partition", "start")  # Each row comes twice, or once.
     faults = read(EDN + "".join(nemesis.format(step) for step in steps)).recording.faults
@@ -109,7 +109,7 @@ def test_a_store_with_keys_begins_with_empty_texts(read):
 
 
 @pytest.mark.parametrize("process", ['"reader"', ":reader", "1.0", "true", "nil", ""])
-def test_whoever_is_not_the_nemesis_is_a_client(read, process):
+def test_every_process_but_the_nemesis_is_a_client(read, process):
     row = "{{:process {} :type {} :f :read :value {}}}\n" if process else "{{{}:type {} :f :read :value {}}}\n"
     imported = read(EDN + row.format(process, ":invoke", "nil") + row.format(process, ":ok", 7))
     assert [(each.type, each.value) for each in imported.recording.operations[-2:]] == [("invoke", None), ("ok", 7)]
@@ -138,7 +138,7 @@ def test_transactions_need_neither_a_name_nor_a_process_nor_an_invocation(read):
     assert len(imported.notes) == 2
 
 
-def test_a_completion_without_an_invocation_begins_when_its_process_was_last_free(read):
+def test_a_missing_invocation_is_placed_as_early_as_possible(read):
     row = "{{:process {} :type :ok :f :write :value {}}}\n"
     imported = read(row.format(0, 1) + row.format(1, 2) + row.format(0, 3))
     assert [(process, type_, value) for process, type_, _f, value in rows(imported)] == [
@@ -158,7 +158,7 @@ def test_a_row_may_be_a_map_in_a_namespace(read, form):
     assert rows(read(form)) == [(3, "invoke", "read", None)]
 
 
-def test_json_of_others_needs_neither_index_nor_time(read):
+def test_json_needs_neither_index_nor_time(read):
     lines = ['{"process":"a","type":"invoke","f":"read"}', '{"process":"nemesis","type":"info","f":"start"}']
     lines.append('{"process":"a","type":"ok","f":"read","value":5}')
     for text in ("\n".join(lines), f"[{', '.join(lines)}]", gzip.compress("\n".join(lines).encode())):
@@ -168,17 +168,17 @@ def test_json_of_others_needs_neither_index_nor_time(read):
         assert imported.recording.complete
 
 
-def test_a_key_beside_the_value_makes_a_text_of_nothing_only_in_porcupines_stores(read):
+def test_a_separate_key_alone_does_not_imply_empty_initial_text(read):
     row = '{{"process":0,"type":"{}","f":"{}","key":"x","value":null}}\n'
     for f, first in (("read", None), ("get", None)):
         assert read(row.format("invoke", f) + row.format("ok", f), "history.json").initial == first
 
 
-def test_a_mark_of_the_byte_order_is_no_part_of_a_history(read):
+def test_a_byte_order_mark_is_ignored(read):
     assert rows(read("\ufeff" + EDN)) == rows(read(EDN.encode("utf-16"))) == rows(read(EDN))
 
 
-def test_a_named_process_is_none_that_has_a_number_below_zero(read):
+def test_named_and_negative_processes_stay_distinct(read):
     both = read("{:process -1 :type :invoke :f :read}\n{:process a :type :invoke :f :read}").recording.operations
     assert both[0].process == -1 != both[1].process
 
@@ -192,7 +192,7 @@ def test_one_of_two_rows_may_name_the_node_and_the_final_read(read):
     assert (invoked.node, invoked.final) == (completed.node, completed.final) == ("n1", True)
 
 
-def test_transactions_of_elle_need_no_place_for_the_answer(read):
+def test_a_read_in_a_transaction_may_omit_its_value(read):
     text = "{:process 1 :type :invoke :value [[:r x] [:append y 1]]}\n"
     text += "{:process 1 :type :ok :value [[:r x [2]] [:append y 1]]}"
     assert rows(read(text)) == [
@@ -206,12 +206,12 @@ def test_json_may_take_several_lines_for_a_row(read):
     assert rows(read(row, "history.json")) == rows(read(f"[\n{row}]", "history.json")) == [(3, "invoke", "read", None)]
 
 
-def test_a_stack_trace_in_a_row_makes_no_log_of_a_history(read):
+def test_a_stack_trace_does_not_change_the_detected_format(read):
     text = '{:process 0 :type :invoke :f :read :error {:trace [[jepsen.util$await_fn invoke "util.clj" 436]]}}'
     assert rows(read(text)) == [(0, "invoke", "read", None)]
 
 
-def test_a_log_may_hold_any_text_as_an_error_and_warnings_of_its_logger(read):
+def test_a_log_may_contain_free_text(read):
     start = "2022-11-11 15:14:20,037{GMT}\tWARN\t[jepsen worker 1] jepsen.util: "
     error = "SocketException: can't write \"x (Broken pipe)"
     lines = ["1\t:invoke\t:cas\t[9 [0 1]]", "Ignoring exception while closing", f"1\t:info\t:cas\t[9 [0 1]]\t{error}"]
@@ -270,7 +270,7 @@ def test_our_own_rows_are_read_with_the_faults_beside_them(read, tmp_path):
         (OURS + OURS, 3, "index 0 follows 1, but indexes must increase"),
     ],
 )
-def test_what_is_no_history_is_told_with_its_line(read, text, line, what):
+def test_an_invalid_history_is_reported_with_its_line(read, text, line, what):
     with pytest.raises(BadInput) as refused:
         read(text)
     mistake = refused.value.diagnostics[0]
@@ -278,13 +278,13 @@ def test_what_is_no_history_is_told_with_its_line(read, text, line, what):
     assert line in (None, mistake.line)
 
 
-def test_all_mistakes_are_told_at_once_but_not_without_end(read):
+def test_errors_are_reported_together_up_to_a_limit(read):
     with pytest.raises(BadInput) as refused:
         read("{:process 0 :type :x :f :read}\n" * 500)
     assert len(refused.value.diagnostics) == 20
 
 
-def test_a_mistake_shows_its_line_without_what_a_terminal_would_obey(read):
+def test_an_error_contains_no_control_characters(read):
     with pytest.raises(BadInput) as refused:
         read("{:process 0 :type :x :f \x1b[31m}")
     assert "\x1b" not in str(refused.value)

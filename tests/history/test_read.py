@@ -58,7 +58,7 @@ def test_a_run_brings_its_verdict_and_metrics_where_they_were_written(run):
     assert [value.value for value in stored.metrics["availability"].values] == [None, 1]
 
 
-def test_a_last_line_that_was_cut_short_is_left_out_and_the_run_marked_incomplete(run):
+def test_a_truncated_line_marks_the_run_incomplete(run):
     path = run / "history.jsonl"
     path.write_bytes(path.read_bytes()[:-20])
     recording = read_run(run).recording
@@ -77,7 +77,7 @@ def test_every_cut_of_a_file_is_read_as_far_as_it_goes(run):
         assert recording.complete == (length == 0 or whole[:length].endswith(b"\n"))
 
 
-def test_a_run_that_did_not_end_in_order_says_so(tmp_path):
+def test_an_interrupted_run_is_marked(tmp_path):
     recording = read_run(write_run(tmp_path, complete=False)).recording
     assert not recording.complete
     assert recording.notes
@@ -87,7 +87,7 @@ def test_a_run_that_did_not_end_in_order_says_so(tmp_path):
 @pytest.mark.parametrize(
     "line", [b"{]", b"\xff\xfe", b"[1]", b'{"time":"soon"}', b"", b"null", b'{"time":0,"fields":{"a":' + b"[" * 100_000]
 )
-def test_a_line_that_is_no_row_is_named_with_file_and_number(run, file, line):
+def test_an_invalid_row_is_reported_with_its_line(run, file, line):
     path = run / file
     good = path.read_bytes().splitlines(keepends=True)
     path.write_bytes(b"".join([*good, line + b"\n", *good]))
@@ -110,7 +110,7 @@ def test_a_line_that_is_no_row_is_named_with_file_and_number(run, file, line):
         (b"[" * 100_000, 1),
     ],
 )
-def test_a_run_json_that_is_none_is_bad_input_with_its_line(run, content, line):
+def test_an_invalid_run_json_is_bad_input(run, content, line):
     (run / "run.json").write_bytes(content)
     found = mistake(run)
     assert (found.file, found.line) == (str(run / "run.json"), line)
@@ -141,7 +141,7 @@ def test_a_file_that_may_not_be_read_is_bad_input(run):
     assert "cannot be read" in mistake(run).what
 
 
-def test_a_missing_file_of_rows_is_one_without_rows(run):
+def test_a_missing_file_has_no_rows(run):
     (run / "messages.jsonl").unlink()
     assert list(read_run(run).recording.messages()) == []
 
@@ -173,7 +173,7 @@ def test_several_runs_are_found_in_the_order_they_are_named(tmp_path):
     assert find_runs(["b", "a"], tmp_path) == [b, a]
 
 
-def test_all_names_that_are_no_run_are_told_at_once_with_the_nearest(tmp_path):
+def test_unknown_runs_are_reported_with_suggestions(tmp_path):
     write_run(tmp_path, "leader-crash")
     (tmp_path / "other").mkdir()
     with pytest.raises(BadInput) as caught:

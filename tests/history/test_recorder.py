@@ -25,7 +25,7 @@ def lines(path):
     return path.read_bytes().splitlines()
 
 
-def test_a_recorder_reads_back_from_its_folder_what_it_would_have_kept_in_memory(tmp_path):
+def test_folder_and_memory_give_the_same_recording(tmp_path):
     for recorder in (on_disk := Recorder.to_folder(tmp_path), in_memory := Recorder.in_memory()):
         recorder.operation(operation(value={"key": [1, None, "é"]}, error=["abort", "x"], final=True))
         recorder.event(Event(time=2, node="n1", event="voted", id="n1/0/0", fields={"term": 3}))
@@ -46,7 +46,7 @@ def test_a_recorder_writes_buffered_rows_when_it_is_flushed(tmp_path):
     assert len(lines(tmp_path / "history.jsonl")) == 1
 
 
-def test_a_recorder_writes_every_row_as_the_bytes_it_has_alone_and_in_order(tmp_path):
+def test_batching_keeps_bytes_and_order(tmp_path):
     recorder = Recorder.to_folder(tmp_path)
     rows = [
         message(number, msg_id=number, faults=[number] if number % 3 else []) for number in range(ROWS_PER_BATCH + 1)
@@ -81,7 +81,7 @@ def test_a_recorder_leaves_messages_out_where_they_are_not_wanted(tmp_path, make
 
 
 @pytest.mark.parametrize("make", [Recorder.in_memory, None])
-def test_a_recorder_drops_a_durable_event_that_is_sent_again_after_a_restart(tmp_path, make):
+def test_a_resent_event_is_dropped(tmp_path, make):
     recorder = make() if make else Recorder.to_folder(tmp_path)
     for identity in ("n1/0/0", "n1/0/2", "n1/0/1", "n1/0/2", "n1/1/0", "n2/0/2", "n1/0/0"):
         recorder.event(Event(time=1, node="n1", event="voted", id=identity))
@@ -112,7 +112,7 @@ def full_disk(_file, _data):
     raise OSError(28, "No space left on device")
 
 
-def test_a_write_that_fails_breaks_the_run_once_and_keeps_what_was_written(tmp_path, monkeypatch):
+def test_a_failed_write_raises_once_and_keeps_earlier_rows(tmp_path, monkeypatch):
     recorder = Recorder.to_folder(tmp_path)
     recorder.operation(operation(1))
     recorder.flush()
@@ -129,7 +129,7 @@ def test_a_write_that_fails_breaks_the_run_once_and_keeps_what_was_written(tmp_p
     assert len(lines(tmp_path / "events.jsonl")) == 1, "the other files go on"
 
 
-def test_a_write_that_the_disk_takes_in_parts_is_written_whole(tmp_path, monkeypatch):
+def test_a_partial_write_is_continued(tmp_path, monkeypatch):
     real = os.write
     file = RowsFile(tmp_path / "rows.jsonl")
     monkeypatch.setattr(recorder_module.os, "write", lambda descriptor, data: real(descriptor, data[:3]))
@@ -138,6 +138,6 @@ def test_a_write_that_the_disk_takes_in_parts_is_written_whole(tmp_path, monkeyp
     assert (tmp_path / "rows.jsonl").read_bytes() == b'{"a":12345}\n'
 
 
-def test_a_folder_that_is_not_there_breaks_the_run_with_its_path(tmp_path):
+def test_a_missing_folder_is_a_run_error(tmp_path):
     with pytest.raises(RunError, match="nowhere"):
         Recorder.to_folder(tmp_path / "nowhere")

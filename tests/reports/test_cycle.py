@@ -8,7 +8,7 @@ from chaosctl.history.importing import import_history
 from chaosctl.reports.drawing import drawing_of
 from chaosctl.verdict.decide import judge_check
 from tests.checkers.planted import PLANTED
-from tests.checkers.txn_stores import told
+from tests.checkers.txn_stores import parse_history
 
 SVG = "{http://www.w3.org/2000/svg}"
 
@@ -20,7 +20,7 @@ def drawn(recording, level="serializable"):
 
 
 def test_each_transaction_stands_in_a_box_with_why_it_came_before_the_next():
-    tree = drawn(told("0: x[] +y1 | 1: y[] +x1; 2: x[1] y[1]"))
+    tree = drawn(parse_history("0: x[] +y1 | 1: y[] +x1; 2: x[1] y[1]"))
     texts = [text.text for text in tree.iter(f"{SVG}text")]
     assert texts[0].startswith("G2-item: write skew")
     assert texts[1] == 'T1  process 1: "y" = [], "x" += 1'
@@ -32,7 +32,7 @@ def test_each_transaction_stands_in_a_box_with_why_it_came_before_the_next():
     ("anomaly", "level", "story"), [each for each in PLANTED if each[0].startswith(("G-", "G0", "G1c", "G2"))]
 )
 def test_every_kind_of_cycle_is_told_in_words_and_drawn(anomaly, level, story):
-    recording = told(story)
+    recording = parse_history(story)
     judgement = judge_check(level, recording)
     assert judgement.cycle is not None
     texts = [text.text for text in drawn(recording, level).iter(f"{SVG}text")]
@@ -54,5 +54,5 @@ def test_the_picture_is_well_formed_whatever_the_keys_are(tmp_path):
 
 
 def test_a_pass_has_nothing_to_draw():
-    recording = told("0: +x1; 1: x[1]")
+    recording = parse_history("0: +x1; 1: x[1]")
     assert drawing_of(recording, judge_check("serializable", recording)) is None

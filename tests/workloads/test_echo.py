@@ -1,4 +1,4 @@
-"""The workload `echo`: texts of their own, and Maelstrom's answer alone is an answer."""
+"""The `echo` workload sends unique texts and requires one in the reply."""
 
 from random import Random
 
@@ -18,7 +18,7 @@ def test_no_text_is_sent_twice():
     assert len(set(texts)) == len(texts)
 
 
-def test_a_wrong_text_is_an_answer_which_the_check_judges():
+def test_a_wrong_text_is_left_to_the_check():
     assert echo().request(Invocation("echo", "a")) == {"type": "echo", "echo": "a"}
     assert echo().outcome(Invocation("echo", "a"), {"type": "echo_ok", "echo": "b"}) == Outcome("ok", "b")
 

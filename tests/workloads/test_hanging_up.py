@@ -43,7 +43,7 @@ def test_clients_that_hang_up_ask_a_node_as_soon_as_it_is_back(simulate):
     assert answered_soon_after_the_restart(run)
 
 
-def test_clients_that_do_not_wait_for_their_timeouts(simulate):
+def test_without_hang_up_clients_wait_for_their_timeouts(simulate):
     run = simulate(EXPERIMENT.format(hang_up="false"))
     assert ended_by_timeout(run)
     assert not answered_soon_after_the_restart(run)
@@ -65,7 +65,7 @@ probability = 1.0
         ("false", "", {"net-timeout": "info"}),
     ],
 )
-def test_what_was_asked_may_have_happened_unless_it_came_to_a_dead_node_alone(simulate, hang_up, more, outcomes):
+def test_a_request_fails_only_if_it_never_reached_a_running_node(simulate, hang_up, more, outcomes):
     seen = {}
     for seed in range(5):
         for row in simulate(SHORT.format(hang_up=hang_up) + more, seed).finished.recording.operations:

@@ -1,4 +1,4 @@
-"""What the workloads promise to checkers: values of their own, requests the patterns know, a last look everywhere."""
+"""Workloads generate unique values, well-formed requests, and final reads for every node."""
 
 from itertools import pairwise
 from random import Random
@@ -53,7 +53,7 @@ def test_a_queue_is_drained_once_however_often_a_request_is_built():
     assert [op.f for op in workload.final()] == ["dequeue"] * (10 + len(NODES))
 
 
-def test_a_learner_that_knows_of_nothing_answers_null_which_is_ok():
+def test_a_learner_may_answer_null():
     workload = Consensus(Options(), NODES, {})
     assert workload.outcome(Invocation("learn"), {"type": "what_is_chosen_ok"}) == Outcome("ok", None)
 
@@ -91,7 +91,7 @@ def test_a_transfer_is_a_message_with_the_fields_of_its_value():
     assert bank().request(invocation) == {"type": "transfer", "from": "a0", "to": "a1", "amount": 7}
 
 
-def test_a_set_gets_every_element_once_and_loses_only_what_a_read_has_shown():
+def test_set_adds_are_unique_and_removals_follow_reads():
     workload, random = Set(SetOptions(keys=1, reads=0.0, removes=0.5), NODES, {}), Random(1)
     added = [workload.next(0, random) for _ in range(20)]
     assert {op.f for op in added} == {"add"}
@@ -101,14 +101,14 @@ def test_a_set_gets_every_element_once_and_loses_only_what_a_read_has_shown():
     assert sorted(removed) == [[0, 3], [0, 4]]
 
 
-def test_a_counter_is_incremented_by_amounts_and_read_through_every_node_in_the_end():
+def test_counters_get_increments_and_final_reads():
     workload = Counter(MergeableOptions(keys=1, reads=0.0), NODES, {})
     operation = workload.next(0, Random(1))
     assert workload.request(operation) == {"type": "increment", "key": 0, "amount": operation.value[1]}
     assert [op.node for op in workload.final()] == list(NODES)
 
 
-def test_transactions_write_each_value_to_its_key_but_once_and_replace_a_key_after_so_many_writes():
+def test_transactions_write_unique_values_and_retire_keys():
     workload, random = TxnListAppend(TxnOptions(keys=3, writes_per_key=4), NODES, {}), Random(1)
     parts = [part for _ in range(300) for part in workload.next(0, random).value]
     writes = [(key, value) for f, key, value in parts if f == "append"]
@@ -177,7 +177,7 @@ def test_a_node_alone_has_no_neighbours(topology):
 
 
 @pytest.mark.parametrize("value", [None, "17", True, 1.5, {}])
-def test_a_counter_that_is_read_as_no_whole_number_is_malformed(value):
+def test_a_non_integer_counter_is_malformed(value):
     with pytest.raises(ValueError, match="read_ok"):
         PnCounter(GrowingOptions(), NODES, {}).outcome(Invocation("read"), {"type": "read_ok", "value": value})
 
@@ -189,14 +189,14 @@ def test_maelstroms_messages_have_its_names():
     assert PnCounter(GrowingOptions(), NODES, {}).request(Invocation("add", -5)) == {"type": "add", "delta": -5}
 
 
-def test_null_is_an_empty_list_as_go_writes_it_and_maelstrom_reads_it():
+def test_null_counts_as_an_empty_list():
     broadcast, kafka = Broadcast(BroadcastOptions(), NODES, {}), Kafka(Kafka.Options(), NODES, {})
     assert broadcast.outcome(Invocation("read"), {"type": "read_ok", "messages": None}) == Outcome("ok", [])
     polled = kafka.outcome(Invocation("poll", {"k1": 0}), {"type": "poll_ok", "msgs": {"k1": None}})
     assert polled == Outcome("ok", {"k1": []})
 
 
-def test_kafka_has_numeric_keys_and_short_logs_and_finally_polls_one_after_the_other():
+def test_kafka_keeps_logs_short_and_polls_each_at_the_end():
     kafka, random, logs = Kafka(Kafka.Options(sends=1, writes_per_key=3), NODES, {}), Random(1), {}
     for _ in range(90):
         send = kafka.next(0, random)
@@ -213,12 +213,12 @@ def test_kafka_has_numeric_keys_and_short_logs_and_finally_polls_one_after_the_o
     assert seen == logs
 
 
-def test_a_read_of_a_key_that_is_not_there_has_read_nothing():
+def test_a_missing_key_reads_as_null():
     workload = KeyValue(KeyValueOptions(), NODES, {})
     assert workload.absent(Invocation("read", [3, None])) == Outcome("ok", [3, None])
 
 
-def test_clients_audit_each_of_the_users_nodes_before_the_first_transfer_unless_they_know_the_balance():
+def test_unknown_balances_are_audited_before_transfers():
     bank, random = Bank(BankOptions(audits=0), NODES, {}), Random(1)
     audits = []
     for _ in NODES:
@@ -229,7 +229,7 @@ def test_clients_audit_each_of_the_users_nodes_before_the_first_transfer_unless_
     assert Bank(BankOptions(audits=0, balance=100), NODES, {}).next(0, random).f == "transfer"
 
 
-def test_operations_in_a_row_are_of_one_key_and_the_next_ones_of_another():
+def test_in_a_row_groups_operations_by_key():
     workload, random = KeyValue(KeyValueOptions(in_a_row=3), NODES, {}), Random(1)
     keys = [workload.next(0, random).value[0] for _ in range(30)]
     rows = [set(keys[begin : begin + 3]) for begin in range(0, 30, 3)]

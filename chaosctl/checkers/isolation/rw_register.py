@@ -287,14 +287,14 @@ class RwRegister:
                     if edge.kind is ww and register.writers.get(earlier) == before.number:
                         yield f"{{a}} wrote {quote(earlier)} to key {name}, and {later}"
 
-    def _explain_derived(self, key: Any, version: Any, other_version: Any, reader: int) -> str:
+    def _explain_derived(self, key: Any, version: Any, other: Any, reader: int) -> str:
         name = quote(key)
         if reader == COMMIT_ORDER:
-            return f"{{a}} wrote {quote(other_version)} to key {name}, and committed before {{b}}, which wrote {quote(version)}"
+            return f"{{a}} wrote {quote(other)} to key {name}, and committed before {{b}}, which wrote {quote(version)}"
         if reader == MISSED_BY_READER:
-            return f"{{a}} read key {name} as {quote(version)}, and {{b}} later wrote {quote(other_version)}"
+            return f"{{a}} read key {name} as {quote(version)}, and {{b}} later wrote {quote(other)}"
         reading = f"operation {self.txns[reader].begun}"
-        return f"{{a}} wrote {quote(other_version)} to key {name} before {reading} read {quote(version)}, which {{b}} wrote"
+        return f"{{a}} wrote {quote(other)} to key {name} before {reading} read {quote(version)}, which {{b}} wrote"
 
 
 def _first_and_last(read: Any, written: Any, *, writes_only: bool) -> tuple[Any, Any]:
