@@ -39,7 +39,7 @@ def main() -> None:
 def _report_to_github(error: ChaosctlError) -> None:
     """Show an error in the summary of the job too, and at its line of the file."""
     from chaosctl.cli.github import report_to_github  # noqa: PLC0415 - only needed here.
-    from chaosctl.reports.github import errors  # noqa: PLC0415
+    from chaosctl.reports.github import errors  # noqa: PLC0415 - slow to import.
 
     with suppress(OSError):
         report_to_github(errors(error), f"## ✗ chaosctl: no result\n\n```text\n{error}\n```")

@@ -131,13 +131,11 @@ def _reevaluate(folder: Path) -> StoredRun:
 
 
 def _write(run: StoredRun) -> None:
-
     write_json(run.folder / METRICS, run.metrics)
     write_json(run.folder / VERDICT, run.verdict)
 
 
 def _show(run: StoredRun, *, as_json: bool) -> None:
-
     from chaosctl.reports import document, terminal  # noqa: PLC0415 - slow to import.
 
     if as_json:

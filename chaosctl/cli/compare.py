@@ -134,7 +134,6 @@ def _checked_metrics(names: Sequence[str]) -> list[str]:
 
 
 def _load_experiments(names: Sequence[str]) -> list[Experiment]:
-
     return [load_file(find(name), catalogue()) for name in names]
 
 

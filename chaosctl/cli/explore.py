@@ -1,6 +1,5 @@
 """`chaosctl explore`: inject each single fault, or pair of faults, at every point and message of an experiment."""
 
-import shutil
 import sys
 from pathlib import Path
 from typing import Annotated
@@ -8,7 +7,7 @@ from typing import Annotated
 import typer
 
 from chaosctl.cli.options import ExperimentName, Overrides, Results, Workers, seconds_of
-from chaosctl.cli.output import print_json, write_page
+from chaosctl.cli.output import print_json, terminal_width, write_page
 from chaosctl.cli.plans import load_plans
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.history.folder import below, safe_name
@@ -61,7 +60,7 @@ def explore(
     if as_json:
         print_json(document)
     else:
-        width = max(60, shutil.get_terminal_size().columns)
+        width = terminal_width()
         typer.echo(explore_text.render(document, symbols_for(sys.stdout.encoding or "ascii"), width) + "\n")
     if as_html:
         from chaosctl.reports.html.searches import explore_page  # noqa: PLC0415 - slow to import.

@@ -1,6 +1,5 @@
 """`chaosctl list`: print an overview of the catalogue, all names of one kind, or the page of one name."""
 
-import shutil
 import sys
 from collections.abc import Collection
 from enum import StrEnum
@@ -12,7 +11,7 @@ import typer
 
 from chaosctl.catalogue import patterns_by_group
 from chaosctl.checkers import CHECKS
-from chaosctl.cli.output import print_json
+from chaosctl.cli.output import print_json, terminal_width
 from chaosctl.errors import BadInput
 from chaosctl.experiment import library
 from chaosctl.experiment.suggestions import unknown
@@ -46,7 +45,7 @@ OVERVIEW = {
     Kind.CHECKS: (CHECKS, "What must be true: ", ("linearizable", "serializable")),
     Kind.METRICS: (METRICS, "What is measured: ", ("availability", "lost-writes")),
 }
-"""The registry, introduction and example names of listed kind in the overview."""
+"""The registry, introduction and example names of each kind in the overview."""
 
 
 def list_(
@@ -175,4 +174,4 @@ def _wrapped(text: str, width: int, margin: str) -> list[str]:
 
 
 def _width() -> int:
-    return max(60, min(shutil.get_terminal_size().columns, MAX_COLUMNS))
+    return min(terminal_width(), MAX_COLUMNS)

@@ -4,6 +4,7 @@
 docs/report.schema.json.
 """
 
+import shutil
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -17,6 +18,8 @@ from chaosctl.errors import ExitCode
 if TYPE_CHECKING:
     from chaosctl.history.findings import BaselineComparison
 
+MIN_COLUMNS = 60
+
 SCHEMA_VERSION = 1
 """Incremented when a key is removed or changes its meaning, but not when one is added."""
 
@@ -28,8 +31,8 @@ def print_json(document: Mapping[str, Any]) -> None:
 
 def print_comparison(comparison: "BaselineComparison", *, as_json: bool = False, quiet: bool = False) -> None:
     """Print on stdout what changed since the baseline."""
-    from chaosctl.reports.baseline_text import render  # noqa: PLC0415
-    from chaosctl.reports.symbols import symbols_for  # noqa: PLC0415
+    from chaosctl.reports.baseline_text import render  # noqa: PLC0415 - slow to import.
+    from chaosctl.reports.symbols import symbols_for  # noqa: PLC0415 - slow to import.
 
     if as_json:
         print_json({"baseline": msgspec.to_builtins(comparison)})
@@ -41,9 +44,14 @@ def exit_code_of(comparison: "BaselineComparison") -> ExitCode:
     return ExitCode.REGRESSED if comparison.worse else ExitCode.PASSED
 
 
+def terminal_width() -> int:
+    """Return the number of columns for a text report, at least MIN_COLUMNS."""
+    return max(MIN_COLUMNS, shutil.get_terminal_size().columns)
+
+
 def write_page(path: Path, text: str) -> None:
     """Write an HTML page and print its path on stderr. Raises RunError if it cannot be written."""
-    from chaosctl.history.folder import write_text  # noqa: PLC0415
+    from chaosctl.history.folder import write_text  # noqa: PLC0415 - slow to import.
 
     path.parent.mkdir(parents=True, exist_ok=True)
     write_text(path, text)

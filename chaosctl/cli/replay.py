@@ -1,6 +1,5 @@
 """`chaosctl replay`: repeat a recorded simulation and verify that it produces the same bytes."""
 
-import shutil
 import sys
 from pathlib import Path
 from typing import Annotated
@@ -8,7 +7,7 @@ from typing import Annotated
 import typer
 
 from chaosctl.cli.options import Recorded
-from chaosctl.cli.output import print_json
+from chaosctl.cli.output import print_json, terminal_width
 from chaosctl.errors import ExitCode
 from chaosctl.history.folder import find_runs
 from chaosctl.reports.symbols import symbols_for
@@ -40,12 +39,11 @@ def replay(
 
 
 def _render(folder: Path, outcome: Replay) -> str:
-
     signs, divergence = symbols_for(sys.stdout.encoding or "ascii").verdicts, outcome.divergence
     if divergence is None:
         return f"{signs['pass']} PASS  {printable(str(folder))}: the same result, byte for byte"
     location = f"{divergence.file}, line {divergence.line}"
-    width = max(60, shutil.get_terminal_size().columns) - 12
+    width = terminal_width() - 12
     return "\n".join(
         [
             f"{signs['fail']} FAIL  {printable(str(folder))}: differs first in {location}",

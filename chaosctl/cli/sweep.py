@@ -1,6 +1,5 @@
 """`chaosctl sweep`: run an experiment with many seeds, and summarize its failures and metrics."""
 
-import shutil
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -11,7 +10,7 @@ import typer
 from chaosctl.cli.baselines import compare_with_baseline, read_baselines
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline, Workers, seconds_of
-from chaosctl.cli.output import exit_code_of, print_comparison, print_json, write_page
+from chaosctl.cli.output import exit_code_of, print_comparison, print_json, terminal_width, write_page
 from chaosctl.cli.plans import load_plans
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.errors import ExitCode
@@ -148,21 +147,18 @@ def _check_determinism(experiment: Experiment, search: Search, workers: int, *, 
 
 
 def _print(document: dict[str, Any], render: Callable[..., str], *, as_json: bool) -> None:
-
     if as_json:
         print_json(document)
     else:
-        width = max(60, shutil.get_terminal_size().columns)
+        width = terminal_width()
         typer.echo(render(document, symbols_for(sys.stdout.encoding or "ascii"), width) + "\n")
 
 
 def _progress_text(state: Sweep) -> str:
-
     counts = {"seeds": len(state.results), "failures": state.failed}
     rates = ((len(state.results) - state.earlier) / state.wall_s, state.simulated_s / state.wall_s)
     return progress_line(state.experiment.name, counts, *rates)
 
 
 def _simulation_pool(dask: str | None, count: int) -> WorkerPool:
-
     return DaskPool(run_trial, dask) if dask is not None else Pool(run_trial, workers=count)

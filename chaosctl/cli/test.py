@@ -135,7 +135,6 @@ def try_node(
 def _run_once(
     text: str, results: Path, command: CommandRuns, *, seed: int | None, as_json: bool, verbose: bool
 ) -> ExitCode:
-
     path = Path("chaosctl-test")
     plan = plan_of(load(text, catalogue(), file=str(path)), path, seed=seed, simulate=False)
     result = run_one(plan, results, simulate=False, verbose=verbose)

@@ -40,7 +40,6 @@ def validate(
 
 
 def _print_schedule(name: str, experiment: Experiment, *, as_json: bool) -> None:
-
     pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
     notes = list(Timeouts(experiment, pattern).notes())
     if as_json:

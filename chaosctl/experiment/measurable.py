@@ -20,11 +20,11 @@ MISSING = {
     "messages": "chaosctl does not see the messages between servers",
     "election-messages": "this system declares no election messages",
 }
-"""The explanation for choice need that an experiment does not meet."""
+"""The explanation for each need that an experiment does not meet."""
 
 
 def unmeasurable(scope: Scope, threshold: Threshold) -> Iterator[tuple[str, str]]:
-    """Yield choice key of a threshold that selects nothing, with the reason. The threshold's metric must exist."""
+    """Yield each key of a threshold that selects nothing, with the reason. The threshold's metric must exist."""
     dimensions = scope.catalogue.metrics()[threshold.metric]
     reasons = {
         "metric": _metric_error(scope, threshold.metric),

@@ -40,7 +40,7 @@ def check_options(
     return valid
 
 
-@cache  # Called for item of the thousands of runs in a search.
+@cache  # Called for each of the thousands of runs in a search.
 def durations(struct: type[Any]) -> frozenset[str]:
     """Return the names of the struct's options that are durations, or lists of them."""
     annotations = get_type_hints(struct, include_extras=True)

@@ -15,7 +15,7 @@ _TEMPLATE = """\
 name = "{name}"
 description = "{victim} crashes and restarts 1 s later."    # for the report. Change it with the faults.
 duration = "6s"                 # of the workload. Then all faults end, and clients continue for {grace}.
-seed = 1                        # of all random choices. Without it, item run uses another one.
+seed = 1                        # of all random choices. Without it, each run uses another one.
 
 [system]
 pattern = "{pattern}"
@@ -29,7 +29,7 @@ latency = {{ distribution = "exponential", mean = "1ms" }}
 [workload]
 kind = "{workload}"{others}
 clients = 5
-rate = 100                      # operations per second of all clients. Without it, item client sends after an answer.
+rate = 100                      # operations per second of all clients. Without it, each client sends after an answer.
 # timeout = "1s"                # without an answer by then, an operation may have happened or not
 
 [workload.options]

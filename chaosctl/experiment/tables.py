@@ -156,7 +156,7 @@ class TableBuilder:
             self.diagnostics.add(path, f"must be a list of tables. Write [[{name}]] with two brackets.", at_key=True)
             return [self.build(model, value, path)]
         if not isinstance(value, list):
-            self.diagnostics.add(path, f"must be a list of tables, item under [[{name}]], not {toml_value(value)}.")
+            self.diagnostics.add(path, f"must be a list of tables, each under [[{name}]], not {toml_value(value)}.")
             return None
         built = [self._build_table(model, item, (*path, number), alone=True) for number, item in enumerate(value)]
         return [item for item in built if item is not None]

@@ -35,7 +35,7 @@ STALE = "python docs/write_tables.py brings the page up to date"
 
 
 @pytest.mark.parametrize("page", SHOWN, ids=lambda page: page.name)
-def test_links_of_a_page_lead_somewhere(page):
+def test_links_resolve(page):
     links = re.findall(r"\]\(([^)#]+)\)", page.read_text("utf-8"))
     assert [link for link in links if "://" not in link and not (page.parent / link).exists()] == []
 
@@ -65,12 +65,12 @@ def _claims(page):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("output", [each for each in OUTPUTS if not each.rows], ids=lambda each: each.command)
-def test_an_output_on_a_page_is_what_the_command_prints(output):
+def test_outputs_are_up_to_date(output):
     assert list(output.written) == output.today(), STALE
 
 
 @pytest.mark.parametrize("table", [each for each in OUTPUTS if each.rows], ids=lambda each: each.command)
-def test_a_table_on_a_page_has_the_columns_and_rows_of_its_command(table):
+def test_tables_match_their_commands(table):
     """`make conformance` compares the values too, which takes minutes."""
     if IS_FULL:
         assert list(table.written) == table.today(), STALE
@@ -101,7 +101,7 @@ def scratch(tmp_path, monkeypatch):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("page", SHOWN, ids=lambda page: page.name)
-def test_every_command_of_a_page_exits_as_the_page_says(page, scratch):
+def test_commands_exit_as_documented(page, scratch):
     """In the page's order and in one folder, as a reader would; CI shortens what takes long (doc_commands.py).
 
     Commands of tables have a test of their own.
@@ -126,7 +126,7 @@ def test_every_command_of_a_page_exits_as_the_page_says(page, scratch):
     assert wrong == []
 
 
-def test_nothing_is_exempt_that_no_page_shows():
+def test_no_exemption_is_unused():
     assert set(NOT_RUN) <= {shown.text for page in SHOWN for shown in commands(page)}
 
 
@@ -137,7 +137,7 @@ def test_the_experiment_of_the_readme_is_the_built_in_one():
     assert load(text, catalogue()) == built_in.model_copy(update={"description": ""})
 
 
-def test_the_workflow_for_github_is_one():
+def test_github_workflow_is_valid():
     """What GitHub's own schema asks for: events, and jobs on a machine with steps that use or run something."""
     workflow, _ = yaml_blocks(DOCS / "ci.md")
     assert set(workflow) == {"name", True, "jobs"}  # YAML 1.1 reads `on` as true; GitHub does not.
@@ -148,7 +148,7 @@ def test_the_workflow_for_github_is_one():
         assert all(re.fullmatch(r"actions/[\w-]+@v\d+", step["uses"]) for step in job["steps"] if "uses" in step)
 
 
-def test_the_job_for_gitlab_is_one_and_finds_the_junit_file_that_its_commands_write(scratch):
+def test_gitlab_job_finds_its_junit_file(scratch):
     _, pipeline = yaml_blocks(DOCS / "ci.md")
     for job in pipeline.values():
         assert set(job) == {"image", "script", "after_script", "artifacts"}
@@ -161,7 +161,7 @@ def test_the_job_for_gitlab_is_one_and_finds_the_junit_file_that_its_commands_wr
 
 
 @pytest.mark.thorough
-def test_commands_in_descriptions_of_experiments_have_what_they_name():
+def test_commands_in_descriptions_are_valid():
     """`make conformance` runs them, with one seed; CI sees that their options and files exist."""
     files = {name: load_file(library.find(name), catalogue()).description for name in library.names()}
     shown = {" ".join(each.words) for description in files.values() for each in inline(description)}

@@ -64,7 +64,7 @@ def chaosctl(monkeypatch, capsys):
         (BrokenPipeError(errno.EPIPE, "Broken pipe"), "bug in chaosctl: BrokenPipeError"),
         (
             KeyError("x"),
-            r"bug in chaosctl: KeyError: 'x' \(.*test_unforeseen\.py, line \d+\)\. Please report it, with /",
+            r"bug in chaosctl: KeyError: 'x' \(.*test_unexpected_errors\.py, line \d+\)\. Please report it, with /",
         ),
     ],
     ids=lambda value: type(value).__name__ if isinstance(value, Exception) else "",
