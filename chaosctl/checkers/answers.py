@@ -212,7 +212,10 @@ def silence(recording: Recording, requests: list[Request], which: str) -> CheckR
     first = requests[0]
     return overdue(
         f'{first.node} never answered {which}. The first was "{first.type}" {at(first.sent_ns)}.',
-        *(Evidence(f"{each.node} read a {each.type} {at(each.sent_ns)}") for each in requests[:MAX_SHOWN]),
+        *(
+            Evidence(f"{each.node} read a {each.type} {at(each.sent_ns)}", node=each.node)
+            for each in requests[:MAX_SHOWN]
+        ),
         since_ns=first.sent_ns,
         waits_for=(),
         needs_ns=0,  # These requests have had their time.

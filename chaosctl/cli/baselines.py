@@ -20,7 +20,7 @@ def save_baselines(names: Sequence[str]) -> None:
     files = [find(name) for name in names]
     plans = [load_plan(file, seed=0, overrides=(), simulate=True) for file in files]
     for file, plan in zip(files, plans, strict=True):
-        experiment = plan.experiment.model_copy(update={"description": "", "seed": None})
+        experiment = plan.experiment.model_copy(update={"description": "", "highlight": [], "seed": None})
         baseline.save(baseline.measured(dump(experiment), cores()), baseline.path_of(file))
         typer.echo(str(baseline.path_of(file)))
 

@@ -4,7 +4,7 @@ import shutil
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -20,6 +20,9 @@ from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import unknown
 from chaosctl.history.folder import write_json
+from chaosctl.history.search_documents import (
+    CompareDocument,
+)
 from chaosctl.metrics import METRICS
 from chaosctl.reports import compare_text, github
 from chaosctl.reports.compare_text import render, render_markdown
@@ -93,7 +96,8 @@ def compare(
     seed_range = range(first, first + (seeds or DEFAULT_SEEDS[runtime]))
     comparison = Comparison(_load_columns(columns, overrides or [], simulate=is_simulated), seed_range, runtime)
     folder = _run_columns(comparison, results)
-    document = as_document(comparison) | {"folder": str(folder)}
+    document = as_document(comparison)
+    document["folder"] = str(folder)
     if commands:
         _report_regressions(document)
     _save_and_print(
@@ -108,7 +112,7 @@ def compare(
     raise typer.Exit(document["exit_code"])
 
 
-def _report_regressions(document: dict[str, Any]) -> None:
+def _report_regressions(document: CompareDocument) -> None:
     """Print how later commands are worse than the first, and set the document's exit code accordingly."""
     worse = what_got_worse(document)
     for sentence in worse:
@@ -116,12 +120,12 @@ def _report_regressions(document: dict[str, Any]) -> None:
     document["exit_code"] = int(exit_code(document, worse))
 
 
-def _report_to_github(document: dict[str, Any], experiment: Path, metrics: Sequence[str]) -> None:
+def _report_to_github(document: CompareDocument, experiment: Path, metrics: Sequence[str]) -> None:
     """Write the job summary, and an annotation if the result is not as expected."""
     annotations = []
     if document["exit_code"]:
         verdict = "fail" if document["exit_code"] == ExitCode.REGRESSED else "unknown"
-        message = compare_text.headline(document, UNICODE)
+        message = str(compare_text.headline(document, UNICODE))
         annotations = [github.command(verdict, file_for_github(experiment), 1, "Comparison", message)]
     report_to_github(annotations, compare_text.render_markdown(document, metrics, details=True))
 
@@ -166,7 +170,7 @@ def _run_columns(comparison: Comparison, results: Path) -> Path:
 
 
 def _save_and_print(
-    document: dict[str, Any], folder: Path, metrics: Sequence[str], form: str, *, details: bool
+    document: CompareDocument, folder: Path, metrics: Sequence[str], form: str, *, details: bool
 ) -> None:
     """Save compare.json and table.txt, and print the comparison as "json", "markdown" or "text"."""
     write_json(folder / "compare.json", document)

@@ -32,7 +32,7 @@ from chaosctl.experiment.toml_positions import locate, path_text
 from chaosctl.experiment.validation import check_expect, check_network, check_system, check_top_level, check_workload
 from chaosctl.experiment.values import duration_text, toml_text
 
-NOT_SWARMABLE = ("name", "description", "seed", "expect", "swarm")
+NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm")
 """These keys do not change what happens in a run: `[swarm]` cannot vary them."""
 
 

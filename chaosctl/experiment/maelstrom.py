@@ -98,7 +98,7 @@ def experiment_text(options: Options) -> str:
         raise BadInput(f"--workload: {unknown('workload of Maelstrom', options.workload, WORKLOADS)}")
     run = {"name": f"test-{options.workload}", "duration": duration_text(options.time_limit)}
     if options.workload == "broadcast":
-        run["description"] = "Look at messages-per-operation."
+        run["highlight"] = ["messages-per-operation"]
     run["grace"] = duration_text(0 if options.workload in WITH_FINAL_READS else _timeout(options) + 1)
     if options.settle is not None:
         run["settle"] = duration_text(options.settle)

@@ -564,7 +564,9 @@ class Experiment(Table):
     name: str
     """Results go to `results/NAME/`."""
     description: str = ""
-    """What happens, and what to look at."""
+    """What happens, and what to look at. Reports show the first paragraph."""
+    highlight: list[str] = []
+    """Metrics that reports show first, after availability and those with a threshold."""
     duration: Duration
     """How long faults and workload run. Then all faults end. Default for a service: about 30 s."""
     stepwise: bool = False

@@ -21,7 +21,7 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
 def check_top_level(scope: Scope) -> None:
-    """Check that the name can be a folder name, and that the duration and client timeout are positive."""
+    """Check the name, the duration, the client timeout and the highlighted metrics."""
     experiment, diagnostics = scope.experiment, scope.diagnostics
     if experiment.name is not None and not _NAME.fullmatch(experiment.name):
         slug = re.sub(r"[^a-z0-9]+", "-", experiment.name.lower()).strip("-")[:100]
@@ -31,6 +31,9 @@ def check_top_level(scope: Scope) -> None:
         diagnostics.add(("duration",), "must be more than 0. It is how long the workload runs.")
     if experiment.workload.timeout == 0:
         diagnostics.add(("workload", "timeout"), "must be more than 0.")
+    for index, metric in enumerate(experiment.highlight or []):
+        if metric not in (metrics := scope.catalogue.metrics()):
+            diagnostics.add(("highlight", index), unknown("metric", metric, sorted(metrics)))
 
 
 def check_system(scope: Scope) -> None:

@@ -38,6 +38,8 @@ class Evidence(msgspec.Struct, frozen=True):
     faults: tuple[int, ...] = ()
     """Occurrences of faults."""
     time_ns: int | None = None
+    node: str = ""
+    """A node whose stderr may explain the finding."""
 
 
 class Effect(msgspec.Struct, kw_only=True):
@@ -172,7 +174,8 @@ class Change(msgspec.Struct, kw_only=True):
     """One difference from the baseline."""
 
     what: str
-    """A metric with its side, or "verdict"."""
+    """The name of a metric, or "verdict"."""
+    side: str = ""
     phase: str
     is_worse: bool
     seed: int

@@ -74,6 +74,7 @@ class ExperimentText(msgspec.Struct):
     """The parts of experiment.toml that reports show."""
 
     description: str = ""
+    highlight: list[str] = []
     system: SystemText = msgspec.field(default_factory=SystemText)
     expect: ExpectText = msgspec.field(default_factory=ExpectText)
 

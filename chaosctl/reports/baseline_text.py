@@ -105,15 +105,17 @@ def _aim(change: Change) -> str:
 def _main_regression(comparison: BaselineComparison) -> Change:
     """Return the change that a reader should know first: a verdict, availability, or else what changed most."""
     metrics = _regressions(comparison)
-    return next((change for change in metrics if change.what in ("verdict", "availability")), metrics[0])
+    return next(
+        (change for change in metrics if change.what in ("verdict", "availability") and not change.side), metrics[0]
+    )
 
 
 def _regressions(comparison: BaselineComparison) -> list[Change]:
     """Return one regression per metric, preferring that of the whole run to that of a phase or side."""
     worse = [change for change in comparison.changes if change.is_worse]
-    whole = [change for change in worse if change.phase == "all" and " " not in change.what]
-    chosen = {change.what.split()[0]: change for change in [*reversed(worse), *reversed(whole)]}
-    return [change for change in worse if chosen[change.what.split()[0]] is change]
+    whole = [change for change in worse if change.phase == "all" and not change.side]
+    chosen = {change.what: change for change in [*reversed(worse), *reversed(whole)]}
+    return [change for change in worse if chosen[change.what] is change]
 
 
 def _sentence(change: Change) -> str:
@@ -132,10 +134,10 @@ def _amount(value: float | None, unit: str) -> str:
 
 
 def _name(change: Change) -> str:
-    metric, *sides = change.what.split()
-    phase = [] if change.phase == "all" else [PHASES.get(change.phase, change.phase)]
-    where = ", ".join([*phase, *(SLICES.get(side, side) for side in sides)])
-    return printable(f"{metric} ({where})" if where else metric)
+    """Return a label such as "availability (during faults, minority side)"."""
+    phase = "" if change.phase == "all" else PHASES.get(change.phase, change.phase)
+    scope = ", ".join(filter(None, (phase, SLICES.get(change.side, change.side))))
+    return printable(f"{change.what} ({scope})" if scope else change.what)
 
 
 def _difference(change: Change) -> str:

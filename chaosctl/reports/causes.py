@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.history.calls import Call, calls_of
+from chaosctl.history.events import runner_events
 from chaosctl.history.findings import Findings
 from chaosctl.history.folder import StoredRun, below, last_lines
 from chaosctl.reports.run_summary import value_of
@@ -45,9 +46,10 @@ def causes(run: StoredRun) -> Iterator[str]:
         run.verdict.checks[name].valid == "fail" for name in FINAL_READ_CHECKS if name in run.verdict.checks
     ):
         yield from _stale_final_reads(run, calls)
-    said = " ".join([run.verdict.why, *run.verdict.reasons])
+    suspects = {evidence.node for check in run.verdict.checks.values() for evidence in check.evidence}
+    suspects |= {event.node for event in runner_events(run.recording, "exited") if not event.fields.get("expected")}
     for node in run.recording.declared.nodes:
-        if re.search(rf"\b{re.escape(node)} (exited|never answered)", said) and (line := _last_error(run, node)):
+        if node in suspects and (line := _last_error(run, node)):
             yield f"{node} wrote to stderr: {line}"
 
 

@@ -5,15 +5,20 @@ verdict counts. A table that is too wide is split into blocks. Each detailed blo
 differences refer to it.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from textwrap import wrap
-from typing import Any
 
 from chaosctl.errors import ExitCode
+from chaosctl.history.search_documents import (
+    ColumnSummary,
+    ColumnValue,
+    ComparedMetric,
+    CompareDocument,
+)
 from chaosctl.reports.markdown import escape
 from chaosctl.reports.symbols import UNICODE, Symbols
-from chaosctl.reports.words import PHASES, SLICES, amount, with_deadline
+from chaosctl.reports.words import PHASES, SLICES, Headline, amount, with_deadline
 from chaosctl.text import printable
 
 COMMON = (
@@ -89,7 +94,7 @@ class Row:
 
 
 def render(
-    document: Mapping[str, Any],
+    document: CompareDocument,
     symbols: Symbols,
     width: int,
     metrics: Collection[str] = (),
@@ -99,7 +104,7 @@ def render(
     """Return the text. If `metrics` are given, show all their slices instead of the default metrics."""
     table = list(rows(document, symbols, metrics) if details else short_rows(document, metrics))
     keys, heads = _heads(document["columns"])
-    lines = [headline(document, symbols)]
+    lines = [str(headline(document, symbols))]
     for block in _blocks(table, keys, heads, width, repeated=[0] if details else []):
         lines += ["", *_table(table, keys, heads, block)]
     legend = LEGEND if details else f"{short_legend(document, table)} {DETAILS_HINT}"
@@ -107,11 +112,11 @@ def render(
     return "\n".join(line.rstrip() for line in lines)
 
 
-def render_markdown(document: Mapping[str, Any], metrics: Collection[str] = (), *, details: bool = False) -> str:
+def render_markdown(document: CompareDocument, metrics: Collection[str] = (), *, details: bool = False) -> str:
     """Return the comparison as one Markdown table. The arguments are those of `render`."""
     heads = [escape(" ".join(map(printable, column["label"]))) for column in document["columns"]]
     table = list(rows(document, UNICODE, metrics) if details else short_rows(document, metrics))
-    lines = [f"**{escape(headline(document, UNICODE))}**", ""]
+    lines = [f"**{escape(str(headline(document, UNICODE)))}**", ""]
     lines += [f"| | {' | '.join(heads)} |", "|---|" + "---:|" * len(heads)]
     for row in table:
         if row.cells:
@@ -122,7 +127,7 @@ def render_markdown(document: Mapping[str, Any], metrics: Collection[str] = (), 
     return "\n".join([*lines, "", escape(legend), *(f"\n- {escape(why)}" for why in column_notes(document))])
 
 
-def short_rows(document: Mapping[str, Any], metrics: Collection[str]) -> Iterator[Row]:
+def short_rows(document: CompareDocument, metrics: Collection[str]) -> Iterator[Row]:
     """Yield the rows of the short table: the verdicts, then one row per metric."""
     columns = document["columns"]
     verdicts = [_verdicts(column) for column in columns]
@@ -144,7 +149,7 @@ def short_rows(document: Mapping[str, Any], metrics: Collection[str]) -> Iterato
             yield Row(label, tuple(map(Cell, cells)), title)
 
 
-def short_legend(document: Mapping[str, Any], table: Sequence[Row]) -> str:
+def short_legend(document: CompareDocument, table: Sequence[Row]) -> str:
     """Explain the notation that occurs in the short table."""
     values = [cell.value for row in table for cell in row.cells]
     notes = [f"Each value is the median of {document['seeds']} seeds."] if document["seeds"] > 1 else []
@@ -154,20 +159,20 @@ def short_legend(document: Mapping[str, Any], table: Sequence[Row]) -> str:
     return " ".join(notes)
 
 
-def _verdicts(column: Mapping[str, Any]) -> str:
+def _verdicts(column: ColumnSummary) -> str:
     """Return a column's verdict, or a count per verdict if the seeds disagree."""
     words = {"broken": "run error"}
     counts = {words.get(word, word): number for word, number in column["verdicts"].items() if number}
     return next(iter(counts), "-") if len(counts) < 2 else ", ".join(f"{n} {word}" for word, n in counts.items())
 
 
-def is_worth_showing(measured: Mapping[str, Any]) -> bool:
+def is_worth_showing(measured: ComparedMetric) -> bool:
     """Return whether a metric is worth a row: it is a common one, or its medians differ."""
     medians = {_median(value) for value in measured["values"]}
     return medians != {None} and (len(medians) > 1 or len(measured["values"]) == 1 or measured["metric"] in COMMON)
 
 
-def headline(document: Mapping[str, Any], symbols: Symbols) -> str:
+def headline(document: CompareDocument, symbols: Symbols) -> Headline:
     """Return one line with the overall result and the subject of the comparison."""
     sign, word = HEADLINES[ExitCode(document["exit_code"])]
     names = list(dict.fromkeys(printable(column["experiment"]) for column in document["columns"]))
@@ -177,10 +182,11 @@ def headline(document: Mapping[str, Any], symbols: Symbols) -> str:
         what = f"{len(names)} experiments"
     seeds = "1 seed" if document["seeds"] == 1 else f"{document['seeds']} seeds each"
     slower = f", all {document['slowdown']:g} times slower than real time" if document["slowdown"] > 1 else ""
-    return f"{symbols.verdicts[sign]} {word}  {what}; {seeds}, {printable(document['runtime'])}{slower}"
+    subject = f"{what}; {seeds}, {printable(document['runtime'])}{slower}"
+    return Headline(sign, f"{symbols.verdicts[sign]} {word}", subject)
 
 
-def column_notes(document: Mapping[str, Any]) -> Iterator[str]:
+def column_notes(document: CompareDocument) -> Iterator[str]:
     """Yield notes for each column: an example of every verdict other than pass, disturbed runs, and worker crashes."""
     for column in document["columns"]:
         label = printable(" ".join(column["label"]))
@@ -194,7 +200,7 @@ def column_notes(document: Mapping[str, Any]) -> Iterator[str]:
             yield f"{label}: {len(died)} seeds ended their worker process, first seed {seed}: {printable(how)}"
 
 
-def rows(document: Mapping[str, Any], symbols: Symbols, metrics: Collection[str]) -> Iterator[Row]:
+def rows(document: CompareDocument, symbols: Symbols, metrics: Collection[str]) -> Iterator[Row]:
     """Yield the rows of the detailed table."""
     columns = document["columns"]
     yield Row("verdicts (seeds)")
@@ -220,7 +226,7 @@ def rows(document: Mapping[str, Any], symbols: Symbols, metrics: Collection[str]
         )
 
 
-def shown(measurements: Sequence[Mapping[str, Any]], metrics: Collection[str]) -> Iterator[Mapping[str, Any]]:
+def shown(measurements: Sequence[ComparedMetric], metrics: Collection[str]) -> Iterator[ComparedMetric]:
     """Select the measurements to show: all slices of `metrics`, or else the main slice of each default metric."""
     if metrics:
         named = (measured for measured in measurements if measured["metric"] in metrics)
@@ -238,11 +244,11 @@ def shown(measurements: Sequence[Mapping[str, Any]], metrics: Collection[str]) -
     yield from sorted(usual, key=lambda row: order.index(row["metric"]))
 
 
-def _median(value: Mapping[str, Any] | None) -> float | None:
+def _median(value: ColumnValue | None) -> float | None:
     return None if value is None else value["median"]
 
 
-def _metric_rows(measurements: Sequence[Mapping[str, Any]], metric: str, seeds: int) -> Iterator[Row]:
+def _metric_rows(measurements: Sequence[ComparedMetric], metric: str, seeds: int) -> Iterator[Row]:
     if len(measurements) > 1:
         yield Row(metric)
     for measured in measurements:
@@ -255,7 +261,7 @@ def _metric_rows(measurements: Sequence[Mapping[str, Any]], metric: str, seeds: 
         yield Row(printable(label), cells, metric if len(measurements) > 1 else "")
 
 
-def cell(value: Mapping[str, Any] | None, unit: str, seeds: int) -> Cell:
+def cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:
     """Format one column's value of a metric. `seeds` is the number of seeds that ran."""
     if value is None:
         return Cell("-")
@@ -267,7 +273,7 @@ def cell(value: Mapping[str, Any] | None, unit: str, seeds: int) -> Cell:
     return Cell(text, _difference(value, unit), _interval(value, unit), value["rating"])
 
 
-def _interval(value: Mapping[str, Any], unit: str) -> str:
+def _interval(value: ColumnValue, unit: str) -> str:
     """Format a confidence interval in the metric's unit, or in percentage points for a share.
 
     It is not relative to the first median. That median is uncertain too, so a fall could seem to exceed 100 %.
@@ -281,7 +287,7 @@ def _interval(value: Mapping[str, Any], unit: str) -> str:
     return f"[{low} {high}]"
 
 
-def _difference(value: Mapping[str, Any], unit: str) -> str:
+def _difference(value: ColumnValue, unit: str) -> str:
     """Format a difference in percentage points for a share, otherwise in percent."""
     difference = value["difference"]
     if not difference:
@@ -305,7 +311,7 @@ def _short(value: float, unit: str) -> str:
     return amount(float(f"{value:.3g}") if abs(value) < 1000 else round(value), unit)
 
 
-def _heads(columns: Sequence[Mapping[str, Any]]) -> tuple[list[str], list[list[str]]]:
+def _heads(columns: Sequence[ColumnSummary]) -> tuple[list[str], list[list[str]]]:
     """Return the key of each header line, and each column's header cells.
 
     If all labels in a line are `key=value` with the same key, the key is shown only once, on the left.

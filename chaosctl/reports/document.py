@@ -1,6 +1,6 @@
-"""A run as one JSON document for other programs: all that the files say, and what reports work out of them."""
+"""The document of `chaosctl report --json`, and its JSON Schema. Both come from the `Report` struct."""
 
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 
@@ -9,74 +9,67 @@ from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import LeaderTerm, terms_of
 from chaosctl.history.phases import Phases
 from chaosctl.history.records import FaultRow
-from chaosctl.metrics.demand import availability_windows
-
-SCHEMA = 1
-"""Raised when a key changes its meaning or goes away; new keys come without."""
+from chaosctl.metrics.demand import Window, availability_windows
 
 WINDOWS = 100
+"""The number of time windows in `Report.availability`."""
+
+
+class PhaseTimes(msgspec.Struct, forbid_unknown_fields=True):
+    """When the faults started and ended, if there were any, and when the run ended."""
+
+    faults_start_ns: int | None
+    faults_end_ns: int | None
+    end_ns: int
+
+
+class Report(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
+    """One run. Times are in nanoseconds. An unfinished run has no verdict and no metrics."""
+
+    schema: Literal[1]
+    """Increases when a key is removed or changes its meaning."""
+    folder: str
+    experiment: str
+    seed: int
+    runtime: Literal["simulation", "processes"]
+    mechanism: str
+    versions: dict[str, Any]
+    machine: dict[str, Any]
+    complete: bool
+    notes: list[str]
+    problems: dict[str, Any]
+    verdict: Findings | None
+    metrics: dict[str, Measured] | None
+    baseline: BaselineComparison | None
+    phases: PhaseTimes
+    faults: list[FaultRow]
+    leaders: list[LeaderTerm]
+    availability: list[Window]
 
 
 def as_json(run: StoredRun) -> dict[str, Any]:
-    """Return the document: what JSON can hold and nothing else, times in nanoseconds."""
+    """Return the run's `Report` as built-in types."""
     phases = Phases.of(run.recording)
-    about = {key: run.about.get(key) for key in ("experiment", "seed", "runtime", "mechanism", "versions", "machine")}
-    return {
-        "schema": SCHEMA,
-        "folder": str(run.folder),
+    copied_keys = ("experiment", "seed", "runtime", "mechanism", "versions", "machine")
+    about: dict[str, Any] = {key: run.about.get(key) for key in copied_keys}
+    report = Report(
+        schema=1,
+        folder=str(run.folder),
         **about,
-        "complete": run.recording.complete,
-        "notes": run.recording.notes,
-        "problems": run.about.get("problems") or {},
-        "verdict": msgspec.to_builtins(run.verdict),
-        "metrics": msgspec.to_builtins(run.metrics),
-        "baseline": msgspec.to_builtins(run.baseline),
-        "phases": {
-            "faults_start_ns": phases.faults_start_ns,
-            "faults_end_ns": phases.faults_end_ns,
-            "end_ns": phases.end_ns,
-        },
-        "faults": [msgspec.to_builtins(row) for row in run.recording.faults],
-        "leaders": [vars(led) for led in terms_of(run.recording)],
-        "availability": [vars(window) for window in availability_windows(run.recording, WINDOWS)],
-    }
+        complete=run.recording.complete,
+        notes=run.recording.notes,
+        problems=run.about.get("problems") or {},
+        verdict=run.verdict,
+        metrics=run.metrics,
+        baseline=run.baseline,
+        phases=PhaseTimes(phases.faults_start_ns, phases.faults_end_ns, phases.end_ns),
+        faults=list(run.recording.faults),
+        leaders=terms_of(run.recording),
+        availability=availability_windows(run.recording, WINDOWS),
+    )
+    return dict(msgspec.to_builtins(report))
 
 
 def schema() -> dict[str, Any]:
-    """Return the JSON Schema (2020-12) of the document, as docs/report.schema.json has it."""
-    structs = (Findings, Measured, FaultRow, LeaderTerm, BaselineComparison)
-    refs, components = msgspec.json.schema_components(structs, ref_template="#/$defs/{name}")
-    findings, measured, fault, led, baseline = refs
-    whole, optional_whole = {"type": "integer"}, {"type": ["integer", "null"]}
-    window = dict.fromkeys(("start_ns", "end_ns"), whole)
-    properties: dict[str, Any] = {
-        "schema": {"const": SCHEMA},
-        "folder": {"type": "string"},
-        "experiment": {"type": "string"},
-        "seed": whole,
-        "runtime": {"enum": ["simulation", "processes"]},
-        "mechanism": {"type": "string"},
-        "versions": {"type": "object"},
-        "machine": {"type": "object"},
-        "complete": {"type": "boolean"},
-        "notes": {"type": "array", "items": {"type": "string"}},
-        "problems": {"type": "object"},
-        "verdict": {"anyOf": [findings, {"type": "null"}]},
-        "metrics": {"anyOf": [{"type": "object", "additionalProperties": measured}, {"type": "null"}]},
-        "baseline": {"anyOf": [baseline, {"type": "null"}]},
-        "phases": _closed({"faults_start_ns": optional_whole, "faults_end_ns": optional_whole, "end_ns": whole}),
-        "faults": {"type": "array", "items": fault},
-        "leaders": {"type": "array", "items": led},
-        "availability": {"type": "array", "items": _closed(window | {"share": {"type": ["number", "null"]}})},
-    }
-    return {
-        "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": f"chaosctl report --json, schema {SCHEMA}",
-        **_closed(properties),
-        "$defs": components,
-    }
-
-
-def _closed(properties: dict[str, Any]) -> dict[str, Any]:
-    """Return an object that has all of these and nothing else."""
-    return {"type": "object", "properties": properties, "required": list(properties), "additionalProperties": False}
+    """Return the JSON Schema that docs/report.schema.json publishes."""
+    return {"$schema": "https://json-schema.org/draft/2020-12/schema", **msgspec.json.schema(Report)}

@@ -1,61 +1,67 @@
 """Render an exploration's document as text: the verdict and coverage, the failures, and a table by place."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from textwrap import fill
-from typing import Any
 
 from chaosctl.errors import ExitCode
+from chaosctl.history.search_documents import (
+    ExploreDocument,
+)
 from chaosctl.reports.symbols import Symbols
-from chaosctl.reports.words import as_expected
+from chaosctl.reports.words import Headline, search_headline
 from chaosctl.text import printable
 
 MAX_COUNTEREXAMPLES, MAX_SITES, MAX_REASONS = 5, 10, 5
 
 
-def render(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> str:
+def render(document: ExploreDocument, symbols: Symbols, width: int = 100) -> str:
     """Return the report, wrapped to about `width` columns."""
-    lines = [
-        *verdict(document, symbols),
-        *_counterexamples(document, width),
-        *_without_verdict(document, width),
-        *_sites(document),
-    ]
-    return "\n".join(lines)
+    return "\n".join(
+        [
+            str(headline(document, symbols)),
+            *(f"  {line}" for line in [*summary(document), tested(document)]),
+            *_counterexamples(document, width),
+            *_without_verdict(document, width),
+            *_sites(document),
+        ]
+    )
 
 
-def coverage(document: Mapping[str, Any]) -> str:
-    """Return how many of the possible schedules were tried."""
-    parts = []
-    for kind, what in (("singles", "single faults"), ("pairs", "pairs of faults")):
-        if document[kind]["total"]:
-            parts.append(f"{document[kind]['tried']:,} of {document[kind]['total']:,} {what}")
-    return " and ".join(parts) or "no faults"
+def headline(document: ExploreDocument, symbols: Symbols) -> Headline:
+    verdict, is_expected = _overall_verdict(document), document["exit_code"] == ExitCode.PASSED
+    return search_headline(verdict, document["experiment"], document["expected"], symbols, is_expected=is_expected)
 
 
-def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
-    """Yield the opening lines: the verdict, the coverage, and the number of schedules with each outcome."""
-    fault_free, failed = document["without_faults"], len(document["counterexamples"])
-    word = _overall_verdict(document)
-    expected = as_expected(word) if document["exit_code"] == ExitCode.PASSED else f"expected {document['expected']}"
-    shown = "RUN ERROR" if word == "broken" else word.upper()
-    yield f"{symbols.verdicts.get(word, '!')} {shown}  {printable(document['experiment'])}  ({expected})"
+def summary(document: ExploreDocument) -> Iterator[str]:
+    """Yield the sentences below the headline: the coverage, and the number of schedules with each outcome."""
+    fault_free = document["without_faults"]
     if fault_free["verdict"] != "pass":
-        yield f"  Without any fault, the verdict is {fault_free['verdict']}: {printable(fault_free['why'])}"
+        yield f"Without any fault, the verdict is {fault_free['verdict']}: {printable(fault_free['why'])}"
         return
     counts = {
-        "failed": failed,
+        "failed": len(document["counterexamples"]),
         "passed": document["passed"],
         "did not start": document["missed"],
         "have no verdict": sum(reason["count"] for reason in document["unknown"]),
     }
-    outcomes = ", ".join(f"{number:,} {what}" for what, number in counts.items() if number or what == "failed")
-    yield f"  chaosctl tried {coverage(document)}: {outcomes}."
+    outcomes = ", ".join(f"{count:,} {outcome}" for outcome, count in counts.items() if count or outcome == "failed")
+    yield f"chaosctl tried {_coverage(document)}: {outcomes}."
     if document["is_interrupted"]:
-        yield "  Interrupted."
-    yield f"  Tested: {printable(document['system'])}, simulation, seed {document['seed']}, {document['wall_s']:.1f} s"
+        yield "Interrupted."
 
 
-def _overall_verdict(document: Mapping[str, Any]) -> str:
+def tested(document: ExploreDocument) -> str:
+    """Name the system under test and the seed."""
+    return f"Tested: {printable(document['system'])}, simulation, seed {document['seed']}, {document['wall_s']:.1f} s"
+
+
+def _coverage(document: ExploreDocument) -> str:
+    kinds = {"single faults": document["singles"], "pairs of faults": document["pairs"]}
+    parts = [f"{count['tried']:,} of {count['total']:,} {kind}" for kind, count in kinds.items() if count["total"]]
+    return " and ".join(parts) or "no faults"
+
+
+def _overall_verdict(document: ExploreDocument) -> str:
     if document["died"]:
         return "broken"
     if document["counterexamples"] or document["without_faults"]["verdict"] == "fail":
@@ -63,7 +69,7 @@ def _overall_verdict(document: Mapping[str, Any]) -> str:
     return "pass" if document["passed"] and document["exit_code"] != ExitCode.UNKNOWN else "unknown"
 
 
-def _counterexamples(document: Mapping[str, Any], width: int) -> Iterator[str]:
+def _counterexamples(document: ExploreDocument, width: int) -> Iterator[str]:
     examples = document["counterexamples"]
     for example in examples[:MAX_COUNTEREXAMPLES]:
         yield from ("", printable(example["faults"]))
@@ -75,7 +81,7 @@ def _counterexamples(document: Mapping[str, Any], width: int) -> Iterator[str]:
         yield from ("", f"{len(examples) - MAX_COUNTEREXAMPLES:,} more failures: --json")
 
 
-def _without_verdict(document: Mapping[str, Any], width: int) -> Iterator[str]:
+def _without_verdict(document: ExploreDocument, width: int) -> Iterator[str]:
     if document["unknown"]:
         yield from ("", "no verdict")
     for reason in document["unknown"][:MAX_REASONS]:
@@ -87,7 +93,7 @@ def _without_verdict(document: Mapping[str, Any], width: int) -> Iterator[str]:
         yield from (f"  {printable(crash, width - 2)}" for crash in document["died"][:MAX_REASONS])
 
 
-def _sites(document: Mapping[str, Any]) -> Iterator[str]:
+def _sites(document: ExploreDocument) -> Iterator[str]:
     """Yield a table of the places where a fault caused a failure, the worst first."""
     sites = sorted(
         (site for site in document["sites"] if site["counterexamples"]), key=lambda site: -site["counterexamples"]

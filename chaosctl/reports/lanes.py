@@ -35,7 +35,7 @@ MIN_WIDTH = 760
 FILLS = {"stuck": ("#c62828", "#ffffff"), "involved": ("#ffd54f", "#1a1a1a"), "other": ("#dfe3e8", "#1a1a1a")}
 """Background and text colour for each role of an operation in the contradiction."""
 
-FAULT_COLOUR = "#b39ddb"
+FAULT_FILL = "#b39ddb"
 
 
 @dataclass(frozen=True)
@@ -117,7 +117,7 @@ def draw(picture: Picture) -> str:
     for name, begin, end in picture.faults:
         left, right = places[begin], places[end]
         parts.append(
-            f'<rect x="{left}" y="{TOP - 22}" width="{right - left}" height="{bottom - TOP + 22}" fill="{FAULT_COLOUR}" '
+            f'<rect x="{left}" y="{TOP - 22}" width="{right - left}" height="{bottom - TOP + 22}" fill="{FAULT_FILL}" '
             f'fill-opacity="0.3">{_tooltip(name)}</rect>'
         )
         parts.append(_label(left + 4, TOP - 10, name, limit=MAX_LABEL_CHARS, colour="#4527a0"))

@@ -63,7 +63,7 @@ def lost_message(lost: Sequence[LostMessage], updates: Sequence[Operation], last
 
 
 def _scalars(value: Any) -> Iterator[float | str]:
-    """Yield the strings and numbers in a JSON value. Signs are dropped: a withdrawal may travel as a negative amount."""
+    """Yield the strings and numbers in a JSON value. Signs are dropped: a withdrawal may be sent as negative."""
     if isinstance(value, dict):
         value = list(value.values())
     if isinstance(value, list | tuple):

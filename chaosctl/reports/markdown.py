@@ -67,8 +67,8 @@ def _statements(title: str, statements: list[Statement]) -> list[str]:
     if not statements:
         return []
     rows = [
-        f"| {UNICODE.verdicts.get(result.valid, '!')} {escape(result.valid)} | {escape(result.name)} | {escape(result.text)} |"
-        for result in statements
+        f"| {UNICODE.verdicts.get(row.valid, '!')} {escape(row.valid)} | {escape(row.name)} | {escape(row.text)} |"
+        for row in statements
     ]
     return ["\n".join([f"### {title}", "", "| | | |", "|---|---|---|", *rows])]
 

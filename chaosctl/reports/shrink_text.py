@@ -1,18 +1,20 @@
 """Render the result of `shrink` as text: the failure, what was removed or lowered, and the command to run it."""
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator
 
+from chaosctl.history.search_documents import (
+    ShrinkDocument,
+)
 from chaosctl.text import printable
 
 MAX_ENTRIES = 6
 
 
-def render(document: Mapping[str, Any]) -> str:
+def render(document: ShrinkDocument) -> str:
     return "\n".join(_lines(document))
 
 
-def _lines(document: Mapping[str, Any]) -> Iterator[str]:
+def _lines(document: ShrinkDocument) -> Iterator[str]:
     violated = ", ".join(document["violates"])
     confirmed = document["confirmed"]
     fails = "still fails" if confirmed is None or confirmed["failed"] else "seldom fails"

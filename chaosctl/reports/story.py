@@ -3,7 +3,6 @@
 It is derived here once, as plain text. The terminal, HTML and Markdown reports only lay it out.
 """
 
-import re
 import shlex
 from collections import Counter
 from collections.abc import Iterator
@@ -15,7 +14,7 @@ from chaosctl.experiment.subject import system_text
 from chaosctl.history.findings import Findings, Measured, ThresholdResult
 from chaosctl.history.folder import EXPERIMENT, LATEST, StoredRun
 from chaosctl.history.records import NOT_SENT
-from chaosctl.metrics import METRICS, depends_on_time
+from chaosctl.metrics import depends_on_time
 from chaosctl.metrics.demand import demand_of
 from chaosctl.reports.causes import causes
 from chaosctl.reports.run_summary import happened, value_of
@@ -27,7 +26,6 @@ from chaosctl.verdict.result import in_report_order
 
 MAX_METRICS = 4
 
-MOST_SENTENCES = 2
 
 MAX_REASONS = 3
 """Reasons for an unknown verdict that a report shows; all are in verdict.json."""
@@ -81,7 +79,7 @@ def story_of(run: StoredRun, view: str = "--html") -> Story:
         is_expected=findings is not None and findings.as_expected,
         reasons=tuple(_reasons(run)),
         tested=_tested(run),
-        description=_description(run.experiment.description),
+        description=_first_paragraph(run.experiment.description),
         happened="" if steps else happened(run),
         steps=(HEADINGS, *steps) if steps else (),
         not_tried=tuple(not_tried(run.recording)),
@@ -180,21 +178,15 @@ def _tested(run: StoredRun) -> str:
     )
 
 
-def _description(text: str) -> str:
-    """Return the first sentences of a description; those that say where to look are followed, not shown."""
-    sentences = [threshold for threshold in _sentences(text) if not threshold.startswith(("Look at", "Compare"))]
-    return printable(" ".join(sentences[:MOST_SENTENCES]))
-
-
-def _sentences(text: str) -> list[str]:
-    return re.split(r"(?<=[.!?])\s+(?=[A-Z])", " ".join(text.split()))
+def _first_paragraph(text: str) -> str:
+    return printable(" ".join(text.strip().partition("\n\n")[0].split()))
 
 
 def _highlights(run: StoredRun) -> Iterator[Highlight]:
-    """Yield availability, the metrics that have a threshold, and those that the description names; a few at most."""
+    """Yield the key metrics: availability, those with a threshold, and those in the experiment's `highlight`."""
     thresholds = run.verdict.thresholds if run.verdict else []
     whole = {threshold.metric: threshold for threshold in thresholds if _scope(threshold) == ""}
-    names = dict.fromkeys([*whole, *described_metrics(run.experiment.description)])
+    names = dict.fromkeys([*whole, *run.experiment.highlight])
     candidates = [_highlight(run, "availability", whole.get("availability"))]
     candidates += [_not_sent(run)]
     candidates += [_stable_latency(run)]
@@ -255,15 +247,6 @@ def _scope(threshold: ThresholdResult) -> str:
     where = where or (f" on {threshold.side}" if threshold.side else "")
     when = {"before": " before faults", "faults": " during faults", "after": " after faults"}.get(threshold.phase, "")
     return what + where + when
-
-
-def described_metrics(description: str) -> list[str]:
-    """Return the metrics that a description names; one word alone counts only where readers are told to look at it."""
-    measured = []
-    for sentence in _sentences(description):
-        words = re.findall(r"[a-z0-9]+(?:-[a-z0-9]+)*", sentence)
-        measured += [word for word in words if word in METRICS and ("-" in word or sentence.startswith("Look at"))]
-    return measured
 
 
 def _is_by_phase(threshold: ThresholdResult) -> bool:

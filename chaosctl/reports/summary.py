@@ -7,7 +7,6 @@ import msgspec
 from chaosctl.history.findings import Measured, MeasuredValue, ThresholdResult
 from chaosctl.history.folder import StoredRun
 from chaosctl.metrics import METRICS
-from chaosctl.reports.story import described_metrics
 from chaosctl.reports.words import SLICES, amount, bounds, time_text, with_deadline
 from chaosctl.text import printable
 
@@ -92,7 +91,7 @@ def main_metrics(run: StoredRun) -> list[str]:
     """Return the metrics that a report shows by default: those of its opening first."""
     measured = run.metrics or {}
     bounded = [threshold.metric for threshold in (run.verdict.thresholds if run.verdict else [])]
-    first = ["availability", *bounded, *described_metrics(run.experiment.description), *DEFAULT_METRICS]
+    first = ["availability", *bounded, *run.experiment.highlight, *DEFAULT_METRICS]
     return [name for name in dict.fromkeys([*first, *_all_metrics(measured)]) if name in measured][:MAX_METRICS]
 
 

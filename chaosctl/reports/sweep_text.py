@@ -5,9 +5,13 @@ from textwrap import fill
 from typing import Any
 
 from chaosctl.experiment.values import toml_text
+from chaosctl.history.search_documents import (
+    SeedGroup,
+    SweepDocument,
+)
 from chaosctl.reports.compare_text import COMMON, SPECIFIC
 from chaosctl.reports.symbols import Symbols
-from chaosctl.reports.words import amount, as_expected
+from chaosctl.reports.words import Headline, amount, search_headline
 from chaosctl.text import printable
 
 QUANTILES, NARROW_QUANTILES = ("min", "p5", "median", "p95", "max"), ("min", "median", "max")
@@ -16,14 +20,13 @@ MAX_REASONS = 8
 
 MAX_SEEDS = 10
 
-LABELS = {"broken": "RUN ERROR"}
 
-
-def render(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> str:
+def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
     """Return the report, wrapped to about `width` columns."""
     return "\n".join(
         [
-            *verdict(document, symbols),
+            str(headline(document, symbols)),
+            *(f"  {line}" for line in [*summary(document), tested(document), *coverage(document)]),
             *_groups(document, width),
             *_reasons("seeds that could not be run", document["broken"], width),
             *_worker_crashes(document["died"], width),
@@ -53,36 +56,50 @@ def progress_line(experiment: str, counts: Mapping[str, int], seeds_per_s: float
     return f"{experiment}: {totals}; {seeds_per_s:,.1f} seeds/s, {simulated_s_per_s:,.0f} simulated s per second"
 
 
-def verdict(document: Mapping[str, Any], symbols: Symbols) -> Iterator[str]:
-    """Yield the opening lines: the verdict, the failure rate, the system under test, and the median run."""
-    word, seeds = _overall_verdict(document), document["seeds"]
-    expected = as_expected(word) if document["as_expected"] else f"expected {document['expected']}"
-    sign, shown = symbols.verdicts.get(word, "!"), LABELS.get(word, word.upper())
-    yield f"{sign} {shown}  {printable(document['experiment'])}  ({expected})"
+def headline(document: SweepDocument, symbols: Symbols) -> Headline:
+    verdict, is_expected = _overall_verdict(document), document["as_expected"]
+    return search_headline(verdict, document["experiment"], document["expected"], symbols, is_expected=is_expected)
+
+
+def summary(document: SweepDocument) -> Iterator[str]:
+    """Yield the sentences below the headline: the failure rate, and any reasons for an unknown verdict."""
     below = document["rate_below"]
     bound = "" if below is None else f" The failure rate is below {_percent(below)} (95 % confidence)."
     if document["rate_between"]:
         low, high = map(_percent, document["rate_between"])
         bound = f" The failure rate is between {low} and {high} (95 % confidence)."
-    yield f"  {document['failed']:,} of {seeds:,} seeds failed.{bound}"
+    yield f"{document['failed']:,} of {document['seeds']:,} seeds failed.{bound}"
     for reason in document["unknown_reasons"]:
-        yield f"  No verdict: {printable(reason)}."
+        yield f"No verdict: {printable(reason)}."
     if document["is_interrupted"]:
-        yield "  Interrupted. To resume, run the same command again."
+        yield "Interrupted. To resume, run the same command again."
+
+
+def tested(document: SweepDocument) -> str:
+    """Name the system under test, the runtime and the seeds."""
     faults = " with random faults" if document["swarm"] else ""
     earlier = f", {document['earlier']:,} of them earlier" if document["earlier"] else ""
     speed = f", {document['seeds_per_s']:,.1f} seeds per second" if (document["seeds_per_s"] or 0) >= 0.1 else ""
-    first = document["first_seed"]
-    system = printable(document["system"])
-    yield f"  Tested: {system}, {document['runtime']}, seeds from {first}{faults}{earlier}{speed}"
+    seeds = f"seeds from {document['first_seed']}{faults}{earlier}{speed}"
+    return f"Tested: {printable(document['system'])}, {document['runtime']}, {seeds}"
+
+
+def coverage(document: SweepDocument) -> Iterator[str]:
+    """Describe what the seeds exercised: their swarm choices, the median run, and events that never happened."""
     if document["choices"] and document["swarm"]:
-        chosen = "; ".join(
-            f"{key} = {' or '.join(map(toml_text, values))}" for key, values in document["choices"].items()
-        )
-        yield f"  Each seed chose: {printable(chosen)}"
+        choices = (f"{key} = {' or '.join(map(toml_text, values))}" for key, values in document["choices"].items())
+        yield f"Each seed chose: {printable('; '.join(choices))}"
     elif document["choices"]:
-        yield "  The table [swarm] of the file had no effect. It needs --swarm."
-    yield from _median_run(document)
+        yield "The table [swarm] of the file had no effect. It needs --swarm."
+    medians = document["medians"]
+    if medians["hit"] is None:
+        return
+    nouns = {"hit": "fault", "lost": "lost message", "leaders": "new leader"}
+    counts = [f"{count:g} {noun}{'' if count == 1 else 's'}" for key, noun in nouns.items() if (count := medians[key])]
+    yield f"Median run: {', '.join(counts) or 'no fault'}"
+    never = [printable(name) for name, event in document["sometimes"].items() if not event["seeds"]]
+    if never and document["swarm"]:
+        yield f"Never happened: {', '.join(never)}"
 
 
 def main_metrics(metrics: Collection[str]) -> list[str]:
@@ -103,7 +120,7 @@ def label(name: str) -> str:
     return name.replace("/all", "").replace("/", " ")
 
 
-def _overall_verdict(document: Mapping[str, Any]) -> str:
+def _overall_verdict(document: SweepDocument) -> str:
     if document["died"] or document["broken"]:
         return "broken"
     if document["failed"]:
@@ -111,7 +128,7 @@ def _overall_verdict(document: Mapping[str, Any]) -> str:
     return "unknown" if document["unknown_reasons"] or not document["passed"] else "pass"
 
 
-def _groups(document: Mapping[str, Any], width: int) -> Iterator[str]:
+def _groups(document: SweepDocument, width: int) -> Iterator[str]:
     for group in document["groups"]:
         seeds = ", ".join(map(str, group["seeds"][:MAX_SEEDS])) + (", ..." if group["count"] > MAX_SEEDS else "")
         yield from ("", f"{printable(group['violates'])}: {group['count']:,} seeds failed")
@@ -121,7 +138,7 @@ def _groups(document: Mapping[str, Any], width: int) -> Iterator[str]:
             yield f"  next   chaosctl report {printable(group['run'])}"
 
 
-def _reasons(title: str, reasons: list[Mapping[str, Any]], width: int) -> Iterator[str]:
+def _reasons(title: str, reasons: list[SeedGroup], width: int) -> Iterator[str]:
     if reasons:
         yield from ("", f"{title}: {sum(reason['count'] for reason in reasons):,}")
     for reason in reasons[:MAX_REASONS]:
@@ -136,20 +153,6 @@ def _worker_crashes(died: Mapping[str, str], width: int) -> Iterator[str]:
         yield from ("", f"seeds that ended their worker process: {len(died):,}")
     for seed, why in list(died.items())[:MAX_SEEDS]:
         yield f"  seed {seed}: {printable(why, width - 10)}"
-
-
-def _median_run(document: Mapping[str, Any]) -> Iterator[str]:
-    """Describe the median run, and list the rare events that never happened."""
-    medians = document["medians"]
-    if medians["hit"] is None:
-        return
-    names = {"hit": "fault", "lost": "lost message", "leaders": "new leader"}
-    nonzero = [(medians[name], text) for name, text in names.items() if medians[name]]
-    counts = (f"{count:g} {text}{'' if count == 1 else 's'}" for count, text in nonzero)
-    yield f"  Median run: {', '.join(counts) or 'no fault'}"
-    never = [printable(name) for name, rare in document["sometimes"].items() if document["swarm"] and not rare["seeds"]]
-    if never:
-        yield f"  Never happened: {', '.join(never)}"
 
 
 def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], room: int) -> Iterator[str]:

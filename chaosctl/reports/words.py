@@ -6,12 +6,36 @@ Shares are always rounded down, so that 99.999 % never appears as 100 %.
 import math
 import re
 from collections.abc import Collection
+from typing import NamedTuple
+
+from chaosctl.reports.symbols import Symbols
+from chaosctl.text import printable
 
 SLICES = {"majority": "majority side", "minority": "minority side", "fail": "failed", "info": "indeterminate"}
 """Display names of the slices of a metric. Other slices are shown by their key."""
 
 PHASES = {"before": "before faults", "faults": "during faults", "after": "after faults", "all": "whole run"}
 """Display names of the phases of a run."""
+
+
+class Headline(NamedTuple):
+    """The first line of a search's report. `verdict` is pass, fail, unknown or broken, and `label` displays it."""
+
+    verdict: str
+    label: str
+    subject: str
+    expectation: str = ""
+
+    def __str__(self) -> str:
+        """Return the line for a terminal."""
+        return f"{self.label}  {self.subject}  {self.expectation}".rstrip()
+
+
+def search_headline(verdict: str, experiment: str, expected: str, symbols: Symbols, *, is_expected: bool) -> Headline:
+    """Return the headline of a sweep or an exploration."""
+    label = "! RUN ERROR" if verdict == "broken" else f"{symbols.verdicts[verdict]} {verdict.upper()}"
+    expectation = as_expected(verdict) if is_expected else f"expected {expected}"
+    return Headline(verdict, label, printable(experiment), f"({expectation})")
 
 
 def as_expected(verdict: str) -> str:

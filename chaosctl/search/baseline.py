@@ -40,7 +40,7 @@ SIDES = {"majority", "minority"}
 DEFAULT_TOLERANCE = 0.05
 """How much worse a median may get: in absolute terms for shares, otherwise relative to the baseline."""
 
-IGNORED_KEYS = ("name", "description", "seed", "swarm")
+IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm")
 """Keys of an experiment that do not affect a baseline's runs."""
 
 
@@ -136,7 +136,7 @@ def compared(before: Baseline, now: Experiment, file: str, workers: int) -> Base
     differences = changes(before, after, tolerance)
     if any(path[0] == "expect" for path in changed):
         differences = [change for change in differences if change.what != "verdict"]
-    worse = len({change.what.split()[0] for change in differences if change.is_worse})
+    worse = len({change.what for change in differences if change.is_worse})
     paths = [path_text(path) for path in changed]
     return BaselineComparison(experiment=now.name, file=file, worse=worse, changes=differences, not_compared=paths)
 
@@ -240,7 +240,8 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
     if old == new:
         return None
     change = Change(
-        what=" ".join([metric, *slices]),
+        what=metric,
+        side=slices[0] if slices else "",
         phase=phase,
         is_worse=False,
         seed=0,

@@ -10,10 +10,16 @@ other metrics, some always differ by chance.
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import fmean, median, median_high
-from typing import Any
 
 from chaosctl.errors import ExitCode
 from chaosctl.history.phases import AFTER, ALL, BEFORE, FAULTS
+from chaosctl.history.search_documents import (
+    ColumnDifference,
+    ColumnSummary,
+    ColumnValue,
+    ComparedMetric,
+    CompareDocument,
+)
 from chaosctl.metrics import METRICS, load
 from chaosctl.search.compare import (
     WINDOWS,
@@ -29,7 +35,7 @@ DECIDING_METRIC: tuple[str, str, list[str]] = ("availability", "all", [])
 """Name, phase and slice of the only metric that can fail `compare --command`."""
 
 
-def as_document(comparison: Comparison) -> dict[str, Any]:
+def as_document(comparison: Comparison) -> CompareDocument:
     """Return the document that `compare --json` prints."""
     return {
         "schema": SCHEMA,
@@ -44,7 +50,7 @@ def as_document(comparison: Comparison) -> dict[str, Any]:
     }
 
 
-def what_got_worse(document: dict[str, Any]) -> list[str]:
+def what_got_worse(document: CompareDocument) -> list[str]:
     """Return a sentence for each regression of a later column against the first."""
     old, *new = document["columns"]
     regressions = []
@@ -61,7 +67,7 @@ def what_got_worse(document: dict[str, Any]) -> list[str]:
     return regressions
 
 
-def exit_code(document: dict[str, Any], worse: list[str]) -> ExitCode:
+def exit_code(document: CompareDocument, worse: list[str]) -> ExitCode:
     """Return the exit code of `compare --command`, given the regressions from `what_got_worse`."""
     _old, *new = document["columns"]
     if document["is_interrupted"]:
@@ -73,7 +79,7 @@ def exit_code(document: dict[str, Any], worse: list[str]) -> ExitCode:
     return ExitCode.UNKNOWN if any("unknown" in column["verdicts"] for column in new) else ExitCode.PASSED
 
 
-def _column(column: Column) -> dict[str, Any]:
+def _column(column: Column) -> ColumnSummary:
     sweep = column.sweep
     verdicts = {
         verdict: results for verdict in ("pass", "fail", "unknown", "broken") if (results := sweep.having(verdict))
@@ -97,7 +103,7 @@ def _column(column: Column) -> dict[str, Any]:
     }
 
 
-def _measurements(columns: Sequence[Mapping[int, Outcome]]) -> list[dict[str, Any]]:
+def _measurements(columns: Sequence[Mapping[int, Outcome]]) -> list[ComparedMetric]:
     names = {name for outcomes in columns for outcome in outcomes.values() for name in outcome.metrics}
     return [_measurement(name, columns) for name in sorted(names, key=_order)]
 
@@ -118,7 +124,7 @@ def _order(name: str) -> tuple[int, int, str]:
     return list(METRICS).index(metric), (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(rest)
 
 
-def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> dict[str, Any]:
+def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> ComparedMetric:
     metric, phase, *slices = name.split("/")
     definition = load(metric)
     samples = [
@@ -126,9 +132,9 @@ def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> dict[st
         for outcomes in columns
     ]
     values = [_value(metric, sample, outcomes) for sample, outcomes in zip(samples, columns, strict=True)]
-    for sample, value in zip(samples[1:], values[1:], strict=True):
+    for index, value in enumerate(values[1:], start=1):
         if value is not None and samples[0]:
-            value.update(_difference(samples[0], sample, definition.better))
+            values[index] = {**value, **_difference(samples[0], samples[index], definition.better)}
     return {
         "metric": metric,
         "phase": phase,
@@ -139,7 +145,7 @@ def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> dict[st
     }
 
 
-def _value(metric: str, sample: Sample, outcomes: Mapping[int, Outcome]) -> dict[str, Any] | None:
+def _value(metric: str, sample: Sample, outcomes: Mapping[int, Outcome]) -> ColumnValue | None:
     """Summarise one column's sample of a metric. Return None if no seed has a value."""
     if not sample:
         return None
@@ -153,7 +159,7 @@ def _value(metric: str, sample: Sample, outcomes: Mapping[int, Outcome]) -> dict
     }
 
 
-def _difference(reference: Sample, sample: Sample, better: str) -> dict[str, Any]:
+def _difference(reference: Sample, sample: Sample, better: str) -> ColumnDifference:
     """Compare a column with the first one. `better` is "higher", "lower", or "" for a neutral metric."""
     difference = median(sample.values()) - median(reference.values())
     changes = [sample[seed] - reference[seed] for seed in sample if seed in reference]

@@ -68,7 +68,7 @@ class DaskPool(Generic[J, R]):
         if mismatched:
             client.close()
             raise BadInput(
-                f"--dask {self._address}: {mismatched[0]} has a different version of chaosctl. Install the same version."
+                f"--dask {self._address}: {mismatched[0]} has a different version of chaosctl. Install the same one."
             )
         return client
 

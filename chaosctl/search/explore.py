@@ -15,12 +15,15 @@ from contextlib import closing
 from dataclasses import asdict, dataclass, field
 from itertools import islice
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Protocol
 
 from chaosctl.errors import ExitCode
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.folder import below, safe_name, write_text
+from chaosctl.history.search_documents import (
+    ExploreDocument,
+)
 from chaosctl.node.seeds import stream
 from chaosctl.search.pool import Died, Pool
 from chaosctl.search.schedules import (
@@ -228,7 +231,7 @@ def write_files(exploration: Exploration, results: Path) -> dict[Schedule, Path]
     return written
 
 
-def as_document(exploration: Exploration, files: Mapping[Schedule, Path]) -> dict[str, Any]:
+def as_document(exploration: Exploration, files: Mapping[Schedule, Path]) -> ExploreDocument:
     """Return the document that `explore --json` prints. `files` comes from `write_files`."""
     return {
         "experiment": exploration.experiment.name,

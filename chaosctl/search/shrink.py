@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.errors import BadInput, RunError
@@ -19,6 +19,9 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, Step
 from chaosctl.history.folder import below, safe_name, write_text
 from chaosctl.history.records import Operation
+from chaosctl.history.search_documents import (
+    ShrinkDocument,
+)
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import judge_in_simulation, run_slow_enough, simulate_to_verdict
 from chaosctl.search.reduction import (
@@ -128,7 +131,7 @@ def write_file(shrunk: Shrunk, results: Path) -> Path:
     return path
 
 
-def as_document(shrunk: Shrunk, path: Path) -> dict[str, Any]:
+def as_document(shrunk: Shrunk, path: Path) -> ShrinkDocument:
     """Return the document that `shrink --json` prints."""
     return {
         "experiment": shrunk.experiment.name,

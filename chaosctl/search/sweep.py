@@ -18,6 +18,10 @@ from typing import Any, Protocol
 from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
+from chaosctl.history.search_documents import (
+    SeedGroup,
+    SweepDocument,
+)
 from chaosctl.metrics import METRICS, load
 from chaosctl.search.pool import Died
 from chaosctl.search.seeds_log import SeedsLog
@@ -216,7 +220,7 @@ def trials(experiment: Experiment, search: Search, known: Set[int] = frozenset()
             yield Trial(text, seed, search.swarm)
 
 
-def as_document(state: Sweep, kept: Mapping[str, Path]) -> dict[str, Any]:
+def as_document(state: Sweep, kept: Mapping[str, Path]) -> SweepDocument:
     """Return the document that `sweep --json` prints. `kept` comes from `keep_failures`."""
     code, new_seeds = state.exit_code, len(state.results) - state.earlier
     return {
@@ -272,11 +276,11 @@ def _record(state: Sweep, log: SeedsLog, trial: Trial, result: Result | Died) ->
         raise RunError(f"{state.experiment.name}: {ended}: {result.how}")
 
 
-def _group(group: list[Result]) -> dict[str, Any]:
+def _group(group: list[Result]) -> SeedGroup:
     return {"count": len(group), "why": group[0].why, "seeds": [result.seed for result in group]}
 
 
-def _reasons(results: list[Result]) -> list[dict[str, Any]]:
+def _reasons(results: list[Result]) -> list[SeedGroup]:
     """Group results by their reason, ignoring the numbers in it. The largest group comes first."""
     grouped: dict[str, list[Result]] = {}
     for result in results:

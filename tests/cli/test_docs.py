@@ -134,7 +134,7 @@ def test_the_experiment_of_the_readme_is_the_built_in_one():
     text, service = re.findall(r"```toml\n(.*?)```", SHOWN[0].read_text("utf-8"), re.DOTALL)
     assert service == (ROOT / "examples" / "kvd" / "kvd.toml").read_text("utf-8")
     built_in = load_file(library.find("raft-election/leader-crash"), catalogue())
-    assert load(text, catalogue()) == built_in.model_copy(update={"description": ""})
+    assert load(text, catalogue()) == built_in.model_copy(update={"description": "", "highlight": []})
 
 
 def test_github_workflow_is_valid():

@@ -1,4 +1,4 @@
-"""Recordings written by hand serve metrics and reports alike; here they become run folders."""
+"""Fixtures that store hand-written recordings as run folders, and open pages in a browser."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""The picture of a cycle of transactions: a box each, an arrow to the next; nothing in it is foreign."""
+"""The drawing of a dependency cycle."""
 
 import xml.etree.ElementTree as ET
 
@@ -19,7 +19,7 @@ def drawn(recording, level="serializable"):
     return ET.fromstring(picture)  # noqa: S314 - our own picture.
 
 
-def test_each_transaction_stands_in_a_box_with_why_it_came_before_the_next():
+def test_draws_boxes_and_labelled_edges():
     tree = drawn(parse_history("0: x[] +y1 | 1: y[] +x1; 2: x[1] y[1]"))
     texts = [text.text for text in tree.iter(f"{SVG}text")]
     assert texts[0].startswith("G2-item: write skew")
@@ -31,7 +31,7 @@ def test_each_transaction_stands_in_a_box_with_why_it_came_before_the_next():
 @pytest.mark.parametrize(
     ("anomaly", "level", "story"), [each for each in PLANTED if each[0].startswith(("G-", "G0", "G1c", "G2"))]
 )
-def test_every_kind_of_cycle_is_told_in_words_and_drawn(anomaly, level, story):
+def test_every_anomaly_is_described_and_drawn(anomaly, level, story):
     recording = parse_history(story)
     judgement = judge_check(level, recording)
     assert judgement.cycle is not None
@@ -41,7 +41,7 @@ def test_every_kind_of_cycle_is_told_in_words_and_drawn(anomaly, level, story):
     assert len(texts) == 1 + 2 * len(judgement.cycle.steps)
 
 
-def test_the_picture_is_well_formed_whatever_the_keys_are(tmp_path):
+def test_keys_are_escaped(tmp_path):
     hostile = "</text><script>{0}{T1}"
     row = '{"index":%d,"time":0,"process":%d,"type":"%s","f":"txn","value":[["r","%s",%s],["append","%s",%d]]}\n'
     path = tmp_path / "history.jsonl"
@@ -53,6 +53,6 @@ def test_the_picture_is_well_formed_whatever_the_keys_are(tmp_path):
     assert any(hostile in (text.text or "") for text in tree.iter(f"{SVG}text"))
 
 
-def test_a_pass_has_nothing_to_draw():
+def test_pass_has_no_drawing():
     recording = parse_history("0: +x1; 1: x[1]")
     assert drawing_of(recording, judge_check("serializable", recording)) is None

@@ -1,4 +1,4 @@
-"""The page of a run in a real browser: one file that loads nothing, shows everything, and obeys no node."""
+"""A run's HTML page in a real browser: self-contained, accessible, and safe from node output."""
 
 from pathlib import Path
 
@@ -37,13 +37,13 @@ def opened(browser, tmp_path):
 
 
 def media(browser, **features):
-    """Let the browser claim to be in a dark room, or a printer."""
+    """Emulate dark mode or print media."""
     shown = [{"name": "prefers-color-scheme", "value": features.get("scheme", "light")}]
     browser.execute_cdp_cmd("Emulation.setEmulatedMedia", {"media": features.get("media", ""), "features": shown})
 
 
 def lossy():
-    """Return a conviction whose finding names a lost message, a late one, and an operation."""
+    """Return a failure whose finding names a lost message, a late one, and an operation."""
     written, verdict = failing()
     for at_ms in range(4350, 4500, 10):
         number = 100 + at_ms
@@ -52,7 +52,7 @@ def lossy():
     return written, verdict
 
 
-def test_it_says_the_verdict_first_and_why(opened, store):
+def test_verdict_comes_first(opened, store):
     browser = opened(store(*failing()))
     said = browser.find_element(By.TAG_NAME, "main").text.splitlines()
     assert "FAIL" in said[0]
@@ -61,7 +61,7 @@ def test_it_says_the_verdict_first_and_why(opened, store):
     assert "chaosctl report --transcript" in following, "the page itself is open already"
 
 
-def test_a_limit_stands_beside_the_figure_of_its_phase_with_a_sign_and_not_in_colour_alone(opened, store):
+def test_threshold_is_marked_next_to_its_metric(opened, store):
     browser = opened(store(*failing()))
     head = [cell.text for cell in browser.find_elements(By.CSS_SELECTOR, ".metrics thead th")]
     row = browser.find_element(By.XPATH, "//table[@class='figures']//tr[th[starts-with(., 'availability')]]")
@@ -70,7 +70,7 @@ def test_a_limit_stands_beside_the_figure_of_its_phase_with_a_sign_and_not_in_co
     assert [cell for cell in cells if "at least" in cell] == [cells[head.index("faults")]]
 
 
-def test_it_loads_nothing_and_complains_of_nothing(opened, store):
+def test_page_has_no_requests_or_console_errors(opened, store):
     browser = opened(store(*failing()))
     assert browser.execute_script("return performance.getEntriesByType('resource').length") == 0
     assert browser.get_log("browser") == []
@@ -80,7 +80,7 @@ def test_it_loads_nothing_and_complains_of_nothing(opened, store):
     )
 
 
-def test_what_nodes_are_called_and_what_they_write_stays_text(opened, store):
+def test_node_output_is_escaped(opened, store):
     written = Written()
     written.recording.declared = replace(written.recording.declared, nodes=("n1", EVIL, "n3"))
     written.event(0, EVIL, "became_leader", term=1)
@@ -94,7 +94,7 @@ def test_what_nodes_are_called_and_what_they_write_stays_text(opened, store):
     assert browser.find_elements(By.TAG_NAME, "img") == []
 
 
-def test_outcomes_differ_in_shape_and_not_in_colour_alone(opened, store):
+def test_outcomes_differ_in_shape(opened, store):
     written = Written().call(10, 5, "ok").call(20, 5, "fail:temporarily-unavailable").call(30, 5, "info")
     browser = opened(store(written))
     points = [browser.find_element(By.CSS_SELECTOR, f"#operations .{kind} path") for kind in ("ok", "fail", "info")]
@@ -115,7 +115,7 @@ def test_an_outage_shows_in_the_row_of_its_node(opened, store):
     assert [row.text for row in rows] == ["all nodes", "n2"]
 
 
-def test_lost_and_late_messages_are_to_be_seen_and_the_keyboard_zooms(opened, store):
+def test_diagram_marks_lost_and_late_messages_and_zooms(opened, store):
     browser = opened(store(*lossy()))
     (lost,) = browser.find_elements(By.CSS_SELECTOR, ".message.lost.named:has(.cross)")
     receiver = lost.find_element(By.TAG_NAME, "title").get_attribute("textContent").partition(" to ")[2].split(",")[0]
@@ -133,7 +133,7 @@ def test_lost_and_late_messages_are_to_be_seen_and_the_keyboard_zooms(opened, st
     assert picture.get_dom_attribute("viewBox") == whole
 
 
-def test_the_messages_around_the_last_finding_are_shown_and_earlier_ones_are_folded_away(opened, store):
+def test_earlier_diagrams_are_collapsed(opened, store):
     written, verdict = lossy()
     written.message(1000, "n1", "n2", id=1).message(1002, "n1", "n2", "delivered", id=1)
     verdict["checks"]["election-safety"]["evidence"].insert(0, {"text": "early", "time_ns": 1_000_000_000})
@@ -143,14 +143,14 @@ def test_the_messages_around_the_last_finding_are_shown_and_earlier_ones_are_fol
     assert [text[0] for text in times] == ["4", "9"], "4.3 s comes before 0.99 s"
 
 
-def test_messages_say_their_type_where_there_is_room_for_words(opened, store):
+def test_arrows_are_labelled(opened, store):
     (picture,) = opened(store(*lossy())).find_elements(By.CSS_SELECTOR, "svg.lamport:has(.message)")
     words = [text.text for text in picture.find_elements(By.CSS_SELECTOR, "text.type")]
     assert set(words) == {"vote"}
     assert 10 <= len(words) <= len(picture.find_elements(By.CLASS_NAME, "message")), "one place, one word"
 
 
-def test_on_paper_pictures_fit_their_page_and_what_is_for_the_screen_alone_is_gone(opened, store):
+def test_print_layout_fits_and_hides_controls(opened, store):
     browser = opened(store(*lossy()))
     media(browser, media="print")
     widest = browser.execute_script(
@@ -164,7 +164,7 @@ def test_on_paper_pictures_fit_their_page_and_what_is_for_the_screen_alone_is_go
     assert not zoom
 
 
-def test_everything_that_can_be_done_with_a_mouse_can_be_reached_with_tab(opened, store):
+def test_controls_are_reachable_by_tab(opened, store):
     browser = opened(store(*lossy()))
     reached = set()
     for _ in range(60):
@@ -179,7 +179,7 @@ def test_everything_that_can_be_done_with_a_mouse_can_be_reached_with_tab(opened
     assert set(wanted) <= reached
 
 
-def test_it_is_dark_in_the_dark_and_light_on_paper(opened, store):
+def test_dark_mode_is_not_printed(opened, store):
     browser = opened(store(*failing()))
     grounds = []
     for shown in ({"scheme": "light"}, {"scheme": "dark"}, {"scheme": "dark", "media": "print"}):
@@ -189,7 +189,7 @@ def test_it_is_dark_in_the_dark_and_light_on_paper(opened, store):
     assert grounds == ["rgba(255, 255, 255, 1)", "rgba(22, 24, 28, 1)", "rgba(255, 255, 255, 1)"]
 
 
-def test_a_hundred_thousand_operations_open_within_three_seconds_and_five_megabytes(opened):
+def test_large_run_stays_small_and_opens_quickly(opened):
     recording = Recording(declare())
     for number in range(100_000):
         client = {"f": "read", "process": number % 20, "client": f"c{number % 20}", "node": "n1"}
@@ -207,7 +207,7 @@ def test_a_hundred_thousand_operations_open_within_three_seconds_and_five_megaby
     assert "14,286 failed" in browser.find_element(By.CSS_SELECTOR, ".wide:has(#operations) ~ figcaption").text
 
 
-def test_on_a_narrow_screen_nothing_is_cut_off_and_pictures_keep_a_size_that_can_be_read(opened, store):
+def test_narrow_screen_stays_readable(opened, store):
     browser = opened(store(*lossy()))
     browser.set_window_size(500, 900)  # The narrowest window that Chromium makes.
     shown = "const e = document.documentElement; return [e.scrollWidth <= e.clientWidth, arguments[0].clientWidth]"
@@ -217,7 +217,7 @@ def test_on_a_narrow_screen_nothing_is_cut_off_and_pictures_keep_a_size_that_can
     assert width >= 640
 
 
-def test_the_files_lie_in_the_runs_folder(store, capsys):
+def test_page_is_saved_in_the_run_folder(store, capsys):
     run = store(*failing())
     report([str(run.folder)], as_html=True, as_junit=True)
     assert capsys.readouterr().out.split() == [str(run.folder / name) for name in ("report.html", "junit.xml")]

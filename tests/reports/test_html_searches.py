@@ -35,7 +35,7 @@ def page(browser, tmp_path):
     return carried_out
 
 
-def test_a_comparison_has_a_table_of_variants_and_a_picture_a_figure(page):
+def test_comparison_has_table_and_plots(page):
     browser = page("compare", "--vary", "system.nodes=3,5", "--seeds", "6")
     heads = [head.text for head in browser.find_elements(By.CSS_SELECTOR, "section > .wide thead th")]
     assert len(heads) == 3
@@ -49,7 +49,7 @@ def test_a_comparison_has_a_table_of_variants_and_a_picture_a_figure(page):
     assert "5 nodes" in browser.find_element(By.CLASS_NAME, "subtitle").text
 
 
-def test_a_sweep_shows_failures_by_kind_and_how_figures_spread(page):
+def test_sweep_shows_failures_and_metrics(page):
     browser = page("sweep", "--seeds", "4", "--workers", "1")
     assert "4 of 4 seeds failed" in browser.find_element(By.CLASS_NAME, "reason").text
     assert "latency-p99" in browser.find_element(By.CSS_SELECTOR, "table.texts").text
@@ -58,7 +58,7 @@ def test_a_sweep_shows_failures_by_kind_and_how_figures_spread(page):
     assert browser.find_elements(By.ID, "operations")
 
 
-def test_an_exploration_shows_what_was_tried_at_each_place(page):
+def test_exploration_shows_coverage_by_place(page):
     browser = page("explore", "--limit", "5", "--workers", "1")
     bars = browser.find_elements(By.XPATH, "//section[h2[contains(., 'by place')]]//tr")
     assert bars, "where nothing failed, they are all there is to see, and not folded away"

@@ -1,4 +1,4 @@
-"""The picture of a contradiction: one lane a client, faults behind, the operation in red; nothing in it is foreign."""
+"""The drawing of a linearizability violation."""
 
 import xml.etree.ElementTree as ET
 
@@ -24,7 +24,7 @@ def picture(story: Story, most: int = 60):
     return picture_of(recording, contradiction, most)
 
 
-def test_each_client_has_a_lane_and_the_read_that_nothing_explains_is_told_apart():
+def test_one_lane_per_client_with_the_bad_read_marked():
     lanes = picture(stale()).lanes
     assert {client: [(bar.text, bar.role) for bar in bars] for client, bars in lanes.items()} == {
         "c0": [("1. write 1", "involved"), ('2. write "new"', "involved")],
@@ -32,7 +32,7 @@ def test_each_client_has_a_lane_and_the_read_that_nothing_explains_is_told_apart
     }
 
 
-def test_a_fault_stands_behind_the_rows_that_were_written_while_it_held():
+def test_fault_spans_its_rows():
     drawn = picture(stale(name="split"))
     (name, begin, end), count = drawn.faults[0], len(drawn.times_ns)
     assert name == "split"
@@ -40,18 +40,18 @@ def test_a_fault_stands_behind_the_rows_that_were_written_while_it_held():
     assert begin < end < count
 
 
-def test_the_words_below_say_what_could_have_been_answered():
+def test_legend_lists_valid_answers():
     assert any(line.endswith('could have answered "new" or "late".') for line in picture(stale()).lines)
 
 
-def test_the_picture_is_well_formed_whatever_was_written():
+def test_values_are_escaped():
     hostile = '</text><script>alert(1)</script>"\x00\x1b&'
     drawn = draw(picture(stale(value=hostile, name=hostile)))
     tree = ET.fromstring(drawn)  # noqa: S314 - our own picture.
     assert {element.tag.removeprefix(SVG) for element in tree.iter()} <= {"svg", "rect", "text", "line", "g", "title"}
 
 
-def test_every_operation_has_room_for_its_words():
+def test_labels_fit_their_bars():
     drawn = picture(stale())
     places = drawn.places()
     assert places == sorted(places)

@@ -1,4 +1,4 @@
-"""The live screen names the links that a cut holds shut, as short as a person would say it."""
+"""How the live display describes blocked links."""
 
 import pytest
 
@@ -21,5 +21,5 @@ def both(*pairs):
         ("n1 n2 n3", both(("n1", "n2")) | {("n3", "n1")}, "n1 ╫ n2, n3 ↛ n1"),
     ],
 )
-def test_a_cut_is_told_by_its_sides_or_else_by_its_links(nodes, cut, told):
+def test_partition_is_shown_by_sides_or_links(nodes, cut, told):
     assert links_text(nodes.split(), cut) == told

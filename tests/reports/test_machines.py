@@ -1,4 +1,4 @@
-"""What other programs rely on: schemas that hold what we write, and annotations at the line that was not met."""
+"""Machine-readable output: JSON Schemas and GitHub annotations."""
 
 import json
 from pathlib import Path
@@ -35,7 +35,7 @@ def experiments():
     return jsonschema.Draft202012Validator(schema(catalogue()))
 
 
-def test_every_shipped_experiment_is_as_the_schema_says(experiments):
+def test_built_in_experiments_match_the_schema(experiments):
     shipped = {name: (library.folder() / f"{name}.toml").read_text(encoding="utf-8") for name in library.names()}
     assert {name for name, text in shipped.items() if not experiments.is_valid(tomli.loads(text))} == set()
 
@@ -53,7 +53,7 @@ def test_every_shipped_experiment_is_as_the_schema_says(experiments):
         {"network": {"latency": {"distribution": "uniform", "mean": "2ms"}}},
     ],
 )
-def test_the_schema_refuses_what_an_editor_should_mark(wrong, experiments):
+def test_schema_rejects_invalid_experiments(wrong, experiments):
     right = {"name": "x", "duration": "5s", "system": {"pattern": "paxos"}}
     assert experiments.is_valid(right)
     assert not experiments.is_valid(right | wrong)
@@ -64,7 +64,7 @@ def test_new_prints_the_schema():
     assert json.loads(done.stdout) == schema(catalogue())
 
 
-def test_a_report_is_as_its_schema_says_and_the_documented_one_is_current(store):
+def test_report_matches_the_published_schema(store):
     written = json.loads((DOCS / "report.schema.json").read_text(encoding="utf-8"))
     assert written == json.loads(json.dumps(document.schema())), "python docs/write_reference.py writes it anew"
     validator = jsonschema.Draft202012Validator(written)
@@ -75,7 +75,7 @@ def test_a_report_is_as_its_schema_says_and_the_documented_one_is_current(store)
         assert not validator.is_valid(content | {"seed": "seven"})
 
 
-def test_github_is_shown_the_lines_that_were_not_met(store):
+def test_annotations_point_at_unmet_lines(store):
     found = list(github.annotations(store(*failing()), "a,b.toml", EXPERIMENT))
     places = [line.partition("::")[2].partition("::")[0] for line in found]
     assert places == [
@@ -87,7 +87,7 @@ def test_github_is_shown_the_lines_that_were_not_met(store):
     assert "94.99 %25, threshold: at least 95 %25" in found[0]  # Percent signs are escaped: GitHub unescapes them.
 
 
-def test_github_is_shown_nothing_where_all_is_as_expected(store):
+def test_expected_verdict_has_no_annotations(store):
     written, verdict = failing()
     run = store(written, verdict | {"as_expected": True, "exit_code": 0})
     assert list(github.annotations(run, "x.toml", EXPERIMENT)) == []

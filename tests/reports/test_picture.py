@@ -1,4 +1,4 @@
-"""The picture in the README is what a report looks like today."""
+"""The report pictured in the README is up to date."""
 
 import sys
 from pathlib import Path
@@ -11,7 +11,7 @@ import draw_report
 
 
 @pytest.mark.thorough
-def test_the_picture_of_a_report_says_what_a_report_says_today():
+def test_picture_is_current():
     today = "".join(draw_report.draw().export_text().split())
     drawn = draw_report.words_of(draw_report.PICTURE.read_text(encoding="utf-8"))
     assert drawn == today, "the picture is stale: python docs/draw_report.py"

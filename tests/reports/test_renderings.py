@@ -1,4 +1,4 @@
-"""What a reader gets: the verdict first, nothing hidden, nothing obeyed that a node wrote."""
+"""A run's report in the terminal, as Markdown and as JSON."""
 
 import io
 import json
@@ -72,27 +72,27 @@ def words(text):
     return " ".join(text.split())
 
 
-def test_the_verdict_comes_first_with_what_was_expected_and_why(store):
+def test_verdict_comes_first(store):
     first, second, *_ = shown(store(*failing())).splitlines()
     assert "FAIL" in first
     assert "expected pass" in first
     assert "election-safety: two leaders in term 1" in second
 
 
-def test_the_worst_checks_come_first_and_each_that_did_not_pass_says_why(store):
+def test_worst_checks_come_first(store):
     text = words(shown(store(*failing())))
     order = ["✗ election-safety two leaders in term 1", "? progress nobody asked", "✓ passed: terms-grow"]
     places = [text.index(line) for line in order]
     assert places == sorted(places)
 
 
-def test_a_threshold_stands_beside_what_was_measured_which_is_never_rounded_up_to_it(store):
+def test_value_is_not_rounded_up_to_its_threshold(store):
     text = words(shown(store(*failing())))
     assert "availability (faults) 94.99 %, threshold: at least 95 % (40 samples)" in text
     assert "takeover-time not measured, threshold: at most 1" in text
 
 
-def test_a_threshold_for_one_type_of_a_metric_says_which(store):
+def test_threshold_names_its_type(store):
     written, verdict = failing()
     of_type = {"metric": "abort-rate", "type": "check-back", "phase": "faults"}
     verdict["thresholds"].append(of_type | {"max": 0.5, "value": 0.75, "samples": 8, "valid": "fail"})
@@ -100,7 +100,7 @@ def test_a_threshold_for_one_type_of_a_metric_says_which(store):
     assert "abort-rate check-back (faults) 0.75, threshold: at most 0.5 (8 samples)" in text
 
 
-def test_evidence_says_what_is_expected_what_was_seen_and_which_fault_was_active(store):
+def test_evidence_has_expectation_findings_and_fault(store):
     text = words(shown(store(*failing()), width=400))
     assert "expected At most one" in text
     assert "evidence 4.500 s n1 and n2 led term 1" in text
@@ -108,7 +108,7 @@ def test_evidence_says_what_is_expected_what_was_seen_and_which_fault_was_active
     assert "next chaosctl report --transcript --from 0ms --to 4501ms" in text
 
 
-def test_all_of_a_report_shows_the_rows_that_evidence_rests_on(store):
+def test_full_report_shows_log_rows(store):
     text = words(shown(store(*failing()), width=400, is_whole=True))
     assert "operation 0: 0.000 s c0 at n1: read" in text
     assert text.count("operation 0:") == 1, "an operation named by both of its rows is shown once"
@@ -119,7 +119,7 @@ def test_all_of_a_report_shows_the_rows_that_evidence_rests_on(store):
 
 @pytest.mark.parametrize("width", [40, 60, 80, 200])
 @pytest.mark.parametrize("encoding", ["utf-8", "ascii"])
-def test_a_report_keeps_to_its_width_and_to_what_the_terminal_can_show(store, width, encoding):
+def test_report_respects_width_and_encoding(store, width, encoding):
     lines = shown(store(*failing()), width, encoding).splitlines()
     commands = [line for line in lines if "chaosctl report " in line]
     assert max(len(line) for line in lines if line not in commands) <= width
@@ -127,7 +127,7 @@ def test_a_report_keeps_to_its_width_and_to_what_the_terminal_can_show(store, wi
     assert set(commands) <= set(in_full), "a command stays on one line, so it can be copied"
 
 
-def test_the_name_of_a_metric_is_broken_at_its_hyphens_and_in_no_word(store):
+def test_metric_names_wrap_at_hyphens(store):
     lines = shown(store(*failing()), width=50, is_whole=True).splitlines()
     at = next(number for number, line in enumerate(lines) if line.startswith("longest-"))
     assert lines[at].split()[0] == "longest-"
@@ -145,7 +145,7 @@ def test_the_name_of_a_metric_is_broken_at_its_hyphens_and_in_no_word(store):
     ],
     ids=["terminal", "markdown", "junit", "html", "json"],
 )
-def test_every_report_says_which_metrics_describe_the_machine_and_why(store, render):
+def test_disturbed_metrics_are_marked(store, render):
     why = "The machine was busy: messages arrived 0.7 ms late on average."
     found = {"verdict": "pass", "as_expected": True, "why": "1 check passed", "disturbance": why}
     run = store(Written().call(0, 5), found)
@@ -155,13 +155,13 @@ def test_every_report_says_which_metrics_describe_the_machine_and_why(store, ren
     assert "disturb" not in shown(store(Written().call(0, 5), found | {"disturbance": ""}))
 
 
-def test_a_terminal_obeys_nothing_that_a_node_wrote(store):
+def test_terminal_escapes_node_output(store):
     text = shown(store(*failing()), width=400, force_terminal=True, color_system="truecolor")
     assert "\x1b[2J" not in text
     assert "\\x1b[2J[red]*n3*" in text
 
 
-def test_no_color_leaves_every_word_and_sign(store, monkeypatch):
+def test_no_color_keeps_all_text(store, monkeypatch):
     run = store(*failing())
     plain = shown(run)
     monkeypatch.setenv("NO_COLOR", "1")
@@ -170,7 +170,7 @@ def test_no_color_leaves_every_word_and_sign(store, monkeypatch):
     assert [sign for sign in "✓✗?" if sign in text] == [sign for sign in "✓✗?" if sign in plain]
 
 
-def test_a_run_without_a_verdict_says_that_it_broke_off(store):
+def test_unfinished_run_has_no_verdict(store):
     written, _ = failing()
     run = store(written, complete=False)
     for text in (shown(run), markdown.render(run)):
@@ -178,7 +178,7 @@ def test_a_run_without_a_verdict_says_that_it_broke_off(store):
         assert "did not finish" in text
 
 
-def test_a_demonstration_that_was_convicted_is_as_expected(store):
+def test_expected_failure_is_marked(store):
     written, verdict = failing()
     run = store(written, verdict | {"expected": "fail", "as_expected": True})
     assert "as expected" in shown(run).splitlines()[0]
@@ -186,7 +186,7 @@ def test_a_demonstration_that_was_convicted_is_as_expected(store):
     assert "not as expected" in shown(run).splitlines()[0]
 
 
-def test_problems_tell_of_faults_that_hurt_nothing_and_nodes_that_misbehaved(store):
+def test_problems_list_idle_faults_and_bad_nodes(store):
     written, verdict = failing()
     written.fault(7000, 7100, "pause", name="nap", touched=0).fault(8000, None, "crash", name="boom", why="no leader")
     written.recording.faults[-1].phase = "never"
@@ -196,21 +196,21 @@ def test_problems_tell_of_faults_that_hurt_nothing_and_nodes_that_misbehaved(sto
     assert "n2: malformed-line 3x" in text
 
 
-def test_metrics_are_tabled_by_phase_and_side_with_gaps_for_no_sample(store):
+def test_metrics_table_has_phases_and_sides(store):
     written, verdict = failing()
     run = store(written, verdict)
     line = next(line for line in shown(run, 200, is_whole=True).splitlines() if "1 s, minority" in line)
     assert line.split() == ["availability", "in", "1", "s,", "minority", "side", "0", "%", "0", "%"]
 
 
-def test_evidence_of_a_thousand_rows_shows_the_first_and_how_many_more(store):
+def test_long_evidence_is_truncated(store):
     written, verdict = failing()
     verdict["checks"]["election-safety"]["evidence"][0]["operations"] = list(range(0, 400, 2))
     text = shown(store(written, verdict), width=200, is_whole=True)
     assert "and 190 more" in text
 
 
-def test_rows_that_are_not_there_are_no_error(store):
+def test_missing_rows_are_ignored(store):
     written, verdict = failing()
     found = {"text": "gone", "operations": [9999], "events": ["x/0/9"], "messages": [77], "faults": [8]}
     verdict["checks"]["election-safety"]["evidence"] = [found]
@@ -225,7 +225,7 @@ def test_a_damaged_message_log_hides_no_verdict(store):
     assert "invalid row" in text
 
 
-def test_two_runs_stand_side_by_side_where_there_is_room_and_under_one_another_where_not(store):
+def test_two_runs_are_side_by_side_if_they_fit(store):
     one, two = store(*failing()), store(Written().call(0, 5), {"verdict": "pass", "why": "all held"})
     for width, beside in ((140, True), (80, False)):
         file = io.StringIO()
@@ -245,7 +245,7 @@ def test_markdown_shows_verdict_thresholds_timeline_and_evidence(store):
     assert "### ✗ election-safety: two leaders in term 1" in text
 
 
-def test_markdown_lays_out_nothing_that_a_node_wrote(store):
+def test_markdown_escapes_node_output(store):
     text = markdown.render(store(*failing()))
     assert "<script>" not in text
     assert "\x1b" not in text
@@ -254,7 +254,7 @@ def test_markdown_lays_out_nothing_that_a_node_wrote(store):
     assert "\\`x\\`" in evidence
 
 
-def test_json_holds_what_the_files_say_and_what_reports_work_out(store):
+def test_json_has_recorded_and_derived_data(store):
     run = store(*failing())
     content = json.loads(msgspec.json.encode(document.as_json(run)))
     assert (content["schema"], content["verdict"]["verdict"], content["complete"]) == (1, "fail", True)
@@ -283,7 +283,7 @@ def test_a_run_without_faults_has_one_column_of_metrics(store):
     assert [row.split() for row in lines] == [["availability", "in", "1", "s", "100", "%"]]
 
 
-def test_a_time_that_the_sentence_tells_is_not_told_twice(store):
+def test_evidence_does_not_repeat_the_time(store):
     written, verdict = failing()
     verdict["checks"]["election-safety"]["evidence"] = [{"text": "n1 led at 4.500 s", "time_ns": 4_500_000_000}]
     assert shown(store(written, verdict)).count("4.500 s") == 1

@@ -1,4 +1,4 @@
-"""The story at the top of a report: what was tested, what the faults did, who led then, what clients noticed."""
+"""The opening of a report: the system under test, faults, leader changes and outages."""
 
 import io
 import json
@@ -25,7 +25,7 @@ def answered(written, *gaps):
     return written
 
 
-def test_a_crash_of_the_leader_is_told_with_who_took_over_and_what_clients_noticed(store):
+def test_leader_crash_names_successor_and_outage(store):
     written = answered(Written(), (1000, 1150)).event(1, "n2", "became_leader", term=1)
     written.fault(1000, 2000, "crash", targets=["n2"]).event(1120, "n1", "became_leader", term=2)
     assert story_of(store(written, PASS)).happened == (
@@ -43,30 +43,30 @@ def partitioned():
     return written
 
 
-def test_the_side_of_a_partition_whose_clients_got_no_answer_is_named(store):
+def test_unavailable_side_is_named(store):
     told = story_of(store(partitioned(), PASS)).happened
     assert told.endswith("Clients got no successful answer for up to 1.00 s on the minority side.")
 
 
-def test_each_side_of_a_partition_has_a_line_of_its_own_while_it_lasts(store):
+def test_each_side_has_a_timeline_row(store):
     drawn = {row.label.strip(): row.signs for row in timeline(store(partitioned(), PASS), 100, UNICODE)}
     assert set(drawn["majority side"].strip()) == {UNICODE.levels[-1]}
     assert set(drawn["minority side"].strip()) == {UNICODE.none}
     assert drawn["minority side"].index(UNICODE.none) == drawn["partition"].index(UNICODE.held)
 
 
-def test_operations_that_were_not_sent_are_shown_beside_availability(store):
+def test_unsent_operations_are_shown(store):
     metrics = story_of(store(Written().call(10, 5).call(500, 0, "fail:not-sent"), PASS)).metrics
     assert [(metric.name, metric.value) for metric in metrics] == [("availability", "50.0 %"), ("not sent", "1")]
 
 
-def test_a_restart_that_the_file_did_not_ask_for_is_explained(store):
+def test_final_restart_is_explained(store):
     written = Written().call(10, 5).fault(1000, 8000, "crash", targets=["n3"])
     assert "chaosctl restarted it for the final reads" in story_of(store(written, PASS)).happened
 
 
 @pytest.mark.parametrize("failed_until_ms", [0, 200])
-def test_availability_before_the_faults_says_when_the_system_was_ready(store, failed_until_ms):
+def test_availability_mentions_startup(store, failed_until_ms):
     written = answered(Written(), (0, failed_until_ms)).event(200, "n2", "became_leader", term=1)
     (availability, *_) = story_of(store(written.fault(1000, 2000, "crash", targets=["n3"]), PASS)).metrics
     assert ("before 100 % (ready at 0.202 s)" in availability.note) == (failed_until_ms > 0)
@@ -96,11 +96,11 @@ def test_availability_before_the_faults_says_when_the_system_was_ready(store, fa
         ),
     ],
 )
-def test_a_fault_is_told_in_one_sentence(store, fault, told):
+def test_fault_sentence(store, fault, told):
     assert story_of(store(answered(Written(leader_event=None)).fault(1000, 2000, **fault), PASS)).happened == told
 
 
-def test_a_fault_without_effect_is_not_told_as_if_it_had_one(store):
+def test_fault_without_effect_is_marked(store):
     written = answered(Written(leader_event=None)).fault(1000, 2000, "delay", name="late", details={"amount": "5ms"})
     written.recording.faults[-1].touched = 0
     assert story_of(store(written, PASS)).happened == 'Fault "late" had no effect.'
@@ -113,7 +113,7 @@ def test_many_faults_are_counted(store):
     assert story_of(store(written, PASS)).happened == "4 faults ran: 3 crashes, 1 pause."
 
 
-def test_a_failure_that_is_expected_is_not_red_and_the_check_that_the_file_names_comes_first(store):
+def test_expected_failure_comes_first_and_is_not_red(store):
     checks = {name: {"valid": "fail", "why": f"{name} is wrong."} for name in ("validity", "election-safety")}
     run = store(Written().call(0, 5), PASS | {"verdict": "fail", "expected": "fail", "checks": checks})
     run.experiment.expect.violates = ["election-safety"]
@@ -125,7 +125,7 @@ def test_a_failure_that_is_expected_is_not_red_and_the_check_that_the_file_names
     assert "31m" not in shown, "31 is the code for red"
 
 
-def test_what_was_tested_names_the_broken_variant_and_the_options_that_differ_from_the_pattern(store):
+def test_tested_line_names_variant_and_options(store):
     written = Written(pattern="split-brain", options={"rule": "none", "opening": 2000})
     run = store(written.call(0, 5), PASS)
     run.experiment.system.broken = "counts-visible"
@@ -135,13 +135,13 @@ def test_what_was_tested_names_the_broken_variant_and_the_options_that_differ_fr
     )
 
 
-def test_a_run_in_slow_motion_says_by_how_much(store):
+def test_slowdown_is_shown(store):
     run = store(Written().call(0, 5), PASS)
     run.about.update(runtime="processes", slowdown=15.0)
     assert "real processes, 15 times slower than real time, seed 7" in story_of(run).tested
 
 
-def test_evidence_names_the_lost_message_and_the_fault_that_dropped_it(store):
+def test_evidence_names_the_lost_message(store):
     written = Written().call(1010, 9, f="write", value=[7, 42]).call(1500, 5, node="n3", value=[7, None])
     written.fault(1000, 2000, "partition", name="split", groups=[["n1", "n2"], ["n3"]])
     for at_ms, dest, entry in ((1011, "n2", [7, 41]), (1012, "n2", [7, 42]), (1013, "n3", [7, 42])):
@@ -155,7 +155,7 @@ def test_evidence_names_the_lost_message_and_the_fault_that_dropped_it(store):
     assert found.lost == '"append" message from n1 to n3 at 1.013 s, dropped by partition "split"'
 
 
-def test_a_run_that_a_busy_machine_spoilt_is_repeated_slower_next(store):
+def test_disturbed_run_suggests_a_slowdown(store):
     busy = {"process": "n2", "delay_ns": 90_000_000, "timeout_ns": 20_000_000, "slowdown_needed": 7}
     written = Written().call(0, 5).event(9000, "runner", "machine_busy", role="runner", **busy)
     run = store(written, PASS | {"verdict": "unknown", "as_expected": False, "exit_code": 4})
@@ -163,7 +163,7 @@ def test_a_run_that_a_busy_machine_spoilt_is_repeated_slower_next(store):
 
 
 @pytest.mark.parametrize(("count", "last"), [(3, "c"), (5, "2 more reasons: chaosctl report --json ")])
-def test_three_reasons_for_an_unknown_verdict_are_shown_and_where_the_others_are(store, count, last):
+def test_unknown_reasons_are_truncated(store, count, last):
     found = PASS | {"verdict": "unknown", "as_expected": False, "exit_code": 4, "reasons": list("abcde"[:count])}
     reasons = story_of(store(Written().call(0, 5), found)).reasons
     assert reasons[:3] == ("a", "b", "c")
@@ -179,7 +179,7 @@ def test_three_reasons_for_an_unknown_verdict_are_shown_and_where_the_others_are
         (None, "n3 kept leading its side. n1 took over the other side after 220 ms."),
     ],
 )
-def test_a_leader_kept_leading_only_if_it_did_not_step_down_before_the_partition_ended(store, stepped_down_ms, told):
+def test_leader_that_stepped_down_did_not_keep_leading(store, stepped_down_ms, told):
     written = answered(Written()).event(1, "n3", "became_leader", term=1)
     written.fault(1000, 2000, "partition", groups=[["n3"], ["n1", "n2"]])
     events = [
@@ -193,7 +193,7 @@ def test_a_leader_kept_leading_only_if_it_did_not_step_down_before_the_partition
 
 
 @pytest.mark.parametrize(("answer", "has_led"), [("stepped_down", False), ("leader_confirmed", True)])
-def test_a_leader_that_could_not_be_asked_has_led_only_if_it_says_so_later(store, answer, has_led):
+def test_unreachable_leader_needs_later_confirmation(store, answer, has_led):
     written = answered(Written()).event(1, "n3", "became_leader", term=1)
     written.fault(1000, 2000, "partition", groups=[["n3"], ["n1", "n2"]]).event(1100, "n3", "leader_silent", term=1)
     written.event(1220, "n1", "became_leader", term=2).event(2010, "n3", answer, term=1)
@@ -202,7 +202,7 @@ def test_a_leader_that_could_not_be_asked_has_led_only_if_it_says_so_later(store
     assert any(value.value for value in run.metrics["dual-leader-time"].values) == has_led
 
 
-def test_a_new_leader_that_was_replaced_during_the_fault_is_told_with_its_successor(store):
+def test_replaced_successor_is_mentioned(store):
     written = answered(Written()).event(1, "n3", "became_leader", term=1)
     written.fault(1000, 2000, "partition", groups=[["n3"], ["n1", "n2"]]).event(1220, "n1", "became_leader", term=2)
     written.event(1240, "n1", "stepped_down", term=2).event(1500, "n2", "became_leader", term=3)
@@ -210,14 +210,14 @@ def test_a_new_leader_that_was_replaced_during_the_fault_is_told_with_its_succes
     assert story_of(store(written, PASS)).happened.endswith(told)
 
 
-def test_clients_that_waited_but_got_every_answer_are_not_told_to_have_got_none(store):
+def test_slow_answers_are_not_an_outage(store):
     written = Written(leader_event=None).fault(1000, 2000, "crash", targets=["n3"]).call(1000, 700)
     for at_ms in (*range(0, 1000, 100), *range(1700, 8000, 100)):
         written.call(at_ms, 5)
     assert story_of(store(written, PASS)).happened.endswith("Clients waited up to 700 ms for answers.")
 
 
-def test_the_story_of_several_faults_keeps_the_order_of_time(store):
+def test_faults_are_in_time_order(store):
     written = answered(Written()).event(1, "n2", "became_leader", term=1)
     written.fault(1000, 4000, "crash", targets=["n2"]).fault(1100, 1500, "pause", targets=["n3"])
     written.event(1200, "n1", "became_leader", term=2).fault(3000, 3500, "pause", targets=["n3"])
@@ -228,7 +228,7 @@ def test_the_story_of_several_faults_keeps_the_order_of_time(store):
 
 
 @pytest.mark.parametrize(("at_ms", "fault"), [(1050, "n1 at 1.000 s"), (2500, "n2 at 2.000 s"), (500, "none active")])
-def test_evidence_names_the_fault_that_was_active_or_the_last_before(store, at_ms, fault):
+def test_evidence_names_the_latest_fault(store, at_ms, fault):
     written = Written().call(at_ms, 0)
     for number in range(1, 9):
         written.fault(1000 * number, 1000 * number + 100, "crash", name=f"killed-{number}", targets=[f"n{number}"])
@@ -238,8 +238,9 @@ def test_evidence_names_the_fault_that_was_active_or_the_last_before(store, at_m
     assert found.fault.count("crash") <= 1
 
 
-def test_the_report_of_a_program_names_likely_causes(store):
+def test_likely_causes_are_named(store):
     written = Written(pattern="").call(0, 2, f="echo").call(10, 2, "fail:not-supported", f="cas")
+    written.event(3005, "n1", "exited", role="runner", status=1, expected=False)
     why = "n1 exited on its own at 3.005 s with status 1."
     run = store(written, PASS | {"verdict": "unknown", "why": why, "reasons": [why]})
     log = run.folder / "nodes" / "n1" / "stderr.log"
@@ -253,7 +254,7 @@ def test_the_report_of_a_program_names_likely_causes(store):
 
 
 @pytest.mark.parametrize("service", ["seq-kv", "lin-kv"])
-def test_the_report_of_a_final_read_that_lacks_something_names_where_old_values_come_from(store, service):
+def test_stale_final_read_is_explained(store, service):
     written = Written(pattern="").call(0, 2, f="add", value=3).call(5000, 20, value=0, final=True)
     written.message(5005, "n1", service, type="read")
     failed = {"counter-sums": {"valid": "fail", "why": "n1 returned 0."}}
@@ -262,7 +263,7 @@ def test_the_report_of_a_final_read_that_lacks_something_names_where_old_values_
     assert story_of(run).reasons[1].startswith(cause)
 
 
-def test_the_report_of_a_broadcast_has_what_its_challenge_limits(store):
+def test_broadcast_shows_stable_latency(store):
     checks = {"set-full": {"valid": "pass", "counts": {"stable_ms_p50": 325, "stable_ms_max": 612}}}
     run = store(Written(pattern="").call(0, 2), PASS | {"checks": checks})
     shown = {each.name: each for each in story_of(run).metrics}

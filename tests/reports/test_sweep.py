@@ -1,4 +1,4 @@
-"""A sweep's text says first what is proven, then why not, and never more than the document."""
+"""The text report of a sweep."""
 
 import pytest
 
@@ -40,14 +40,14 @@ def text(**changes):
     return sweep_text.render(DOCUMENT | changes, ASCII)
 
 
-def test_the_absence_of_failures_is_told_with_what_it_proves():
+def test_pass_shows_the_failure_rate_bound():
     assert text().splitlines()[:2] == [
         "+ PASS  split  (as expected)",
         "  0 of 2,000 seeds failed. The failure rate is below 0.15 % (95 % confidence).",
     ]
 
 
-def test_failures_stand_below_the_verdict_with_their_seeds_and_a_run_to_look_at():
+def test_failures_list_seeds_and_a_run():
     group = {"violates": "agreement", "count": 12, "why": "two values", "seeds": list(range(12)), "run": "results/x/1"}
     lines = text(failed=12, as_expected=False, rate_below=None, groups=[group]).splitlines()
     assert lines[:2] == ["x FAIL  split  (expected pass)", "  12 of 2,000 seeds failed."]
@@ -57,7 +57,7 @@ def test_failures_stand_below_the_verdict_with_their_seeds_and_a_run_to_look_at(
     assert "  next   chaosctl report results/x/1" in lines
 
 
-def test_the_values_that_seeds_chose_are_named_as_are_those_that_no_seed_could_choose():
+def test_swarm_choices_are_listed():
     choices = {"system.nodes": [3, 5], "system.pattern": ["ring", "bully"]}
     chosen = '  Each seed chose: system.nodes = 3 or 5; system.pattern = "ring" or "bully"'
     assert chosen in text(swarm=True, choices=choices).splitlines()
@@ -75,11 +75,11 @@ def test_the_values_that_seeds_chose_are_named_as_are_those_that_no_seed_could_c
         ({"failed": 1, "unknown_reasons": ["300 of 2,000 seeds are unknown"]}, "FAIL"),
     ],
 )
-def test_the_first_word_is_the_worst_that_was_seen(changes, word):
+def test_headline_has_the_worst_verdict(changes, word):
     assert word in text(**changes).splitlines()[0]
 
 
-def test_it_says_what_was_tested_and_what_a_usual_run_was_like():
+def test_system_and_median_run_are_shown():
     lines = text().splitlines()
     assert lines[2] == (
         "  Tested: raft (broken variant forgets), 3 nodes, simulation, seeds from 0, 200.0 seeds per second"
@@ -87,24 +87,24 @@ def test_it_says_what_was_tested_and_what_a_usual_run_was_like():
     assert lines[3] == "  Median run: 3 faults, 17.5 lost messages, 2 new leaders"
 
 
-def test_what_nodes_wrote_can_not_command_a_terminal():
+def test_node_output_is_escaped():
     assert "\x1b" not in text(unknown=[{"count": 1, "why": "a node said \x1b[2J", "seeds": [1]}])
 
 
-def test_metrics_are_those_of_the_whole_run_and_never_rounded_up():
+def test_metrics_are_not_rounded_up():
     shown = {"availability/all": FIGURE, "availability/faults/minority": FIGURE, "availability/after": FIGURE}
     rows = text(metrics=shown).splitlines()[-1:]
     assert rows[0].split() == ["availability", "50", "%", "60", "%", "99.99", "%", "100", "%", "100", "%"]
 
 
-def test_on_a_narrow_terminal_figures_keep_to_the_width():
+def test_metrics_fit_a_narrow_terminal():
     figures = {"longest-unavailability/all": FIGURE, "availability/all": FIGURE}
     lines = sweep_text.render(DOCUMENT | {"metrics": figures}, ASCII, width=74).splitlines()[-3:]
     assert lines[0].split() == ["metrics", "min", "median", "max"]
     assert max(map(len, lines)) <= 74
 
 
-def test_a_check_of_determinism_shows_both_lines_where_they_first_differ():
+def test_determinism_shows_the_first_difference():
     first = {"seed": 3, "place": "draw of node/n1/0, number 7", "before": "a", "first": "0.1", "second": "0.2"}
     lines = sweep_text.determinism({"experiment": "split", "seeds": 5, "differ": [first]}, ASCII).splitlines()
     assert lines[0] == "x FAIL  split: 4 of 5 seeds gave the same result twice"

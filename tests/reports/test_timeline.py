@@ -1,3 +1,5 @@
+"""The text timeline of availability, faults and leaders."""
+
 import pytest
 
 from chaosctl.reports.symbols import ASCII, UNICODE, symbols_for
@@ -21,7 +23,7 @@ def columns(signs, of):
     return signs.index(of), len(signs) - 1 - signs[::-1].index(of)
 
 
-def test_a_fault_bar_stands_under_the_time_in_which_availability_fell(store):
+def test_fault_bar_lines_up_with_the_outage(store):
     written = Written()
     for at_ms in range(0, 10_000, 20):
         written.call(at_ms, 5, "fail:temporarily-unavailable" if 4000 <= at_ms < 6000 else "ok")
@@ -30,14 +32,14 @@ def test_a_fault_bar_stands_under_the_time_in_which_availability_fell(store):
     assert len(drawn["availability"]) == len(drawn["stop (pause)"])
 
 
-def test_every_row_is_as_wide_as_the_terminal_leaves_it(store):
+def test_rows_fill_the_width(store):
     run = store(steady().fault(100, 200, "partition", name="a-very-long-name-of-a-fault-indeed" * 3))
     for width in (20, 60, 80, 200):
         widths = {len(row.label) + 2 + len(row.signs) for row in timeline(run, width, UNICODE) if row.kind != "axis"}
         assert widths == {width}
 
 
-def test_only_a_window_without_a_single_failure_is_drawn_as_whole(store):
+def test_full_level_means_no_failure(store):
     written = steady().call(5000, 5, "fail:temporarily-unavailable")
     for number in range(2000):
         written.call(5000 + number / 1000, 5)
@@ -45,12 +47,12 @@ def test_only_a_window_without_a_single_failure_is_drawn_as_whole(store):
     assert signs.count(UNICODE.levels[-1]) == len(signs) - 1
 
 
-def test_a_time_without_operations_is_neither_whole_nor_none(store):
+def test_idle_window_has_its_own_symbol(store):
     signs = rows(store(Written().call(100, 5)))["availability"]
     assert set(signs[2:]) == {UNICODE.nothing}
 
 
-def test_a_fault_of_an_instant_is_seen(store):
+def test_instant_fault_is_visible(store):
     assert UNICODE.held in rows(store(steady().fault(9999.9, 9999.9, "crash")))["crash"]
 
 
@@ -62,7 +64,7 @@ def test_faults_of_one_kind_share_a_row(store):
     assert drawn == ["last (crash)", "pause"]
 
 
-def test_the_timeline_counts_refusals_by_the_rules_as_the_availability_does(store):
+def test_refusals_count_as_in_availability(store):
     written = Written(pattern="")
     for at_ms in range(0, 10_000, 20):
         refused = at_ms % 200 > 0
@@ -72,7 +74,7 @@ def test_the_timeline_counts_refusals_by_the_rules_as_the_availability_does(stor
     assert set(rows(run)["availability"]) <= {UNICODE.levels[-1], UNICODE.nothing}
 
 
-def test_leaders_are_named_where_they_come_to_power_and_gaps_stay_empty(store):
+def test_leaders_are_named_at_the_start_of_their_term(store):
     written = steady().event(0, "n1", "became_leader", term=1).event(3000, "n1", "stepped_down", term=1)
     signs = rows(store(written.event(6000, "n2", "became_leader", term=2)))["leader"]
     assert signs.startswith("n1" + UNICODE.leads)
@@ -81,14 +83,14 @@ def test_leaders_are_named_where_they_come_to_power_and_gaps_stay_empty(store):
     assert abs(start / len(signs) - 0.6) < 0.02
 
 
-def test_two_leaders_at_once_are_drawn_as_such(store):
+def test_two_leaders_are_marked(store):
     written = steady().event(0, "n1", "became_leader", term=1).event(3000, "n2", "became_leader", term=2)
     signs = rows(store(written))["leader"]
     assert UNICODE.several_lead in signs
     assert signs.index("n2") > signs.index("n1")
 
 
-def test_a_short_reign_does_not_swallow_the_name_of_the_next(store):
+def test_short_term_does_not_hide_the_next_leader(store):
     written = steady(nodes=3).event(0, "n1", "became_leader", term=1)
     written.event(5000, "n2", "became_leader", term=2).event(5101, "n3", "became_leader", term=3)
     signs = rows(store(written))["leader"]
@@ -96,7 +98,7 @@ def test_a_short_reign_does_not_swallow_the_name_of_the_next(store):
 
 
 @pytest.mark.parametrize("end_ms", [5, 300, 10_000, 3_600_000])
-def test_ticks_stand_under_their_times_and_never_run_together(store, end_ms):
+def test_ticks_line_up_without_overlap(store, end_ms):
     written = Written(end_ms=end_ms)
     [axis] = [row for row in timeline(store(written), 100, UNICODE) if row.kind == "axis"]
     ticks = axis.signs.split()
@@ -106,14 +108,14 @@ def test_ticks_stand_under_their_times_and_never_run_together(store, end_ms):
         assert abs(at - float(tick.rstrip("s")) * 1000 / end_ms) < 0.02
 
 
-def test_a_run_without_a_row_is_drawn_too(store):
+def test_empty_run_is_drawn(store):
     assert timeline(store(Written(end_ms=0)), 60, UNICODE)
 
 
 @pytest.mark.parametrize(
     ("encoding", "signs"), [("utf-8", UNICODE), ("ascii", ASCII), ("latin-1", ASCII), ("?", ASCII)]
 )
-def test_signs_are_those_that_the_terminal_can_show(encoding, signs):
+def test_symbols_follow_the_encoding(encoding, signs):
     assert symbols_for(encoding) is signs
 
 

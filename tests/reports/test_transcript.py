@@ -1,4 +1,4 @@
-"""A transcript: what happened, in order, in words that a trigger understands; and golden ones, a pattern each.
+"""The format of transcripts, and one golden transcript per pattern.
 
 A golden transcript stands beside its experiment in tests/transcripts/. After a change that is meant:
 `REWRITE_GOLDEN=1 pytest tests/reports/test_transcript.py`, and read the diff as the protocol's author would.
@@ -41,7 +41,7 @@ def told(store):
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_pattern_does_what_its_golden_transcript_says(name, tmp_path):
+def test_pattern_matches_its_golden_transcript(name, tmp_path):
     chaosctl("run", GOLDEN / f"{name}.toml", "--simulate", "--quiet", "--results", tmp_path)
     shown = chaosctl("report", name, "--transcript", "--results", tmp_path).stdout
     golden = GOLDEN / f"{name}.txt"
@@ -51,13 +51,13 @@ def test_a_pattern_does_what_its_golden_transcript_says(name, tmp_path):
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_golden_transcript_can_be_read_in_one_go(name):
+def test_golden_transcript_is_short(name):
     lines = (GOLDEN / f"{name}.txt").read_text(encoding="utf-8").splitlines()
     assert len(lines) <= MOST_LINES
     assert max(map(len, lines)) <= WIDEST
 
 
-def test_a_message_is_called_as_a_trigger_would_aim_at_it(told):
+def test_messages_are_named_as_in_triggers(told):
     written = Written().message(1, "n1", "n2", body=body(term=1)).message(2, "n1", "n3", body=body(term=1))
     written.message(3, "n1", "n2", body=body(term=2)).message(4, "n1", "n2", "delivered", id=2)
     assert told(written) == [
@@ -68,7 +68,7 @@ def test_a_message_is_called_as_a_trigger_would_aim_at_it(told):
     ]
 
 
-def test_a_message_that_is_lost_says_why_and_by_which_fault(told):
+def test_lost_message_names_its_fault(told):
     written = Written().fault(0, 9, "partition", name="split", groups=[["n1"], ["n2", "n3"]], touched=1)
     written.message(1, "n1", "n2", body=body()).message(1, "n1", "n2", "dropped", id=0, why="cut", faults=[0])
     assert told(written) == [
@@ -79,7 +79,7 @@ def test_a_message_that_is_lost_says_why_and_by_which_fault(told):
     ]
 
 
-def test_operations_are_told_with_their_values_and_how_they_ended(told):
+def test_operations_show_values_and_results(told):
     written = Written().call(1, 2, value={"key": 3}).call(5, 1, "fail:abort")
     assert told(written) == [
         'c0    invoked    read {"key":3} at n1',
@@ -89,7 +89,7 @@ def test_operations_are_told_with_their_values_and_how_they_ended(told):
     ]
 
 
-def test_a_node_acts_before_it_sends_and_dies_after_it_in_the_same_instant(told):
+def test_simultaneous_rows_are_in_causal_order(told):
     written = Written().event(1, "n1", "became_leader", term=2).fault(1, None, "crash", targets=["n1"])
     written.event(1, "n1", "killed", "runner").message(1, "n1", "n2", body=body())
     assert told(written) == [
@@ -100,14 +100,14 @@ def test_a_node_acts_before_it_sends_and_dies_after_it_in_the_same_instant(told)
     ]
 
 
-def test_a_window_shows_what_happened_in_it_and_counts_what_came_before(told):
+def test_time_window_keeps_message_numbers(told):
     written = Written()
     for at_ms in (1, 2, 3):
         written.message(at_ms, "n1", "n2", body=body())
     assert told(written, 2_000_000, 3_000_000) == ["n1    sent       vote n1>n2#2"]
 
 
-def test_what_nodes_wrote_is_shortened_and_never_obeyed(told):
+def test_node_output_is_shortened_and_escaped(told):
     [line] = told(Written().message(1, "n1", "n2", body=body(x="\x1b[2J" + 1000 * "y")))
     assert "\x1b" not in line
     assert len(line) < WIDEST
@@ -117,7 +117,7 @@ def test_what_nodes_wrote_is_shortened_and_never_obeyed(told):
     ("options", "complaint"),
     [(["--json"], "choose one"), (["--from", "soon"], "--from: must be a duration with a unit")],
 )
-def test_options_that_make_no_transcript_are_refused(options, complaint, store, tmp_path):
+def test_invalid_options_are_refused(options, complaint, store, tmp_path):
     store(Written())
     refused = chaosctl("report", "--transcript", "--results", tmp_path, *options)
     assert complaint in str(refused.exception)

@@ -1,4 +1,4 @@
-"""Jobs for pools, importable by name: some do as they are told to the process that runs them."""
+"""Importable jobs for pool tests. Some crash or block their worker on purpose."""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""A tiny pattern whose runs are no function of their seed, each variant by another leak; and the job that traces it."""
+"""A small pattern with one source of nondeterminism per variant, and the job that traces it."""
 
 from itertools import count
 

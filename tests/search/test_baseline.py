@@ -1,4 +1,4 @@
-"""A baseline fails what got worse and says by how much, tells what changed, and refuses what is not its own.
+"""Baselines detect regressions, report other changes, and reject invalid files.
 
 The experiments that have one are held against it here: what CI runs of `chaosctl run --baseline`.
 """
@@ -25,7 +25,7 @@ KEPT = [name for name, path in EXPERIMENTS.items() if path_of(path).is_file()]
 
 
 def baseline(verdict="pass", violated=(), **figures):
-    """Return a baseline of twenty seeds; a figure by name with __ for / has a value per seed, or one for all."""
+    """Return a baseline of twenty seeds; a metric by name with __ for / has a value per seed, or one for all."""
     named = {name.replace("__", "/").replace("_", "-"): values for name, values in figures.items()}
     seed = Seed(verdict=verdict, as_expected=verdict == "pass", why=f"said {verdict}", violated=list(violated))
     values = {name: given if isinstance(given, list) else [given] * 20 for name, given in named.items()}
@@ -40,18 +40,18 @@ def baseline(verdict="pass", violated=(), **figures):
         ("availability__faults", 0.8, 0.9, False),  # Better.
         ("latency_p50__all", 10.0, 10.4, False),
         ("latency_p50__all", 10.0, 10.6, True),
-        ("lost_writes__all", 0.0, 1.0, True),  # Of nothing there is no share: any loss is worse.
+        ("lost_writes__all", 0.0, 1.0, True),  # A relative tolerance of 0 allows no loss.
         ("latency_p50__all", 10.0, None, True),  # What can't be measured any more is no pass.
         ("latency_p50__all", None, 10.0, False),
     ],
 )
-def test_a_figure_is_worse_only_beyond_the_tolerance(figure, before, now, worse):
+def test_metric_is_worse_only_beyond_the_tolerance(figure, before, now, worse):
     (found,) = changes(baseline(**{figure: before}), baseline(**{figure: now}), tolerance=None)
     assert found.is_worse is worse
 
 
 @pytest.mark.parametrize("tolerance", [None, 0.0])
-def test_chance_makes_no_metric_worse_and_a_change_of_all_seeds_is_none(tolerance):
+def test_regression_must_be_significant(tolerance):
     random = Random(2)
     before = {f"latency_p50__{number}": [random.expovariate(1) for _ in range(20)] for number in range(50)}
     anew = {name: [random.expovariate(1) for _ in range(20)] for name in before}
@@ -64,7 +64,7 @@ def test_chance_makes_no_metric_worse_and_a_change_of_all_seeds_is_none(toleranc
     assert sum(change.is_worse for change in much) > 40
 
 
-def test_what_chance_explains_is_told():
+def test_insignificant_change_is_reported():
     before, now = [5.0 + number for number in range(20)], [25.0 - number for number in range(20)]
     found = changes(baseline(takeover_time__all=before), baseline(takeover_time__all=now), tolerance=None)
     said = render(BaselineComparison(experiment="x", file="x", worse=0, changes=found), symbols_for("utf-8"))
@@ -72,13 +72,13 @@ def test_what_chance_explains_is_told():
 
 
 @pytest.mark.parametrize(("gone", "worse"), [(8, False), (20, True)])
-def test_a_figure_that_most_seeds_lost_is_worse_and_one_that_some_lost_is_told(gone, worse):
+def test_metric_missing_from_most_seeds_is_worse(gone, worse):
     now = [None] * gone + [1.0] * (20 - gone)
     found = changes(baseline(takeover_time__all=1.0), baseline(takeover_time__all=now), tolerance=None)
     assert [change.is_worse for change in found] == [worse]
 
 
-def test_a_change_says_by_how_much_in_which_phase_and_what_the_worst_seed_gave_before_and_now():
+def test_change_has_size_phase_and_worst_seed():
     now = baseline(availability__faults=[0.8] * 3 + [0.2] + [0.8] * 16)
     found = changes(baseline(availability__faults=0.9), now, tolerance=None)
     assert [(change.phase, change.seed, change.before, change.now) for change in found] == [("faults", 3, 0.9, 0.8)]
@@ -88,18 +88,18 @@ def test_a_change_says_by_how_much_in_which_phase_and_what_the_worst_seed_gave_b
     assert "chaosctl run --simulate --seed 3 x.toml" in said
 
 
-def test_what_is_as_it_was_is_no_change():
+def test_equal_results_have_no_changes():
     assert changes(baseline(latency_p50__all=1.0), baseline(latency_p50__all=1.0), tolerance=0) == []
 
 
 @pytest.mark.parametrize("verdict", ["fail", "unknown", "broken"])
-def test_a_verdict_that_was_as_expected_and_is_no_more_is_worse_and_not_the_other_way_round(verdict):
+def test_only_newly_unexpected_verdicts_are_worse(verdict):
     assert all(change.is_worse for change in changes(baseline(), baseline(verdict), tolerance=1))
     assert not any(change.is_worse for change in changes(baseline(verdict), baseline(), tolerance=1))
 
 
 @pytest.mark.parametrize(("violated", "worse"), [(["linearizable"], True), ([], False)])
-def test_a_single_seed_that_misses_a_threshold_may_be_chance_but_a_check_that_fails_is_worse(violated, worse):
+def test_one_failed_check_is_worse_but_one_missed_threshold_is_not(violated, worse):
     now = baseline()
     now.seeds[7] = Seed(verdict="fail", as_expected=False, violated=violated)
     assert [change.is_worse for change in changes(baseline(), now, tolerance=None)] == [worse]
@@ -120,7 +120,7 @@ def chaosctl(tmp_path):
     return carried_out
 
 
-def test_the_same_code_is_no_worse_than_its_baseline_and_a_worse_one_is_exit_1(chaosctl, tmp_path):
+def test_only_a_regression_exits_1(chaosctl, tmp_path):
     assert chaosctl("report", "--save-baseline").exit_code == 0
     same = chaosctl("run", "--simulate", "--quiet", "--baseline")
     assert same.exit_code == 0
@@ -136,7 +136,7 @@ def test_the_same_code_is_no_worse_than_its_baseline_and_a_worse_one_is_exit_1(c
 
 
 @pytest.mark.parametrize("kind", ["missing", "experiment", "format", "garbage"])
-def test_a_missing_or_foreign_baseline_is_exit_2_before_anything_runs(kind, chaosctl, tmp_path):
+def test_missing_or_invalid_baseline_exits_2(kind, chaosctl, tmp_path):
     file = tmp_path / "ask.baseline.json"
     if kind != "missing":
         assert chaosctl("report", "--save-baseline").exit_code == 0
@@ -158,14 +158,12 @@ def test_an_experiment_is_no_worse_than_its_baseline(name):
     assert found.not_compared == []
 
 
-def test_an_experiment_of_nearly_every_pattern_has_a_baseline():
+def test_most_patterns_have_a_baseline():
     assert len(KEPT) >= 20
 
 
 @pytest.mark.parametrize("command", ["run --simulate", "sweep --seeds 1 --workers 1"])
-def test_exit_code_first_line_summary_annotation_and_junit_agree_that_it_got_worse(
-    command, chaosctl, tmp_path, monkeypatch
-):
+def test_all_outputs_agree_on_a_regression(command, chaosctl, tmp_path, monkeypatch):
     assert chaosctl("report", "--save-baseline").exit_code == 0
     file = tmp_path / "ask.baseline.json"
     content = json.loads(file.read_text())
@@ -201,7 +199,7 @@ def test_exit_code_first_line_summary_annotation_and_junit_agree_that_it_got_wor
         assert page.index(sentence.strip()) < page.index("latency-p50") < page.index("PASS")
 
 
-def test_a_baseline_of_an_earlier_version_is_compared_without_the_metrics_that_were_removed(tmp_path):
+def test_unknown_metrics_are_ignored(tmp_path):
     file = EXPERIMENTS["raft/crash"]
     document = json.loads(path_of(file).read_text())
     document["metrics"] = {"availability/all": [1.0] * 20, "k-staleness/all/k=1": [1.0] * 20}
@@ -217,7 +215,7 @@ def test_a_baseline_has_one_line_per_seed_and_metric(chaosctl, tmp_path):
     assert len(json.loads(latency.partition(":")[2])) == 20
 
 
-def test_a_changed_experiment_compares_the_one_that_was_saved_and_says_what_it_leaves_out(chaosctl, tmp_path):
+def test_edits_to_the_experiment_are_listed_but_not_run(chaosctl, tmp_path):
     assert chaosctl("report", "--save-baseline").exit_code == 0
     file = tmp_path / "ask.toml"
     file.write_text(file.read_text() + '\n[network]\nlatency = { distribution = "constant", mean = "3ms" }\n')

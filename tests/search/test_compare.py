@@ -1,4 +1,4 @@
-"""`chaosctl compare`: the same seeds through every column, one table, and no difference that is not there."""
+"""`chaosctl compare` runs the same seeds for every variant, and marks only significant differences."""
 
 import json
 
@@ -24,7 +24,7 @@ def experiment():
 
 
 def outcome(seed, verdict="pass", expected="pass", **figures):
-    """Return what a run gave; figures by name, with __ for /."""
+    """Return what a run gave; metrics by name, with __ for /."""
     named = {name.replace("__", "/").replace("_", "-"): value for name, value in figures.items()}
     return Outcome(seed=seed, verdict=verdict, as_expected=verdict == expected, why=f"said {verdict}", metrics=named)
 
@@ -62,7 +62,7 @@ def test_experiments_variants_and_values_multiply():
     assert found[-1].overrides[-2:] == ("workload.clients=4", "duration=1s")
 
 
-def test_experiments_of_the_same_stem_are_told_apart():
+def test_equal_stems_get_distinct_labels():
     assert [each.label for each in variants(["paxos/lossy", "two-phase-commit/lossy"], [], [])] == [
         ("paxos/lossy",),
         ("two-phase-commit/lossy",),
@@ -80,7 +80,7 @@ def test_a_key_without_values_is_refused(text):
         variants(["a"], [], [text])
 
 
-def test_every_column_goes_through_the_same_seeds_by_turns():
+def test_columns_take_turns_with_the_same_seeds():
     comparison = Comparison([Column((name,), (), experiment()) for name in "ab"], range(3, 6), "processes")
     ran = []
 
@@ -94,7 +94,7 @@ def test_every_column_goes_through_the_same_seeds_by_turns():
     assert [sorted(column.outcomes) for column in comparison.columns] == [[3, 4, 5]] * 2
 
 
-def test_an_interrupted_comparison_keeps_what_it_has():
+def test_interrupt_keeps_results():
     comparison = Comparison([Column(("a",), (), experiment())], range(3), "simulation")
 
     def run(jobs):
@@ -119,16 +119,16 @@ def test_an_interrupted_comparison_keeps_what_it_has():
         ([0.5] * 20, [0.5] * 14 + [0.6] * 6, ""),  # The medians are the same.
     ],
 )
-def test_a_column_is_called_better_or_worse_only_where_chance_does_not_explain_it(first, other, expected):
+def test_only_significant_differences_are_rated(first, other, expected):
     assert rating(first, other) == expected
 
 
-def test_less_is_better_where_the_figure_says_so_and_neither_where_it_says_nothing():
+def test_rating_follows_the_metrics_direction():
     assert rating([1.0] * 6, [0.5] * 6, "recovery_time__all") == "better"
     assert rating([1.0] * 6, [0.5] * 6, "operations__all__ok") == ""
 
 
-def test_a_median_that_was_cut_short_by_the_end_of_the_run_says_so():
+def test_lower_bound_is_marked():
     ended = [outcome(seed, takeover_time__all=0.1) for seed in range(4)]
     unended = [outcome(seed, takeover_time__all=2.0) for seed in range(4)]
     for each in unended[:3]:
@@ -137,12 +137,12 @@ def test_a_median_that_was_cut_short_by_the_end_of_the_run_says_so():
     assert ">= 2 s x20 worse" in shown
 
 
-def test_a_figure_that_only_some_seeds_have_says_how_many():
+def test_partial_sample_shows_its_size():
     shown = render(as_document(compared([outcome(0, takeover_time__all=0.1), outcome(1)])), ASCII, 80)
     assert "0.1 s [1]" in shown
 
 
-def test_columns_that_do_not_fit_stand_under_one_another_and_changes_beside_the_first():
+def test_wide_table_is_split():
     columns = [[outcome(seed, availability__all=0.5 + number / 20) for seed in range(6)] for number in range(7)]
     document = as_document(compared(*columns))
     short, detailed = render(document, ASCII, 80), render(document, ASCII, 80, details=True)
@@ -154,7 +154,7 @@ def test_columns_that_do_not_fit_stand_under_one_another_and_changes_beside_the_
     assert render(document, ASCII, 400, details=True).count("column-0") == 1
 
 
-def test_the_short_table_has_a_row_for_each_metric_and_a_column_for_each_variant():
+def test_short_table_layout():
     fast, slow = [outcome(0, takeover_time__all=0.1, lost_writes__all=0)], [outcome(0, takeover_time__all=0.4)]
     slow[0].metrics["lost-writes/all"] = 0
     document = as_document(compared(fast, slow))
@@ -170,7 +170,7 @@ def test_the_short_table_has_a_row_for_each_metric_and_a_column_for_each_variant
     ]
 
 
-def test_a_column_that_is_not_as_expected_says_so_first_and_why():
+def test_unexpected_column_is_explained():
     document = as_document(compared([outcome(0)], [outcome(0, "fail")]))
     assert document["exit_code"] == ExitCode.REGRESSED
     shown = render(document, UNICODE, 80)
@@ -191,14 +191,14 @@ def test_the_worst_column_decides_the_exit_code(outcomes, code):
     assert compared(*([outcome(0, verdict)] for verdict in outcomes)).exit_code is code
 
 
-def test_a_seed_that_kills_its_worker_is_told_and_no_verdict():
+def test_worker_crash_is_reported():
     comparison = Comparison([Column(("a",), (), experiment())], range(1), "simulation")
     compare(comparison, lambda jobs: ((job, Died("no memory left")) for job in jobs), lambda _: None)
     assert comparison.exit_code is ExitCode.RUN_ERROR
     assert "no memory left" in render(as_document(comparison), ASCII, 80)
 
 
-def test_markdown_is_one_table_and_takes_nothing_for_markup():
+def test_markdown_is_one_escaped_table():
     document = as_document(compared([outcome(0, availability__all=0.5)], [outcome(0, availability__all=1.0)]))
     document["columns"][1]["label"] = ["a|b*"]
     shown = render_markdown(document)
@@ -219,7 +219,7 @@ def test_values_of_a_key_are_simulated_and_kept(ask, tmp_path):
 
 
 @pytest.mark.parametrize(("rules", "code"), [("majority,none", ExitCode.PASSED), ("majority", ExitCode.REGRESSED)])
-def test_one_column_shows_the_loss_and_others_may_prevent_it(rules, code, tmp_path):
+def test_one_column_suffices_for_an_expected_failure(rules, code, tmp_path):
     vary = ["--vary", f"system.options.rule={rules}", "--seeds", 1, "--results", tmp_path]
     assert chaosctl("split-brain/two-three-both-serve", *vary).exit_code == code
 
@@ -229,7 +229,7 @@ def test_the_same_comparison_gives_the_same_table(ask):
     assert len(tables) == 1
 
 
-def test_a_broken_variant_is_expected_to_be_convicted(tmp_path):
+def test_broken_variant_is_expected_to_fail(tmp_path):
     options = ["--seeds", 1, "--results", tmp_path, "--set", "system.nodes=4", "--set", "duration=1500ms"]
     ran = chaosctl("raft-election/leader-in-minority", "--broken", "half-quorum,votes-again", *options, "--json")
     _, convicted, acquitted = json.loads(ran.stdout)["columns"]
@@ -239,7 +239,7 @@ def test_a_broken_variant_is_expected_to_be_convicted(tmp_path):
     assert ran.exit_code != ExitCode.PASSED
 
 
-def test_what_a_store_does_not_check_is_not_said_to_hold_there(tmp_path):
+def test_unchecked_property_is_not_shown_as_passed(tmp_path):
     ran = chaosctl("eventual/partition", "cap/no-partition", "--seeds", 1, "--results", tmp_path, "--all")
     [row] = [line.split() for line in ran.stdout.splitlines() if line.split()[:1] == ["linearizable"]]
     assert row == ["linearizable", "-", "1"]
@@ -254,14 +254,14 @@ def test_what_a_store_does_not_check_is_not_said_to_hold_there(tmp_path):
         (["--json", "--markdown"], "not both"),
     ],
 )
-def test_a_mistake_is_told_before_anything_runs(options, complaint, ask, tmp_path):
+def test_bad_input_is_refused_before_running(options, complaint, ask, tmp_path):
     refused = chaosctl(*ask, *options)
     assert isinstance(refused.exception, BadInput)
     assert complaint in str(refused.exception)
     assert not (tmp_path / "results").exists()
 
 
-def test_a_run_that_broke_is_one_outcome_and_the_others_go_on(monkeypatch, tmp_path):
+def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
     def refuse(plan, _results, **_):
         raise RunError(f"node n1 of seed {plan.seed} would not start")
 
@@ -311,7 +311,7 @@ def test_an_outage_that_outlasts_its_fault_is_shown_whole():
     )
 
 
-def test_availability_over_time_shows_an_outage_that_only_one_seed_has():
+def test_availability_curve_shows_a_rare_outage():
     seeds = [outcome(seed) for seed in range(5)]
     for each, share in zip(seeds, (0.0, 1.0, 1.0, 1.0, None), strict=True):
         each.windows = (Window(0, 10**9, 1.0), Window(10**9, 2 * 10**9, share))

@@ -1,4 +1,4 @@
-"""A sweep on a Dask cluster gives what one on this machine gives, though a worker is killed in its midst."""
+"""A Dask cluster gives the same results as a local pool, even if a worker is killed."""
 
 import os
 import signal
@@ -24,7 +24,7 @@ def address():
         yield cluster.scheduler_address
 
 
-def test_a_cluster_loses_nothing_and_gives_nothing_twice_when_a_worker_is_killed(address, tmp_path):
+def test_killed_worker_loses_no_job(address, tmp_path):
     seen, killed = [], False
     for (_, number), worker in DaskPool(jobs.who, address).run([(str(tmp_path), number) for number in range(100)]):
         seen.append(number)
@@ -48,7 +48,7 @@ def test_a_job_that_raises_on_a_cluster_is_named(address):
     assert list(DaskPool(jobs.fail, address).run([1])) == [(1, Died("ValueError: no 1"))]
 
 
-def test_an_address_where_no_scheduler_is_is_the_users_mistake(monkeypatch):
+def test_missing_scheduler_is_bad_input(monkeypatch):
     monkeypatch.setattr("chaosctl.search.dask_pool.CONNECT_TIMEOUT_S", 0.2)
     with pytest.raises(BadInput, match="no scheduler answers"):
         list(DaskPool(jobs.square, "tcp://127.0.0.1:9").run([1]))

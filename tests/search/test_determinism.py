@@ -1,4 +1,4 @@
-"""A check of determinism finds each kind of leak, names the place, and finds nothing in what we ship."""
+"""The determinism check locates planted leaks, and finds none in the built-in experiments."""
 
 import pytest
 
@@ -40,7 +40,7 @@ def differences(text, seeds, trace=None):
         ("runs", "events.jsonl, number"),
     ],
 )
-def test_a_planted_leak_is_found_and_its_first_difference_named(leak, place):
+def test_planted_leak_is_located(leak, place):
     found = differences(LEAKY.format(leak=leak), 4, traced_leaky)
     assert sorted(found) == [0, 1, 2, 3]
     assert all(found.values())
@@ -50,12 +50,12 @@ def test_a_planted_leak_is_found_and_its_first_difference_named(leak, place):
     assert first.before
 
 
-def test_the_same_pattern_without_a_leak_is_found_the_same():
+def test_pattern_without_leak_passes():
     assert set(differences(LEAKY.replace('broken = "{leak}"', ""), 4, traced_leaky).values()) == {None}
 
 
 @pytest.mark.thorough
-def test_a_shipped_experiment_is_a_function_of_its_seed():
+def test_built_in_experiment_is_deterministic():
     """In two processes with other hash seeds, each seed cold in one and warm in the other, faults as shipped."""
     paths = SHIPPED if IS_FULL else SAMPLE
     texts = [path.read_text(encoding="utf-8") for path in paths]
@@ -66,6 +66,6 @@ def test_a_shipped_experiment_is_a_function_of_its_seed():
 
 
 @pytest.mark.thorough
-def test_every_seed_of_a_swarm_is_a_function_of_it():
+def test_swarm_is_deterministic():
     trials = [Trial(text_of("raft-election/leader-crash"), seed, swarm=True) for seed in range(2)]
     assert [difference for _, difference in check_determinism(trials, 2)] == [None] * 2

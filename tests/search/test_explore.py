@@ -1,4 +1,4 @@
-"""Explore finds what single faults can show, and convicts no correct pattern."""
+"""`explore` finds the bugs of broken variants, and none in correct patterns."""
 
 import json
 from collections.abc import Iterable, Iterator
@@ -35,7 +35,7 @@ MANAGER = "transaction-manager"
 
 
 class Here:
-    """Workers that are none: attempts run in this process, one after another. `ran` are those that did."""
+    """Runs attempts serially in this process, and records them in `ran`."""
 
     def __init__(self) -> None:
         self.ran: list[Attempt] = []
@@ -61,7 +61,7 @@ def violated_by(done: Exploration) -> set[str]:
 
 
 @pytest.mark.thorough
-def test_explore_convicts_the_correct_pattern_by_no_single_fault_and_every_fault_happens() -> None:
+def test_all_single_faults_take_effect_and_pass() -> None:
     done = explored()
     assert (done.baseline.verdict, done.counterexamples, dict(done.unknown), done.missed) == ("pass", [], {}, 0)
     assert done.passed == done.singles.tried == done.singles.total > 100
@@ -69,7 +69,7 @@ def test_explore_convicts_the_correct_pattern_by_no_single_fault_and_every_fault
 
 
 @pytest.mark.thorough
-def test_explore_convicts_the_correct_pattern_by_no_pair_and_recovery_is_hit_too() -> None:
+def test_pairs_pass_and_reach_recovery() -> None:
     here = Here()
     done = explored(breadth=Breadth(pairs=True, limit=500), here=here)
     assert done.pairs.tried == 500 - done.singles.total
@@ -90,24 +90,24 @@ MADE_FOR_EXPLORE = sorted(name for name in EXPERIMENTS if "/explore" in name)
         for name in MADE_FOR_EXPLORE
     ],
 )
-def test_no_single_fault_convicts_a_correct_pattern(name: str) -> None:
+def test_correct_patterns_survive_single_faults(name: str) -> None:
     done = explored_file(name, Breadth(limit=60))
     assert (done.counterexamples, done.exit_code) == ([], ExitCode.PASSED), done.baseline.why
 
 
-def test_an_operators_orders_are_explored_with_and_other_faults_left_out() -> None:
+def test_only_operator_commands_are_kept() -> None:
     done = explored_file("outbox/reconciler-crash", Breadth(limit=2))
     kinds = [fault.kind for fault in load(done.text, catalogue()).faults]
     assert (kinds, done.passed, done.missed) == (["operator"] * 3, 2, 0)
 
 
-def test_a_fault_that_never_happens_is_missed_whatever_an_operator_does() -> None:
+def test_operator_command_does_not_hide_a_missed_fault() -> None:
     text = EXPERIMENTS["outbox/explore-damaged"].read_text(encoding="utf-8")
     nowhere = PlacedFault(Place("n1", "resource-manager.repair:pre", "", 9), "crash")
     assert try_schedule(Attempt(text, 1, (nowhere,))).missed
 
 
-def test_a_convictions_file_has_the_operators_orders_too(tmp_path: Path) -> None:
+def test_counterexample_keeps_operator_commands(tmp_path: Path) -> None:
     done = explored_file("message-transaction/explore-poison", Breadth(limit=1))
     counterexample = Counterexample((PlacedFault(done.baseline.places[0][1], "drop"),), ("nothing-left",), "why")
     done.counterexamples.append(counterexample)
@@ -117,14 +117,14 @@ def test_a_convictions_file_has_the_operators_orders_too(tmp_path: Path) -> None
 
 @pytest.mark.conformance
 @pytest.mark.parametrize("broken", list(TWO_PHASE_COMMIT.broken))
-def test_explore_convicts_a_broken_variant_of_what_it_breaks(broken: str) -> None:
+def test_broken_variant_fails_its_check(broken: str) -> None:
     done = explored(f"system.broken={broken}")
     assert TWO_PHASE_COMMIT.broken[broken].violates in violated_by(done)  # type: ignore[attr-defined]
     assert done.exit_code == ExitCode.REGRESSED
 
 
 @pytest.mark.thorough
-def test_a_convictions_file_runs_again_to_the_same_verdict(tmp_path: Path) -> None:
+def test_counterexample_reproduces(tmp_path: Path) -> None:
     done = explored("system.broken=log-after-send")
     shortest = done.counterexamples[0]
     path = write_files(done, tmp_path)[shortest.schedule]
@@ -135,7 +135,7 @@ def test_a_convictions_file_runs_again_to_the_same_verdict(tmp_path: Path) -> No
     assert verdict.why == shortest.why
 
 
-def test_a_crash_while_a_commit_stalls_tells_of_no_commit_that_was_not_made() -> None:
+def test_crash_during_stalled_commit_reports_no_commit() -> None:
     text = find("two-phase-commit/explore").read_text(encoding="utf-8")
     stalled = PlacedFault(Place("n2", "resource-manager.commit-prepared:pre", "", 1), "stall")
     crashed = PlacedFault(Place("n2", "resource-manager.rpc.inquire:post", "", 1), "crash")
@@ -143,7 +143,7 @@ def test_a_crash_while_a_commit_stalls_tells_of_no_commit_that_was_not_made() ->
     assert (outcome.verdict, outcome.missed) == ("pass", False), outcome.why
 
 
-def test_a_fault_whose_point_is_never_reached_is_counted_apart() -> None:
+def test_unreached_fault_counts_as_missed() -> None:
     text = find("two-phase-commit/explore").read_text(encoding="utf-8")
     nowhere = PlacedFault(Place("n1", f"{MANAGER}.decision:pre", "", 7), "crash")
     lost = PlacedFault(Place("n1", "prepare", "n2", 9), "drop")
@@ -152,7 +152,7 @@ def test_a_fault_whose_point_is_never_reached_is_counted_apart() -> None:
         assert (outcome.verdict, outcome.missed) == ("unknown", True)
 
 
-def test_a_limit_is_kept_and_the_text_says_what_was_covered() -> None:
+def test_limit_is_respected_and_reported() -> None:
     done = explored(breadth=Breadth(limit=5))
     text = explore_text.render(as_document(done, {}), ASCII)
     assert done.tried == 5
@@ -168,7 +168,7 @@ def test_an_experiment_that_fails_without_faults_is_not_explored() -> None:
 
 
 @pytest.mark.thorough
-def test_explore_says_the_same_on_all_cores() -> None:
+def test_parallel_and_serial_results_agree() -> None:
     experiment = load_file(find("two-phase-commit/explore"), catalogue(), ["system.broken=no-retry"])
     here, there = (explore(experiment, 1, Breadth(limit=60), workers) for workers in (Here(), local_workers(2)))
     assert here.counterexamples == there.counterexamples
@@ -176,7 +176,7 @@ def test_explore_says_the_same_on_all_cores() -> None:
 
 
 @pytest.mark.thorough
-def test_the_command_exits_by_what_it_found_and_names_the_files(tmp_path: Path) -> None:
+def test_command_reports_exit_code_and_files(tmp_path: Path) -> None:
     command = ["explore", "two-phase-commit/explore", "--set", "system.broken=presume-commit", "--json"]
     result = CliRunner().invoke(app, [*command, "--limit", "40", "--results", str(tmp_path)])
     assert result.exit_code == ExitCode.REGRESSED, result.output

@@ -1,4 +1,4 @@
-"""`chaosctl compare --command OLD --command NEW`: 1 where the new one is worse, and nowhere else."""
+"""`chaosctl compare --command OLD --command NEW` exits with 1 exactly if the new program is worse."""
 
 from pathlib import Path
 
@@ -38,25 +38,25 @@ def document(*columns, rating=""):
         (((), {"pass": 4}), (("set-full",), {"fail": 1, "broken": 3}), "", 3),
     ],
 )
-def test_the_new_one_is_worse_where_it_fails_what_the_old_one_never_did_or_serves_less(old, new, rating, code):
+def test_new_failure_or_lower_availability_is_worse(old, new, rating, code):
     told = document(old, new, rating=rating)
     assert exit_code(told, what_got_worse(told)) == code
 
 
-def test_a_command_is_split_as_a_shell_does_and_never_seen_by_one():
+def test_command_is_split_without_a_shell():
     column = variants(["x.toml"], [], [], ["./new --name 'a b' $(rm)"])[0]
     assert column.overrides == ('system.command=["./new", "--name", "a b", "$(rm)"]',)
 
 
 @pytest.mark.parametrize("words", [["--command", "./a"], ["--command", "./a 'b", "--command", "./c"]])
-def test_commands_that_can_not_be_compared_are_refused(words):
+def test_invalid_commands_are_refused(words):
     done = CliRunner().invoke(app, ["compare", str(EXAMPLES / "unique-ids" / "uuid4-py.toml"), *words])
     assert isinstance(done.exception, BadInput)
 
 
 @pytest.mark.processes
 @pytest.mark.thorough
-def test_ids_from_a_counter_in_memory_are_worse_than_drawn_ones(tmp_path):
+def test_counter_ids_are_worse_than_random_ids(tmp_path):
     nodes = ["--command", "python3 uuid4.py", "--command", "python3 counter.py", "--seeds", "1"]
     done = CliRunner().invoke(
         app, ["compare", str(EXAMPLES / "unique-ids" / "uuid4-py.toml"), *nodes, "--results", str(tmp_path)]

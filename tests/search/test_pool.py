@@ -1,4 +1,4 @@
-"""A pool loses no job and gives no result twice, whatever happens to its workers, and names the job that kills."""
+"""A pool reports every job exactly once, and identifies jobs that crash their worker."""
 
 import os
 import re
@@ -10,12 +10,12 @@ from chaosctl.search.pool import Died, Pool
 from tests.search import jobs
 
 
-def test_a_pool_gives_every_job_its_result_once():
+def test_each_job_has_one_result():
     results = list(Pool(jobs.square, workers=2).run(range(500)))
     assert sorted(results) == [(job, job * job) for job in range(500)]
 
 
-def test_a_pool_names_the_jobs_that_kill_and_finishes_all_others():
+def test_crashing_jobs_are_identified():
     results = list(Pool(jobs.square_or_die, workers=2).run(range(200)))
     assert len(results) == 200
     assert {job: result.how for job, result in results if isinstance(result, Died)} == dict.fromkeys(
@@ -24,20 +24,20 @@ def test_a_pool_names_the_jobs_that_kill_and_finishes_all_others():
     assert all(result == job * job for job, result in results if not isinstance(result, Died))
 
 
-def test_a_pool_of_nothing_but_killers_comes_to_an_end():
+def test_pool_ends_if_every_job_crashes():
     results = list(Pool(jobs.die, workers=2).run(range(5)))
     assert sorted((job, result.how) for job, result in results) == [
         (job, "its worker was ended by SIGKILL") for job in range(5)
     ]
 
 
-def test_a_job_that_raises_has_no_result_and_is_named_with_its_error_and_line():
+def test_exception_is_reported_with_its_line():
     ((_job, died),) = Pool(jobs.fail, workers=1).run([1])
     assert isinstance(died, Died)
     assert re.search(r"ValueError: no 1 \(\S*tests/search/jobs\.py, line \d+\)", died.how)
 
 
-def test_a_worker_that_somebody_else_kills_accuses_no_job(tmp_path):
+def test_external_kill_blames_no_job(tmp_path):
     seen, killed = [], set()
     for (_, number), worker in Pool(jobs.who, workers=2).run([(str(tmp_path), number) for number in range(200)]):
         seen.append((number, worker))
@@ -49,7 +49,7 @@ def test_a_worker_that_somebody_else_kills_accuses_no_job(tmp_path):
     assert killed
 
 
-def test_jobs_are_taken_only_as_they_are_needed_and_leaving_early_ends_the_workers():
+def test_jobs_are_taken_lazily_and_close_ends_workers():
     taken = []
     outcomes = Pool(jobs.who_am_i, workers=2).run(taken.append(job) or job for job in count())
     workers = {next(outcomes)[1] for _ in range(20)}
@@ -58,7 +58,7 @@ def test_jobs_are_taken_only_as_they_are_needed_and_leaving_early_ends_the_worke
     assert not [worker for worker in workers if is_alive(worker)]
 
 
-def test_leaving_early_does_not_wait_for_what_is_under_way():
+def test_close_does_not_wait():
     outcomes = Pool(jobs.sleep, workers=2).run([0.0, 60.0, 60.0])
     next(outcomes)
     begun = time.monotonic()
@@ -66,14 +66,14 @@ def test_leaving_early_does_not_wait_for_what_is_under_way():
     assert time.monotonic() - begun < 60
 
 
-def test_workers_with_an_environment_have_hash_seeds_of_their_own():
+def test_environment_sets_the_hash_seed():
     hashes = {
         next(Pool(jobs.hash_of, workers=1, environment={"PYTHONHASHSEED": seed}).run(["x"]))[1] for seed in ("1", "2")
     }
     assert len(hashes) == 2
 
 
-def test_a_worker_has_loaded_beforehand_what_a_run_needs():
+def test_workers_are_preloaded():
     """So that it is quick, and that no edit of the code comes between two seeds."""
     modules = ["chaosctl.runtimes.simulation", "chaosctl.patterns.raft", "chaosctl.checkers.consensus"]
     assert all(result is True for _, result in Pool(jobs.is_loaded, workers=1).run(modules))
@@ -87,7 +87,7 @@ def is_alive(process: int) -> bool:
     return True
 
 
-def test_the_time_ends_a_pool_though_one_job_never_would():
+def test_time_limit_stops_a_hanging_job():
     begun = time.monotonic()
     done = dict(Pool(jobs.square_or_hang, workers=2).run(count(), seconds=5))
     assert done

@@ -38,7 +38,7 @@ def test_a_changed_row_is_named_with_its_file_and_line(recorded):
     assert divergence.replayed != changed
 
 
-def test_of_several_changes_the_first_in_the_runs_time_is_named(recorded):
+def test_earliest_divergence_is_reported(recorded):
     change_line(recorded / EVENTS, 30, "node", '"n9"')
     change_line(recorded / MESSAGES, 3, "id", "99")
     assert replay(recorded).divergence.file == MESSAGES
@@ -51,7 +51,7 @@ def test_a_run_that_was_cut_short_differs_at_its_end(recorded):
     assert (divergence.line, divergence.recorded) == (len(lines), "nothing more")
 
 
-def test_a_replay_by_other_code_or_versions_says_so(recorded):
+def test_version_change_is_reported(recorded):
     change_line(recorded / MESSAGES, 7, "id", "99")
     change_about(recorded, versions={"source": "0123", "trio": "0.1"}, complete=False)
     reasons = replay(recorded).reasons
@@ -59,7 +59,7 @@ def test_a_replay_by_other_code_or_versions_says_so(recorded):
     assert reasons[-1] == "the recorded run did not finish"
 
 
-def test_a_divergence_of_the_same_code_is_called_a_leak(recorded):
+def test_same_code_suggests_nondeterminism(recorded):
     change_line(recorded / MESSAGES, 7, "id", "99")
     assert "--check-determinism" in replay(recorded).reasons[0]
 

@@ -73,14 +73,14 @@ def shrunk() -> Shrunk:
 
 
 @pytest.mark.thorough
-def test_shrink_takes_out_the_faults_that_do_not_matter(shrunk: Shrunk) -> None:
+def test_irrelevant_faults_are_removed(shrunk: Shrunk) -> None:
     assert [fault.name for fault in shrunk.experiment.faults] == ["guilty"]
     assert len(shrunk.removed["faults"]) == 3
     assert len(shrunk.removed["links"]) == 1
 
 
 @pytest.mark.thorough
-def test_shrink_leaves_less_load_fewer_clients_operations_and_nodes(shrunk: Shrunk) -> None:
+def test_workload_and_nodes_are_reduced(shrunk: Shrunk) -> None:
     left = shrunk.experiment
     assert left.duration < planted().duration / 2
     assert left.workload.clients <= 2
@@ -89,14 +89,14 @@ def test_shrink_leaves_less_load_fewer_clients_operations_and_nodes(shrunk: Shru
 
 
 @pytest.mark.thorough
-def test_what_shrink_leaves_is_a_file_that_fails_as_before(shrunk: Shrunk, tmp_path: Path) -> None:
+def test_result_still_fails(shrunk: Shrunk, tmp_path: Path) -> None:
     again = load_file(write_file(shrunk, tmp_path), catalogue())
     assert again.seed == 2
     assert shrunk.violated == {"atomic-commit", "conservation"} == shrink(again, 2, Budget(runs=1)).violated
 
 
 @pytest.mark.thorough
-def test_shrink_stops_when_its_budget_is_spent_and_says_so() -> None:
+def test_budget_stops_shrinking() -> None:
     found = shrink(planted(), 2, Budget(runs=4))
     assert (found.runs, found.is_cut_short) == (4, True)
     assert len(found.experiment.faults) < 4
@@ -108,7 +108,7 @@ def test_a_run_that_does_not_fail_is_not_shrunk() -> None:
 
 
 @pytest.mark.thorough
-def test_the_command_takes_a_run_and_names_the_file_that_is_left(tmp_path: Path) -> None:
+def test_command_prints_the_resulting_file(tmp_path: Path) -> None:
     file = tmp_path / "planted.toml"
     file.write_text(PLANTED, encoding="utf-8")
     run = CliRunner().invoke(app, ["run", "--simulate", "--quiet", str(file), "--results", str(tmp_path)])
@@ -121,7 +121,7 @@ def test_the_command_takes_a_run_and_names_the_file_that_is_left(tmp_path: Path)
     assert load_file(document["file"], catalogue()).duration <= 1.5
 
 
-def test_a_smaller_experiment_on_a_real_system_must_fail_more_often_than_by_chance(monkeypatch) -> None:
+def test_real_system_must_fail_in_most_attempts(monkeypatch) -> None:
     runs = count()
 
     def run(plan, _results):

@@ -21,7 +21,7 @@ SOAK = Path(__file__).parent.parent / "soak"
 SOAKS = sorted(SOAK.glob("*.toml"))
 
 SEEDS, HITS = (100, 2) if IS_FULL else (5, 1)
-"""So many seeds, of which the median one has so many faults that hit, and lost messages. Few seeds vary more."""
+"""The number of seeds, and the effective faults and lost messages that the median seed must have."""
 
 LIGHTLY = ["workload.rate=20"]
 """A load for patterns whose seeds take long at their files' own rate."""
@@ -43,13 +43,13 @@ def test_every_pattern_is_soaked():
 
 
 @pytest.mark.parametrize("name", SHIPPED_PATTERNS)
-def test_every_pattern_says_what_must_have_happened_in_a_soak(name):
+def test_every_pattern_declares_rare_events(name):
     assert load_pattern(name).sometimes
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("path", SOAKS, ids=lambda path: path.stem)
-def test_a_correct_pattern_never_fails_whatever_faults_a_seed_draws(path, tmp_path):
+def test_correct_pattern_survives_a_swarm(path, tmp_path):
     experiment = load_file(path, catalogue(), [] if path.stem in FULLY else LIGHTLY)
     workers = Pool(run_trial, workers=1)
     done = sweep(experiment, Search(count=SEEDS, swarm=True), workers, tmp_path, lambda _done: None)
@@ -78,7 +78,7 @@ def test_a_correct_pattern_never_fails_whatever_faults_a_seed_draws(path, tmp_pa
         ("two-phase-commit", "no-retry"),
     ],
 )
-def test_the_same_faults_convict_a_broken_variant_within_twenty_seeds(pattern, broken):
+def test_broken_variant_fails_within_twenty_seeds(pattern, broken):
     """Blind: nothing is aimed. Left out are log-after-send (1 seed of 200), promise-unsynced, half-quorum (5 nodes)."""
     experiment = load_file(SOAK / f"{pattern}.toml", catalogue(), [f'system.broken="{broken}"'])
     text = dump(experiment)

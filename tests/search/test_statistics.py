@@ -15,22 +15,22 @@ def samples(seed, difference):
 
 
 @pytest.mark.parametrize("difference", [0, 8])
-def test_it_covers_the_true_difference_nearly_always(difference):
+def test_interval_covers_the_true_difference(difference):
     intervals = [bootstrap_interval(*samples(seed, difference)) for seed in range(40)]
     covered = sum(low <= difference <= high for low, high in intervals)
     assert 34 <= covered <= 40
 
 
-def test_it_leaves_zero_out_where_the_sides_really_differ():
+def test_interval_excludes_zero_for_a_real_difference():
     assert sum(low > 0 for low, _high in (bootstrap_interval(*samples(seed, 8)) for seed in range(40))) >= 30
 
 
-def test_the_same_values_give_the_same_interval_and_equal_ones_no_width():
+def test_interval_is_repeatable():
     assert bootstrap_interval(*samples(1, 3)) == bootstrap_interval(*samples(1, 3))
     assert bootstrap_interval(dict.fromkeys(range(9), 2.0), dict.fromkeys(range(9), 5.0)) == (3.0, 3.0)
 
 
-def test_too_few_seeds_give_none_and_a_seed_of_one_side_alone_does_not_count():
+def test_interval_needs_enough_shared_seeds():
     first = {number: float(number) for number in range(8)}
     assert bootstrap_interval(first, dict.fromkeys(range(4), 1.0)) is None
     assert bootstrap_interval(first, dict.fromkeys(range(4, 20), 1.0)) is None

@@ -1,4 +1,4 @@
-"""Each seed of a swarm draws faults of its own, all of which a file could say, and none of which voids the seed."""
+"""Each seed of a swarm draws its own valid faults and option values."""
 
 from functools import cache
 from itertools import pairwise
@@ -23,7 +23,7 @@ def soak(pattern):
     return load_file(SOAK / f"{pattern}.toml", catalogue())
 
 
-def test_what_a_seed_draws_can_be_written_down_and_read_again():
+def test_drawn_experiment_round_trips():
     for seed, path in enumerate([*list(EXPERIMENTS.values())[:: 1 if IS_FULL else 10], *SOAK.glob("*.toml")]):
         drawn = swarmed(load_file(path, catalogue()), seed)
         assert load(dump(drawn), catalogue()) == drawn, (path, seed)
@@ -41,7 +41,7 @@ def test_seeds_draw_different_subsets_times_and_strengths():
     assert all(0.15 <= probability <= 0.3 for probability in partial)
 
 
-def test_some_faults_of_messages_affect_all_messages_of_one_type_or_of_one_node():
+def test_some_link_faults_are_narrowed():
     drawn = [fault for seed in range(50) for fault in swarmed(soak("raft-election"), seed).faults]
     complete = [fault for fault in drawn if fault.kind == "loss" and fault.probability == 1]
     assert any(fault.message for fault in complete)
@@ -50,7 +50,7 @@ def test_some_faults_of_messages_affect_all_messages_of_one_type_or_of_one_node(
     )
 
 
-def test_a_fault_stays_between_the_ends_that_the_file_names():
+def test_explicit_endpoints_are_kept():
     text = """
     name = "named-ends"
     duration = "2s"
@@ -75,7 +75,7 @@ def test_some_faults_begin_soon_after_another():
     assert sum(gap < 0.02 for gap in gaps) > len(gaps) / 4
 
 
-def test_half_of_the_repeated_faults_begin_again_only_after_they_have_ended():
+def test_some_repeats_wait_for_the_end():
     often = """
 [[faults]]
 kind = "crash"
@@ -101,7 +101,7 @@ CHOICES = """
 """
 
 
-def test_each_seed_chooses_values_of_keys_unless_the_command_line_sets_them():
+def test_overrides_beat_swarm_choices():
     def chosen(*overrides):
         experiment = load(IDLE + CHOICES, catalogue(), overrides=overrides)
         systems = [swarmed(experiment, seed).system for seed in range(30)]
@@ -111,7 +111,7 @@ def test_each_seed_chooses_values_of_keys_unless_the_command_line_sets_them():
     assert chosen("system.nodes=4") == {(4, True), (4, False)}
 
 
-def test_a_value_that_a_seed_could_choose_and_that_is_wrong_is_found_before_anything_runs():
+def test_invalid_choice_is_refused_early():
     with pytest.raises(BadInput) as refused:
         load(IDLE + CHOICES.replace("pre_vote", "prevote"), catalogue())
     said = str(refused.value)
@@ -119,7 +119,7 @@ def test_a_value_that_a_seed_could_choose_and_that_is_wrong_is_found_before_anyt
     assert '"system.options.prevote" = [true, false]' in said
 
 
-def test_values_that_do_not_work_together_are_not_chosen_together():
+def test_incompatible_choices_are_not_combined():
     together = """
 [swarm]
 "system.options.election_timeout_min" = ["100ms", "190ms"]
@@ -142,19 +142,19 @@ def test_values_that_do_not_work_together_are_not_chosen_together():
         ('"faults.1.at" = ["1s"]', "Choose an entry, such as faults[0].at."),
     ],
 )
-def test_a_key_that_no_seed_can_choose_is_refused_with_what_to_write(line, said):
+def test_unsupported_key_is_refused(line, said):
     with pytest.raises(BadInput) as refused:
         load(f"{IDLE}\n[swarm]\n{line}\n", catalogue())
     assert said in str(refused.value)
     assert line in str(refused.value)
 
 
-def test_what_holds_from_the_start_is_the_setting_and_stays():
+def test_faults_active_from_the_start_stay():
     for seed in range(20):
         assert swarmed(soak("paxos"), seed).faults[0].name == "lossy"
 
 
-def test_a_fault_whose_predecessor_is_left_out_begins_at_a_time_of_its_own():
+def test_dropped_predecessor_gives_a_start_time():
     text = """
 name = "x"
 duration = "2s"
@@ -203,7 +203,7 @@ restart_after = "100ms"
 
 
 @pytest.mark.thorough
-def test_a_fault_that_hit_nothing_voids_a_seed_but_not_a_swarms_seed_that_another_hit():
+def test_only_swarms_ignore_ineffective_faults():
     assert "had no effect" in run_trial(Trial(IDLE, 1)).why
     swarm = run_trial(Trial(IDLE, 1, swarm=True))
     assert (swarm.verdict, swarm.hit) == ("pass", 1)
@@ -211,7 +211,7 @@ def test_a_fault_that_hit_nothing_voids_a_seed_but_not_a_swarms_seed_that_anothe
     assert run_trial(Trial(alone, 1, swarm=True)).verdict == "unknown"
 
 
-def test_half_of_the_crashes_come_between_two_steps_of_a_node_and_each_comes_once():
+def test_some_crashes_wait_for_a_point():
     crashes = [fault for seed in range(50) for fault in swarmed(soak("paxos"), seed).faults if fault.kind == "crash"]
     assert 0.3 < sum(fault.when is not None for fault in crashes) / len(crashes) < 0.7
     text = (

@@ -1,4 +1,4 @@
-"""A sweep goes on where it stopped, groups and keeps what fails, and says no more than it has seen."""
+"""A sweep resumes after an interrupt, groups its failures, and bounds the failure rate."""
 
 import pytest
 
@@ -13,7 +13,7 @@ from tests.conftest import text_of
 
 
 class Here:
-    """Workers that run trials in this very process, or give what they are told to; `begun` are the seeds they took."""
+    """Runs trials in this process, or returns preset results. `begun` records their seeds."""
 
     def __init__(self, given=None, *, interrupted_after=None):
         self.given, self.begun, self.interrupted_after = given, [], interrupted_after
@@ -59,7 +59,7 @@ def of(experiment, *results, swarm=False):
     return Sweep(experiment, Search(swarm=swarm), list(results))
 
 
-def test_an_interrupted_sweep_goes_on_where_it_stopped_with_the_same_results(experiment, tmp_path):
+def test_interrupted_sweep_resumes(experiment, tmp_path):
     workers = Here(interrupted_after=2)
     first = swept(experiment, Search(count=4), workers, tmp_path)
     assert (first.is_interrupted, first.exit_code, len(first.results)) == (True, ExitCode.INTERRUPTED, 2)
@@ -72,7 +72,7 @@ def test_an_interrupted_sweep_goes_on_where_it_stopped_with_the_same_results(exp
 
 
 @pytest.mark.parametrize("change", ["text", "swarm", "code"])
-def test_a_sweep_of_something_else_begins_afresh(change, experiment, tmp_path, monkeypatch):
+def test_changed_sweep_starts_again(change, experiment, tmp_path, monkeypatch):
     swept(experiment, Search(count=3), Here(passed), tmp_path)
     search, workers = Search(count=3, swarm=change == "swarm"), Here(passed)
     if change == "text":
@@ -83,7 +83,7 @@ def test_a_sweep_of_something_else_begins_afresh(change, experiment, tmp_path, m
     assert workers.begun == [0, 1, 2]
 
 
-def test_a_line_that_was_cut_short_is_run_again(experiment, tmp_path):
+def test_truncated_line_is_run_again(experiment, tmp_path):
     swept(experiment, Search(count=3), Here(passed), tmp_path)
     path = tmp_path / experiment.name / "sweep" / SEEDS
     path.write_bytes(path.read_bytes()[:-7])
@@ -93,7 +93,7 @@ def test_a_line_that_was_cut_short_is_run_again(experiment, tmp_path):
     assert swept(experiment, Search(count=3), Here(passed), tmp_path).earlier == 3
 
 
-def test_a_sweep_until_a_failure_stops_at_the_first_and_stays_there(correct, tmp_path):
+def test_until_fail_stops_at_the_first_failure(correct, tmp_path):
     def give(seed):
         return failed(seed, "agreement") if seed == 4 else passed(seed)
 
@@ -105,13 +105,13 @@ def test_a_sweep_until_a_failure_stops_at_the_first_and_stays_there(correct, tmp
     assert again.begun == []
 
 
-def test_a_sweep_without_a_count_ends_with_its_time(correct, tmp_path):
+def test_time_limit_ends_the_sweep(correct, tmp_path):
     done = swept(correct, Search(first=7, count=None, seconds=0.05), Here(passed), tmp_path)
     assert done.results[0].seed == 7
     assert not done.is_interrupted
 
 
-def test_a_seed_that_kills_its_worker_is_named_and_outranks_a_failure(correct, tmp_path):
+def test_worker_crash_outranks_a_failure(correct, tmp_path):
     seen = {1: failed(1, "agreement"), 2: Died("its worker was ended by SIGSEGV")}
     done = swept(correct, Search(count=4), Here(lambda seed: seen.get(seed) or passed(seed)), tmp_path)
     assert done.died == {2: "its worker was ended by SIGSEGV"}
@@ -119,13 +119,13 @@ def test_a_seed_that_kills_its_worker_is_named_and_outranks_a_failure(correct, t
     assert sorted(result.seed for result in done.results) == [0, 1, 3]
 
 
-def test_a_sweep_whose_every_seed_kills_is_given_up(correct, tmp_path):
+def test_repeated_worker_crashes_abort(correct, tmp_path):
     workers = Here(lambda _seed: Died("its worker ended with status 1"))
     with pytest.raises(RunError, match="3 seeds ended their worker process, such as seed 2: its worker ended"):
         swept(correct, Search(count=1000), workers, tmp_path)
 
 
-def test_failures_are_grouped_by_what_they_violate_and_the_first_of_each_is_kept(experiment, tmp_path):
+def test_failures_are_grouped_and_kept(experiment, tmp_path):
     done = swept(experiment, Search(first=3, count=3), Here(), tmp_path)
     kept = keep_failures(done, tmp_path)
     assert set(done.groups()) == set(kept) != set()
@@ -141,24 +141,24 @@ def test_failures_are_grouped_by_what_they_violate_and_the_first_of_each_is_kept
         ([passed(0), failed(1, "x")], ExitCode.REGRESSED),
         ([passed(0), unknown(1)], ExitCode.UNKNOWN),  # Half of the seeds prove nothing.
         ([*map(passed, range(99)), unknown(99)], ExitCode.PASSED),
-        ([unknown(0), failed(1, "x")], ExitCode.REGRESSED),  # A conviction outranks what is unknown.
+        ([unknown(0), failed(1, "x")], ExitCode.REGRESSED),  # A failure outranks what is unknown.
         ([failed(0, "x"), Result(seed=1, verdict=BROKEN, as_expected=False, why="")], ExitCode.RUN_ERROR),
         ([], ExitCode.UNKNOWN),
     ],
 )
-def test_the_exit_code_of_a_sweep_that_expects_a_pass(results, code, correct):
+def test_exit_code_when_pass_is_expected(results, code, correct):
     assert of(correct, *results).exit_code is code
 
 
 @pytest.mark.parametrize(
     ("verdicts", "code"),
     [
-        ("pass pass fail", ExitCode.PASSED),  # One conviction shows what the file says that it shows.
+        ("pass pass fail", ExitCode.PASSED),  # One seed that reproduces the failure is enough.
         ("pass pass", ExitCode.REGRESSED),
         ("unknown", ExitCode.UNKNOWN),
     ],
 )
-def test_the_exit_code_of_a_sweep_that_expects_a_conviction(verdicts, code, experiment):
+def test_exit_code_when_failure_is_expected(verdicts, code, experiment):
     results = [
         Result(seed=seed, verdict=verdict, as_expected=verdict == "fail", why="")
         for seed, verdict in enumerate(verdicts.split())
@@ -170,13 +170,13 @@ def test_no_failure_in_2000_seeds_excludes_rates_above_15_in_10000(correct):
     assert of(correct, *map(passed, range(2000))).rate_bound() == pytest.approx(0.0015, rel=0.01)
 
 
-def test_unknown_seeds_prove_nothing_about_the_rate(correct):
+def test_unknown_seeds_do_not_lower_the_bound(correct):
     half = of(correct, *map(passed, range(1000)), *map(unknown, range(1000, 2000)))
     assert half.rate_bound() == pytest.approx(0.003, rel=0.01)
     assert of(correct, *map(passed, range(1999)), failed(1999, "x")).rate_bound() is None
 
 
-def test_a_swarm_in_which_a_rare_event_never_happened_proves_nothing(correct):
+def test_missing_rare_event_is_unknown(correct):
     seen = [passed(seed, sometimes={"refused": 0, "learned": seed}) for seed in range(9)]
     assert of(correct, *seen, swarm=True).unknown_reasons() == [
         'the event "refused" never happened, but it must happen with some seeds'
@@ -184,7 +184,7 @@ def test_a_swarm_in_which_a_rare_event_never_happened_proves_nothing(correct):
     assert of(correct, *seen).unknown_reasons() == []
 
 
-def test_the_document_tells_how_figures_are_distributed_over_seeds(correct):
+def test_document_has_metric_quantiles(correct):
     values = [passed(seed, metrics={"availability/all": seed / 100}, hit=seed) for seed in range(1, 101)]
     document = as_document(of(correct, *values), {})
     assert document["metrics"]["availability/all"] == {
@@ -199,7 +199,7 @@ def test_the_document_tells_how_figures_are_distributed_over_seeds(correct):
     assert document["medians"]["hit"] == 50.5
 
 
-def test_unknown_seeds_are_counted_by_their_reason_whatever_the_numbers_in_it(correct):
+def test_unknown_reasons_ignore_numbers(correct):
     why = ["no operation ended before 1.250 s", "no operation ended before 12.000 s", "no node was leader"]
     document = as_document(of(correct, *(unknown(seed, text) for seed, text in enumerate(why))), {})
     assert [(reason["count"], reason["seeds"]) for reason in document["unknown"]] == [(2, [0, 1]), (1, [2])]

@@ -11,14 +11,22 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from chaosctl.errors import ExitCode
 from chaosctl.history.folder import HTML, read_run, write_text
 from chaosctl.history.phases import Phases
+from chaosctl.history.search_documents import (
+    ColumnSummary,
+    ComparedMetric,
+    CompareDocument,
+    ExploreDocument,
+    SweepDocument,
+)
 from chaosctl.reports import compare_text, explore_text, sweep_text
 from chaosctl.reports.html.page import fill, render
 from chaosctl.reports.html.plots import BOTTOM_Y
 from chaosctl.reports.html.timeline import Band, Scale, bands
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.reports.words import PHASES, SLICES, amount
+from chaosctl.reports.words import PHASES, SLICES, Headline, amount
 from chaosctl.text import printable
 
 MAX_ROWS = 300
@@ -130,7 +138,7 @@ def write_run_page(run_folder: Path, linked_from: Path) -> RunLink:
     return RunLink(f"seed {run.about['seed']}", href, Phases.of(run.recording))
 
 
-def sweep_page(document: Mapping[str, Any], runs: Mapping[str, RunLink]) -> str:
+def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
     """Return the page of a sweep. `runs` has one run per kind of failure, or the worst run if none failed."""
     failures = [
         (
@@ -145,8 +153,7 @@ def sweep_page(document: Mapping[str, Any], runs: Mapping[str, RunLink]) -> str:
     commands = [f"chaosctl report {printable(entry['run'])}" if entry["run"] else "" for entry in document["groups"]]
     reasons = [
         (f"{entry['count']:,}", _seeds(entry["seeds"]), printable(entry["why"]))
-        for kind in ("broken", "unknown")
-        for entry in document[kind]
+        for entry in document["broken"] + document["unknown"]
     ]
     rare = [_bar(printable(name), entry["seeds"], document["seeds"]) for name, entry in document["sometimes"].items()]
     measurements = {name: entry for name, entry in document["metrics"].items() if sweep_text.is_shown(name)}
@@ -157,8 +164,12 @@ def sweep_page(document: Mapping[str, Any], runs: Mapping[str, RunLink]) -> str:
     ]
     return _page(
         "sweep",
-        document,
-        list(sweep_text.verdict(document, UNICODE)),
+        _Header(
+            sweep_text.headline(document, UNICODE),
+            document["exit_code"],
+            [*sweep_text.summary(document), *sweep_text.coverage(document)],
+            sweep_text.tested(document),
+        ),
         [
             Table("Failures", ("failed checks", "number", "seeds", "report", "reason"), failures, commands=commands),
             Table("Single run", (), [] if failures else list(runs.items()), WORST_RUN_NOTE),
@@ -170,7 +181,7 @@ def sweep_page(document: Mapping[str, Any], runs: Mapping[str, RunLink]) -> str:
     )
 
 
-def explore_page(document: Mapping[str, Any]) -> str:
+def explore_page(document: ExploreDocument) -> str:
     """Return the page of an exploration: its failures, and how many faults were tried and failed at each place."""
     sites = sorted(document["sites"], key=lambda entry: -entry["counterexamples"])[:MAX_ROWS]
     axis_end = max((entry["schedules"] for entry in sites), default=1)
@@ -189,8 +200,12 @@ def explore_page(document: Mapping[str, Any]) -> str:
     note = f"{len(sites):,} of {len(document['sites']):,} places, those with failures first. {PLACES_NOTE}"
     return _page(
         "exploration",
-        document,
-        list(explore_text.verdict(document, UNICODE)),
+        _Header(
+            explore_text.headline(document, UNICODE),
+            document["exit_code"],
+            list(explore_text.summary(document)),
+            explore_text.tested(document),
+        ),
         [
             Table(
                 "Failures, the fewest faults first", ("faults", "failed checks", "reason"), failures, commands=commands
@@ -203,7 +218,7 @@ def explore_page(document: Mapping[str, Any]) -> str:
     )
 
 
-def compare_page(document: Mapping[str, Any], metrics: Sequence[str], runs: Mapping[int, RunLink]) -> str:
+def compare_page(document: CompareDocument, metrics: Sequence[str], runs: Mapping[int, RunLink]) -> str:
     """Return the page of a comparison. `runs` has the worst run of each variant, by column number."""
     columns = document["columns"]
     heads = ["", *map(_variant_label, columns)]
@@ -214,11 +229,10 @@ def compare_page(document: Mapping[str, Any], metrics: Sequence[str], runs: Mapp
     is_rated = any(value and value.get("rating") for measured in differing for value in measured["values"])
     note = BOX_PLOT_NOTE + RATING_NOTE * is_rated
     pictures = [_box_plots(measured, heads[1:], "" if index else note) for index, measured in enumerate(differing)]
-    lines = [compare_text.headline(document, UNICODE), *compare_text.column_notes(document)]
+    lines = list(compare_text.column_notes(document))
     return _page(
         "comparison",
-        document,
-        lines,
+        _Header(compare_text.headline(document, UNICODE), document["exit_code"], lines),
         [
             _overlay(document, runs.get(0)),
             Table(
@@ -235,11 +249,11 @@ def compare_page(document: Mapping[str, Any], metrics: Sequence[str], runs: Mapp
     )
 
 
-def _has_failed(column: Mapping[str, Any]) -> bool:
+def _has_failed(column: ColumnSummary) -> bool:
     return bool({"fail", "broken"} & column["verdicts"].keys() or column["died"])
 
 
-def _variant_label(column: Mapping[str, Any]) -> str:
+def _variant_label(column: ColumnSummary) -> str:
     """Return a variant's name, marked unless it passed: a system that loses data often has the best numbers."""
     label = printable(" ".join(column["label"]))
     if _has_failed(column):
@@ -247,7 +261,7 @@ def _variant_label(column: Mapping[str, Any]) -> str:
     return f"{label} (unknown)" if "unknown" in column["verdicts"] else label
 
 
-def _overlay(document: Mapping[str, Any], first: RunLink | None) -> Overlay:
+def _overlay(document: CompareDocument, first: RunLink | None) -> Overlay:
     """Return the variants' availability over time, over the faults of the first variant's run."""
     columns = [column for column in document["columns"] if column["availability_over_time"]]
     end_s = max((column["availability_over_time"][-1][0] for column in columns), default=1)
@@ -272,7 +286,7 @@ def _cells(rows: Iterable[compare_text.Row]) -> list[tuple[str, ...]]:
     return [(row.label, *(" ".join(filter(None, cell.parts)) for cell in row.cells)) for row in rows]
 
 
-def _differs(measured: Mapping[str, Any]) -> bool:
+def _differs(measured: ComparedMetric) -> bool:
     return len({(value["min"], value["median"], value["max"]) for value in measured["values"] if value}) > 1
 
 
@@ -280,30 +294,25 @@ def _bar(label: str, count: int, of: int, *, is_bad: bool = False) -> Bar:
     return Bar(label, count, of, f"{count:,} of {of:,}", is_bad)
 
 
-def _page(
-    what: str,
-    document: Mapping[str, Any],
-    lines: list[str],
-    parts: list[Picture | Table | Overlay],
-    failed: Sequence[str] = (),
-) -> str:
-    word = {0: "pass", 4: "unknown"}.get(document["exit_code"], "fail")
-    if word == "pass" and lines[0].startswith(UNICODE.verdicts["fail"]):
-        word = "expected"
+@dataclass(frozen=True)
+class _Header:
+    headline: Headline
+    exit_code: int
+    lines: list[str]
+    tested: str = ""
+
+    @property
+    def tone(self) -> str:
+        """The CSS class. An expected failure is neither green nor red."""
+        if self.exit_code == ExitCode.PASSED:
+            return "expected" if self.headline.verdict == "fail" else "pass"
+        return "unknown" if self.exit_code == ExitCode.UNKNOWN else "fail"
+
+
+def _page(kind: str, header: _Header, parts: list[Picture | Table | Overlay], failed: Sequence[str] = ()) -> str:
+    """Render the parts that have rows. `failed` lists the variant labels to mark."""
     shown = [part for part in parts if part.rows]
-    label, _, rest = lines[0].partition("  ")
-    name, _, expectation = rest.partition("  ")
-    return fill(
-        "search.html.j2",
-        title=f"{what}: {lines[0]}",
-        word=word,
-        label=label,
-        name=name,
-        expectation=expectation,
-        lines=sorted(lines[1:], key=lambda line: line.strip().startswith("Tested: ")),
-        parts=shown,
-        failed=failed,
-    )
+    return fill("search.html.j2", title=f"{kind}: {header.headline}", header=header, parts=shown, failed=failed)
 
 
 def _seeds(seeds: Sequence[int]) -> str:
@@ -331,7 +340,7 @@ def _axis(end: float, unit: str) -> tuple[str, ...]:
     return tuple(amount(value, unit) for value in (0, end / 2, end))
 
 
-def _box_plots(measured: Mapping[str, Any], heads: Sequence[str], note: str) -> Picture:
+def _box_plots(measured: ComparedMetric, heads: Sequence[str], note: str) -> Picture:
     """Return a box plot of one metric for each variant, all on the same axis."""
     values = [value for value in measured["values"] if value is not None]
     axis_end = _axis_end(max(value["max"] for value in values), measured["unit"])
@@ -340,7 +349,7 @@ def _box_plots(measured: Mapping[str, Any], heads: Sequence[str], note: str) -> 
     return Picture(title, list(_spreads(measured, heads, axis_end)), "spreads", note)
 
 
-def _spreads(measured: Mapping[str, Any], heads: Sequence[str], axis_end: float) -> Iterator[Spread]:
+def _spreads(measured: ComparedMetric, heads: Sequence[str], axis_end: float) -> Iterator[Spread]:
     for head, value in zip(heads, measured["values"], strict=True):
         if value is not None:
             low, middle, high = value["min"], value["median"], value["max"]

@@ -1,0 +1,195 @@
+"""The JSON documents of `sweep`, `explore`, `compare` and `shrink`.
+
+`search/` builds them and `reports/` renders them, so text, HTML and `--json` always agree. Times are in seconds.
+"""
+
+from typing import Any, NotRequired, TypedDict
+
+
+class SeedGroup(TypedDict):
+    """Seeds with the same kind of result. `why` is the reason of the first one."""
+
+    count: int
+    why: str
+    seeds: list[int]
+
+
+class FailureGroup(SeedGroup):
+    """Seeds that fail the same checks. `run` is the folder of the first one, or empty."""
+
+    violates: str
+    run: str
+
+
+class SweepDocument(TypedDict):
+    """The output of `sweep --json`."""
+
+    schema: int
+    experiment: str
+    system: str
+    runtime: str
+    expected: str
+    as_expected: bool
+    exit_code: int
+    is_interrupted: bool
+    first_seed: int
+    swarm: bool
+    choices: dict[str, list[Any]]
+    """The experiment's `[swarm]` table."""
+    seeds: int
+    earlier: int
+    """How many of the seeds were resumed from an earlier sweep."""
+    passed: int
+    failed: int
+    rate_below: float | None
+    """The 95 % upper bound of the failure rate, if no seed failed."""
+    rate_between: tuple[float, float] | None
+    """The 95 % confidence interval of the failure rate, if a real system failed."""
+    unknown_reasons: list[str]
+    groups: list[FailureGroup]
+    unknown: list[SeedGroup]
+    broken: list[SeedGroup]
+    """Seeds that ended with a run error."""
+    died: dict[str, str]
+    """For each seed that crashed its worker, how the worker ended."""
+    medians: dict[str, float | None]
+    sometimes: dict[str, dict[str, Any]]
+    """For each rare event, the number of `seeds` that had it and its `median` count."""
+    metrics: dict[str, dict[str, Any]]
+    """For each metric, its `unit`, the number of `seeds`, and the quantiles."""
+    wall_s: float
+    seeds_per_s: float | None
+    simulated_s_per_s: float | None
+
+
+class FailedSchedule(TypedDict):
+    """A counterexample. `file` is the experiment that reproduces it, or empty."""
+
+    faults: str
+    violates: list[str]
+    why: str
+    file: str
+
+
+class SiteCount(TypedDict):
+    """How many schedules had a fault at one point or message, and how many of them failed."""
+
+    site: str
+    schedules: int
+    counterexamples: int
+
+
+class ReasonCount(TypedDict):
+    """How many schedules were unknown for one reason."""
+
+    why: str
+    count: int
+
+
+class ExploreDocument(TypedDict):
+    """The output of `explore --json`. `singles` and `pairs` count the schedules `tried` and in `total`."""
+
+    experiment: str
+    system: str
+    seed: int
+    expected: str
+    exit_code: int
+    is_interrupted: bool
+    without_faults: dict[str, str]
+    singles: dict[str, int]
+    pairs: dict[str, int]
+    passed: int
+    missed: int
+    """Schedules in which a fault had no effect."""
+    unknown: list[ReasonCount]
+    died: list[str]
+    wall_s: float
+    cpu_s: float
+    counterexamples: list[FailedSchedule]
+    sites: list[SiteCount]
+
+
+class ColumnSummary(TypedDict):
+    """The verdicts of one variant. `verdicts`, `violated` and `disturbed` count seeds."""
+
+    label: list[str]
+    experiment: str
+    set: list[str]
+    expected: str
+    deadline: float
+    exit_code: int
+    verdicts: dict[str, int]
+    violated: dict[str, int]
+    checked: list[str]
+    disturbed: int
+    availability_over_time: list[tuple[float, float]]
+    why: dict[str, dict[str, Any]]
+    """For each verdict, the first `seed` that had it and `why`."""
+    died: dict[str, str]
+    runs: list[str]
+
+
+class ColumnDifference(TypedDict, total=False):
+    """How a median differs from the first column's. `rating` is "better", "worse", or empty if not significant."""
+
+    difference: float
+    interval: tuple[float, float] | None
+    higher_in: int
+    lower_in: int
+    of: int
+    """The number of seeds with a value in both columns."""
+    rating: str
+
+
+class ColumnValue(ColumnDifference):
+    """One metric in one column. `at_least` marks the median as a lower bound."""
+
+    median: float
+    min: float
+    max: float
+    seeds: int
+    at_least: bool
+
+
+class ComparedMetric(TypedDict):
+    """One slice of a metric, with a value for each column that measured it."""
+
+    metric: str
+    phase: str
+    slice: list[str]
+    unit: str
+    better: str
+    values: list[ColumnValue | None]
+
+
+class CompareDocument(TypedDict):
+    """The output of `compare --json`."""
+
+    schema: int
+    runtime: str
+    slowdown: float
+    first_seed: int
+    seeds: int
+    exit_code: int
+    is_interrupted: bool
+    columns: list[ColumnSummary]
+    metrics: list[ComparedMetric]
+    folder: NotRequired[str]
+
+
+class ShrinkDocument(TypedDict):
+    """The output of `shrink --json`."""
+
+    experiment: str
+    seed: int
+    violates: list[str]
+    why: str
+    runs: int
+    wall_s: float
+    is_cut_short: bool
+    confirmed: dict[str, int] | None
+    """For a real system, how many of the final `runs` have `failed`."""
+    removed: dict[str, list[str]]
+    lowered: dict[str, dict[str, str]]
+    """For each changed key, its value `before` and `after`."""
+    file: str
