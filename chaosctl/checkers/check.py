@@ -9,6 +9,7 @@ from chaosctl.history.events import Ballot, incarnation_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, Operation
 from chaosctl.history.transactions import Audit, Legs
+from chaosctl.text import shorten
 from chaosctl.verdict.result import CheckResult, Evidence, overdue, untested
 
 
@@ -62,8 +63,7 @@ def ballot_text(ballot: Ballot) -> str:
 
 def value_text(value: Any) -> str:
     """Return a value for people, shortened."""
-    text = encode(value)
-    return text if len(text) <= 60 else text[:57] + "..."
+    return shorten(encode(value), 60)
 
 
 def count_text(count: int, noun: str) -> str:

@@ -64,7 +64,7 @@ def test_verdict_comes_first(opened, store):
 def test_threshold_is_marked_next_to_its_metric(opened, store):
     browser = opened(store(*failing()))
     head = [cell.text for cell in browser.find_elements(By.CSS_SELECTOR, ".metrics thead th")]
-    row = browser.find_element(By.XPATH, "//table[@class='figures']//tr[th[starts-with(., 'availability')]]")
+    row = browser.find_element(By.XPATH, "//table[@class='metrics']//tr[th[starts-with(., 'availability')]]")
     cells = [cell.text for cell in row.find_elements(By.TAG_NAME, "td")]
     assert cells[head.index("faults")].endswith("✗ at least 95 %")
     assert [cell for cell in cells if "at least" in cell] == [cells[head.index("faults")]]

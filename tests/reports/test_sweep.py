@@ -33,7 +33,7 @@ DOCUMENT = {
     "seeds_per_s": 200.0,
     "simulated_s_per_s": 700.0,
 }
-FIGURE = {"unit": "share", "seeds": 9, "min": 0.5, "p5": 0.6, "median": 0.99999, "p95": 1.0, "max": 1.0}
+METRIC = {"unit": "share", "seeds": 9, "min": 0.5, "p5": 0.6, "median": 0.99999, "p95": 1.0, "max": 1.0}
 
 
 def text(**changes):
@@ -92,14 +92,14 @@ def test_node_output_is_escaped():
 
 
 def test_metrics_are_not_rounded_up():
-    shown = {"availability/all": FIGURE, "availability/faults/minority": FIGURE, "availability/after": FIGURE}
+    shown = {"availability/all": METRIC, "availability/faults/minority": METRIC, "availability/after": METRIC}
     rows = text(metrics=shown).splitlines()[-1:]
     assert rows[0].split() == ["availability", "50", "%", "60", "%", "99.99", "%", "100", "%", "100", "%"]
 
 
 def test_metrics_fit_a_narrow_terminal():
-    figures = {"longest-unavailability/all": FIGURE, "availability/all": FIGURE}
-    lines = sweep_text.render(DOCUMENT | {"metrics": figures}, ASCII, width=74).splitlines()[-3:]
+    metrics = {"longest-unavailability/all": METRIC, "availability/all": METRIC}
+    lines = sweep_text.render(DOCUMENT | {"metrics": metrics}, ASCII, width=74).splitlines()[-3:]
     assert lines[0].split() == ["metrics", "min", "median", "max"]
     assert max(map(len, lines)) <= 74
 

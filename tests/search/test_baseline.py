@@ -24,16 +24,16 @@ from tests.conftest import ASK, EXPERIMENTS
 KEPT = [name for name, path in EXPERIMENTS.items() if path_of(path).is_file()]
 
 
-def baseline(verdict="pass", violated=(), **figures):
+def baseline(verdict="pass", violated=(), **metrics):
     """Return a baseline of twenty seeds; a metric by name with __ for / has a value per seed, or one for all."""
-    named = {name.replace("__", "/").replace("_", "-"): values for name, values in figures.items()}
+    named = {name.replace("__", "/").replace("_", "-"): values for name, values in metrics.items()}
     seed = Seed(verdict=verdict, as_expected=verdict == "pass", why=f"said {verdict}", violated=list(violated))
     values = {name: given if isinstance(given, list) else [given] * 20 for name, given in named.items()}
     return Baseline(format=2, experiment="", seeds=[seed] * 20, metrics=values)
 
 
 @pytest.mark.parametrize(
-    ("figure", "before", "now", "worse"),
+    ("metric", "before", "now", "worse"),
     [
         ("availability__faults", 0.9, 0.8, True),
         ("availability__faults", 0.9, 0.86, False),  # Four points: within a tolerance of five.
@@ -45,8 +45,8 @@ def baseline(verdict="pass", violated=(), **figures):
         ("latency_p50__all", None, 10.0, False),
     ],
 )
-def test_metric_is_worse_only_beyond_the_tolerance(figure, before, now, worse):
-    (found,) = changes(baseline(**{figure: before}), baseline(**{figure: now}), tolerance=None)
+def test_metric_is_worse_only_beyond_the_tolerance(metric, before, now, worse):
+    (found,) = changes(baseline(**{metric: before}), baseline(**{metric: now}), tolerance=None)
     assert found.is_worse is worse
 
 

@@ -23,9 +23,9 @@ def experiment():
     return plan_of(ASK, 0).experiment
 
 
-def outcome(seed, verdict="pass", expected="pass", **figures):
+def outcome(seed, verdict="pass", expected="pass", **metrics):
     """Return what a run gave; metrics by name, with __ for /."""
-    named = {name.replace("__", "/").replace("_", "-"): value for name, value in figures.items()}
+    named = {name.replace("__", "/").replace("_", "-"): value for name, value in metrics.items()}
     return Outcome(seed=seed, verdict=verdict, as_expected=verdict == expected, why=f"said {verdict}", metrics=named)
 
 
@@ -232,10 +232,10 @@ def test_the_same_comparison_gives_the_same_table(ask):
 def test_broken_variant_is_expected_to_fail(tmp_path):
     options = ["--seeds", 1, "--results", tmp_path, "--set", "system.nodes=4", "--set", "duration=1500ms"]
     ran = chaosctl("raft-election/leader-in-minority", "--broken", "half-quorum,votes-again", *options, "--json")
-    _, convicted, acquitted = json.loads(ran.stdout)["columns"]
-    assert (convicted["expected"], convicted["exit_code"]) == ("fail", ExitCode.PASSED)
-    assert "quorum-backed" in convicted["violated"]
-    assert acquitted["verdicts"] != {"fail": 1}
+    _, failing, passing = json.loads(ran.stdout)["columns"]
+    assert (failing["expected"], failing["exit_code"]) == ("fail", ExitCode.PASSED)
+    assert "quorum-backed" in failing["violated"]
+    assert passing["verdicts"] != {"fail": 1}
     assert ran.exit_code != ExitCode.PASSED
 
 

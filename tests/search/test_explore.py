@@ -76,7 +76,7 @@ def test_pairs_pass_and_reach_recovery() -> None:
     assert done.pairs.total > 10_000
     assert (done.counterexamples, done.exit_code) == ([], ExitCode.PASSED)
     seconds = [attempt.schedule[1] for attempt in here.ran if len(attempt.schedule) == 2]
-    assert {harm.place.nth for harm in seconds if harm.place.name == f"{MANAGER}.starts:pre"} == {2}
+    assert {fault.place.nth for fault in seconds if fault.place.name == f"{MANAGER}.starts:pre"} == {2}
 
 
 MADE_FOR_EXPLORE = sorted(name for name in EXPERIMENTS if "/explore" in name)
@@ -147,8 +147,8 @@ def test_unreached_fault_counts_as_missed() -> None:
     text = find("two-phase-commit/explore").read_text(encoding="utf-8")
     nowhere = PlacedFault(Place("n1", f"{MANAGER}.decision:pre", "", 7), "crash")
     lost = PlacedFault(Place("n1", "prepare", "n2", 9), "drop")
-    for harm in (nowhere, lost):
-        outcome = try_schedule(Attempt(text, 1, (harm,)))
+    for fault in (nowhere, lost):
+        outcome = try_schedule(Attempt(text, 1, (fault,)))
         assert (outcome.verdict, outcome.missed) == ("unknown", True)
 
 

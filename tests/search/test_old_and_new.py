@@ -20,8 +20,8 @@ def document(*columns, rating=""):
         for number, (violated, verdicts) in enumerate(columns)
     ]
     values = [{"median": 1.0}, *({"median": 0.5, "difference": -0.5, "rating": rating} for _ in columns[1:])]
-    figure = {"metric": "availability", "phase": "all", "slice": [], "values": values}
-    return {"columns": made, "metrics": [figure], "seeds": 4, "is_interrupted": False}
+    metric = {"metric": "availability", "phase": "all", "slice": [], "values": values}
+    return {"columns": made, "metrics": [metric], "seeds": 4, "is_interrupted": False}
 
 
 @pytest.mark.parametrize(
