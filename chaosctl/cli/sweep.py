@@ -1,7 +1,7 @@
 """`chaosctl sweep`: run an experiment with many seeds, and summarize its failures and metrics."""
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -146,7 +146,7 @@ def _check_determinism(experiment: Experiment, search: Search, workers: int, *, 
     return ExitCode.REGRESSED if differences else ExitCode.PASSED
 
 
-def _print(document: dict[str, Any], render: Callable[..., str], *, as_json: bool) -> None:
+def _print(document: Mapping[str, Any], render: Callable[..., str], *, as_json: bool) -> None:
     if as_json:
         print_json(document)
     else:

@@ -212,8 +212,8 @@ def rows(document: CompareDocument, symbols: Symbols, metrics: Collection[str]) 
     if violated:
         yield Row("failed checks (seeds)")
     for check in violated:
-        counts = [str(column["violated"].get(check, 0)) if check in column["checked"] else "-" for column in columns]
-        yield Row(printable(check), tuple(Cell(count) for count in counts), "failed checks (seeds)")
+        failed = [str(column["violated"].get(check, 0)) if check in column["checked"] else "-" for column in columns]
+        yield Row(printable(check), tuple(map(Cell, failed)), "failed checks (seeds)")
     signs = [symbols.verdicts[HEADLINES[ExitCode(column["exit_code"])][0]] for column in columns]
     yield Row(
         "expected", tuple(Cell(f"{column['expected']} {sign}") for column, sign in zip(columns, signs, strict=True))

@@ -135,7 +135,7 @@ def as_document(shrunk: Shrunk, path: Path) -> ShrinkDocument:
     """Return the document that `shrink --json` prints."""
     return {
         "experiment": shrunk.experiment.name,
-        "seed": shrunk.experiment.seed,
+        "seed": shrunk.experiment.seed or 0,
         "violates": sorted(shrunk.violated),
         "why": shrunk.why,
         "runs": shrunk.runs,
