@@ -1,7 +1,7 @@
-"""Verdicts from recordings: each check reads what a run left and says pass, fail or unknown, with its evidence.
+"""The checks, each of which tests one property of a recording.
 
-What a recording says is read in history/; how it is told stands in `check`. A check is a class in one of the other
-files and a line here; `verdict.decide` asks them all.
+A check is a class that implements `check.Check`, and a line in `CHECKS`. Its module is imported on first use.
+`verdict.decide` runs the checks of an experiment and combines their results.
 """
 
 from typing import TYPE_CHECKING, cast
@@ -108,10 +108,10 @@ CHECKS: dict[str, str] = {
 
 
 SESSION_CHECKS = ("read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads")
-"""Checks of what each process saw of registers and key-value stores."""
+"""The session guarantees, for registers and key-value stores."""
 
 OBJECT_CHECKS = ("linearizable", "sequential", *SESSION_CHECKS)
-"""Checks of what objects do, which need nothing but the clients' operations, and take the model of the object."""
+"""Consistency checks that need only the history, and accept a model of the data type."""
 
 
 QUEUE_CHECKS = ("total-queue", "fifo-queue")

@@ -6,7 +6,7 @@ history, at time 0: later reads may see what they wrote.
 
 from collections.abc import Awaitable, Callable
 from random import Random
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 import trio
@@ -17,6 +17,7 @@ from chaosctl.experiment.model import Service
 from chaosctl.history.records import OWN_RULES, Operation
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.workloads.clients import Clients
+from chaosctl.workloads.key_value import KeyValueOptions
 from chaosctl.workloads.mergeable import Set
 from chaosctl.workloads.workload import Invocation, Workload
 
@@ -84,16 +85,17 @@ class Preflight:
             return set()
         if self.last is None or self.last.type != "ok":
             return set()
+        options = cast("KeyValueOptions", self._workload.options)  # Only this workload has writes.
         key, value = write.value
         tried = {"write"}
         if await self._read_back("write", self._follow_up("read", key)):
             tried.add("read")
-        if "cas" in self._requests and self._workload.options.cas and unused:
+        if "cas" in self._requests and options.cas and unused:
             for old, new in zip((value, unused.value[1]), writes, strict=False):
                 await self._try_cas(key, old, new.value[1], should_succeed=old == value)
                 if old == value and not await self._becomes(key, new.value[1]):
                     break  # A cas that never works is a finding for the checks, and no error in the file.
-        other_key = (key + 1) % self._workload.options.keys
+        other_key = (key + 1) % options.keys
         await self._send(self._follow_up("read", other_key))  # Shows how the service says "no such key".
         return tried
 
