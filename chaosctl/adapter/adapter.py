@@ -1,6 +1,6 @@
 """The process beside each node of a service: it starts the service, and sends it the operations of clients.
 
-To the runner it is a node: it reads and writes Maelstrom's messages, one per line. It answers `init` when the service is
+To the runner it is a node: it speaks Maelstrom's protocol on stdin and stdout. It answers `init` when the service is
 ready, and ends when the service ends. A crash kills it together with the service. A pause does not stop it.
 
 A graceful stop has three steps, so that the adapter itself drops no request. The runner sends `terminate`, and goes on

@@ -145,10 +145,10 @@ class SystemDriver:
         except (Refused, Indeterminate):
             raise
         except Exception as error:
-            description = self._describe(error, method)
+            text = self._describe(error, method)
             if not may_fail or self._is_bug(error, method):
-                self._abort(description)
-            raise Indeterminate(description) from error
+                self._abort(text)
+            raise Indeterminate(text) from error
 
     def _is_bug(self, error: Exception, method: Callable[..., Any]) -> bool:
         if self._own_file is None:
@@ -161,11 +161,11 @@ class SystemDriver:
 
     def _describe(self, error: Exception, method: Callable[..., Any]) -> str:
         """Return an exception as one line, with its place in the user's file."""
-        description = " ".join(f"{type(error).__name__}: {error}".split())
+        text = " ".join(f"{type(error).__name__}: {error}".split())
         if self._own_file is None:
-            return description
+            return text
         code = getattr(method, "__code__", None)
         places = [(code, code.co_firstlineno)] if code else []
         places += [(frame.f_code, line) for frame, line in traceback.walk_tb(error.__traceback__)]
         lines = [f":{line}" for place, line in places if place.co_filename == self._own_file]
-        return f"{Path(self._own_file).name}{''.join(lines[-1:])}: {getattr(method, '__name__', 'it')} raised {description}"
+        return f"{Path(self._own_file).name}{''.join(lines[-1:])}: {getattr(method, '__name__', 'it')} raised {text}"

@@ -1,6 +1,6 @@
 """MariaDB answers OK to XA COMMIT and commits nothing, while the connection that prepared the transaction is closing.
 
-Starts a MariaDB of its own, commits 4,000 transactions that way, and counts the rows. Then it restarts the server, which
+Starts its own MariaDB, commits 4,000 transactions that way, and counts the rows. Then it restarts the server, which
 finds the missing ones: still prepared. It needs mariadb-server and `pip install 'chaosctl[mariadb]'`.
 """
 
