@@ -18,7 +18,6 @@ from chaosctl.history.records import OWN_RULES, Operation
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.workloads.clients import Clients
 from chaosctl.workloads.key_value import KeyValueOptions
-from chaosctl.workloads.key_value import KeyValueOptions
 from chaosctl.workloads.mergeable import Set
 from chaosctl.workloads.workload import Invocation, Workload
 
@@ -88,8 +87,6 @@ class Preflight:
             return set()
         options = cast("KeyValueOptions", self._workload.options)  # Only this workload has writes.
         key, value = write.value
-        options = self._workload.options
-        assert isinstance(options, KeyValueOptions), "only the key-value workload has writes"
         tried = {"write"}
         if await self._read_back("write", self._follow_up("read", key)):
             tried.add("read")
