@@ -33,26 +33,13 @@ from chaosctl.experiment.values import Duration
 
 REFERENCE = "#/$defs/{model}"
 
+TABLES = (System, Service, Operations, Request, Network, LinkRule, Disk, Workload, Step, When, Match, Expect, Threshold)
+
 
 def schema(catalogue: Catalogue) -> dict[str, Any]:
     """Return the schema, with the catalogue's names as the valid patterns, faults, workloads and metrics."""
     faults = {name: catalogue.fault(name) for name in catalogue.faults}
-    tables = (
-        System,
-        Service,
-        Operations,
-        Request,
-        Network,
-        LinkRule,
-        Disk,
-        Workload,
-        Step,
-        When,
-        Match,
-        Expect,
-        Threshold,
-    )
-    models: list[type[BaseModel]] = [Experiment, *tables, FaultTable, *faults.values()]
+    models: list[type[BaseModel]] = [Experiment, *TABLES, FaultTable, *faults.values()]
     models += [Latency, *DISTRIBUTIONS.values()]
     references, generated = models_json_schema([(model, "validation") for model in models], ref_template=REFERENCE)
     definitions = cast("dict[str, Any]", _without_defaults(generated["$defs"]))
