@@ -44,8 +44,8 @@ class LostWrites:
         found = visibility_of(recording)
         if not found.lost and not any(read.call.invoked.final for read in found.reads):
             return []
-        samples = sum(write.call.outcome == "ok" or write in found.lost for write in found.writes)
-        times = [write.call.ended_ns for write in found.lost]
+        samples = sum(write.call.outcome == "ok" for write in found.writes)
+        times = [write.call.ended_ns for write in found.lost if write.call.outcome == "ok"]  # Others: dirty reads.
         return counts_by_phase(observed, times, samples, at_least=not found.is_exact)
 
 

@@ -12,11 +12,13 @@ from chaosctl.text import printable
 
 PHASES = ("before", "faults", "after", "all")
 
-MAX_METRICS = 8
+MAX_METRICS = 10
 """The number of metrics in a report without `--all`."""
 
 DEFAULT_METRICS = (
     "longest-unavailability",
+    "lost-writes",
+    "stale-reads",
     "takeover-time",
     "recovery-time",
     "latency-p50",

@@ -137,3 +137,8 @@ def test_writes_stay_invisible_to_the_other_side_for_as_long_as_a_partition_last
     run = simulate(name, overrides=["faults[0].duration=1s", "workload.rate=200"])
     assert run.metric("convergence-time", phase="faults") == pytest.approx(1, abs=0.25)
     assert run.metric("convergence-time", phase="after") < 0.5
+
+
+def test_a_write_that_was_read_but_never_acknowledged_is_not_lost():
+    run = history("g-set", ("add", 1, 1), ("add?", 2, 2), ("read", None, [1, 2]), ("read!", None, []))
+    assert measured(run, "lost-writes") == 1
