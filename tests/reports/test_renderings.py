@@ -145,7 +145,7 @@ def test_metric_names_wrap_at_hyphens(store):
     ],
     ids=["terminal", "markdown", "junit", "html", "json"],
 )
-def test_disturbed_metrics_are_marked(store, render):
+def test_busy_machine_is_reported(store, render):
     why = "The machine was busy: messages arrived 0.7 ms late on average."
     found = {"verdict": "pass", "as_expected": True, "why": "1 check passed", "disturbance": why}
     run = store(Written().call(0, 5), found)

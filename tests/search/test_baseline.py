@@ -17,7 +17,7 @@ from chaosctl.experiment.load import load_file
 from chaosctl.history.findings import BaselineComparison
 from chaosctl.reports.baseline_text import render
 from chaosctl.reports.symbols import symbols_for
-from chaosctl.search.baseline import Baseline, Seed, changes, compared, path_of, read
+from chaosctl.search.baseline import Baseline, SeedVerdict, changes, compared, path_of, read
 from chaosctl.search.pool import cores
 from tests.conftest import ASK, EXPERIMENTS
 
@@ -27,7 +27,7 @@ KEPT = [name for name, path in EXPERIMENTS.items() if path_of(path).is_file()]
 def baseline(verdict="pass", violated=(), **metrics):
     """Return a baseline of twenty seeds; a metric by name with __ for / has a value per seed, or one for all."""
     named = {name.replace("__", "/").replace("_", "-"): values for name, values in metrics.items()}
-    seed = Seed(verdict=verdict, as_expected=verdict == "pass", why=f"said {verdict}", violated=list(violated))
+    seed = SeedVerdict(verdict=verdict, as_expected=verdict == "pass", why=f"said {verdict}", violated=list(violated))
     values = {name: given if isinstance(given, list) else [given] * 20 for name, given in named.items()}
     return Baseline(format=2, experiment="", seeds=[seed] * 20, metrics=values)
 
@@ -101,7 +101,7 @@ def test_only_newly_unexpected_verdicts_are_worse(verdict):
 @pytest.mark.parametrize(("violated", "worse"), [(["linearizable"], True), ([], False)])
 def test_one_failed_check_is_worse_but_one_missed_threshold_is_not(violated, worse):
     now = baseline()
-    now.seeds[7] = Seed(verdict="fail", as_expected=False, violated=violated)
+    now.seeds[7] = SeedVerdict(verdict="fail", as_expected=False, violated=violated)
     assert [change.is_worse for change in changes(baseline(), now, tolerance=None)] == [worse]
 
 
