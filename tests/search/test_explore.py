@@ -172,7 +172,7 @@ def test_parallel_and_serial_results_agree() -> None:
     experiment = load_file(find("two-phase-commit/explore"), catalogue(), ["system.broken=no-retry"])
     here, there = (explore(experiment, 1, Breadth(limit=60), workers) for workers in (Here(), local_workers(2)))
     assert here.counterexamples == there.counterexamples
-    assert (here.passed, here.sites.keys()) == (there.held, there.sites.keys())
+    assert (here.passed, here.sites.keys()) == (there.passed, there.sites.keys())
 
 
 @pytest.mark.thorough
