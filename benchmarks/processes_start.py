@@ -54,7 +54,7 @@ class Forks:
             return trio.run(self._start_five, supervisor)
 
     async def _start_five(self, supervisor: Supervisor) -> float:
-        async with Processes(supervisor, 1) as runtime:
+        async with Processes(supervisor) as runtime:
             self.runtime = runtime
             self.ready: set[str] = set()
             self.changed = trio.Event()

@@ -99,7 +99,7 @@ class Plain:
 async def play_ours(kind: str, supervisor: Supervisor, folder: Path, profile: cProfile.Profile | None) -> float:
     """Return messages a second through router, network and message log, between players of a kind."""
     recorder = Recorder.to_folder(folder)
-    async with Processes(supervisor, 1) as runtime:
+    async with Processes(supervisor) as runtime:
         journal = Journal(runtime, recorder)
         members = Members(NODES, blueprint(kind, folder, runtime.origin_ns), runtime, journal)
         network = Network(NetworkModel(latency=Constant.model_validate({"mean": "0s"})), {}, stream(1, "network"))

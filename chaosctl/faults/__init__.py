@@ -1,11 +1,10 @@
-"""Faults, from a table in the experiment file to links and nodes. Six words tell the way; read the files in this order.
+"""Fault injection: from a `[[faults]]` table of an experiment to its effects on nodes and links.
 
-- `Fault` (fault.py): a table of the file, with what its kind does. `FAULTS` has the kinds: each is a class and a line.
-- `Window`: when a fault is due. The seed chooses all windows before the run starts (schedule.py).
-- `PlannedFault`: a fault and how far it has come.
-- `Occurrence`: one application. `Fault.aim` chooses its target (targets.py), `Fault.apply` changes nodes (nodes.py).
-- `Effect` (network/network.py): what an occurrence does to messages.
-- `FaultRow` (history/records.py): what faults.jsonl tells of an occurrence, written before it is applied.
+- `fault`: the base class. Its kinds are in `node_faults`, `link_faults`, `partition` and `command`.
+- `schedule`: starts and ends faults, at the times from `plan` or when one of the `triggers` fires.
+- `occurrence`: one application of a fault, to the nodes that `targets` resolves.
+- `nodes`: combines overlapping faults on a node.
+- `control`: the interface through which faults act on a run.
 """
 
 __all__ = ["FAULTS"]
@@ -27,3 +26,4 @@ FAULTS: dict[str, str] = {
     "reset": "chaosctl.faults.link_faults:Reset",
     "stall": "chaosctl.faults.node_faults:Stall",
 }
+"""The class of each `kind`, imported on first use."""

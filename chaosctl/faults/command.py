@@ -1,4 +1,4 @@
-"""Command: a program of the user that disturbs the system, and another one that ends this."""
+"""The `command` fault: the user's own programs start and end a disturbance."""
 
 from typing import Literal
 
@@ -25,19 +25,18 @@ class Command(Fault):
     """Longest time that each of the two may take."""
 
     def may_affect(self) -> tuple[str, ...]:
-        """Nothing that chaosctl knows."""
+        """Return no kinds of target: the command chooses its own."""
         return ()
 
     def aim(self, occurrence: Occurrence, control: Control) -> str:  # noqa: ARG002 - only the command knows its target.
-        """Note what is run."""
         occurrence.details = {"start": self.start} | ({"end": self.end} if self.end else {})
         return ""
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Run the first program. What it affects only its author knows."""
+        """Run `start`. Its real effect is unknown, so the program's name stands in for the affected nodes."""
         nodes.control.begin_command(occurrence.number, self.start, self.end, self.timeout)
         occurrence.affected.add(self.start[0])
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Run the second one, once the first has ended."""
+        """Run `end` once `start` has finished."""
         nodes.control.end_command(occurrence.number)

@@ -1,6 +1,6 @@
-"""What a fault may do to a run: the conductor implements it, faults call it, and every call takes effect at once.
+"""The interface through which faults act on a run. The runner implements it, so faults work in both runtimes.
 
-Nothing here waits: a crash is begun, a link is cut, in the instant of the call; what follows comes back as events.
+No method blocks. Consequences, such as the start of a restarted node, reach the `Schedule` later.
 """
 
 from collections.abc import Callable
@@ -12,66 +12,69 @@ from chaosctl.node.host import ArmedPoint
 
 
 class Control(Protocol):
-    """The handles of a running system."""
+    """The state of a running system, and the operations that disturb it."""
 
     nodes: tuple[str, ...]
     servers: tuple[str, ...]
+    """Databases and brokers that the nodes use, such as "n1-db"."""
     placement: dict[str, tuple[str, ...]]
+    """The nodes that host each role."""
     random: Random
+    """The generator for all random choices of faults."""
 
     def now_ns(self) -> int:
-        """Return the run's time."""
+        """Return the run time since the workload started."""
 
     def call_at(self, time_ns: int, action: Callable[[], object]) -> Any:
         """Run an action at that time of the run."""
 
     def leaders(self) -> list[str]:
-        """Return the live nodes that lead, the one of the highest term first (the latest of equals)."""
+        """Return the running nodes that claim to be leader: highest term first, then most recent first."""
 
     def live(self) -> list[str]:
         """Return the nodes and servers that are up, paused ones included."""
 
     def crash(self, node: str) -> None:
-        """Kill a node now; what is in flight to it is dropped as it arrives."""
+        """Kill a node. Messages in transit to it are dropped on arrival."""
 
     def terminate(self, node: str, grace_s: float) -> None:
         """Send SIGTERM to a service, and kill it if it has not ended after `grace_s`."""
 
     def cut_power(self, node: str) -> None:
-        """Lose what a killed node has written and not synced."""
+        """Discard the unsynced writes of a killed node."""
 
     def restart(self, node: str, disk: str = "keep", lost: int = 1) -> None:
-        """Start a killed node again once it is gone: `disk` and `lost` are as in Crash."""
+        """Start a killed node as soon as it has exited. See `Crash` for `disk` and `lost`."""
 
     def pause(self, node: str) -> None:
-        """Stop a node in its tracks; its clock goes on, and what arrives waits."""
+        """Stop a node. Its clock keeps running, and its messages queue."""
 
     def resume(self, node: str) -> None:
-        """Let a paused node go on."""
+        """Continue a paused node."""
 
     def fill(self, server: str) -> None:
-        """Leave no room on a server's disk."""
+        """Fill a server's disk."""
 
     def free(self, server: str) -> None:
-        """Give a server's disk its room again."""
+        """Undo `fill`."""
 
     def tell(self, node: str, body: dict[str, Any]) -> None:
-        """Send a body from `runner` to a node, past the network."""
+        """Send a node one of `node.messages.ORDERS`, bypassing the network."""
 
     def arm(self, node: str, point: ArmedPoint) -> None:
         """Arm a named point on a node, for this and later incarnations."""
 
     def begin_command(self, occurrence: int, start: list[str], end: list[str], timeout: float) -> None:
-        """Run a program; `end` is run after `end_command`, or if chaosctl ends before. Both may take `timeout` s."""
+        """Run `start`, and arrange for `end` to run even if chaosctl exits. Each may take `timeout` seconds."""
 
     def end_command(self, occurrence: int) -> None:
-        """Run the program that ends what this occurrence has begun."""
+        """Run the `end` program of an occurrence."""
 
     def add_effect(self, effect: Effect) -> None:
-        """Put an effect on links. Its `touched` counts the messages that it affected."""
+        """Apply an effect to messages from now on."""
 
     def remove_effect(self, effect: Effect) -> None:
-        """Take an effect off again; the messages that it held go on their way."""
+        """End an effect, and release the messages that it held."""
 
     def home(self, name: str) -> str | None:
-        """Return the node on whose side a node or client is (itself for a node, node i mod N for client i)."""
+        """Return the node whose side of a partition a node or client is on, or None for a service."""

@@ -1,4 +1,7 @@
-"""Faults of messages: delay, loss, duplicate, reorder, reset and bandwidth, and which messages they affect."""
+"""Faults of messages: delay, loss, duplicate, reorder, reset and bandwidth.
+
+`LinkFault` selects the messages. Each kind then describes what happens to them by setting fields of an `Effect`.
+"""
 
 from typing import Any, Literal, Self
 
@@ -9,19 +12,20 @@ from chaosctl.experiment.latency import sampler
 from chaosctl.experiment.model import Latency, Match, When
 from chaosctl.experiment.values import Duration, Moment, Range
 from chaosctl.faults.control import Control
-from chaosctl.faults.fault import Fault, Occurrence
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import (
     Target,
     in_order,
     is_among,
     is_leader_missing,
-    is_one,
-    recognizer,
+    is_single_name,
+    matcher,
     resolve,
     resolve_ends,
     words_of,
 )
-from chaosctl.network.network import OPAQUE, Concerns, Effect
+from chaosctl.network.network import OPAQUE, Effect, MessageFilter
 
 
 class LinkFault(Fault):
@@ -45,13 +49,14 @@ class LinkFault(Fault):
 
     @field_validator("match")
     @classmethod
-    def _nth_alone_is_one(cls, match: Match | None) -> Match | None:
+    def _default_count(cls, match: Match | None) -> Match | None:
+        """Make `nth` without `count` select that one message."""
         if match is not None and match.count is None and "nth" in match.model_fields_set:
             return match.model_copy(update={"count": 1})
         return match
 
     @model_validator(mode="after")
-    def _check_one_way_to_choose(self) -> Self:
+    def _check_one_selector(self) -> Self:
         ends = self.source is not None or self.dest is not None
         if (self.target is not None) + ends + (self.match is not None) > 1:
             raise ValueError("choose messages either by `target`, by `from` and `to`, or by `match`.")
@@ -60,45 +65,42 @@ class LinkFault(Fault):
         return self
 
     def may_affect(self) -> tuple[str, ...]:
-        """Messages of nodes and of services."""
         return ("node", "service")
 
     def ends_at(self) -> When | None:
-        """Return `until`."""
         return self.until
 
     def aim(self, occurrence: Occurrence, control: Control) -> str:
-        """Choose the messages that are meant now, and what becomes of them."""
         if any(is_leader_missing(end, control) for end in (self.target, self.source, self.dest)):
             return "no node was leader"
         occurrence.details = self.details()
-        concerns: Concerns | None
+        concerns: MessageFilter | None
         if self.match is not None:
-            concerns = self._matching(self.match, occurrence, control)
+            concerns = self._select_by_match(self.match, occurrence, control)
         elif self.target is not None:
-            concerns = self._of_nodes(self.target, occurrence, control)
+            concerns = self._select_by_target(self.target, occurrence, control)
         else:
-            concerns = self._between_ends(occurrence, control)
+            concerns = self._select_by_ends(occurrence, control)
         if concerns is None:
             return "its target was empty"
         occurrence.effect = effect = Effect(concerns)
         if self.match is not None:
             effect.skip, effect.limit = self.match.nth - 1, self.match.count
             ends = (self.match.source, self.match.dest)
-            effect.per_link = None not in ends and not all(is_one(end or "", control) for end in ends)
+            effect.per_link = None not in ends and not all(is_single_name(end or "", control) for end in ends)
         self.impose(effect)
         return ""
 
     def impose(self, effect: Effect) -> None:
-        """Set what happens to the messages; each kind says it."""
+        """Set the fields of `effect` for this kind of fault. Subclasses must implement it."""
         raise NotImplementedError
 
     def details(self) -> dict[str, Any]:
-        """Return what faults.jsonl says of the fault besides its targets: what it does, as the file says it."""
-        schedule = {*Fault.model_fields, "until"}
-        return {key: value for key, value in as_written(self).items() if key not in schedule}
+        """Return the fault's own keys as the experiment wrote them, for faults.jsonl."""
+        common_keys = {*Fault.model_fields, "until"}
+        return {key: value for key, value in as_written(self).items() if key not in common_keys}
 
-    def _of_nodes(self, target: Target, occurrence: Occurrence, control: Control) -> Concerns | None:
+    def _select_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> MessageFilter | None:
         occurrence.targets = resolve(target, control)
         nodes, message = frozenset(occurrence.targets), self.message
 
@@ -107,7 +109,7 @@ class LinkFault(Fault):
 
         return concerns if nodes else None
 
-    def _between_ends(self, occurrence: Occurrence, control: Control) -> Concerns | None:
+    def _select_by_ends(self, occurrence: Occurrence, control: Control) -> MessageFilter | None:
         sources = resolve_ends(self.source, control) if self.source is not None else None
         dests = resolve_ends(self.dest, control) if self.dest is not None else None
         message = self.message
@@ -124,17 +126,14 @@ class LinkFault(Fault):
         occurrence.targets = in_order({*(sources or ()), *(dests or ())}, control)
         return concerns if all(resolved.values()) else None
 
-    def _matching(self, match: Match, occurrence: Occurrence, control: Control) -> Concerns:
-        is_source, is_dest = recognizer(match.source, control), recognizer(match.dest, control)
+    def _select_by_match(self, match: Match, occurrence: Occurrence, control: Control) -> MessageFilter:
+        is_source, is_dest = matcher(match.source, control), matcher(match.dest, control)
 
         def concerns(source: str, dest: str, message_type: str) -> bool:
             return match.message in (None, message_type) and is_source(source) and is_dest(dest)
 
         occurrence.targets = in_order(words_of(match.source) + words_of(match.dest), control)
         return concerns
-
-
-# Delay: messages take longer, or wait until something happens.
 
 
 class Delay(LinkFault):
@@ -150,7 +149,7 @@ class Delay(LinkFault):
     """Distribution of the delay, in place of `amount`."""
 
     @model_validator(mode="after")
-    def _check_how_long(self) -> Self:
+    def _check_amount(self) -> Self:
         if self.amount is not None and self.latency is not None:
             raise ValueError("a delay has an `amount` or a `latency`, not both.")
         if self.amount is None and self.latency is None and self.until is None:
@@ -158,16 +157,12 @@ class Delay(LinkFault):
         return self
 
     def impose(self, effect: Effect) -> None:
-        """Delay, or hold."""
         if self.amount is not None:
             effect.delay = self.amount.draw
         elif self.latency is not None:
             effect.delay = sampler(self.latency)
         else:
             effect.held = True
-
-
-# Loss: messages vanish.
 
 
 class Loss(LinkFault):
@@ -178,11 +173,7 @@ class Loss(LinkFault):
     """Share of messages that are lost."""
 
     def impose(self, effect: Effect) -> None:
-        """Lose."""
         effect.loss = self.probability
-
-
-# Duplicate: messages arrive twice, each copy after a time of its own.
 
 
 class Duplicate(LinkFault):
@@ -193,11 +184,7 @@ class Duplicate(LinkFault):
     """Share of messages that arrive twice."""
 
     def impose(self, effect: Effect) -> None:
-        """Double."""
         effect.duplicate = self.probability
-
-
-# Reorder: some messages are held back, so that later ones of the same link overtake them.
 
 
 class Reorder(LinkFault):
@@ -210,12 +197,8 @@ class Reorder(LinkFault):
     """Longest delay. The shortest is half of it."""
 
     def impose(self, effect: Effect) -> None:
-        """Hold some back."""
         effect.reorder = self.probability
         effect.delay = Range(self.window / 2, self.window).draw
-
-
-# Reset: connections break.
 
 
 class Reset(LinkFault):
@@ -224,13 +207,10 @@ class Reset(LinkFault):
     kind: Literal["reset"] = "reset"
 
     def impose(self, effect: Effect) -> None:
-        """Break connections. What clients ask is no connection, but single messages."""
+        """Affect only TCP traffic. Client requests pass the network as single messages, without a connection."""
         concerns = effect.concerns
         effect.concerns = lambda source, dest, message_type: message_type == OPAQUE and concerns(source, dest, OPAQUE)
         effect.reset = True
-
-
-# Bandwidth: a link carries only so many bytes a second, one message after the other.
 
 
 class Bandwidth(LinkFault):
@@ -241,5 +221,4 @@ class Bandwidth(LinkFault):
     """Limit of each link."""
 
     def impose(self, effect: Effect) -> None:
-        """Narrow."""
         effect.bandwidth = float(self.bytes_per_second)

@@ -1,4 +1,8 @@
-"""Faults of nodes and servers: crash, pause, stall, clock, disk, disconnect and operator."""
+"""Faults of nodes and servers: crash, pause, stall, clock, disk, disconnect and operator.
+
+The runtime carries out crashes and pauses, so they work on any program. Most other kinds need the node's cooperation,
+which only built-in patterns give. `needs_pattern` names the key that validation then rejects for other systems.
+"""
 
 from typing import Annotated, Any, Literal, Self
 
@@ -6,8 +10,9 @@ from pydantic import BeforeValidator, Field, PlainSerializer, WithJsonSchema, fi
 
 from chaosctl.experiment.values import Duration, Moment, Range, duration_text, parse_duration
 from chaosctl.faults.control import Control
-from chaosctl.faults.fault import Fault, Occurrence
+from chaosctl.faults.fault import Fault
 from chaosctl.faults.nodes import Nodes
+from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve
 from chaosctl.node.host import MAX_LOST_SYNCS
 from chaosctl.node.pattern import node_of
@@ -23,7 +28,6 @@ class NodeFault(Fault):
         return self
 
     def aim(self, occurrence: Occurrence, control: Control) -> str:
-        """Choose the nodes that the target means now."""
         by = occurrence.by
         if self.target is None and by not in control.nodes:
             return "its trigger did not come from a node"
@@ -34,11 +38,8 @@ class NodeFault(Fault):
         return "" if occurrence.targets else "its target matched no node"
 
     def details(self) -> dict[str, Any]:
-        """Return what faults.jsonl says of the fault besides its targets."""
+        """Return the fault's parameters for faults.jsonl."""
         return {}
-
-
-# Crash: SIGKILL, or the like in simulation; and what the disk has kept when the node starts again.
 
 
 class Crash(NodeFault):
@@ -66,11 +67,10 @@ class Crash(NodeFault):
         return self
 
     def may_affect(self) -> tuple[str, ...]:
-        """Nodes. Databases and brokers always keep their disks."""
+        """Allow databases and brokers as targets only if the disk is kept."""
         return ("node", "server") if self.disk == "keep" else ("node",)
 
     def needs_pattern(self) -> str:
-        """Return the key of a disk that lied: a node forgets by itself what its disk had lost."""
         return "disk" if self.disk == "lose-tail" else ""
 
     @field_validator("disk", mode="before")
@@ -81,27 +81,20 @@ class Crash(NodeFault):
         return disk
 
     def ends_after(self) -> Range | None:
-        """Return `restart_after`."""
         return self.restart_after
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Kill the targets."""
         grace_s = self.kill_after if self.signal == "TERM" else 0.0
         for node in occurrence.targets:
             nodes.crash(node, occurrence, self.disk, self.lost if self.disk == "lose-tail" else 0, grace_s)
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Start them again."""
         for node in occurrence.targets:
             nodes.restart(node, occurrence)
 
     def details(self) -> dict[str, Any]:
-        """Return what becomes of the disk, and the signal unless it is KILL."""
         signal = {"signal": self.signal} if self.signal == "TERM" else {}
         return {"disk": self.disk, **signal} | ({"lost": self.lost} if self.disk == "lose-tail" else {})
-
-
-# Pause: SIGSTOP and SIGCONT, or the like in simulation: a long garbage collection, a swapping host, a frozen VM.
 
 
 class Pause(NodeFault):
@@ -110,21 +103,15 @@ class Pause(NodeFault):
     kind: Literal["pause"] = "pause"
 
     def may_affect(self) -> tuple[str, ...]:
-        """Nodes, and their databases and brokers."""
         return ("node", "server")
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Stop the targets."""
         for node in occurrence.targets:
             nodes.pause(node, occurrence)
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Let them go on."""
         for node in occurrence.targets:
             nodes.resume(node, occurrence)
-
-
-# Stall: one task of a node stands still at a named point, for an exact time, while the rest of the node goes on.
 
 
 class Stall(NodeFault):
@@ -138,32 +125,28 @@ class Stall(NodeFault):
     kind: Literal["stall"] = "stall"
 
     def needs_pattern(self) -> str:
-        """Return the kind: a node does it to itself."""
         return "kind"
 
     @model_validator(mode="after")
-    def _check_point(self) -> "Stall":
+    def _check_point(self) -> Self:
         if self.when is None or self.when.point is None or self.duration is None:
             raise ValueError('a stall needs `when = { point = "..." }` and a `duration`.')
         return self
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Note the nodes that have stalled: each does it by itself at its armed point."""
+        """Only record the nodes: each has already stalled by itself at its armed point."""
         occurrence.affected.update(set(occurrence.targets) & set(nodes.control.live()))
 
 
-# Clock: a node's idea of the time is wrong: by an offset, or by a rate that makes it drift away.
-
-
 def parse_offset(value: Any) -> float:
-    """Return seconds for a duration such as "5s" or "-250ms"; raises ValueError with what was expected."""
+    """Return a signed duration such as "5s" or "-250ms" in seconds. Raises ValueError if it is invalid."""
     if isinstance(value, str) and value.startswith("-"):
         return -parse_duration(value[1:])
     return parse_duration(value)
 
 
 def offset_text(seconds: float) -> str:
-    """Return the duration with its sign, as the file would say it."""
+    """The inverse of `parse_offset`."""
     return ("-" if seconds < 0 else "") + duration_text(abs(seconds))
 
 
@@ -189,31 +172,24 @@ class Clock(NodeFault):
     """How much faster it runs. 0.1 is a tenth faster, and timeouts end earlier too."""
 
     def needs_pattern(self) -> str:
-        """Return the kind: a node does it to itself."""
         return "kind"
 
     @model_validator(mode="after")
-    def _check_something_is_wrong(self) -> "Clock":
+    def _check_offset_or_drift(self) -> Self:
         if not self.offset and not self.drift:
             raise ValueError("a clock fault needs `offset`, `drift` or both.")
         return self
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Tell the targets what their clocks show from now on."""
         for node in occurrence.targets:
             nodes.tell(node, occurrence, {"type": "clock", "offset": self.offset, "rate": 1.0 + self.drift})
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Set them right."""
         for node in occurrence.targets:
             nodes.untell(node, occurrence, {"type": "clock", "offset": 0.0, "rate": 1.0})
 
     def details(self) -> dict[str, Any]:
-        """Return how wrong the clocks are."""
         return {"offset": self.offset, "drift": self.drift}
-
-
-# Disk: syncs that crawl, fail, or find no room; what a crash leaves of a disk is the crash's own key.
 
 
 class Disk(NodeFault):
@@ -229,12 +205,11 @@ class Disk(NodeFault):
     """With `slow`: additional time of each sync."""
 
     def needs_pattern(self) -> str:
-        """Return the kind: a node does it to itself."""
         return "kind"
 
     @field_validator("mode", mode="before")
     @classmethod
-    def _refuse_what_a_crash_does(cls, mode: Any) -> Any:
+    def _refuse_crash_modes(cls, mode: Any) -> Any:
         if mode in ("lose-tail", "torn-tail", "wipe"):
             raise ValueError(
                 f'{mode} has an effect only after a crash. Use kind = "crash" with disk = "lose-tail" or "wipe".'
@@ -242,23 +217,22 @@ class Disk(NodeFault):
         return mode
 
     @model_validator(mode="after")
-    def _check_sync(self) -> "Disk":
+    def _check_sync(self) -> Self:
         if (self.mode == "slow") != (self.sync is not None):
             raise ValueError('mode = "slow" needs `sync`, the extra time per sync. Other modes do not have it.')
         return self
 
     def may_affect(self) -> tuple[str, ...]:
-        """Nodes. Only `full` can affect servers too: their disk is the machine's."""
+        """Allow servers as targets only for `full`, because they use a real disk."""
         return ("node", "server") if self.mode == "full" else ("node",)
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Tell the targets what is wrong with their disks."""
-        what = {"slow": self.sync} if self.mode == "slow" else {self.mode.replace("-", "_"): True}
+        fields = {"slow": self.sync} if self.mode == "slow" else {self.mode.replace("-", "_"): True}
         for node in occurrence.targets:
             if node in nodes.control.servers:
                 nodes.fill(node, occurrence)
             else:
-                nodes.tell(node, occurrence, {"type": "disk", **what})
+                nodes.tell(node, occurrence, {"type": "disk", **fields})
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         """Repair the disks, and start the nodes that exited because of them."""
@@ -270,11 +244,7 @@ class Disk(NodeFault):
                 nodes.revive(node)
 
     def details(self) -> dict[str, Any]:
-        """Return what is wrong with the disk."""
         return {"mode": self.mode} | ({"sync": self.sync} if self.sync is not None else {})
-
-
-# Disconnect: a node loses the connections to its database server, while both go on.
 
 
 class Disconnect(NodeFault):
@@ -286,21 +256,15 @@ class Disconnect(NodeFault):
     kind: Literal["disconnect"] = "disconnect"
 
     def may_affect(self) -> tuple[str, ...]:
-        """Databases."""
         return ("server",)
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Tell the servers' nodes that their connections are gone."""
         for server in occurrence.targets:
             nodes.tell(node_of(server), occurrence, {"type": "disconnect"})
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Let them connect again."""
         for server in occurrence.targets:
             nodes.untell(node_of(server), occurrence, {"type": "disconnect", "heal": True})
-
-
-# Operator: what a person does by hand, as an event of the schedule.
 
 
 class Operator(NodeFault):
@@ -315,11 +279,9 @@ class Operator(NodeFault):
     """Its arguments."""
 
     def needs_pattern(self) -> str:
-        """Return the kind: a node does it to itself."""
         return "kind"
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        """Give the order to every target that is up."""
         order = {"type": "operator", "command": self.command, "arguments": self.arguments}
         for node in occurrence.targets:
             if node in nodes.control.live():
@@ -327,5 +289,4 @@ class Operator(NodeFault):
                 nodes.control.tell(node, order)
 
     def details(self) -> dict[str, Any]:
-        """Return the order."""
         return {"command": self.command, "arguments": self.arguments}

@@ -1,38 +1,42 @@
-"""What faults do to nodes and servers, so that overlapping faults compose.
+"""Combines overlapping faults on the same node or server.
 
-Several occurrences may keep one node down or paused: it goes on when the last of them ends. A crash ends a pause. An
-occurrence that finds its work done, such as a crash of a node that is down, has affected nothing, until it is the one
-that keeps the node so. Clock and disk belong to the machine: whenever a node starts, it is told what is still wrong
-with them. A paused node is told when it goes on.
+- A node stays down or paused until the last fault that holds it ends. A crash also ends a pause.
+- A second crash or pause counts as having affected the node only if it outlasts the first.
+- Clock and disk faults belong to the machine. A node receives them again when it restarts or resumes.
 """
+
+from __future__ import annotations
 
 from collections import defaultdict
 from math import prod
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
 from chaosctl.faults.control import Control
-from chaosctl.faults.fault import Occurrence
+from chaosctl.faults.occurrence import Occurrence
 
-_DISKS = ("keep", "lose-unsynced", "lose-tail", "wipe")
-"""What a crash leaves of the disk, the worst last."""
+_DISK_SEVERITY = ("keep", "lose-unsynced", "lose-tail", "wipe")
+"""The values of `Crash.disk`, from least to most data lost."""
 
 
 class Nodes:
-    """The nodes and servers of a run, as faults change them."""
+    """Tracks the active faults of each node, and calls `control` when their combined effect changes."""
 
     def __init__(self, control: Control) -> None:
         self.control = control
         self._down: dict[str, list[Occurrence]] = defaultdict(list)
         self._paused: dict[str, list[Occurrence]] = defaultdict(list)
-        self._told: dict[tuple[str, str], list[tuple[Occurrence, dict[str, Any]]]] = defaultdict(list)
+        self._orders: dict[tuple[str, str], list[_Order]] = defaultdict(list)  # By node and message type.
         self._clocks: dict[str, MachineClock] = defaultdict(MachineClock)
-        self._disks: dict[str, tuple[str, int]] = {}
+        self._disks: dict[str, tuple[str, int]] = {}  # `disk` and `lost` for each node's restart.
         self._full: dict[str, list[Occurrence]] = defaultdict(list)
 
     def crash(self, node: str, occurrence: Occurrence, disk: str = "keep", lost: int = 0, grace_s: float = 0.0) -> None:
-        """Kill a node, after `grace_s` to end by itself, and keep it down. Of several crashes the worst disk counts."""
+        """Kill a node and keep it down until `restart`. With `grace_s`, it first gets SIGTERM and time to exit.
+
+        If crashes overlap, the most destructive `disk` and `lost` apply.
+        """
         if node in self.control.live():
             occurrence.affected.add(node)
             if grace_s:
@@ -44,11 +48,11 @@ class Nodes:
             self.control.cut_power(node)
         self._down[node].append(occurrence)
         before, lost_before = self._disks.get(node, ("keep", 0))
-        self._disks[node] = (max(before, disk, key=_DISKS.index), max(lost_before, lost))
+        self._disks[node] = (max(before, disk, key=_DISK_SEVERITY.index), max(lost_before, lost))
 
     def restart(self, node: str, occurrence: Occurrence) -> None:
         """Start a node again, unless another crash keeps it down."""
-        if not self._let_go(node, occurrence, self._down):
+        if not self._release(node, occurrence, self._down):
             self.control.restart(node, *self._disks.pop(node))
 
     def revive(self, node: str) -> None:
@@ -57,12 +61,12 @@ class Nodes:
             self.control.restart(node, "keep", 0)
 
     def started(self, node: str) -> None:
-        """Tell a node that has started what is still wrong with its clock and its disk."""
-        self._paused.pop(node, None)  # A node that was killed while it was paused starts as any other.
-        self._tell_what_holds(node, is_new=True)
+        """Send the active clock and disk faults to a node that has just started."""
+        self._paused.pop(node, None)  # A pause does not carry over to a new incarnation.
+        self._resend_orders(node, is_new=True)
 
     def pause(self, node: str, occurrence: Occurrence) -> None:
-        """Stop a node where it is; one that is down cannot be paused."""
+        """Pause a node until `resume`. Does nothing if it is down."""
         if node not in self.control.live():
             return
         if not self._paused[node]:
@@ -71,26 +75,26 @@ class Nodes:
         self._paused[node].append(occurrence)
 
     def resume(self, node: str, occurrence: Occurrence) -> None:
-        """Let a paused node go on, unless another fault pauses it, or it has started anew."""
-        if occurrence in self._paused[node] and not self._let_go(node, occurrence, self._paused):
+        """Resume a node, unless another fault pauses it or it has restarted meanwhile."""
+        if occurrence in self._paused[node] and not self._release(node, occurrence, self._paused):
             self.control.resume(node)
-            self._tell_what_holds(node)
+            self._resend_orders(node)
 
     def fill(self, server: str, occurrence: Occurrence) -> None:
-        """Leave a server no room on its disk."""
+        """Fill a server's disk until `free`."""
         self.control.fill(server)
         self._full[server].append(occurrence)
         occurrence.affected.add(server)
 
     def free(self, server: str, occurrence: Occurrence) -> None:
-        """Give a server room again, unless another fault keeps its disk full."""
-        if not self._let_go(server, occurrence, self._full):
+        """Free a server's disk, unless another fault keeps it full."""
+        if not self._release(server, occurrence, self._full):
             self.control.free(server)
 
     def tell(self, node: str, occurrence: Occurrence, body: dict[str, Any]) -> None:
-        """Change a node's clock, disk or connections until `untell`; of two bodies of one type the latest counts."""
-        told = self._told[node, body["type"]]
-        told.append((occurrence, body))
+        """Send a node an order that stays in force until `untell`. Clock orders combine; otherwise the latest wins."""
+        orders = self._orders[node, body["type"]]
+        orders.append(_Order(occurrence, body))
         if body["type"] == "clock":
             body = self._set_clock(node)
         if node in self.control.live() and not self._paused[node]:
@@ -98,61 +102,68 @@ class Nodes:
             self.control.tell(node, body)
 
     def untell(self, node: str, occurrence: Occurrence, normal: dict[str, Any]) -> None:
-        """Take back what was told: the normal state returns, or what other faults want."""
-        told = self._told[node, normal["type"]]
-        told[:] = [entry for entry in told if entry[0] is not occurrence]
-        if normal["type"] == "clock":  # In one step: a clock that was right for an instant would have jumped twice.
+        """Withdraw an order: send `normal`, then the latest remaining order of the same type."""
+        orders = self._orders[node, normal["type"]]
+        orders[:] = [order for order in orders if order.occurrence is not occurrence]
+        if normal["type"] == "clock":  # One message: a reset in between would make the clock jump twice.
             self.control.tell(node, self._set_clock(node))
             return
         self.control.tell(node, normal)
-        if told:
-            self.control.tell(node, told[-1][1])
+        if orders:
+            self.control.tell(node, orders[-1].body)
 
-    def _let_go(self, node: str, occurrence: Occurrence, keeping: dict[str, list[Occurrence]]) -> bool:
-        """Return whether others still keep a node so; from now on it is their doing."""
-        keeping[node].remove(occurrence)
-        for other in keeping[node]:
+    def _release(self, node: str, occurrence: Occurrence, holders: dict[str, list[Occurrence]]) -> bool:
+        """Remove an occurrence's hold on a node, and return whether others remain. Those now count as affecting it."""
+        holders[node].remove(occurrence)
+        for other in holders[node]:
             other.affected.add(node)
-        return bool(keeping[node])
+        return bool(holders[node])
 
     def _set_clock(self, node: str) -> dict[str, Any]:
         clock = self._clocks[node]
-        clock.set([body for _, body in self._told[node, "clock"]], self.control.now_ns())
+        clock.set([body for _, body in self._orders[node, "clock"]], self.control.now_ns())
         return clock.body()
 
-    def _tell_what_holds(self, node: str, *, is_new: bool = False) -> None:
+    def _resend_orders(self, node: str, *, is_new: bool = False) -> None:
         if is_new and (drifted := self._clocks[node].drifted_at(self.control.now_ns())):
             self.control.tell(node, self._clocks[node].body() | {"drifted": drifted})
-        for (name, kind), told in self._told.items():
-            if name == node and told and node in self.control.live():
-                occurrence, body = told[-1]
+        for (name, kind), orders in self._orders.items():
+            if name == node and orders and node in self.control.live():
+                occurrence, body = orders[-1]
                 occurrence.affected.add(node)
                 self.control.tell(node, self._clocks[node].body() if kind == "clock" else body)
 
 
-class MachineClock(msgspec.Struct):
-    """What faults make of one machine's clock: offsets add up, rates multiply, and what a drift has gained stays.
+class _Order(NamedTuple):
+    """A message to a node that stays in force while its occurrence is active."""
 
-    A node counts its drift by itself, so that its clock never jumps when the rate changes. `drifted` is what a new
-    incarnation has to begin with, in seconds.
+    occurrence: Occurrence
+    body: dict[str, Any]
+
+
+class MachineClock(msgspec.Struct):
+    """The combined clock faults of one machine. Offsets add up, and rates multiply.
+
+    A running node accumulates its drift by itself. It is tracked here too, so that it survives a restart.
     """
 
     offset: float = 0.0
     rate: float = 1.0
     drifted: float = 0.0
+    """Seconds that the clock had gained at `since_ns`, without the offset."""
     since_ns: int = 0
 
-    def set(self, told: list[dict[str, Any]], now_ns: int) -> None:
-        """Let it go on from now as all these faults together want it."""
+    def set(self, orders: list[dict[str, Any]], now_ns: int) -> None:
+        """Replace the active clock orders."""
         self.drifted = self.drifted_at(now_ns)
         self.since_ns = now_ns
-        self.offset = sum(body["offset"] for body in told)
-        self.rate = prod(body["rate"] for body in told)
+        self.offset = sum(body["offset"] for body in orders)
+        self.rate = prod(body["rate"] for body in orders)
 
     def drifted_at(self, now_ns: int) -> float:
-        """Return by how much the rates until now have made it wrong."""
+        """Return the seconds gained by `now_ns`; negative if the clock is behind."""
         return self.drifted + (now_ns - self.since_ns) / 1e9 * (self.rate - 1.0)
 
     def body(self) -> dict[str, Any]:
-        """Return what a node is told."""
+        """Return the `clock` message for the node."""
         return {"type": "clock", "offset": self.offset, "rate": self.rate}

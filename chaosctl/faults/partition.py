@@ -1,63 +1,24 @@
-"""Partition: links are cut, into clean groups or in one of the shapes that real networks fail in."""
+"""The `partition` fault, and the functions that compute the blocked links of each shape.
+
+Groups, `bridge` and `ring` follow Jepsen's nemeses `complete-grudge`, `bridge` and `majorities-ring`. `star` and
+`chain` are the shapes that distinguish Raft's pre-vote from check-quorum.
+"""
 
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
-from typing import Any, Literal, Self
+from typing import Literal, Self
 
 from pydantic import ConfigDict, Field, model_validator
 
 from chaosctl.experiment.scope import SERVICES
 from chaosctl.faults.control import Control
-from chaosctl.faults.fault import Fault, Occurrence
+from chaosctl.faults.fault import Fault
+from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve, resolve_groups
 from chaosctl.network.network import Effect
 
-# Which links are cut for each shape of a partition: pure functions from nodes to pairs (from, to).
-#
-# Every link not listed is whole. Shapes as Jepsen's nemeses have them (jepsen/nemesis.clj: complete-grudge, bridge,
-# majorities-ring), and star and chain, the two on which pre-vote and check-quorum differ.
-
-
 Cut = tuple[str, str]
-
-
-def between(groups: Sequence[Sequence[str]]) -> list[Cut]:
-    """Cut every link between two nodes that no group has both of; a node in two groups bridges them."""
-    nodes = list(dict.fromkeys(node for group in groups for node in group))
-    together = {(one, other) for group in groups for one in group for other in group}
-    return [(one, other) for one in nodes for other in nodes if (one, other) not in together]
-
-
-def one_way(sources: Iterable[str], dests: Iterable[str]) -> list[Cut]:
-    """Cut what these say to those; the way back stays whole."""
-    heard = list(dests)
-    return [(source, dest) for source in sources for dest in heard if source != dest]
-
-
-def bridge(centre: str, others: Sequence[str]) -> list[Cut]:
-    """Cut the others into two halves that only the centre hears both of."""
-    half = len(others) // 2
-    return between([[centre, *others[:half]], [centre, *others[half:]]])
-
-
-def majorities_ring(ring: Sequence[str]) -> list[Cut]:
-    """Let every node hear a majority in which it is the middle of its neighbours, no two the same majority."""
-    total, seen = len(ring), len(ring) // 2 + 1
-    cuts = []
-    for place, node in enumerate(ring):
-        heard = {ring[(place + step - seen // 2) % total] for step in range(seen)}
-        cuts += [(other, node) for other in ring if other not in heard]
-    return cuts
-
-
-def star(centre: str, others: Sequence[str]) -> list[Cut]:
-    """Cut every link that does not end at the centre."""
-    return between([[centre, other] for other in others])
-
-
-def chain(nodes: Sequence[str]) -> list[Cut]:
-    """Cut every link but those between neighbours."""
-    return between(list(pairwise(nodes)))
+"""A blocked link: (sender, receiver)."""
 
 
 class Partition(Fault):
@@ -102,11 +63,9 @@ class Partition(Fault):
         return self
 
     def may_affect(self) -> tuple[str, ...]:
-        """Links between nodes, and to services."""
         return ("node", "service")
 
     def aim(self, occurrence: Occurrence, control: Control) -> str:
-        """Choose the links that are cut."""
         words = [word for group in self.groups or [] for word in group]
         if any(is_leader_missing(target, control) for target in (words, self.target, self.source, self.dest)):
             return "no node was leader"
@@ -135,7 +94,7 @@ class Partition(Fault):
         occurrence.groups, occurrence.cuts = _sides(groups, control), _rows(between(groups))
 
     def _block_one_way(self, occurrence: Occurrence, control: Control) -> None:
-        """Cut one direction; the end that is not given is everybody else."""
+        """Block one direction. A missing `from` or `to` means all other nodes."""
         sources = resolve(self.source, control) if self.source is not None else None
         dests = resolve(self.dest if self.dest is not None else "rest", control, sources or ())
         occurrence.targets = sources = resolve("rest", control, dests) if sources is None else sources
@@ -157,11 +116,50 @@ class Partition(Fault):
                 occurrence.cuts = _rows(star(targets[0], [*targets[1:], *others]))
 
 
+def between(groups: Sequence[Sequence[str]]) -> list[Cut]:
+    """Block the links between nodes that share no group."""
+    nodes = list(dict.fromkeys(node for group in groups for node in group))
+    together = {(source, dest) for group in groups for source in group for dest in group}
+    return [(source, dest) for source in nodes for dest in nodes if (source, dest) not in together]
+
+
+def one_way(sources: Iterable[str], dests: Iterable[str]) -> list[Cut]:
+    """Block the links from `sources` to `dests`, but not the reverse."""
+    receivers = list(dests)
+    return [(source, dest) for source in sources for dest in receivers if source != dest]
+
+
+def bridge(centre: str, others: Sequence[str]) -> list[Cut]:
+    """Split `others` into two halves that both reach `centre`."""
+    half = len(others) // 2
+    return between([[centre, *others[:half]], [centre, *others[half:]]])
+
+
+def majorities_ring(ring: Sequence[str]) -> list[Cut]:
+    """Let each node receive only from the majority around it in the ring, so that all majorities differ."""
+    total, majority = len(ring), len(ring) // 2 + 1
+    cuts = []
+    for index, node in enumerate(ring):
+        reachable = {ring[(index + step - majority // 2) % total] for step in range(majority)}
+        cuts += [(other, node) for other in ring if other not in reachable]
+    return cuts
+
+
+def star(centre: str, others: Sequence[str]) -> list[Cut]:
+    """Block all links except those to and from `centre`."""
+    return between([[centre, other] for other in others])
+
+
+def chain(nodes: Sequence[str]) -> list[Cut]:
+    """Block all links except those between neighbours."""
+    return between(list(pairwise(nodes)))
+
+
 def _sides(groups: list[list[str]], control: Control) -> list[list[str]]:
-    """Return the nodes of each group where the groups are clean, none in two, and two or more; else there are none."""
+    """Return the nodes of each group, or [] unless they form at least two disjoint sides."""
     sides = [side for group in groups if (side := [name for name in group if name in control.nodes])]
-    are_clean = sum(len(side) for side in sides) == len(control.nodes)
-    return sides if are_clean and len(sides) > 1 else []
+    are_disjoint = sum(len(side) for side in sides) == len(control.nodes)
+    return sides if are_disjoint and len(sides) > 1 else []
 
 
 def _cut_off_from_services(occurrence: Occurrence) -> frozenset[str]:
@@ -179,5 +177,5 @@ def _shuffled(nodes: list[str], control: Control) -> list[str]:
     return control.random.sample(nodes, len(nodes))
 
 
-def _rows(cuts: list[Cut]) -> list[list[Any]]:
+def _rows(cuts: list[Cut]) -> list[list[str]]:
     return [[source, dest] for source, dest in cuts]

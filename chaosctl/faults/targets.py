@@ -1,6 +1,6 @@
-"""The target of a fault: names of nodes, roles and services, and words such as `leader`, resolved when it starts.
+"""Resolves the target of a fault: names of nodes, roles and services, and words such as `leader` or `random`.
 
-Every choice is drawn from the run's fault generator over lists in the order of the nodes, so equal seeds choose alike.
+Random choices use `control.random` and lists in a fixed order, so the same seed selects the same nodes.
 """
 
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -11,7 +11,7 @@ from chaosctl.experiment.scope import CHOICES, LEADERS, SERVICES
 from chaosctl.faults.control import Control
 
 WORDS = (*LEADERS, *CHOICES, "rest")
-"""What a target may be besides the names of nodes and roles."""
+"""Targets that are not the name of a node, role or service."""
 
 LEADER_WORDS = frozenset(LEADERS)
 """The words whose meaning changes during a run."""
@@ -20,25 +20,20 @@ Target = str | Sequence[str]
 """One name or word, or a list of them."""
 
 
-def words_of(target: Target | None) -> list[str]:
-    """Return the target's names and words as a list."""
-    return [] if target is None else [target] if isinstance(target, str) else list(target)
-
-
 def resolve(target: Target, control: Control, taken: Collection[str] = ()) -> list[str]:
-    """Return the nodes that a target means now, in the order of the nodes; empty where there is none.
+    """Return the nodes that a target currently stands for, sorted by `in_order`. The list may be empty.
 
-    Of a list every entry is resolved in turn. `random`, `minority`, `majority` and `rest` avoid the nodes that are
-    `taken`, or that earlier entries have chosen. Raises BadInput for an unknown name.
+    `random`, `minority`, `majority` and `rest` avoid the nodes in `taken` and those of earlier entries of the target.
+    Raises BadInput for an unknown name.
     """
     chosen: set[str] = set()
     for word in words_of(target):
-        chosen |= set(_meaning(word, control, {*taken, *chosen}))
+        chosen |= set(_resolve_word(word, control, {*taken, *chosen}))
     return in_order(chosen, control)
 
 
 def resolve_groups(groups: Iterable[Sequence[str]], control: Control) -> list[list[str]]:
-    """Return the members of each group; the nodes that none names are one more group, services are left alone."""
+    """Resolve the groups of a partition. The remaining nodes form a last group, and empty groups are dropped."""
     resolved: list[list[str]] = []
     for group in groups:
         resolved.append(resolve(group, control, {node for earlier in resolved for node in earlier}))
@@ -48,10 +43,15 @@ def resolve_groups(groups: Iterable[Sequence[str]], control: Control) -> list[li
 
 
 def resolve_ends(target: Target, control: Control) -> frozenset[str]:
-    """Return the senders or receivers that a target means: nodes, and names of clients and services as they stand."""
+    """Resolve a `from` or `to`. Names of clients and services pass through unchanged."""
     words = words_of(target)
     others = [word for word in words if word not in (*control.nodes, *control.placement, *WORDS)]
     return frozenset([*resolve([word for word in words if word not in others], control), *others])
+
+
+def words_of(target: Target | None) -> list[str]:
+    """Return the target's names and words as a list."""
+    return [] if target is None else [target] if isinstance(target, str) else list(target)
 
 
 def is_among(name: str, ends: frozenset[str]) -> bool:
@@ -69,44 +69,44 @@ def in_order(nodes: Collection[str], control: Control) -> list[str]:
     return [node for node in (*control.nodes, *control.servers, *SERVICES) if node in nodes]
 
 
-def recognizer(name: str | None, control: Control) -> Callable[[str], bool]:
-    """Return what tells whether a sender or receiver is meant by a name, each time anew (leaders change).
+def matcher(name: str | None, control: Control) -> Callable[[str], bool]:
+    """Return a predicate for the senders or receivers that `name` stands for. None matches all.
 
-    The name is a node's, a client's, a service's, a role's, or one of the words leader, leaders and all.
+    `name` is a node, client, service or role, or "all", "leader" or "leaders". Leaders are looked up on every call.
     """
     if name is None:
         return lambda _other: True
-    if is_one(name, control):
+    if is_single_name(name, control):
         return lambda other: other == name
     if name in LEADER_WORDS:
-        most = 1 if name == "leader" else None
-        return lambda other: other in control.leaders()[:most]
+        count = 1 if name == "leader" else None
+        return lambda other: other in control.leaders()[:count]
     hosts = frozenset(control.nodes if name == "all" else control.placement[name])
     return lambda other: other in hosts
 
 
-def is_one(name: str, control: Control) -> bool:
-    """Return whether this is the name of one party, not of a role or a choice."""
+def is_single_name(name: str, control: Control) -> bool:
+    """Return whether `name` is one specific node, client or service."""
     return name in control.nodes or name not in (*control.placement, *WORDS)
 
 
-def _meaning(word: str, control: Control, taken: Collection[str]) -> Collection[str]:
+def _resolve_word(word: str, control: Control, taken: Collection[str]) -> Collection[str]:
     free = [node for node in control.nodes if node not in taken]
     if word in (*control.nodes, *control.servers, *SERVICES):
         return [word]
-    if word in LEADER_WORDS:  # Before the roles: a role called "leader" has hosts, one of which leads.
+    if word in LEADER_WORDS:  # Takes precedence over a role that is also called "leader".
         return control.leaders()[: 1 if word == "leader" else None]
     if word in control.placement:
         return control.placement[word]
     if word in ("random", "minority", "majority"):
-        return _drawn(word, free, control)
+        return _sample(word, free, control)
     if word in ("all", "rest"):
         return control.nodes if word == "all" else free
     raise BadInput(f'unknown target "{word}". Valid: {", ".join(control.nodes)}.')
 
 
-def _drawn(word: str, free: list[str], control: Control) -> list[str]:
-    """Return nodes drawn from those that are free: one (a live one if there is), or a part of the whole system."""
+def _sample(word: str, free: list[str], control: Control) -> list[str]:
+    """Choose from `free` at random: one node, running if possible, or a minority or majority of the cluster."""
     total = len(control.nodes)
     if word == "random":
         free = [node for node in control.live() if node in free] or free

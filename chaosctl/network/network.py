@@ -1,8 +1,11 @@
-"""The network of a run: every message of every runtime passes `route` once, and `is_cut` as it arrives.
+"""Decides whether and when each message arrives.
 
-A link is known by the process that wrote the line and the destination (and, for link rules, the message's type).
-A cut takes what is sent into it and what arrives in it: so it kills what was in flight, and healing revives nothing.
+A `Link` has the latency, loss and duplication that the experiment configures. Active faults add `Effect`s on top. The
+network has no clock and carries no data: callers ask `route` when a message is sent, and `is_cut` when it arrives. A
+partition therefore also drops the messages that are in transit when it starts.
 """
+
+from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -17,167 +20,19 @@ from chaosctl.experiment.model import LinkRule, is_client
 from chaosctl.experiment.model import Network as NetworkModel
 
 OPAQUE = "tcp"
-"""The type of messages that nobody reads: bytes of a connection, or a packet. No operation of a client is called so."""
+"""Message type of TCP data and packets, whose content chaosctl does not parse."""
 
 RESET = "reset"
-"""Why a message is dropped whose connection breaks with it."""
-
-# The core of the network: when a message that is sent now over this link arrives, if it does.
-#
-# `deliveries` is the link as the experiment file describes it; `Effect` is what a fault makes of those delivery times.
-# All times are int nanoseconds; none lies before the sending.
-
-
-class Message(msgspec.Struct, gc=False):  # A Struct costs a third of a dataclass, and there are very many.
-    """A message in transit: its sender (`process`, who wrote the line), receiver, type, and size in bytes."""
-
-    id: int
-    process: str
-    dest: str
-    type: str
-    size: int
-
-
-class Link(msgspec.Struct):
-    """What a link does to each message without faults: latency, and the probabilities of loss and duplication.
-
-    `sure_ns` is the delay of all messages where none of this is random.
-    """
-
-    latency: Sampler
-    loss: float = 0.0
-    duplicate: float = 0.0
-    sure_ns: int | None = None
-
-
-def deliveries(now_ns: int, link: Link, random: Random) -> list[int]:
-    """Return when a message that is sent now arrives: once, twice if it is duplicated, or never (empty)."""
-    if link.loss and random.random() < link.loss:
-        return []
-    times = [now_ns + round(link.latency(random) * 1e9)]
-    if link.duplicate and random.random() < link.duplicate:
-        times.append(now_ns + round(link.latency(random) * 1e9))
-    return times
-
-
-Concerns = Callable[[str, str, str], bool]
-"""Which messages are meant: by the process that wrote the line, the destination and the type."""
-
-# What a fault does to links: which messages an effect concerns, and what becomes of them.
-
-
-@dataclass(eq=False)
-class Effect:
-    """What one occurrence of a fault does to some messages, from when it is added until it is removed.
-
-    `cut` drops all; `reset` too, and breaks their connection; `loss` and `duplicate` are probabilities; `delay` comes
-    on top of the link's latency, for the share `reorder` of the messages where that is above zero, so that later ones
-    overtake these. `bandwidth` is in bytes a second for each link; what would wait for it longer than `max_queue_s`
-    seconds is dropped (None: nothing). `held` keeps messages back until the effect is removed. `change` returns another
-    body for a message between own nodes or clients; only where this differs does it count.
-    `skip` messages pass unaffected first, then `limit` are affected (None: all); `per_link`: counted for each link by
-    itself. `on_spent` is called once, when the limit is used up. `touched` counts the messages really affected.
-    """
-
-    concerns: Concerns
-    occurrence: int = 0
-    cut: bool = False
-    reset: bool = False
-    loss: float = 0.0
-    duplicate: float = 0.0
-    reorder: float = 0.0
-    delay: Sampler | None = None
-    bandwidth: float | None = None
-    max_queue_s: float | None = None
-    held: bool = False
-    change: Callable[[dict[str, Any]], dict[str, Any]] | None = None
-    skip: int = 0
-    limit: int | None = None
-    per_link: bool = False
-    on_spent: Callable[[], object] | None = None
-    touched: int = 0
-
-    def __post_init__(self) -> None:
-        self._seen: dict[tuple[str, str] | None, int] = {}
-        self.busy_until_ns: dict[tuple[str, str], int] = {}
-        self.waiting: list[tuple[Message, list[Effect]]] = []  # What it holds, with all effects that took it when sent.
-
-    @property
-    def is_packet_level(self) -> bool:
-        """Whether it does what TCP hides: where packets are lost, doubled or reordered, requests are merely late."""
-        return bool(self.loss or self.duplicate or self.reorder)
-
-    def takes(self, message: Message) -> bool:
-        """Return whether the effect applies to this message, and count it: of those concerned some may be skipped."""
-        if not self.concerns(message.process, message.dest, message.type):
-            return False
-        if not self.skip and self.limit is None:
-            return True
-        link = (message.process, message.dest) if self.per_link else None
-        seen = self._seen[link] = self._seen.get(link, 0) + 1
-        return seen > self.skip and (self.limit is None or seen <= self.skip + self.limit)
-
-    def is_spent(self) -> bool:
-        """Return whether it will affect no further message: its limit is used up, and is not one per link."""
-        return self.limit is not None and not self.per_link and self._seen.get(None, 0) >= self.skip + self.limit
-
-    def worsen(self, times: list[int], now_ns: int, message: Message, link: Link, random: Random) -> list[int]:
-        """Return what the effect makes of the delivery times: fewer where lost, more where doubled, or later ones."""
-        if self.loss and random.random() < self.loss:
-            return []
-        if self.duplicate and random.random() < self.duplicate:
-            times = [*times, now_ns + round(link.latency(random) * 1e9)]
-        if self.bandwidth is not None:
-            wait_ns = self._transmit(now_ns, message, self.bandwidth)
-            if wait_ns is None:
-                return []
-            times = [time + wait_ns for time in times]
-        if self.delay is not None and (not self.reorder or random.random() < self.reorder):
-            times = [time + round(self.delay(random) * 1e9) for time in times]
-        return times
-
-    def _transmit(self, now_ns: int, message: Message, bandwidth: float) -> int | None:
-        """Return how long it takes to put the last byte on the link, which one message at a time may use."""
-        link = (message.process, message.dest)
-        begun_ns = max(now_ns, self.busy_until_ns.get(link, 0))
-        if self.max_queue_s is not None and begun_ns - now_ns > self.max_queue_s * 1e9:
-            return None
-        ended_ns = begun_ns + round(message.size * 1e9 / bandwidth)
-        self.busy_until_ns[link] = ended_ns
-        return ended_ns - now_ns
-
-
-class Delivery(msgspec.Struct, gc=False):  # As Message.
-    """What becomes of a message: delivered at these times, or dropped (and why), or held until a fault lets it go.
-
-    `faults` are the occurrences that touched it. `changing` are effects that change what it says.
-    """
-
-    deliver_at: tuple[int, ...]
-    dropped: str = ""
-    faults: tuple[int, ...] = ()
-    held: bool = False
-    changing: tuple[Effect, ...] = ()
-
-
-class PacketNetwork(Protocol):
-    """A process that carries messages of this network which the runner does not see, under the same effects."""
-
-    def add_effect(self, effect: Effect) -> bool:
-        """Put an effect on the links that it concerns there; returns whether it concerns any."""
-
-    def remove_effect(self, effect: Effect) -> int:
-        """Take it off again, and return how many messages it has affected there."""
-
-    def cut_power(self, node: str) -> None:
-        """Lose what a node has not yet sent."""
-
+"""`Delivery.dropped` of a message whose connection must be reset."""
 
 LOSSLESS = {"loss": 0.0, "duplicate": 0.0}
 
+MessageFilter = Callable[[str, str, str], bool]
+"""Selects messages by (sender, receiver, message type)."""
+
 
 class Network:
-    """All links, and the effects of faults on them. `mean_ns` is the mean latency where no rule says otherwise."""
+    """All links of a run and the active effects on them. `mean_ns` is the mean of the default latency."""
 
     def __init__(self, model: NetworkModel, placement: Mapping[str, Sequence[str]], random: Random) -> None:
         self.mean_ns = mean_ns(model.latency)
@@ -195,49 +50,49 @@ class Network:
         """How often each node's machine has lost power."""
 
     def share(self, packets: PacketNetwork) -> None:
-        """Leave what nodes send each other to another process. What remains here are requests of clients and answers.
+        """Delegate the traffic between nodes to `packets`, and keep only that of clients.
 
-        Single packets are lost there, and no requests here, unless a rule or a fault names the clients.
+        Loss and duplication then apply to packets. They affect client requests only if a rule or fault names clients.
         """
         self._packets = packets
         rules = [rule if rule.is_of_clients else rule.model_copy(update=LOSSLESS) for rule in self._model.links]
         self._model = self._model.model_copy(update=LOSSLESS | {"links": rules})
 
     def cut_power(self, node: str) -> None:
-        """Lose what a node has not yet sent: a machine that has lost power sends nothing again."""
+        """Discard the unsent data of a node that has lost power."""
         self.power_cuts[node] += 1
         if self._packets:
             self._packets.cut_power(node)
 
     def route(self, message: Message, now_ns: int) -> Delivery:
-        """Return what becomes of a message that is sent now."""
+        """Decide whether and when a message that is sent now arrives."""
         key = (message.process, message.dest, message.type)
         link = self._links.get(key)
         if link is None:
-            link = self._links[key] = self._resolve(*key)
+            link = self._links[key] = self._build_link(*key)
         if self._effects and message.process != message.dest:
-            takers = [effect for effect in self._effects if effect.takes(message)]
-            if takers:
-                return self._pass(message, now_ns, takers)
-        if link.sure_ns is not None:
-            return Delivery((now_ns + link.sure_ns,))
+            effects = [effect for effect in self._effects if effect.selects(message)]
+            if effects:
+                return self._apply_effects(message, now_ns, effects)
+        if link.fixed_ns is not None:
+            return Delivery((now_ns + link.fixed_ns,))
         times = deliveries(now_ns, link, self._random)
         return Delivery(tuple(times)) if times else Delivery((), "loss")
 
     def rank(self, message: Message, due_ns: int) -> int:
-        """Return which of the arrivals of one instant this is, drawn by link and instant: the lowest comes first.
+        """Return a pseudo-random sort key for messages that arrive in the same nanosecond.
 
-        All of a link have one rank then, so that what it carried in order arrives in order; what is no arrival has 0.
-        The 20 high bits of a random factor times an odd number: multiplicative hashing (Knuth 1973, volume 3, 6.4).
+        The key depends only on link and time, so each link keeps its order. It is centred on 0, the rank of timers. The
+        formula is multiplicative hashing to 20 bits (Knuth, The Art of Computer Programming, volume 3, section 6.4).
         """
-        way = (message.process, message.dest)
-        factor = self._ranks.get(way)
+        ends = (message.process, message.dest)
+        factor = self._ranks.get(ends)
         if factor is None:
-            factor = self._ranks[way] = self._random.getrandbits(64)
+            factor = self._ranks[ends] = self._random.getrandbits(64)
         return ((2 * due_ns + 1) * factor % (1 << 64) >> 44) - (1 << 19)
 
-    def is_cut(self, message: Message, now_ns: int) -> int | None:  # noqa: ARG002 - asked at this time; a cut has no past.
-        """Return the fault that cuts the message's way as it arrives, if one does; all that do count it as touched."""
+    def is_cut(self, message: Message, now_ns: int) -> int | None:  # noqa: ARG002 - only current cuts matter.
+        """Return the occurrence that blocks an arriving message, or None. All that block it count it as affected."""
         if not self._cuts or message.process == message.dest:
             return None
         cutting = self._cutting(message)
@@ -247,15 +102,17 @@ class Network:
 
     def bandwidth(self, source: str, dest: str) -> float | None:
         """Return the bytes per second to which faults limit the connections over a link; None without a limit."""
-        limits = [one.bandwidth for one in self._effects if one.bandwidth and one.concerns(source, dest, OPAQUE)]
+        limits = [
+            effect.bandwidth for effect in self._effects if effect.bandwidth and effect.concerns(source, dest, OPAQUE)
+        ]
         return min(limits, default=None)
 
     def busy_until_ns(self, source: str, dest: str) -> int:
-        """Return when a link with a limited bandwidth has sent all that waits for it."""
+        """Return when the queue of a link with limited bandwidth will be empty."""
         return max((effect.busy_until_ns.get((source, dest), 0) for effect in self._effects), default=0)
 
     def cut_links(self, processes: Sequence[str]) -> set[tuple[str, str]]:
-        """Return the ways, (from, to), that a cut holds shut now."""
+        """Return the (sender, receiver) pairs that are currently blocked."""
         return {
             (source, dest)
             for cut in self._cuts
@@ -265,7 +122,7 @@ class Network:
         }
 
     def add_effect(self, effect: Effect) -> None:
-        """Put an effect on the links it concerns."""
+        """Apply an effect to messages from now on."""
         if self._packets is not None and self._packets.add_effect(effect) and effect.is_packet_level:
             return
         self._effects.append(effect)
@@ -273,7 +130,7 @@ class Network:
             self._cuts.append(effect)
 
     def remove_effect(self, effect: Effect, now_ns: int) -> list[tuple[Message, Delivery]]:
-        """Take an effect off; return what it held, sent anew in the old order past the effects still there."""
+        """End an effect. Returns the messages that it held, in order, routed through the remaining effects."""
         if self._packets is not None:
             effect.touched += self._packets.remove_effect(effect)
         if effect not in self._effects:
@@ -281,85 +138,230 @@ class Network:
         self._effects.remove(effect)
         if effect.cut:
             self._cuts.remove(effect)
-        return [(message, self._release(message, takers, effect, now_ns)) for message, takers in effect.waiting]
+        return [(message, self._release(message, effects, effect, now_ns)) for message, effects in effect.waiting]
 
-    def _release(self, message: Message, takers: list[Effect], held_by: Effect, now_ns: int) -> Delivery:
-        takers = [taker for taker in takers if taker in self._effects and not taker.cut]
-        delivery = self._pass(message, now_ns, takers + self._cutting(message))
+    def _release(self, message: Message, effects: list[Effect], held_by: Effect, now_ns: int) -> Delivery:
+        effects = [effect for effect in effects if effect in self._effects and not effect.cut]
+        delivery = self._apply_effects(message, now_ns, effects + self._cutting(message))
         delivery.faults = (held_by.occurrence, *delivery.faults)
         return delivery
 
-    def _pass(self, message: Message, now_ns: int, takers: list[Effect]) -> Delivery:
-        """Return what becomes of a message that these effects take: lost in a cut, or held, or made worse by each."""
-        cutting = [taker for taker in takers if taker.cut]
+    def _apply_effects(self, message: Message, now_ns: int, effects: list[Effect]) -> Delivery:
+        """Combine effects by precedence: cut, then reset, then hold, then all others together."""
+        cutting = [effect for effect in effects if effect.cut]
         if cutting:
-            return Delivery((), "cut", tuple(self._touch(taker) for taker in cutting))
-        if resetting := [taker for taker in takers if taker.reset]:
-            return Delivery((), RESET, tuple(self._touch(taker) for taker in resetting))
-        holding = next((taker for taker in takers if taker.held), None)
+            return Delivery((), "cut", tuple(self._count_affected(effect) for effect in cutting))
+        if resetting := [effect for effect in effects if effect.reset]:
+            return Delivery((), RESET, tuple(self._count_affected(effect) for effect in resetting))
+        holding = next((effect for effect in effects if effect.held), None)
         if holding is not None:
-            holding.waiting.append((message, takers))
-            return Delivery((), faults=(self._touch(holding),), held=True)
-        return self._worsen(message, now_ns, takers)
+            holding.waiting.append((message, effects))
+            return Delivery((), faults=(self._count_affected(holding),), held=True)
+        return self._adjust_times(message, now_ns, effects)
 
-    def _worsen(self, message: Message, now_ns: int, takers: list[Effect]) -> Delivery:
+    def _adjust_times(self, message: Message, now_ns: int, effects: list[Effect]) -> Delivery:
         link = self._links[message.process, message.dest, message.type]
         times = deliveries(now_ns, link, self._random)
         faults = []
-        for taker in takers:
+        for effect in effects:
             if not times:
                 break
-            worse = taker.worsen(times, now_ns, message, link, self._random)
-            if worse != times:
-                faults.append(self._touch(taker))
-            times = worse
-        for taker in takers:
-            self._tell_if_spent(taker)
-        changing = tuple(taker for taker in takers if taker.change is not None)
+            adjusted = effect.apply(times, now_ns, message, link, self._random)
+            if adjusted != times:
+                faults.append(self._count_affected(effect))
+            times = adjusted
+        for effect in effects:
+            self._notify_if_spent(effect)
+        changing = tuple(effect for effect in effects if effect.change is not None)
         return Delivery(tuple(times), "" if times else "loss", tuple(faults), changing=changing)
 
     def _cutting(self, message: Message) -> list[Effect]:
         return [cut for cut in self._cuts if cut.concerns(message.process, message.dest, message.type)]
 
-    def _touch(self, effect: Effect) -> int:
+    def _count_affected(self, effect: Effect) -> int:
         effect.touched += 1
         return effect.occurrence
 
-    def _tell_if_spent(self, effect: Effect) -> None:
+    def _notify_if_spent(self, effect: Effect) -> None:
         if effect.on_spent is not None and effect.is_spent():
             spent, effect.on_spent = effect.on_spent, None
             spent()
 
-    def _resolve(self, process: str, dest: str, message_type: str) -> Link:
-        """Return a link by the rules that fit it: for each property the last rule counts that says something of it.
+    def _build_link(self, process: str, dest: str, message_type: str) -> Link:
+        """Combine the matching link rules. For each property, the last rule that sets it wins.
 
-        A message of a node to itself takes no time, and only a rule that names this very node in `from` and `to` fits.
+        A node's messages to itself arrive immediately, unless a rule names that node in both `from` and `to`.
         """
-        is_own = process == dest
+        is_loopback = process == dest
         link = Link(self._default_latency, self._model.loss, self._model.duplicate)
-        if is_own:
+        if is_loopback:
             link = Link(Fixed(0.0))
         for rule, latency in zip(self._model.links, self._rule_latencies, strict=True):
-            if is_own and not rule.source == rule.dest == process:
+            if is_loopback and not rule.source == rule.dest == process:
                 continue
-            if not self._fits(rule, process, dest, message_type):
+            if not self._rule_matches(rule, process, dest, message_type):
                 continue
             link.latency = link.latency if latency is None else latency
             link.loss = link.loss if rule.loss is None else rule.loss
             link.duplicate = link.duplicate if rule.duplicate is None else rule.duplicate
         if isinstance(link.latency, Fixed) and not (link.loss or link.duplicate):
-            link.sure_ns = round(link.latency.seconds * 1e9)
+            link.fixed_ns = round(link.latency.seconds * 1e9)
         return link
 
-    def _fits(self, rule: LinkRule, process: str, dest: str, message_type: str) -> bool:
+    def _rule_matches(self, rule: LinkRule, process: str, dest: str, message_type: str) -> bool:
         return (
             (rule.message is None or rule.message == message_type)
-            and (rule.source is None or self._is_meant(rule.source, process))
-            and (rule.dest is None or self._is_meant(rule.dest, dest))
+            and (rule.source is None or self._name_matches(rule.source, process))
+            and (rule.dest is None or self._name_matches(rule.dest, dest))
         )
 
-    def _is_meant(self, word: str, process: str) -> bool:
-        """Return whether a rule's word is this process, its role, or "clients" where it is one."""
+    def _name_matches(self, word: str, process: str) -> bool:
+        """Return whether `word` is the name of the process, one of its roles, or "clients" for a client."""
         if word == "clients":
             return is_client(process)
         return word == process or process in self._hosts.get(word, ())
+
+
+class Message(msgspec.Struct, gc=False):  # Three times faster to create than a dataclass.
+    """The metadata of a message in transit. `process` is its sender, and `size` is in bytes."""
+
+    id: int
+    process: str
+    dest: str
+    type: str
+    size: int
+
+
+class Delivery(msgspec.Struct, gc=False):
+    """The network's decision about one message."""
+
+    deliver_at: tuple[int, ...]
+    """Arrival times in ns. Empty if the message is dropped or held."""
+    dropped: str = ""
+    """"loss", "cut" or "reset" if the message is dropped."""
+    faults: tuple[int, ...] = ()
+    """Numbers of the occurrences that affected it."""
+    held: bool = False
+    """If set, `Network.remove_effect` later returns a new decision."""
+    changing: tuple[Effect, ...] = ()
+    """Effects whose `change` the caller must apply to the body."""
+
+
+@dataclass(eq=False)
+class Effect:
+    """What one occurrence of a fault does to the messages that `concerns` selects."""
+
+    concerns: MessageFilter
+    occurrence: int = 0
+    cut: bool = False
+    """Drop all messages, including those in transit."""
+    reset: bool = False
+    """Drop all messages and reset their connections."""
+    loss: float = 0.0
+    """Probability that a message is lost."""
+    duplicate: float = 0.0
+    """Probability that a message arrives twice."""
+    reorder: float = 0.0
+    """If not zero, `delay` applies only with this probability, so that other messages overtake."""
+    delay: Sampler | None = None
+    """Additional latency in seconds."""
+    bandwidth: float | None = None
+    """Bytes per second on each link."""
+    max_queue_s: float | None = None
+    """Drop messages that would wait longer than this for bandwidth."""
+    held: bool = False
+    """Hold messages back until the effect is removed."""
+    change: Callable[[dict[str, Any]], dict[str, Any]] | None = None
+    """Rewrites the body of a JSON message. A message counts as affected only if the result differs."""
+    skip: int = 0
+    """Number of matching messages to leave alone first."""
+    limit: int | None = None
+    """Number of messages to select after those. None: all."""
+    per_link: bool = False
+    """Count `skip` and `limit` separately for each link."""
+    on_spent: Callable[[], object] | None = None
+    """Called once, when `limit` is reached."""
+    touched: int = 0
+    """Number of messages affected so far."""
+
+    def __post_init__(self) -> None:
+        self._seen: dict[tuple[str, str] | None, int] = {}
+        self.busy_until_ns: dict[tuple[str, str], int] = {}
+        self.waiting: list[tuple[Message, list[Effect]]] = []  # Held messages, and the effects that selected each.
+
+    @property
+    def is_packet_level(self) -> bool:
+        """Whether it loses, duplicates or reorders. TCP turns all three into mere delays."""
+        return bool(self.loss or self.duplicate or self.reorder)
+
+    def selects(self, message: Message) -> bool:
+        """Return whether the effect applies to a message, and count the message for `skip` and `limit`."""
+        if not self.concerns(message.process, message.dest, message.type):
+            return False
+        if not self.skip and self.limit is None:
+            return True
+        link = (message.process, message.dest) if self.per_link else None
+        seen = self._seen[link] = self._seen.get(link, 0) + 1
+        return seen > self.skip and (self.limit is None or seen <= self.skip + self.limit)
+
+    def is_spent(self) -> bool:
+        """Return whether `limit` is used up. A limit per link never is."""
+        return self.limit is not None and not self.per_link and self._seen.get(None, 0) >= self.skip + self.limit
+
+    def apply(self, times: list[int], now_ns: int, message: Message, link: Link, random: Random) -> list[int]:
+        """Return the arrival `times` after this effect's loss, duplication, bandwidth and delay."""
+        if self.loss and random.random() < self.loss:
+            return []
+        if self.duplicate and random.random() < self.duplicate:
+            times = [*times, now_ns + round(link.latency(random) * 1e9)]
+        if self.bandwidth is not None:
+            wait_ns = self._transmit(now_ns, message, self.bandwidth)
+            if wait_ns is None:
+                return []
+            times = [time + wait_ns for time in times]
+        if self.delay is not None and (not self.reorder or random.random() < self.reorder):
+            times = [time + round(self.delay(random) * 1e9) for time in times]
+        return times
+
+    def _transmit(self, now_ns: int, message: Message, bandwidth: float) -> int | None:
+        """Queue a message on its link. Returns the ns until its last byte is sent, or None if the queue is full."""
+        link = (message.process, message.dest)
+        start_ns = max(now_ns, self.busy_until_ns.get(link, 0))
+        if self.max_queue_s is not None and start_ns - now_ns > self.max_queue_s * 1e9:
+            return None
+        end_ns = start_ns + round(message.size * 1e9 / bandwidth)
+        self.busy_until_ns[link] = end_ns
+        return end_ns - now_ns
+
+
+class Link(msgspec.Struct):
+    """The behaviour of a link without faults. `loss` and `duplicate` are probabilities."""
+
+    latency: Sampler
+    loss: float = 0.0
+    duplicate: float = 0.0
+    fixed_ns: int | None = None
+    """The latency of a link without any randomness, as a fast path."""
+
+
+def deliveries(now_ns: int, link: Link, random: Random) -> list[int]:
+    """Return the arrival times of a message: one, two if it is duplicated, or none if it is lost."""
+    if link.loss and random.random() < link.loss:
+        return []
+    times = [now_ns + round(link.latency(random) * 1e9)]
+    if link.duplicate and random.random() < link.duplicate:
+        times.append(now_ns + round(link.latency(random) * 1e9))
+    return times
+
+
+class PacketNetwork(Protocol):
+    """A separate process that forwards IP packets between nodes and applies the same effects to them."""
+
+    def add_effect(self, effect: Effect) -> bool:
+        """Apply an effect to packets. Returns whether it concerns any link between nodes."""
+
+    def remove_effect(self, effect: Effect) -> int:
+        """End an effect, and return how many packets it affected."""
+
+    def cut_power(self, node: str) -> None:
+        """Discard a node's unsent data."""

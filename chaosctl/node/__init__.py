@@ -1,4 +1,7 @@
-"""The node: what a pattern is written against (role, messages, pattern) and what hosts it over either runtime.
+"""The framework that built-in patterns run on, in both runtimes.
 
-role, messages and pattern are light: `validate` reads them without trio. node.py hosts the roles.
+A pattern is written against `role`, `messages` and `pattern`. These do not import trio, so validation starts quickly.
+The other modules implement a role's calls: start reading at `node`, and see `host` for what a runtime must provide.
+
+An *incarnation* is the life of a node from one start until the next crash. Only the disk survives it.
 """

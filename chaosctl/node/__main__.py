@@ -1,6 +1,6 @@
-"""`python -m chaosctl.node PATTERN`: be a node on stdin and stdout, without importing the command line's packages.
+"""`python -m chaosctl.node PATTERN` runs one node on stdin and stdout, for example under Maelstrom.
 
-This is the program to give to Maelstrom. `chaosctl node PATTERN` is the same, a fifth of a second later.
+It does the same as `chaosctl node PATTERN`, but starts about 0.2 s faster because it does not import the CLI.
 """
 
 import os
@@ -14,8 +14,8 @@ from chaosctl.registry import load
 
 
 def serve(name: str) -> None:
-    """Be a node of this pattern until stdin ends; raises BadInput where there is no such pattern."""
-    from chaosctl.runtimes import node_process  # noqa: PLC0415 - trio, which a wrong name should not have to wait for.
+    """Run a node of the named pattern until stdin closes. Raises BadInput if the pattern is unknown."""
+    from chaosctl.runtimes import node_process  # noqa: PLC0415 - trio is slow to import.
 
     node_process.main(_load(name), read_settings(os.environ))
 
@@ -33,8 +33,8 @@ def _main() -> None:
         sys.exit("usage: python -m chaosctl.node PATTERN")
     try:
         serve(sys.argv[1])
-    except BadInput as refusal:
-        sys.stderr.write(f"{refusal}\n")
+    except BadInput as error:
+        sys.stderr.write(f"{error}\n")
         sys.exit(ExitCode.BAD_INPUT)
 
 

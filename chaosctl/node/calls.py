@@ -1,4 +1,10 @@
-"""The calls of role.py, as one incarnation of a node gives them to each of its roles."""
+"""Implements the calls of a `Role`: messages, timers, events, and access to storage.
+
+Each role gets its own `RoleCalls`, built on the `Incarnation` that all roles of the node share. `Backends` decides
+whether the role's store, database and broker are embedded in the node or are real servers.
+"""
+
+from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
@@ -9,7 +15,7 @@ import msgspec
 import trio
 
 from chaosctl.events import Event, fields_of
-from chaosctl.node.database import LOCK_TIMEOUT, EmbeddedDatabase, RowLocks
+from chaosctl.node.database import DEFAULT_LOCK_TIMEOUT_S, EmbeddedDatabase, RowLocks
 from chaosctl.node.events import Events, HeldEvent
 from chaosctl.node.host import Host, NodeClock
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
@@ -21,35 +27,8 @@ from chaosctl.node.store import NodeStore, RoleStore
 from chaosctl.node.wire import Composer, tag_of
 
 
-class Incarnation(msgspec.Struct, frozen=True, eq=False, kw_only=True):  # A frozen dataclass takes 5 us to make.
-    """What all roles of one incarnation share."""
-
-    node_id: str
-    nodes: tuple[str, ...]
-    placement: dict[str, tuple[str, ...]]
-    options: Any
-    random: LazyRandom
-    host: Host
-    clock: NodeClock
-    composer: Composer
-    points: Points
-    store: NodeStore
-    events: Events
-    rpcs: "Rpcs"
-    requests: Requests
-    transmit: Callable[[bytes], None]
-    spawn: Callable[..., None]
-    backends: "Backends"
-
-
-class AnsweredEarly(Event):
-    """A node answered a request before all that the request had changed was on disk."""
-
-    answer: str
-
-
 class RoleCalls:
-    """One role's calls. Those that send or write are named points, before and after."""
+    """The calls of one role; `Role` documents them. A call that sends passes a named point before and after."""
 
     def __init__(self, node: Incarnation, role: str, *, is_replicated: bool) -> None:
         self._node, self._role, self._is_replicated = node, role, is_replicated
@@ -57,32 +36,31 @@ class RoleCalls:
         self.nodes = node.nodes
         self.placement = node.placement
         self.options = node.options
-        self._kept = node.backends.store(node, role)
-        self.store: Store = self._kept
-        self.database = node.backends.database(node, role, getattr(node.options, "lock_timeout", LOCK_TIMEOUT))
+        self._backend_store = node.backends.store(node, role)
+        self.store: Store = self._backend_store
+        self.database = node.backends.database(
+            node, role, getattr(node.options, "lock_timeout", DEFAULT_LOCK_TIMEOUT_S)
+        )
         self.broker = node.backends.broker(node, role) or DirectBroker(self.send)
 
     @property
     def random(self) -> Random:
-        """The incarnation's generator."""
         return self._node.random()
 
     async def open(self) -> None:
-        """Wait for the servers that keep what is this role's, and read what must be known before it starts."""
+        """Connect to the role's database and store. The node calls this before `Role.start`."""
         await self.database.open()
-        await self._kept.open()
+        await self._backend_store.open()
 
     async def send(self, dest: str, body: Message) -> None:
-        """Send a message and forget it."""
         node, point = self._node, Point.of_message(self._role, "send", type(body))
         await node.points.reach(point.pre)
         node.transmit(node.composer.request(dest, body, node.composer.next_id()))
         await node.points.reach(point.post)
 
     async def reply(self, request: Message, body: Message) -> None:
-        """Answer a request: to its sender, with its msg_id as in_reply_to."""
         node, point = self._node, Point.of_message(self._role, "reply", type(body))
-        if not self._is_replicated and node.store.is_behind() and not isinstance(body, Error):
+        if not self._is_replicated and node.store.has_unsynced_write() and not isinstance(body, Error):
             self.emit(AnsweredEarly(answer=tag_of(type(body))))
         if isinstance(body, Error):
             await node.requests.refuse(request, body.code)
@@ -91,46 +69,71 @@ class RoleCalls:
         await node.points.reach(point.post)
 
     async def rpc(self, dest: str, body: Message, timeout: float, answer: type[M]) -> M:
-        """Send a request and return its answer; raises RpcError on an error answer, with code 0 after the timeout."""
         point = Point.of_message(self._role, "rpc", type(body))
         await self._node.points.reach(point.pre)
-        message = await self._ask(dest, body, timeout, answer)
+        message = await self._request(dest, body, timeout, answer)
         await self._node.points.reach(point.post)
         if isinstance(message, answer):
             return message
         if isinstance(message, Error):
             raise RpcError(message.code, message.text, message.leader)
-        what = f"{dest} answered {tag_of(type(body))} with {tag_of(type(message))}, not {tag_of(answer)}"
-        raise RpcError(ErrorCode.CRASH, what)
+        text = f"{dest} answered {tag_of(type(body))} with {tag_of(type(message))}, not {tag_of(answer)}"
+        raise RpcError(ErrorCode.CRASH, text)
 
     async def sleep(self, seconds: float) -> None:
-        """Wait, by this node's own clock."""
         await self._node.host.sleep(self._node.clock.true_seconds(seconds))
 
     def timeout(self, seconds: float) -> AbstractContextManager[Any]:
-        """Return a scope that is left after so many seconds of this node's clock."""
         return self._node.clock.timeout(seconds)
 
     def now(self) -> float:
-        """Return the time in seconds on this node's clock, which may be wrong."""
         return self._node.clock.now()
 
     def emit(self, event: Event | str, *, durable: bool = False, **fields: Any) -> None:
-        """Report an event; a durable one is stored with the next sync, and sent when that completes."""
         name, fields = (event, fields) if isinstance(event, str) else (tag_of(type(event)), fields_of(event))
-        self._node.events.emit(self.node_id, self._role, name, fields, durable=durable, held=self._kept.held)
+        self._node.events.emit(self.node_id, self._role, name, fields, durable=durable, held=self._backend_store.held)
 
     def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
-        """Run a task in the background until it ends or the node does."""
         self._node.spawn(task)
 
-    async def _ask(self, dest: str, body: Message, timeout: float, answer: type[M]) -> Message:
+    async def _request(self, dest: str, body: Message, timeout: float, answer: type[M]) -> Message:
         node = self._node
         msg_id = node.composer.next_id()
         with self.timeout(timeout):
             node.transmit(node.composer.request(dest, body, msg_id))
             return await node.rpcs.wait(msg_id, answer)
         raise RpcError(ErrorCode.TIMEOUT, f"no answer from {dest} within {timeout:g} s")
+
+
+class Incarnation(msgspec.Struct, frozen=True, eq=False, kw_only=True):  # Faster to create than a dataclass.
+    """The state and services that the roles of a node share, from its start until it crashes."""
+
+    node_id: str
+    nodes: tuple[str, ...]
+    placement: dict[str, tuple[str, ...]]
+    """The nodes that host each role."""
+    options: Any
+    """An instance of the pattern's `Options` class."""
+    random: LazyRandom
+    host: Host
+    clock: NodeClock
+    composer: Composer
+    points: Points
+    store: NodeStore
+    events: Events
+    rpcs: Rpcs
+    requests: Requests
+    transmit: Callable[[bytes], None]
+    """Writes one encoded line to the node's output."""
+    spawn: Callable[..., None]
+    """Starts `function(*arguments)` as a task of the node."""
+    backends: Backends
+
+
+class AnsweredEarly(Event):
+    """A node answered a request before the changes of that request were on disk."""
+
+    answer: str
 
 
 class Rpcs:
@@ -140,7 +143,7 @@ class Rpcs:
         self._waiting: dict[int, _Rpc] = {}
 
     async def wait(self, msg_id: int, answer: type[Message]) -> Message:
-        """Return the answer to a request: of the wanted type, an Error, or whatever came instead."""
+        """Wait for the reply to `msg_id`. `answer` is the expected type; the caller must check the actual one."""
         rpc = self._waiting[msg_id] = _Rpc(answer)
         try:
             await rpc.is_answered.wait()
@@ -149,7 +152,7 @@ class Rpcs:
         return rpc.message
 
     def deliver(self, msg_id: int, message: Message) -> bool:
-        """Hand over an answer; False where no request waits for it (any more)."""
+        """Wake the task that waits for this reply. Returns False if there is none, as after a timeout."""
         rpc = self._waiting.pop(msg_id, None)
         if rpc is None:
             return False
@@ -157,8 +160,8 @@ class Rpcs:
         rpc.is_answered.set()
         return True
 
-    def awaited(self, msg_id: int) -> type[Message] | None:
-        """Return the type of answer that the request with this msg_id waits for."""
+    def expected_type(self, msg_id: int) -> type[Message] | None:
+        """Return the expected type of the reply, or None if no task waits for it."""
         rpc = self._waiting.get(msg_id)
         return rpc.answer if rpc else None
 
@@ -171,48 +174,46 @@ class _Rpc:
 
 
 class BackendStore(Store, Protocol):
-    """A role's store as its node sees it."""
+    """A `Store` with the additional members that the node needs."""
 
     @property
     def held(self) -> list[HeldEvent] | None:
-        """Durable events that this store keeps with its next sync; None where the node's store does."""
+        """Durable events to save with this store's next sync, or None if the node's own store saves them."""
 
     async def open(self) -> None:
-        """Read what was kept; called once an incarnation, before the role starts."""
+        """Load the stored keys. Called once, before the role starts."""
 
 
 class Backends:
-    """Where roles keep rows and messages: in the node itself. `backends.servers.ServerBackends` has real servers."""
+    """Creates embedded storage for roles. A subclass in `chaosctl.backends` uses real servers instead."""
 
     def store(self, node: Incarnation, role: str) -> BackendStore:
-        """Return where a role keeps its own keys."""
         return RoleStore(node.store, node.points, role)
 
     def database(self, node: Incarnation, role: str, lock_timeout: float) -> Database:
-        """Return where a role keeps its rows."""
         return EmbeddedDatabase(node.store, node.points, role, RowLocks(node.clock, lock_timeout))
 
     def broker(self, node: Incarnation, role: str) -> MessageBroker | None:  # noqa: ARG002
-        """Return what keeps messages between nodes; None where they are sent from node to node."""
+        """Return a client of the message broker, or None if nodes send messages directly."""
         return None
 
     def disconnect(self, *, heal: bool) -> None:
-        """Cut the connections to the node's database server, or let it connect again."""
+        """Break the connections to the database server, or allow new ones if `heal` is set."""
 
 
 class DirectBroker:
-    """Implements role.MessageBroker where there is no broker: to publish is to send to the node that the queue is of.
+    """Implements `MessageBroker` without a broker: a queue is named after a node, and publishing sends to it.
 
-    The producer's own table is all that keeps a message then, and the consumer's answer all that ends it.
+    Nothing stores the message in transit, so the producer must keep it until the consumer replies.
     """
 
     def __init__(self, send: Callable[[str, Message], Awaitable[None]]) -> None:
         self._send = send
 
     async def publish(self, queue: str, body: Message, name: str, point: str = "publish") -> bool:  # noqa: ARG002
-        """Send a message; no broker has acknowledged it."""
+        """Send the message and return False, because no broker has acknowledged it."""
         await self._send(queue, body)
         return False
 
     def subscribe(self, queue: str, kind: type[M], take: Callable[[M], Awaitable[bool]]) -> None:
-        """Do nothing: messages come to the handler of their type."""
+        """Do nothing: messages arrive at the role's ordinary handlers."""

@@ -1,8 +1,9 @@
-"""What a node reports to the runner: events, completed syncs, problems, all on the same stdout as its messages.
+"""Sends a node's events, sync timings and problems to the runner.
 
-A durable event is stored with the sync that makes it true and sent when that completes; until no crash can lose the
-line it stays on the disk, and the next incarnation sends it again under the same id (the recorder drops doubles).
-Otherwise a crash between a sync and its event would make a correct Paxos fail.
+Checks trust events such as "accepted" to match the node's disk. If a node synced and crashed before it reported that, a
+correct Paxos would fail. So *durable* events use an outbox: they are stored in the same sync as the change that they
+describe, sent afterwards, and deleted once the line has left the process. After a crash the node sends the remaining
+ones again, and the recorder removes duplicates by ID.
 """
 
 from collections import Counter
@@ -19,45 +20,45 @@ from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import Composer
 
 EVENT_PREFIX = "/event/"
-"""Store keys of durable events; no role's name is empty, so no role's key begins so."""
+"""Prefix of durable events in the store. It cannot clash with a role's keys, which start with the role's name."""
 
-TOO_MANY = 1_000
-"""So many dropped messages of one kind are a problem to report; one or two are what faults do."""
+MIN_DROPS_TO_REPORT = 1_000
+"""Faults cause a few dropped messages. This many for the same reason are reported as a problem."""
 
 
 HeldEvent = tuple[str, bytes]
-"""A durable event that is not sent yet: its key, and its line."""
+"""The store key and the encoded line of a durable event that is not sent yet."""
 
 
 class EventBuffer(msgspec.Struct):
-    """Durable events of a step that a real database takes, held back until it has taken it."""
+    """Collects the durable events of an operation on a database server, until the server has completed it."""
 
     lines: list[HeldEvent] = msgspec.field(default_factory=list)
     is_over: bool = False
+    """Set when the `holding` block ends. Tasks that were spawned inside it still refer to the buffer."""
 
 
-_holding: ContextVar[EventBuffer | None] = ContextVar("holding", default=None)
-"""What the running task holds back; a task that it has spawned sees it too, and that it is over."""
+_current_buffer: ContextVar[EventBuffer | None] = ContextVar("holding", default=None)
 
 
 class Events:
-    """Reports of one incarnation to the runner; none where no events are wanted, as under Maelstrom."""
+    """The reports of one incarnation. Events are off unless `settings.events` is set, as Maelstrom has no runner."""
 
     def __init__(self, settings: Settings, composer: Composer, store: NodeStore, transmit: Callable[[bytes], None]):
-        self._is_wanted = settings.events
+        self._is_enabled = settings.events
         self._incarnation = settings.incarnation
         self._composer, self._store, self._transmit = composer, store, transmit
         self._number = 0
-        self._sent: list[str] = []  # Keys of durable events that were transmitted, and may be lost in stdout yet.
+        self._sent: list[str] = []  # Keys of events that were sent, but may still be in the output buffer.
         self._dropped: Counter[str] = Counter()
 
     def watch(self, host: Host) -> None:
-        """Send again what earlier incarnations may not have sent, and from now on follow the store's syncs."""
-        if not self._is_wanted:
+        """Resend the events that earlier incarnations stored, and hook into the store's syncs."""
+        if not self._is_enabled:
             return
         for key in sorted(key for key in self._store.memory if key.startswith(EVENT_PREFIX)):
-            self._send_kept(key, self._store.memory[key])
-        self._store.before_commit = lambda: self._forget_sent(host)
+            self._send_stored(key, self._store.memory[key])
+        self._store.before_commit = lambda: self._delete_sent(host)
         self._store.after_commit = self._report_sync
 
     def emit(
@@ -70,60 +71,65 @@ class Events:
         durable: bool,
         held: list[HeldEvent] | None = None,
     ) -> None:
-        """Send an event, now or with the sync that makes it durable; where others make it so, it goes to `held`."""
-        if not self._is_wanted:
+        """Send an event now, or after the next sync if it is `durable`.
+
+        A durable event goes to `held` instead, if given. The caller must then store and send it.
+        """
+        if not self._is_enabled:
             return
         self._number += 1
-        number = f"{node}/{self._incarnation}/{self._number}"
-        line = self._composer.to_runner({"type": "event", "event": event, "role": role, "id": number, "fields": fields})
+        event_id = f"{node}/{self._incarnation}/{self._number}"
+        line = self._composer.to_runner(
+            {"type": "event", "event": event, "role": role, "id": event_id, "fields": fields}
+        )
         if not durable:
             self._transmit(line)
             return
         key = f"{EVENT_PREFIX}{self._incarnation:06}/{self._number:09}"
-        holding = _holding.get()
+        buffer = _current_buffer.get()
         if held is not None:
             held.append((key, line))
-        elif holding is not None and not holding.is_over:
-            holding.lines.append((key, line))
+        elif buffer is not None and not buffer.is_over:
+            buffer.lines.append((key, line))
         else:
             self.send_held([(key, line)])
 
     @contextmanager
-    def holding(self, holding: EventBuffer) -> Iterator[None]:
-        """Hold back the durable events of what is done inside; `send_held` sends them."""
-        before = _holding.set(holding)
+    def holding(self, buffer: EventBuffer) -> Iterator[None]:
+        """Collect the block's durable events in `buffer`. Pass its lines to `send_held` later."""
+        token = _current_buffer.set(buffer)
         try:
             yield
         finally:
-            holding.is_over = True
-            _holding.reset(before)
+            buffer.is_over = True
+            _current_buffer.reset(token)
 
     def send_held(self, held: Iterable[HeldEvent]) -> None:
         """Store durable events with the next sync, and send them when that completes."""
         for key, line in held:
             self._store.write(key, line)
-            self._store.when_durable(partial(self._send_kept, key, line))
+            self._store.when_durable(partial(self._send_stored, key, line))
 
     def report(self, body: dict[str, Any]) -> None:
-        """Send the runner something that is no event."""
+        """Send a message to the runner, even if events are off."""
         self._transmit(self._composer.to_runner(body))
 
     def problem(self, what: str) -> None:
-        """Report that something is wrong that no fault explains."""
-        if self._is_wanted:
+        """Report a malfunction of the node, such as a failed sync."""
+        if self._is_enabled:
             self.report({"type": "problem", "what": what})
 
     def drop(self, what: str) -> None:
-        """Count a message that no role takes."""
+        """Count a dropped message under the reason `what`."""
         self._dropped[what] += 1
-        if self._dropped[what] == TOO_MANY:
-            self.problem(f"{TOO_MANY} times: {what}")
+        if self._dropped[what] == MIN_DROPS_TO_REPORT:
+            self.problem(f"{MIN_DROPS_TO_REPORT} times: {what}")
 
-    def _send_kept(self, key: str, line: bytes) -> None:
+    def _send_stored(self, key: str, line: bytes) -> None:
         self._transmit(line)
         self._sent.append(key)
 
-    def _forget_sent(self, host: Host) -> None:
+    def _delete_sent(self, host: Host) -> None:
         if self._sent and host.is_drained():
             for key in self._sent:
                 self._store.write(key, None)

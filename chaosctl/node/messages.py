@@ -1,7 +1,10 @@
-"""Messages between nodes: typed bodies in Maelstrom's envelope, one JSON object a line.
+"""The base class of messages, the messages that every node understands, and Maelstrom's error codes.
 
-A body derives from Message; its tag, the `type` on the wire, is the class name in snake case. The envelope is
-`{"src": "n1", "dest": "n2", "body": {"type": "prepare", "msg_id": 7, ...}}` (Maelstrom, doc/protocol.md).
+A message is one line of JSON in Maelstrom's envelope. Its `type` is the name of its class in snake case:
+
+    {"src": "n1", "dest": "n2", "body": {"type": "prepare", "msg_id": 7, ...}}
+
+See https://github.com/jepsen-io/maelstrom/blob/main/doc/protocol.md.
 """
 
 from enum import IntEnum
@@ -12,7 +15,7 @@ import msgspec
 from chaosctl.events import snake_case
 
 RUNNER = "runner"
-"""The reserved id that events go to and the runner's own words come from: past the network, never cut or counted."""
+"""The address of the runner. Its messages bypass the network, so faults and metrics ignore them."""
 
 
 class Message(msgspec.Struct, kw_only=True, omit_defaults=True, tag_field="type", tag=snake_case):
@@ -24,9 +27,9 @@ class Message(msgspec.Struct, kw_only=True, omit_defaults=True, tag_field="type"
 
 
 class Request(Message, kw_only=True):
-    """A client asks for something to be changed: a node takes each such request once (requests.py).
+    """A client request that changes state. A node handles it at most once (see requests.py).
 
-    Where a node has passed it on, `client` and `client_msg_id` are what its first sender and its msg_id were.
+    If a node forwards it, `client` and `client_msg_id` identify the original request.
     """
 
     client: str = ""
@@ -34,7 +37,7 @@ class Request(Message, kw_only=True):
 
 
 class Init(Message):
-    """Maelstrom's first message: who you are and who there is."""
+    """The first message to a node: its own name and the names of all nodes."""
 
     node_id: str
     node_ids: list[str]
@@ -53,16 +56,16 @@ class Error(Message):
 
 
 class Operator(Message):
-    """What a person does by hand (fault kind `operator`): promote a standby, start a reconciliation."""
+    """From the runner: an administrator's command, such as the promotion of a standby."""
 
     command: str
     arguments: dict[str, str] = {}
 
 
 class Clock(Message):
-    """From the runner: from now on the node's clock runs at this rate, and is ahead by this offset (s) besides.
+    """From the runner: set the rate and the offset (s) of the node's clock.
 
-    `drifted`: what it gained by rates before this incarnation, which a node can't know by itself.
+    `drifted` is the time in seconds that the clock gained before this incarnation started.
     """
 
     offset: float = 0.0
@@ -71,7 +74,7 @@ class Clock(Message):
 
 
 class Disk(Message):
-    """From the runner: from now on syncs take so many seconds more, or fail; `heal` takes every fault off."""
+    """From the runner: make syncs take `slow` seconds longer, or fail. `heal` ends all disk faults."""
 
     slow: float | None = None
     fsync_error: bool | None = None
@@ -80,13 +83,13 @@ class Disk(Message):
 
 
 class Disconnect(Message):
-    """From the runner: the connections to this node's database server are gone, and none can be made until `heal`."""
+    """From the runner: break the connections to the database server, or allow new ones if `heal` is set."""
 
     heal: bool = False
 
 
 class Arm(Message):
-    """From the runner: arm a named point; the fields are those of settings.ArmedPoint."""
+    """From the runner: arm a named point. The fields are those of `host.ArmedPoint`."""
 
     name: str
     nth: int
@@ -96,15 +99,15 @@ class Arm(Message):
 
 
 class Disarm(Message):
-    """From the runner: no point is armed any more; the load is over."""
+    """From the runner: disarm all points, because the workload has ended."""
 
 
 ORDERS = (Operator, Clock, Disk, Disconnect, Arm, Disarm)
-"""What the runner alone may say to a node."""
+"""The messages that only the runner may send."""
 
 
 class ErrorCode(IntEnum):
-    """Maelstrom's error codes (doc/protocol.md, "Errors")."""
+    """Maelstrom's error codes."""
 
     TIMEOUT = 0
     NODE_NOT_FOUND = 1
@@ -120,21 +123,24 @@ class ErrorCode(IntEnum):
 
 
 INDEFINITE = frozenset({ErrorCode.TIMEOUT, ErrorCode.CRASH})
-"""Codes after which the operation may still have happened; every other code of the table is a definite refusal."""
+"""After these errors the operation may have taken effect. After any other ErrorCode it has not."""
 
 OUTAGES = frozenset({ErrorCode.NODE_NOT_FOUND, ErrorCode.TEMPORARILY_UNAVAILABLE, ErrorCode.MALFORMED_REQUEST})
-"""Definite refusals that a healthy system does not give."""
+"""Definite errors that a healthy system does not return."""
 
 
 def error_name(code: int) -> str:
-    """Return the name of a code in histories, `precondition-failed`; one that is not in the table is `unknown`."""
-    return ErrorCode(code).name.lower().replace("_", "-") if code in ErrorCode._value2member_map_ else "unknown"
+    """Return a code's name in histories, such as "precondition-failed", or "unknown"."""
+    try:
+        return ErrorCode(code).name.lower().replace("_", "-")
+    except ValueError:
+        return "unknown"
 
 
 class RpcError(Exception):
-    """A request was answered with an error, or not in time (code 0).
+    """A request failed or timed out.
 
-    Raised by `rpc` at the asker; a handler that raises it answers its request with this error.
+    `Role.rpc` raises it in the caller. A handler can raise it to send an error reply.
     """
 
     def __init__(self, code: int, text: str = "", leader: str | None = None) -> None:

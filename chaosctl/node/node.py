@@ -1,8 +1,8 @@
-"""A node: it hosts the roles of one incarnation over what a runtime gives it (host.py).
+"""A node hosts the roles of a pattern on top of a runtime's `Host`.
 
-Its life: made from settings, which may refuse it; `run` opens the nursery; `init` names it, the disk is loaded, the
-roles are made and started, and only then `init_ok` goes out and messages that came meanwhile are handled. It ends when
-`run` is cancelled, or by itself: at an armed point, on a failed sync, by a bug in a role.
+On `init` the node loads its disk, then creates and starts its roles. Only then does it reply `init_ok` and handle the
+messages that arrived meanwhile. It runs until it is cancelled, crashes at an armed point, fails to sync, or a role
+raises an unexpected exception.
 """
 
 from collections.abc import Awaitable, Callable
@@ -15,7 +15,7 @@ import trio
 
 from chaosctl.errors import BadInput
 from chaosctl.node.calls import Backends, Incarnation, RoleCalls, Rpcs
-from chaosctl.node.dispatch import MOST_KEPT, Dispatch, Orders, Workers
+from chaosctl.node.dispatch import MAX_EARLY_MESSAGES, Dispatcher, OrderHandlers, Workers
 from chaosctl.node.events import Events
 from chaosctl.node.host import ArmedPoint, Host, NodeClock, Settings
 from chaosctl.node.messages import Arm, Clock, Disarm, Disconnect, Disk, Error, Init, InitOk, Operator
@@ -31,66 +31,67 @@ _decode_init = envelope_decoder((Init, Error))
 
 
 class Node:
-    """One incarnation of one node. Raises BadInput where its settings do not fit the pattern."""
+    """One incarnation of one node. Raises BadInput if its settings do not fit the pattern."""
 
     def __init__(self, host: Host, pattern: Pattern, settings: Settings, backends: Backends | None = None) -> None:
         self._host, self._pattern, self._settings = host, pattern, settings
         self._backends = backends or Backends()
         self._classes = pattern.role_classes(settings.broken)
         self._options = _read_options(pattern, settings.options)
-        self._nursery: Any = None
+        self._nursery: trio.Nursery | None = None
         self._context = copy_context()
         self._init: Init | None = None
-        self._early: list[bytes] = []  # Lines that came before the roles were there.
+        self._early: list[bytes] = []  # Lines received before the roles exist.
         self._dropped = 0
-        self._dispatch: Dispatch | None = None
+        self._dispatcher: Dispatcher | None = None
         self._has_ended = False
 
     async def run(self) -> None:
-        """Be the node until cancelled; what a role raises and does not handle is a bug and comes out of here."""
+        """Run the node until cancelled. Unhandled exceptions of roles propagate from here."""
         async with trio.open_nursery() as self._nursery:
             if self._init is not None:
                 self._spawn(self._start, self._init)
             await trio.sleep_forever()
 
     def receive(self, line: bytes) -> None:
-        """Take one line in, from stdin or from the simulated network; never waits."""
-        if self._dispatch is not None:
-            self._dispatch.receive(line)
+        """Accept one line of input without blocking."""
+        if self._dispatcher is not None:
+            self._dispatcher.receive(line)
         elif not self._has_ended:
             self._receive_early(line)
 
     def _receive_early(self, line: bytes) -> None:
+        """Start the node if the line is `init`, and otherwise queue the line."""
         if self._init is None and (init := _read_init(line)) is not None:
             self._init = init
-            if self._nursery is not None:  # A task of the runtime delivers this: its context is not the node's.
+            if self._nursery is not None:  # The caller is the runtime, so switch to the node's context.
                 self._context.run(self._spawn, self._start, init)
-        elif len(self._early) < MOST_KEPT:
+        elif len(self._early) < MAX_EARLY_MESSAGES:
             self._early.append(line)
         else:
             self._dropped += 1
 
     async def _start(self, init: Init) -> None:
-        node = self._enter(init)
+        node = self._create_incarnation(init)
         hosted = {name: self._classes[name] for name, hosts in node.placement.items() if node.node_id in hosts}
         calls = {name: RoleCalls(node, name, is_replicated=role.is_replicated) for name, role in hosted.items()}
         roles = {name: role(calls[name]) for name, role in hosted.items()}
         workers = Workers(self._spawn, node.events.drop)
-        self._dispatch = Dispatch(node, workers, roles, self._orders(node, workers, roles))
+        self._dispatcher = Dispatcher(node, workers, roles, self._order_handlers(node, workers, roles))
         self._spawn(node.store.commit_forever, partial(self._fail, node.events))
         for line in self._early:
-            self._dispatch.receive(line)
+            self._dispatcher.receive(line)
         self._early.clear()
         if self._dropped:
-            node.events.problem(f"{self._dropped} messages were dropped: {MOST_KEPT} waited for init already")
-        for its in calls.values():
-            await its.open()
+            node.events.problem(f"{self._dropped} messages were dropped: {MAX_EARLY_MESSAGES} waited for init already")
+        for role_calls in calls.values():
+            await role_calls.open()
         for role in roles.values():
             await role.start()
         node.transmit(node.composer.answer(init.src, InitOk(), init.msg_id))
         workers.open()
 
-    def _enter(self, init: Init) -> Incarnation:
+    def _create_incarnation(self, init: Init) -> Incarnation:
         settings, nodes = self._settings, tuple(init.node_ids)
         if init.node_id not in nodes:
             raise BadInput(f"this node is called {init.node_id}, which is not one of {', '.join(nodes) or 'none'}")
@@ -118,10 +119,10 @@ class Node:
             backends=self._backends,
         )
 
-    def _orders(self, node: Incarnation, workers: Workers, roles: dict[str, Role]) -> Orders:
+    def _order_handlers(self, node: Incarnation, workers: Workers, roles: dict[str, Role]) -> OrderHandlers:
         def operate(order: Operator) -> None:
             for role in roles.values():
-                workers.give(partial(_obey, role), order)
+                workers.submit(partial(_run_operator_command, role), order)
 
         return {
             Clock: lambda clock: node.clock.set(clock.rate, clock.offset, clock.drifted),
@@ -136,33 +137,33 @@ class Node:
         if not self._has_ended:
             self._host.transmit(line)
 
-    def _spawn(self, work: Callable[..., Awaitable[None]], *arguments: Any) -> None:
+    def _spawn(self, function: Callable[..., Awaitable[None]], *arguments: Any) -> None:
         assert self._nursery is not None, "a node's tasks begin after run()"
-        self._nursery.start_soon(self._guard, work, *arguments)
+        self._nursery.start_soon(self._run_task, function, *arguments)
 
-    async def _guard(self, work: Callable[..., Awaitable[None]], *arguments: Any) -> None:
+    async def _run_task(self, function: Callable[..., Awaitable[None]], *arguments: Any) -> None:
         is_done = False
         try:
-            await work(*arguments)
+            await function(*arguments)
             is_done = True
         finally:
-            if not is_done:  # A bug, or the end: what other tasks send in their `finally` does not count.
-                self._has_ended, self._dispatch = True, None
+            if not is_done:  # Failed or cancelled. Like a killed process, the node must send nothing more.
+                self._has_ended, self._dispatcher = True, None
 
     async def _fail(self, events: Events, why: str) -> None:
         events.problem(why)
         await self._end(why)
 
     async def _end(self, why: str) -> None:
-        self._has_ended, self._dispatch = True, None
+        self._has_ended, self._dispatcher = True, None
         await self._host.crash(why)
 
 
 def _read_options(pattern: Pattern, given: dict[str, Any]) -> Options:
     try:
         return msgspec.convert(given, pattern.options)
-    except msgspec.ValidationError as problem:
-        raise BadInput(f"options of {pattern.name}: {problem}") from problem
+    except msgspec.ValidationError as error:
+        raise BadInput(f"options of {pattern.name}: {error}") from error
 
 
 def _read_init(line: bytes) -> Init | None:
@@ -176,5 +177,5 @@ def _read_init(line: bytes) -> Init | None:
     return envelope.body
 
 
-async def _obey(role: Role, order: Operator) -> None:
+async def _run_operator_command(role: Role, order: Operator) -> None:
     await role.on_operator(order.command, order.arguments)

@@ -1,4 +1,7 @@
-"""What a pattern declares: its roles and where they go, options, workloads, checks, leader, grace, broken variants."""
+"""`Pattern` declares a built-in system under test: its roles, their placement, its options and its checks.
+
+The annotated types, such as `Timeout`, tell validation and the runner what an option means.
+"""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -29,86 +32,31 @@ Rate = Annotated[float, msgspec.Meta(ge=0, lt=1)]
 Placement = dict[str, list[str]]
 """Role name to the nodes that host it, in the order of the node list."""
 
-
-class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=True):
-    """Options of a pattern with their defaults. The text below each option says what it does."""
-
-    def quorums(self, usual: int) -> tuple[int, int]:
-        """Return how many members elect (Paxos: phase 1) and how many decide (phase 2); `usual` is the pattern's."""
-        return usual, usual
-
-    def lingers(self) -> float:
-        """Return how long after a cut the smaller side may still serve by what it was granted before it, in seconds."""
-        return 0.0
-
-
 Backend = Literal["embedded", "postgresql", "mariadb"]
-"""Where a role's database is: embedded over the node's store, or on a server of its own, which the run starts."""
-
-
-class DatabaseOptions(Options, frozen=True):
-    """Options of patterns that store rows in a database."""
-
-    backend: Backend | list[Backend] = "embedded"
-    """Where the rows are: "embedded", or a real "postgresql" or "mariadb" server per node. Nodes take the entries of a
-    list in turn.
-    """
-
-    def backends(self, nodes: Sequence[str]) -> dict[str, Backend]:
-        """Return which kind of server each of these nodes has; those whose database is embedded are left out."""
-        kinds: list[Backend] = self.backend if isinstance(self.backend, list) else [self.backend]
-        each = {node: kinds[number % len(kinds)] for number, node in enumerate(nodes)}
-        return {node: kind for node, kind in each.items() if kind != "embedded"}
-
+"""The kind of a node's database: embedded in its store, or a server that the run starts."""
 
 BrokerKind = Literal["embedded", "redis"]
-"""What keeps messages between producer and consumer: nothing (they are sent), or Redis Streams."""
+"""How messages get from producer to consumer: directly, or through Redis Streams."""
 
 BrokerSync = Literal["default", "everysec", "always"]
 """When Redis has messages on disk: at its next snapshot, with an fsync per second, or before each acknowledgement."""
 
 MESSAGE_BROKER = "message-broker"
-"""What the message broker of a run is called: faults may aim at it."""
-
+"""The broker's name as the target of a fault."""
 
 SERVER_SUFFIX = "-db"
 
 
-def server_of(node: str) -> str:
-    """Return what a node's own database server is called: faults may aim at it."""
-    return f"{node}{SERVER_SUFFIX}"
+class Options(msgspec.Struct, forbid_unknown_fields=True, frozen=True, kw_only=True):
+    """Options of a pattern with their defaults. The text below each option says what it does."""
 
+    def quorums(self, usual: int) -> tuple[int, int]:
+        """Return the quorum sizes for an election and for a decision (Paxos: phases 1 and 2), by default `usual`."""
+        return usual, usual
 
-def node_of(server: str) -> str:
-    """Return whose a database server is."""
-    return server.removesuffix(SERVER_SUFFIX)
-
-
-class Variants(Mapping[str, type[Role]]):
-    """The broken variants of a pattern whose module ("module:NAME") is loaded when somebody asks for one.
-
-    It imports the protocol, so the protocol cannot import it.
-    """
-
-    def __init__(self, place: str) -> None:
-        self._place = place
-
-    @cached_property
-    def _classes(self) -> dict[str, type[Role]]:
-        classes: dict[str, type[Role]] = load(self._place)
-        return classes
-
-    def __getitem__(self, name: str) -> type[Role]:
-        """Return the class of a variant."""
-        return self._classes[name]
-
-    def __iter__(self) -> Iterator[str]:
-        """Yield the names."""
-        return iter(self._classes)
-
-    def __len__(self) -> int:
-        """Return how many there are."""
-        return len(self._classes)
+    def lingers(self) -> float:
+        """Return for how many seconds a minority may keep serving after a partition, for example under a lease."""
+        return 0.0
 
 
 @dataclass(frozen=True)
@@ -120,17 +68,17 @@ class Pattern:
     roles: Mapping[str, type[Role]]
     """Role name (kebab-case) to class. No two roles handle the same type of message."""
     workloads: tuple[str, ...]
-    """What clients can do with it; the first is the default."""
+    """Names of the supported workloads. The first is the default."""
     checks: tuple[str, ...]
-    """What is checked after every run."""
+    """Names of the checks that run after every experiment."""
     options: type[Options] = Options
 
     placement: Callable[[list[str]], Placement] | None = None
-    """From the list of nodes to the default placement; None: every role is on every node."""
+    """Computes the default placement from the list of nodes. None: every role runs on every node."""
     apart: str | None = None
-    """A role that, where a file places it, has its nodes to itself."""
+    """If an experiment places this role, the other roles default to the remaining nodes."""
     beside: Mapping[str, str] = field(default_factory=dict)
-    """Role to the role that it asks on its own node: it is where that is."""
+    """Maps a role to another role that must run on the same node."""
     everywhere: tuple[str, ...] = ()
     """Roles that must be on every node. The only role of a pattern must be, too."""
     serving_role: str | None = None
@@ -141,13 +89,13 @@ class Pattern:
     """The role that keeps its own keys in the message broker, if there is one."""
 
     leader_event: str | None = None
-    """The event that makes a leader. Without it no fault may target `leader`."""
+    """The event by which a node reports that it is leader. Required for faults that target `leader`."""
     stepped_down_event: str | None = None
-    """The event by which a leader reports that it leads no longer."""
+    """The event by which a leader reports that it has stepped down."""
     election_messages: tuple[str, ...] = ()
-    """The types of messages that nodes send for elections alone; a metric counts them."""
+    """Message types that are used only for elections. A metric counts them."""
     quorum: Callable[[int], int] | None = None
-    """From the number of members to how many of them one decision needs."""
+    """Computes the quorum size from the number of members."""
     quorum_role: str | None = None
     """The role whose nodes are the members; None: all nodes are."""
 
@@ -158,9 +106,9 @@ class Pattern:
     broken: Mapping[str, type[Role]] = field(default_factory=dict)
     """Broken variants: name to a role class that has one step wrong (see Role.violates)."""
     states: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """An event about a transaction or message to all events that may follow it on the same node."""
+    """The allowed state changes of a transaction or message: for each event, those that may follow on that node."""
     sometimes: tuple[str, ...] = ()
-    """Rare events. Each must happen at least once in the long tests, or these prove nothing."""
+    """Rare events that the long tests must cover at least once."""
 
     def servers(self, options: Mapping[str, object], placement: Mapping[str, Sequence[str]]) -> dict[str, Backend]:
         """Return which nodes have a database server of which kind."""
@@ -170,28 +118,28 @@ class Pattern:
         return given.backends(placement[self.database_role])
 
     def broker(self, options: Mapping[str, Any]) -> BrokerSync | None:
-        """Return when the message broker has messages on disk; None where there is none."""
+        """Return the sync policy of the message broker, or None if the options use no broker."""
         sync: BrokerSync = options.get("broker_sync", "default")
         return None if options.get("broker", "embedded") == "embedded" else sync
 
     def place(self, nodes: list[str], given: Mapping[str, list[str]]) -> Placement:
-        """Return which nodes host each role: those that the experiment says (`given`), else the pattern's default."""
-        given = {role: given[of] for role, of in self.beside.items() if of in given} | dict(given)
+        """Complete the experiment's placement, `given`, with the pattern's defaults."""
+        given = {role: given[partner] for role, partner in self.beside.items() if partner in given} | dict(given)
         taken = given.get(self.apart, []) if self.apart else []
         if self.placement is not None and not taken:
             return {**self.placement(nodes), **given}
-        left = [node for node in nodes if node not in taken]
-        return {role: list(left) for role in self.roles} | given
+        remaining = [node for node in nodes if node not in taken]
+        return {role: list(remaining) for role in self.roles} | given
 
     def misplaced(self, nodes: list[str], placement: Placement) -> Iterator[tuple[str, str]]:
-        """Yield each role that can't work where it is placed, and why."""
+        """Yield (role, error message) for each role whose placement cannot work."""
         for role, hosts in placement.items():
-            lacking = [node for node in nodes if node not in hosts]
+            missing = [node for node in nodes if node not in hosts]
             alone = [node for node in hosts if role in self.beside and node not in placement[self.beside[role]]]
             if not hosts:
                 yield role, f"No node is left for the role {role}. Add a node."
-            elif lacking and (role in self.everywhere or len(self.roles) == 1):
-                yield role, f"{self.name} needs the role {role} on every node, also on {', '.join(lacking)}."
+            elif missing and (role in self.everywhere or len(self.roles) == 1):
+                yield role, f"{self.name} needs the role {role} on every node, also on {', '.join(missing)}."
             elif alone:
                 yield role, f"{role} needs the role {self.beside[role]} on its own node, also on {', '.join(alone)}."
 
@@ -200,7 +148,7 @@ class Pattern:
         return (*self.roles.values(), *self.broken.values())
 
     def role_classes(self, broken: str | None) -> dict[str, type[Role]]:
-        """Return role name to class, with those that the broken variant replaces exchanged; raises BadInput."""
+        """Return the class of each role, with the `broken` variant substituted. Raises BadInput if it is unknown."""
         if broken is None:
             return dict(self.roles)
         if broken not in self.broken:
@@ -212,6 +160,55 @@ class Pattern:
         }
 
 
+class DatabaseOptions(Options, frozen=True):
+    """Options of patterns that store rows in a database."""
+
+    backend: Backend | list[Backend] = "embedded"
+    """Where the rows are: "embedded", or a real "postgresql" or "mariadb" server per node. Nodes take the entries of a
+    list in turn.
+    """
+
+    def backends(self, nodes: Sequence[str]) -> dict[str, Backend]:
+        """Return the kind of server of each node, omitting nodes with an embedded database."""
+        kinds: list[Backend] = self.backend if isinstance(self.backend, list) else [self.backend]
+        assigned = {node: kinds[number % len(kinds)] for number, node in enumerate(nodes)}
+        return {node: kind for node, kind in assigned.items() if kind != "embedded"}
+
+
+class Variants(Mapping[str, type[Role]]):
+    """A pattern's broken variants by name, loaded from "module:NAME" on first use.
+
+    The variants import the protocol that they break, so the protocol cannot import them directly.
+    """
+
+    def __init__(self, import_path: str) -> None:
+        self._import_path = import_path
+
+    @cached_property
+    def _classes(self) -> dict[str, type[Role]]:
+        classes: dict[str, type[Role]] = load(self._import_path)
+        return classes
+
+    def __getitem__(self, name: str) -> type[Role]:
+        return self._classes[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._classes)
+
+    def __len__(self) -> int:
+        return len(self._classes)
+
+
 def majority(members: int) -> int:
-    """Return the least number of members any two of which groups share one."""
+    """Return the smallest group size at which any two groups of members overlap."""
     return members // 2 + 1
+
+
+def server_of(node: str) -> str:
+    """Return the name of a node's database server, such as "n1-db"."""
+    return f"{node}{SERVER_SUFFIX}"
+
+
+def node_of(server: str) -> str:
+    """Return the node that a database server belongs to."""
+    return server.removesuffix(SERVER_SUFFIX)

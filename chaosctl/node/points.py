@@ -1,8 +1,8 @@
-"""Named points: before and after each call of a role, counted by name, and what happens at those that are armed.
+"""Named points, at which a fault can crash or stall a node at an exact step of its protocol.
 
-`voter.vote:pre` is the call `vote` of the role `voter`, before it; which time it is counts over all incarnations of
-the node. `*` is any point; there it counts from when it was armed. A crash at a point is exact, not timed: the node
-reports it, drains its stdout and kills itself.
+Each call of a role that sends or syncs has two points. For example, `store.sync("vote")` in the role `voter` passes
+`voter.vote:pre` and `voter.vote:post`. Passes are counted across restarts. At an armed point the node reports to the
+runner and then acts by itself, so the result does not depend on timing.
 """
 
 from collections.abc import Awaitable, Callable, Iterable
@@ -14,18 +14,18 @@ from chaosctl.node.messages import Message
 from chaosctl.node.wire import tag_of
 
 EVERY_POINT = "*"
+"""Matches any point. Its passes are counted from the moment it is armed."""
 
 
 class Point(NamedTuple):
-    """The two names of one call."""
+    """The names of the points before and after one call."""
 
     pre: str
     post: str
 
     @staticmethod
-    @lru_cache(maxsize=4096)  # A process has some hundred.
+    @lru_cache(maxsize=4096)
     def of(role: str, call: str) -> "Point":
-        """Return the names of a role's call."""
         return Point(f"{role}.{call}:pre", f"{role}.{call}:post")
 
     @staticmethod
@@ -36,7 +36,10 @@ class Point(NamedTuple):
 
 
 class Points:
-    """All points of one incarnation."""
+    """Counts the points that one incarnation passes, and acts at the armed ones.
+
+    `report` sends a message to the runner. `crash` kills the node and does not return.
+    """
 
     def __init__(
         self,
@@ -46,41 +49,40 @@ class Points:
         crash: Callable[[str], Awaitable[None]],
     ) -> None:
         self._host, self._report, self._crash = host, report, crash
-        self._earlier = dict(host.recall_points())
+        self._earlier_counts = dict(host.recall_points())
         self._counts: dict[str, int] = {}
         self._armed: dict[str, list[ArmedPoint]] = {}
-        self._any: list[tuple[int, ArmedPoint]] = []  # Those armed at any point, with the count at which they act.
-        self._passed = 0  # Of any name, while such a one was armed.
+        self._wildcards: list[tuple[int, ArmedPoint]] = []  # Each with the `_total_passes` at which it is due.
+        self._total_passes = 0  # Passes of all armed points.
         for point in armed:
             self.arm(point)
 
     def disarm(self) -> None:
-        """Let every point pass from now on."""
         self._armed.clear()
-        self._any.clear()
+        self._wildcards.clear()
 
     def arm(self, armed: ArmedPoint) -> None:
-        """Arm a point from now on."""
+        """Arm a point. Its earlier passes count towards `nth`, except for `EVERY_POINT`."""
         if armed.name == EVERY_POINT:
-            self._any.append((armed.nth and self._passed + armed.nth, armed))
+            self._wildcards.append((armed.nth and self._total_passes + armed.nth, armed))
             return
-        self._earlier[armed.name] = max(armed.seen, self._earlier.get(armed.name, 0))
+        self._earlier_counts[armed.name] = max(armed.seen, self._earlier_counts.get(armed.name, 0))
         self._armed.setdefault(armed.name, []).append(armed)
-        if passed := self._counts.get(armed.name, 0):  # Before it was armed: later incarnations count that, too.
-            self._host.record_point(armed.name, self._earlier[armed.name] + passed)
+        if passed := self._counts.get(armed.name, 0):  # Passes are saved only while armed, so catch up.
+            self._host.record_point(armed.name, self._earlier_counts[armed.name] + passed)
 
     async def reach(self, name: str) -> None:
-        """Count a point, and do what is armed there."""
+        """Count a pass. Yields to other tasks only if a stall or a crash is due."""
         count = self._counts[name] = self._counts.get(name, 0) + 1
-        if not self._any and name not in self._armed:
+        if not self._wildcards and name not in self._armed:
             return
-        nth = self._earlier.get(name, 0) + count
-        self._host.record_point(name, nth)  # First, so that a restart does not crash at the same one for ever.
-        self._passed += 1
+        nth = self._earlier_counts.get(name, 0) + count
+        self._host.record_point(name, nth)  # Save first, or the node would crash here after every restart.
+        self._total_passes += 1
         due = [armed for armed in self._armed.get(name, ()) if armed.nth in (nth, 0)]
-        for armed in [*due, *(armed for count, armed in self._any if count in (self._passed, 0))]:
-            told = {"type": "point_reached", "point": name, "nth": nth, "action": armed.action}
-            self._report(told | ({"armed": armed.nth} if armed.name == EVERY_POINT and armed.nth else {}))
+        for armed in [*due, *(armed for count, armed in self._wildcards if count in (self._total_passes, 0))]:
+            report = {"type": "point_reached", "point": name, "nth": nth, "action": armed.action}
+            self._report(report | ({"armed": armed.nth} if armed.name == EVERY_POINT and armed.nth else {}))
             if armed.action == "crash":
                 await self._crash(f"crash at {name}#{nth}")
             elif armed.action == "stall":

@@ -1,10 +1,14 @@
-"""At most once: a request that changes something is done once or not at all, however often the network brings it.
+"""At-most-once execution of client requests, although the network may duplicate them.
 
-A. Birrell, B. Nelson, "Implementing Remote Procedure Calls" (1984); D. Ongaro, "Consensus: Bridging Theory and
-Practice" (2014), section 6.3. A client numbers its requests and waits for each answer, so its highest number says all.
-Three things hold it together. A node hands each request to its role once an incarnation. A refusal is on disk before
-the client hears of it: it was told that nothing happened, and a late copy must not make that a lie. And where a request
-takes effect, its name is noted in the same sync as the effect (`is_new`), or is part of the replicated state.
+A client numbers its requests and sends one at a time, so a node only needs to remember each client's highest number.
+Three rules work together:
+
+- Within one incarnation, a role sees each request once (`Requests.is_first_delivery`).
+- A refusal is on disk before the client learns of it, so a late duplicate cannot succeed (`Requests.refuse`).
+- A role stores the request's number in the same sync as its effect (`is_new`), or in its replicated state.
+
+Birrell and Nelson, "Implementing Remote Procedure Calls" (1984); Ongaro, "Consensus: Bridging Theory and Practice"
+(2014), section 6.3.
 """
 
 from typing import TYPE_CHECKING, TypeVar
@@ -13,7 +17,7 @@ from chaosctl.node.messages import INDEFINITE, Message, Request
 from chaosctl.node.role import Store
 from chaosctl.node.wire import encode, tag_of, value_decoder
 
-if TYPE_CHECKING:  # Patterns import this, and are read without a runtime.
+if TYPE_CHECKING:  # Patterns import this module, and must load without trio.
     from chaosctl.node.store import NodeStore
 
 
@@ -21,9 +25,9 @@ R = TypeVar("R", bound=Request)
 
 
 def is_new(store: Store, request: Message) -> bool:
-    """Return whether a request was never carried out here, and note that it is now: durable with the next sync.
+    """Return whether the role has not executed this request yet, and mark it as executed.
 
-    That sync comes before any answer, and before anything is sent to another node on the request's account.
+    The caller must sync before it replies, or sends any other message that results from the request.
     """
     client, number = name_of(request)
     if number <= store.get(f"seen/{client}", int, -1):
@@ -33,39 +37,39 @@ def is_new(store: Store, request: Message) -> bool:
 
 
 def name_of(request: Message) -> tuple[str, int]:
-    """Return whose request it is, and which: the client's own name for it, also where a node has passed it on."""
+    """Return the original client and msg_id of a request, even if a node has forwarded it."""
     if isinstance(request, Request) and request.client:
         return request.client, request.client_msg_id
     return request.src, request.msg_id or 0
 
 
 def for_client(body: R, request: Message) -> R:
-    """Return a request to another node under the name of the client's request that it serves."""
+    """Give `body` the identity of the client's `request`, so that its receiver detects duplicates. Returns `body`."""
     body.client, body.client_msg_id = name_of(request)
     return body
 
 
 class Requests:
-    """What one node was asked to change in this incarnation, and what it ever refused."""
+    """Filters duplicates of requests that this incarnation has seen, or that any incarnation has refused."""
 
     def __init__(self, store: "NodeStore") -> None:
         self._store = store
-        self._taken: dict[str, int] = {}
+        self._highest_seen: dict[str, int] = {}
 
-    def take(self, request: Request) -> bool:
-        """Return whether a request comes for the first time; one that nobody numbered always does."""
+    def is_first_delivery(self, request: Request) -> bool:
+        """Record a request and return whether it is new. One without a msg_id always is."""
         client, number = name_of(request)
         key = _key(request, client)
         if not number:
             return True
         refused = self._store.memory.get(key)
-        if number <= self._taken.get(key, 0) or (refused is not None and number <= value_decoder(int)(refused)):
+        if number <= self._highest_seen.get(key, 0) or (refused is not None and number <= value_decoder(int)(refused)):
             return False
-        self._taken[key] = number
+        self._highest_seen[key] = number
         return True
 
     async def refuse(self, request: Message, code: int) -> None:
-        """Return when it is on disk that a request was refused; at once where it may have been done, or did nothing."""
+        """Durably record a definite refusal of a `Request`. Does nothing for other errors and messages."""
         if isinstance(request, Request) and code not in INDEFINITE:
             client, number = name_of(request)
             self._store.write(_key(request, client), encode(number))
@@ -73,4 +77,4 @@ class Requests:
 
 
 def _key(request: Request, client: str) -> str:
-    return f"/refused/{tag_of(type(request))}/{client}"  # No role's key begins like this.
+    return f"/refused/{tag_of(type(request))}/{client}"  # Keys of roles never start with a slash.

@@ -1,21 +1,21 @@
-"""One stream of randomness a purpose, all derived from the run's seed: a new draw in one place moves no other's."""
+"""Derives independent random generators from the seed of a run.
+
+Each purpose has its own generator, so an additional random choice in the network does not change the workload.
+"""
 
 from collections.abc import Callable
 from hashlib import blake2b
 from random import Random
 
 
-def plain(_purpose: str, number: int) -> Random:
-    """Return a generator that begins at this number."""
-    return Random(number)
-
-
-make: Callable[[str, int], Random] = plain
-"""Makes all generators; a check of determinism puts one in its place whose generators tell of every draw."""
+def stream(seed: int, purpose: str) -> Random:
+    """Return a new generator for a purpose such as "network". Equal arguments give equal numbers in any process."""
+    digest = blake2b(f"{seed}/{purpose}".encode(), digest_size=8).digest()
+    return make(purpose, int.from_bytes(digest, "big"))
 
 
 class LazyRandom:
-    """A purpose's generator, made when it is first asked for: to seed one takes as long as twenty draws."""
+    """A `stream` that is created on first use. Seeding is slow, and many streams are never used."""
 
     def __init__(self, seed: int, purpose: str) -> None:
         self._seed, self._purpose = seed, purpose
@@ -28,7 +28,10 @@ class LazyRandom:
         return self._random
 
 
-def stream(seed: int, purpose: str) -> Random:
-    """Return the generator for a purpose ("network", "node/n1", "workload"), the same in every process."""
-    digest = blake2b(f"{seed}/{purpose}".encode(), digest_size=8).digest()
-    return make(purpose, int.from_bytes(digest, "big"))
+def plain(_purpose: str, seed: int) -> Random:
+    """The default for `make`."""
+    return Random(seed)
+
+
+make: Callable[[str, int], Random] = plain
+"""Creates every generator. The determinism check replaces it to trace each random number."""

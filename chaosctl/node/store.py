@@ -1,9 +1,12 @@
-"""The store: in memory at once, durable with the next completed sync, one file or table a node, keys apart by role.
+"""A node's key-value store: writes go to memory, and `sync` makes them durable with a group commit.
 
-`sync` returns when all that memory showed at the call is durable, whoever wrote it. So a call that finds nothing
-dirty still waits for the sync in flight: "nothing dirty, return" would answer a duplicate prepare too early. One
-task of the node does all commits; what waits for them may be cancelled, a commit may not.
+`sync` waits for every earlier write, including those of other tasks. So it waits for a commit in progress even if
+nothing is dirty. Otherwise the handler of a duplicate request could reply before the original's write is on disk.
+
+One task performs all commits. Cancelling a caller of `sync` therefore never interrupts a commit.
 """
+
+from __future__ import annotations
 
 import errno
 import os
@@ -19,34 +22,29 @@ from chaosctl.node.points import Point, Points
 from chaosctl.node.wire import encode, value_decoder
 
 DATABASE_PREFIX = "db/"
-"""Below a role's own prefix: the rows of its database, which its store does not show."""
+"""Keys under `<role>/db/` belong to the role's embedded database, and are hidden from its store."""
 
 
-class _Batch:
-    """The writes of one sync, and who waits for it."""
-
-    def __init__(self) -> None:
-        self.waiting = ParkingLot()
-        self.callbacks: list[Callable[[], None]] = []
-
-
-_written: ContextVar[_Batch | None] = ContextVar("written", default=None)
-"""The batch of the last write on account of the message that is handled now."""
+_last_write: ContextVar[_Batch | None] = ContextVar("written", default=None)
+"""The batch that contains the current handler's latest write. Each handler has its own context."""
 
 
 class NodeStore:
-    """All of one incarnation's keys, and the one task that syncs them."""
+    """The keys of all roles of a node. `commit_forever` must run in the background.
+
+    `disk_sync` is the configured duration of a sync in seconds, and `lost` the number of syncs to undo before loading.
+    """
 
     def __init__(self, host: Host, disk_sync: float, lost: int) -> None:
         self._host = host
         self.memory = host.disk.load(lost)
         self._dirty: dict[str, bytes | None] = {}
-        self._open = _Batch()  # What is written now goes into this one.
+        self._pending = _Batch()  # The next commit, which will contain `_dirty`.
         self._in_flight: _Batch | None = None
-        self._is_asked = False
+        self._is_requested = False
         self._committer = ParkingLot()
         self._disk_sync, self._slow = disk_sync, 0.0
-        self._error = 0
+        self._errno = 0
         self.before_commit: Callable[[], None] = lambda: None
         self.after_commit: Callable[[int, int, int], None] = lambda _writes, _duration_ns, _late_ns: None
 
@@ -58,52 +56,52 @@ class NodeStore:
         else:
             self.memory[key] = value
 
-    def note_writer(self) -> None:
-        """Remember for whom the last write was: each message is handled in a context of its own."""
-        _written.set(self._open)
+    def track_write(self) -> None:
+        """Attribute the latest write to the current handler, for `has_unsynced_write`."""
+        _last_write.set(self._pending)
 
-    def is_behind(self) -> bool:
-        """Return whether a crash now could undo what the message that is handled now has changed."""
-        batch = _written.get()
-        return batch is not None and (batch is self._open or batch is self._in_flight)
+    def has_unsynced_write(self) -> bool:
+        """Return whether a crash now could lose a write of the current handler."""
+        batch = _last_write.get()
+        return batch is not None and (batch is self._pending or batch is self._in_flight)
 
     def when_durable(self, callback: Callable[[], None]) -> None:
-        """Call back as soon as all that memory shows now is durable, before any sync that waits for it returns."""
-        batch = self._open if self._dirty else self._in_flight
+        """Call `callback` once all writes so far are durable, before the waiting `sync` calls return."""
+        batch = self._pending if self._dirty else self._in_flight
         if batch is None:
             callback()
         else:
             batch.callbacks.append(callback)
 
     async def sync(self) -> None:
-        """Return when all that memory shows now is durable; joins or follows the sync in flight."""
+        """Wait until all writes so far are durable."""
         batch = self._in_flight
         if self._dirty:
-            batch = self._open
-            self._is_asked = True
+            batch = self._pending
+            self._is_requested = True
             self._committer.unpark()
         if batch is not None:
             await batch.waiting.park()
 
     def set_fault(self, disk: Disk) -> None:
-        """Begin or end what the fault kind `disk` does to syncs."""
+        """Start or end a disk fault."""
         if disk.heal:
-            self._slow, self._error = 0.0, 0
+            self._slow, self._errno = 0.0, 0
         if disk.slow is not None:
             self._slow = disk.slow
         if disk.fsync_error is not None:
-            self._error = errno.EIO if disk.fsync_error else 0
+            self._errno = errno.EIO if disk.fsync_error else 0
         if disk.full is not None:
-            self._error = errno.ENOSPC if disk.full else 0
+            self._errno = errno.ENOSPC if disk.full else 0
 
     async def commit_forever(self, fail: Callable[[str], Awaitable[None]]) -> None:
-        """Commit whenever a sync was asked for. One that fails ends the node: what is on disk is not known then."""
+        """Commit on request. After an error the state of the disk is unknown, so `fail` must end the node."""
         while True:
-            if not self._is_asked:
+            if not self._is_requested:
                 await self._committer.park()
-            self._is_asked = False
+            self._is_requested = False
             self.before_commit()
-            batch, self._open = self._open, _Batch()
+            batch, self._pending = self._pending, _Batch()
             writes, self._dirty = self._dirty, {}
             self._in_flight = batch
             try:
@@ -116,55 +114,58 @@ class NodeStore:
             batch.waiting.unpark_all()
 
     async def _commit(self, writes: dict[str, bytes | None]) -> None:
-        if self._error:
-            raise OSError(self._error, os.strerror(self._error))
-        began_ns, meant = self._host.now_ns(), self._disk_sync + self._slow
-        await self._host.disk.commit(writes, meant)
-        duration_ns = self._host.now_ns() - began_ns
-        self.after_commit(len(writes), duration_ns, duration_ns - round(meant * 1e9))
+        if self._errno:
+            raise OSError(self._errno, os.strerror(self._errno))
+        start_ns, expected_s = self._host.now_ns(), self._disk_sync + self._slow
+        await self._host.disk.commit(writes, expected_s)
+        duration_ns = self._host.now_ns() - start_ns
+        self.after_commit(len(writes), duration_ns, duration_ns - round(expected_s * 1e9))
 
 
 class RoleStore:
-    """One role's own keys: the face that role.py declares."""
+    """Implements `role.Store` with the keys under `<role>/` of the node's store."""
 
-    def __init__(self, shared: NodeStore, points: Points, role: str) -> None:
-        self._shared, self._points, self._role = shared, points, role
+    def __init__(self, store: NodeStore, points: Points, role: str) -> None:
+        self._store, self._points, self._role = store, points, role
         self._prefix = f"{role}/"
         self.held = None
 
     async def open(self) -> None:
-        """Be ready: the node has read the disk already."""
+        """Do nothing: the node has already loaded the disk."""
 
     def put(self, key: str, value: object) -> None:
-        """Set a key, in memory; the value is encoded now, so no object is shared."""
-        self._shared.write(self._own(key), encode(value))
-        self._shared.note_writer()
+        self._store.write(self._full_key(key), encode(value))
+        self._store.track_write()
 
     def get(self, key: str, kind: Any, default: Any = None) -> Any:
-        """Return the key's value decoded as `kind`, or the default."""
-        value = self._shared.memory.get(self._own(key))
+        value = self._store.memory.get(self._full_key(key))
         return default if value is None else value_decoder(kind)(value)
 
     def delete(self, key: str) -> None:
-        """Forget a key, in memory."""
-        self._shared.write(self._own(key), None)
-        self._shared.note_writer()
+        self._store.write(self._full_key(key), None)
+        self._store.track_write()
 
     def scan(self, prefix: str, kind: Any) -> dict[str, Any]:
-        """Return all keys that begin with the prefix, in order of key, decoded as `kind`."""
-        memory, own, rows = self._shared.memory, len(self._prefix), self._prefix + DATABASE_PREFIX
+        memory, prefix_length, rows = self._store.memory, len(self._prefix), self._prefix + DATABASE_PREFIX
         keys = sorted(key for key in memory if key.startswith(self._prefix + prefix) and not key.startswith(rows))
         decode = value_decoder(kind)
-        return {key[own:]: decode(memory[key]) for key in keys}
+        return {key[prefix_length:]: decode(memory[key]) for key in keys}
 
     async def sync(self, point: str = "sync") -> None:
-        """Return when all that memory showed at the call is durable, whoever wrote it."""
         name = Point.of(self._role, point)
         await self._points.reach(name.pre)
-        await self._shared.sync()
+        await self._store.sync()
         await self._points.reach(name.post)
 
-    def _own(self, key: str) -> str:
+    def _full_key(self, key: str) -> str:
         if key.startswith(DATABASE_PREFIX):
             raise ValueError(f'the key "{key}" is the database\'s: a role\'s own keys do not begin with "db/"')
         return self._prefix + key
+
+
+class _Batch:
+    """The tasks and callbacks that wait for one commit."""
+
+    def __init__(self) -> None:
+        self.waiting = ParkingLot()
+        self.callbacks: list[Callable[[], None]] = []

@@ -1,7 +1,7 @@
-"""The messages, events and points of a pattern's roles: what a fault may wait for.
+"""Finds the messages, events and points that a pattern uses, so that the triggers of faults can be validated.
 
-Read off the roles' own code, for messages are plain classes that several patterns may share: where a class is declared
-says nothing of who uses it, and which modules happen to be loaded says less.
+Patterns share message classes and do not list the ones they use. So this module starts at the role classes, follows the
+global names in their code, and inspects the classes and functions that it reaches.
 """
 
 import ast
@@ -25,92 +25,99 @@ POINT_CALLS = {
     "rollback_prepared": "rollback-prepared",
     "publish": "publish",
 }
-"""Calls of a role that are points, each with the name of the point where the role gives it none."""
+"""Storage methods that have named points, and the default name of each point."""
 
 
 @lru_cache(maxsize=256)
 def message_types(roles: tuple[type[Role], ...]) -> tuple[str, ...]:
-    """Return the types of all messages that these roles name in their methods, or in what those call; and `error`."""
-    kinds = {each for each in _reached(roles) if isinstance(each, type) and issubclass(each, Message)}
+    """Return the sorted types of the messages that these roles refer to, and "error"."""
+    kinds = {item for item in _reachable(roles) if isinstance(item, type) and issubclass(item, Message)}
     return tuple(sorted(tag_of(kind) for kind in kinds | {Error}))
 
 
 @lru_cache(maxsize=256)
 def event_names(roles: tuple[type[Role], ...]) -> tuple[str, ...]:
-    """Return the names of all events that these roles name as they do messages, or emit without a type."""
-    kinds = {each for each in _reached(roles) if isinstance(each, type) and issubclass(each, Event)}
-    found = {tag_of(kind) for kind in kinds - {Event}}
+    """Return the sorted names of the events that these roles refer to by class, or emit by name."""
+    kinds = {item for item in _reachable(roles) if isinstance(item, type) and issubclass(item, Event)}
+    events = {tag_of(kind) for kind in kinds - {Event}}
     for call in _calls(roles):
-        names = [getattr(each, "attr", "") for each in (call.func, *call.args[:1])]
+        names = [getattr(item, "attr", "") for item in (call.func, *call.args[:1])]
         if "emit" in names:  # `self.emit("voted")` or `partial(self.emit, "voted")`.
-            found |= set(_strings(call.args[names.index("emit")]))
-    return tuple(sorted(found))
+            events |= set(_strings(call.args[names.index("emit")]))
+    return tuple(sorted(events))
 
 
 def disk_points(*roles: type[Role]) -> tuple[str, ...]:
-    """Return the names of the points at which a role, or variants of it, write to their disk or database."""
-    found: set[str] = set()
+    """Return the sorted names of the points at which these roles write to a store, database or broker."""
+    points: set[str] = set()
     for call in _calls(roles):
         match call.func:
             case ast.Attribute(value=ast.Name(id="self")):
-                continue  # A proposer has a method `prepare` of its own.
+                continue  # The role's own method, such as a proposer's `prepare`.
             case ast.Attribute(attr=attr) if attr in POINT_CALLS:
                 is_named = attr in {"sync", "transaction"} and call.args
-                found |= set(_strings(call.args[0])) if is_named else {POINT_CALLS[attr]}
-    return tuple(sorted(found))
+                points |= set(_strings(call.args[0])) if is_named else {POINT_CALLS[attr]}
+    return tuple(sorted(points))
 
 
 def _calls(roles: tuple[type[Role], ...]) -> Iterator[ast.Call]:
     """Return all calls in the source of these roles and of what they use."""
-    for each in _reached(roles):
-        if isinstance(each, type | FunctionType):
-            yield from _calls_of(each.__module__).get(each.__qualname__, ())
+    for item in _reachable(roles):
+        if isinstance(item, type | FunctionType):
+            yield from _calls_of(item.__module__).get(item.__qualname__, ())
 
 
 @lru_cache(maxsize=256)
 def _calls_of(module: str) -> dict[str, list[ast.Call]]:
     """Return the calls in each class and function of a module."""
     body = ast.parse(inspect.getsource(sys.modules[module])).body
-    named = [each for each in body if isinstance(each, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)]
-    return {each.name: [node for node in ast.walk(each) if isinstance(node, ast.Call)] for each in named}
+    definitions = [
+        definition
+        for definition in body
+        if isinstance(definition, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)
+    ]
+    return {
+        definition.name: [node for node in ast.walk(definition) if isinstance(node, ast.Call)]
+        for definition in definitions
+    }
 
 
 def _strings(value: ast.expr) -> Iterator[str]:
-    """Return the string that an expression is, or both of `"a" if x else "b"`."""
-    for each in (value.body, value.orelse) if isinstance(value, ast.IfExp) else (value,):
-        if isinstance(each, ast.Constant) and isinstance(each.value, str):
-            yield each.value
+    """Yield the value of a string literal, or both values of `"a" if x else "b"`."""
+    for branch in (value.body, value.orelse) if isinstance(value, ast.IfExp) else (value,):
+        if isinstance(branch, ast.Constant) and isinstance(branch.value, str):
+            yield branch.value
 
 
-def _reached(roles: tuple[type[Role], ...]) -> list[Any]:
-    """Return these roles, and all classes, functions and constants that they name, or that those name."""
+def _reachable(roles: tuple[type[Role], ...]) -> list[Any]:
+    """Return the roles and all objects of their package that they refer to, transitively, except `chaosctl.node`."""
     packages = {role.__module__.partition(".")[0] for role in roles}
     seen: dict[int, Any] = {}
-    waiting: list[Any] = list(roles)
-    while waiting:
-        each = waiting.pop()
-        module = str(getattr(each, "__module__", ""))
-        if id(each) in seen or module.partition(".")[0] not in packages or module.startswith("chaosctl.node."):
+    stack: list[Any] = list(roles)
+    while stack:
+        item = stack.pop()
+        module = str(getattr(item, "__module__", ""))
+        if id(item) in seen or module.partition(".")[0] not in packages or module.startswith("chaosctl.node."):
             continue
-        seen[id(each)] = each
-        waiting += _named_by(each)
+        seen[id(item)] = item
+        stack += _references(item)
     return list(seen.values())
 
 
-def _named_by(each: Any) -> Iterator[Any]:
-    """Return the classes, functions and constants that a class or function names."""
-    if isinstance(each, type):
-        yield from each.__mro__[1:]
-        for member in vars(each).values():
+def _references(item: Any) -> Iterator[Any]:
+    """Yield the bases and members of a class, or the globals and annotations of a function."""
+    if isinstance(item, type):
+        yield from item.__mro__[1:]
+        for member in vars(item).values():
             yield getattr(member, "fget", getattr(member, "__func__", member))
-    elif isinstance(each, FunctionType):
-        names = set(_names_in(each.__code__))
-        for value in (each.__globals__.get(name) for name in names):
-            if isinstance(value, ModuleType):  # As in `say.Place`.
+    elif isinstance(item, FunctionType):
+        names = set(_names_in(item.__code__))
+        for value in (item.__globals__.get(name) for name in names):
+            if isinstance(value, ModuleType):  # A reference such as `messages.Place`.
                 yield from (getattr(value, name) for name in names if hasattr(value, name))
             else:
                 yield value
-        yield from each.__annotations__.values()
+        yield from item.__annotations__.values()
 
 
 def _names_in(code: CodeType) -> Iterator[str]:

@@ -42,7 +42,7 @@ def host_on_processes(
 
     async def root_task() -> None:
         with interrupts.cancellable():
-            async with Processes(supervisor, plan.seed, slowdown) as runtime, trio.open_nursery() as nursery:
+            async with Processes(supervisor, slowdown=slowdown) as runtime, trio.open_nursery() as nursery:
                 conductor = assemble(
                     plan, runtime, recorder, folder, origin_ns=runtime.origin_ns, why_no_power_cut=why_no_power_cut
                 )

@@ -19,7 +19,8 @@ from msgspec.structs import replace
 from chaosctl.experiment.default_plan import default_plan
 from chaosctl.experiment.fault_validation import POWER_CUT
 from chaosctl.experiment.model import FaultTable
-from chaosctl.faults.schedule import Schedule, fault_names
+from chaosctl.faults.plan import fault_names
+from chaosctl.faults.schedule import Schedule
 from chaosctl.history.records import Unserved
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.clock import POLL_NS, RunClock

@@ -1,5 +1,5 @@
-"""Where nodes live, and what makes a run happen: one conductor over two runtimes, real processes and simulation.
+"""The two runtimes that nodes run in. Both implement `runtime.Runtime`.
 
-run -> kept, conductor -> handles, router, script -> members -> journal -> runtime. `processes` (with its supervisor)
-and `simulation` (with its clock) implement `runtime.Runtime`; nothing but `run` knows which one it has.
+- `processes`: each node is an operating system process, forked by the `supervisor`. Time is real.
+- `simulation`: each node is a group of trio tasks on the `virtual_clock`. The seed determines the whole run.
 """

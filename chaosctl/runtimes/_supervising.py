@@ -1,13 +1,15 @@
-"""The supervisor's own process: forks, executes, reaps; ends every group when its socket to the runner ends.
+"""Main program of the supervisor process: a fork server for nodes. `supervisor.py` describes the protocol.
 
-It has one thread and has imported what a node needs, but never runs it: a fork then costs milliseconds where an exec
-costs the imports. After a fork the child comes back out of `Supervising.serve` with what it is to become, so that a
-node is the main program of its process and ends as any Python program does.
+The process has one thread and imports all modules of a node in advance, so starting a node takes only milliseconds. A
+forked child returns from `SupervisorLoop.serve` and runs the node from `main`, so it exits like any Python program.
 
-No orphan is left: a group is killed when its leader ends, however it ends; what escaped from its group becomes the
-supervisor's child (PR_SET_CHILD_SUBREAPER) and is killed at the end. If the supervisor itself is killed, nodes get
-SIGKILL by PR_SET_PDEATHSIG and the runner kills the groups. macOS has neither: there end of file on stdin ends our
-own nodes, the runner kills groups, and what leaves its group stays.
+No process outlives the run:
+
+- When a node exits, its process group is killed.
+- A process that left its group is adopted by the supervisor (PR_SET_CHILD_SUBREAPER) and killed at the end.
+- If the supervisor is killed, the nodes get SIGKILL (PR_SET_PDEATHSIG), and the runner kills their groups.
+
+macOS has neither option. There, built-in nodes exit when stdin closes, and a process that left its group survives.
 """
 
 import contextlib
@@ -23,88 +25,90 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
 from chaosctl.errors import BadInput, ChaosctlError, explained
 from chaosctl.node.host import SETTINGS_VARIABLE, Settings
+from chaosctl.node.pattern import Pattern
 from chaosctl.registry import load
-from chaosctl.runtimes.supervisor import Exited, Forget, Lines, Order, Refused, Report, Start, Started, remove_data
+from chaosctl.runtimes.lines import LineSplitter
+from chaosctl.runtimes.supervisor import Exited, Forget, Order, Refused, Report, Start, Started, remove_data
 
-SET_PARENT_DEATH_SIGNAL, SET_CHILD_SUBREAPER = 1, 36
+PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
 PRELOADED = ("trio", "chaosctl.runtimes.node_process", "chaosctl.patterns")
-SWEEP_S = 5.0
-"""What SIGKILL has not ended after so long hangs in the kernel; nobody can end it."""
+KILL_TIMEOUT_S = 5.0
+"""A process that survives SIGKILL for this long is stuck in the kernel, and the supervisor gives up on it."""
 
-IGNORED = (signal.SIGINT, signal.SIGHUP)
+IGNORED_SIGNALS = (signal.SIGINT, signal.SIGHUP)
 CANNOT_EXECUTE = 127
+"""Exit status of a command that cannot be executed, as in a shell."""
 
 
 def main() -> None:
-    """Be the supervisor of the runner that gave us a socket; or, after a fork, a node."""
-    descriptor, runner = (int(word) for word in sys.argv[1:3])
+    """Serve the runner whose socket and process ID are on the command line. In a forked child, run the node."""
+    descriptor, runner_pid = (int(word) for word in sys.argv[1:3])
     runner_socket = socket.socket(fileno=descriptor)
     try:
         with explained():
             for name in PRELOADED:
                 importlib.import_module(name)
-            become = Supervising(runner_socket, runner).serve()
+            child_main = SupervisorLoop(runner_socket, runner_pid).serve()
     except ChaosctlError as error:
-        with contextlib.suppress(OSError):  # The runner may be what has ended.
+        with contextlib.suppress(OSError):  # The runner may have exited.
             runner_socket.sendall(msgspec.json.encode(Refused(str(error))) + b"\n")
         return  # The nodes end with us: PR_SET_PDEATHSIG, and the runner kills their groups.
     run, nodes = sys.argv[3:5]
-    if become is not None:
-        become()
+    if child_main is not None:
+        child_main()
     elif run:
         remove_data(Path(run), nodes.split(",") if nodes else ())
 
 
-class Supervising:
-    """Serves orders until the runner is gone. `_nodes` are unreaped processes; `_told` those reported as ended."""
+class SupervisorLoop:
+    """Carries out the runner's orders and reports exits, until the socket closes or SIGTERM arrives."""
 
-    def __init__(self, runner_socket: socket.socket, runner: int) -> None:
+    def __init__(self, runner_socket: socket.socket, runner_pid: int) -> None:
         self._socket = runner_socket
-        self._nodes: dict[int, Start] = {}
-        self._told: set[int] = set()
-        self._lines = Lines()
+        self._nodes: dict[int, Start] = {}  # Processes that are not reaped yet, by ID.
+        self._reported: set[int] = set()  # Those of them whose exit was reported.
+        self._lines = LineSplitter()
         self._orders = msgspec.json.Decoder(Order)
-        self._awake, self._waker = os.pipe()
-        os.set_blocking(self._waker, False)  # Required by set_wakeup_fd; a full pipe wakes as well as one byte.
-        signal.set_wakeup_fd(self._waker, warn_on_full_buffer=False)
-        signal.signal(signal.SIGCHLD, _only_wake)
-        for number in IGNORED:
+        self._wakeup_read, self._wakeup_write = os.pipe()
+        os.set_blocking(self._wakeup_write, False)  # Required by set_wakeup_fd; a full pipe wakes as well as one byte.
+        signal.set_wakeup_fd(self._wakeup_write, warn_on_full_buffer=False)
+        signal.signal(signal.SIGCHLD, _on_sigchld)
+        for number in IGNORED_SIGNALS:
             signal.signal(number, signal.SIG_IGN)
-        signal.signal(signal.SIGTERM, self._end_soon)
+        signal.signal(signal.SIGTERM, self._on_sigterm)
         self._is_ending = False
-        _control_process(SET_CHILD_SUBREAPER, 1)
-        # A second line behind end of file: a fork of the runner could hold the other end of our socket.
-        _control_process(SET_PARENT_DEATH_SIGNAL, signal.SIGTERM)
-        if os.getppid() != runner:
+        _prctl(PR_SET_CHILD_SUBREAPER, 1)
+        # End of file is not enough: a fork of the runner may keep the other end of the socket open.
+        _prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
+        if os.getppid() != runner_pid:
             self._is_ending = True
 
     def serve(self) -> Callable[[], None] | None:
-        """Return None when all is over, and in a forked child what it is to become."""
+        """Run the loop. Returns None in the supervisor, and the node's main function in a forked child."""
         gc.collect()
         gc.freeze()  # A collection in a child would otherwise copy every page of what we imported.
         poll = select.poll()
         poll.register(self._socket, select.POLLIN)
-        poll.register(self._awake, select.POLLIN)
-        with contextlib.suppress(ConnectionError):  # The runner is gone: that is how it ends, however it shows.
+        poll.register(self._wakeup_read, select.POLLIN)
+        with contextlib.suppress(ConnectionError):  # Like end of file, this means that the runner has exited.
             while not self._is_ending:
                 ready = [descriptor for descriptor, _ in poll.poll()]
-                if self._awake in ready:
-                    os.read(self._awake, 4096)
-                    self._report_ends()
+                if self._wakeup_read in ready:
+                    os.read(self._wakeup_read, 4096)
+                    self._report_exits()
                 if self._socket.fileno() in ready:
-                    become = self._obey()
-                    if become is not None:
-                        return become
-        self._end_all()
+                    child_main = self._handle_orders()
+                    if child_main is not None:
+                        return child_main
+        self._kill_all()
         return None
 
-    def _obey(self) -> Callable[[], None] | None:
+    def _handle_orders(self) -> Callable[[], None] | None:
         data = self._socket.recv(1 << 16)
         if not data:
             self._is_ending = True
@@ -112,70 +116,70 @@ class Supervising:
         for line in lines:
             order = self._orders.decode(line)
             if isinstance(order, Forget):
-                with contextlib.suppress(ChildProcessError):  # Where there is no waitid, it was reaped when it ended.
+                with contextlib.suppress(ChildProcessError):  # Without waitid, `_exit_status` has reaped it.
                     os.waitpid(order.pid, 0)
                 del self._nodes[order.pid]
-                self._told.remove(order.pid)
-                self._report_ends()  # It may have hidden adopted children that have ended meanwhile.
+                self._reported.remove(order.pid)
+                self._report_exits()  # It may have hidden adopted children that have ended meanwhile.
             else:
-                become = self._start(order)
-                if become is not None:
-                    return become
+                child_main = self._start(order)
+                if child_main is not None:
+                    return child_main
         return None
 
     def _start(self, start: Start) -> Callable[[], None] | None:
         if start.command is None:
-            _read_pattern(start.settings)  # In the parent, once, so that no child has to.
+            _preload_pattern(start.settings)  # In the parent, once, so that no child has to.
         stdin, stdout, stderr = os.pipe(), os.pipe(), os.pipe()
-        theirs, ours = [stdin[0], stdout[1], stderr[1]], [stdin[1], stdout[0], stderr[0]]
+        child_ends, runner_ends = [stdin[0], stdout[1], stderr[1]], [stdin[1], stdout[0], stderr[0]]
         supervisor = os.getpid()
         pid = os.fork()
         if pid == 0:
-            self._leave()
-            for descriptor in ours:
-                os.close(descriptor)  # A node that held its own stdin's other end would never see it end.
-            _take_place(theirs, supervisor)
-            return partial(_become, start)
+            self._reset_after_fork()
+            for descriptor in runner_ends:
+                os.close(descriptor)  # Otherwise the node would never see end of file on its stdin.
+            _set_up_child(child_ends, supervisor)
+            return partial(_run_node, start)
         with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.setpgid(pid, pid)  # The child does it too: whoever comes first, the group exists when we report it.
+            os.setpgid(pid, pid)  # Parent and child both do this, so the group exists before it is reported.
         self._nodes[pid] = start
-        self._say(Started(start.node, start.incarnation, pid), ours)
-        for descriptor in theirs + ours:
+        self._send(Started(start.node, start.incarnation, pid), runner_ends)
+        for descriptor in child_ends + runner_ends:
             os.close(descriptor)
         return None
 
-    def _leave(self) -> None:
-        """Undo in a forked child what makes the supervisor one; later ends of file depend on it."""
+    def _reset_after_fork(self) -> None:
+        """Drop the inherited signal handlers and descriptors. An open copy of the socket would prevent end of file."""
         signal.set_wakeup_fd(-1)
-        for number in (signal.SIGCHLD, signal.SIGTERM, *IGNORED):
+        for number in (signal.SIGCHLD, signal.SIGTERM, *IGNORED_SIGNALS):
             signal.signal(number, signal.SIG_DFL)
-        os.close(self._awake)
-        os.close(self._waker)
+        os.close(self._wakeup_read)
+        os.close(self._wakeup_write)
         self._socket.close()
 
-    def _report_ends(self) -> None:
-        for pid in [pid for pid in self._nodes if pid not in self._told]:
-            status = _ended(pid)
+    def _report_exits(self) -> None:
+        for pid in [pid for pid in self._nodes if pid not in self._reported]:
+            status = _exit_status(pid)
             if status is not None:
-                self._told.add(pid)
-                _kill_group(pid)  # What a leader left behind; not reaped yet, it still holds the group's id.
+                self._reported.add(pid)
+                _kill_group(pid)  # Safe: the unreaped leader still reserves the group's ID.
                 start = self._nodes[pid]
-                self._say(Exited(start.node, start.incarnation, pid, status), [])
-        if not self._told:
-            _reap_strays(set(self._nodes))
+                self._send(Exited(start.node, start.incarnation, pid, status), [])
+        if not self._reported:
+            _reap_adopted(set(self._nodes))
 
-    def _say(self, report: Report, descriptors: list[int]) -> None:
+    def _send(self, report: Report, descriptors: list[int]) -> None:
         line = msgspec.json.encode(report) + b"\n"
         sent = socket.send_fds(self._socket, [line], descriptors) if descriptors else 0
         self._socket.sendall(line[sent:])
 
-    def _end_soon(self, _number: int, _frame: object) -> None:
+    def _on_sigterm(self, _number: int, _frame: object) -> None:
         self._is_ending = True
 
-    def _end_all(self) -> None:
+    def _kill_all(self) -> None:
         for pid in self._nodes:
             _kill_group(pid)
-        deadline = time.monotonic() + SWEEP_S
+        deadline = time.monotonic() + KILL_TIMEOUT_S
         while _reap_all() and time.monotonic() < deadline:
             for pid in _children():
                 with contextlib.suppress(ProcessLookupError, PermissionError):
@@ -183,18 +187,18 @@ class Supervising:
             time.sleep(0.001)
 
 
-def _take_place(descriptors: list[int], supervisor: int) -> None:
-    """Make the forked child a node's process: its group, its three streams, no life without the supervisor."""
+def _set_up_child(descriptors: list[int], supervisor: int) -> None:
+    """Create a process group, connect stdin, stdout and stderr, and arrange to be killed with the supervisor."""
     os.setpgid(0, 0)
     for number, descriptor in enumerate(descriptors):
         os.dup2(descriptor, number)
         os.close(descriptor)
-    _control_process(SET_PARENT_DEATH_SIGNAL, signal.SIGKILL)
+    _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != supervisor:
         os.kill(os.getpid(), signal.SIGKILL)
 
 
-def _become(start: Start) -> None:
+def _run_node(start: Start) -> None:
     os.chdir(start.settings.directory or ".")
     os.environ[SETTINGS_VARIABLE] = msgspec.json.encode(start.settings).decode()
     if start.command is None:
@@ -209,19 +213,20 @@ def _become(start: Start) -> None:
         sys.exit(CANNOT_EXECUTE)
 
 
-def _read_pattern(settings: Settings) -> None:
-    """Read what a node with these settings would read of its pattern's classes, and keep in caches."""
+def _preload_pattern(settings: Settings) -> None:
+    """Import the pattern and build its handler table, so that forked children find both cached."""
     dispatch = importlib.import_module("chaosctl.node.dispatch")
-    with contextlib.suppress(BadInput):  # That they do not fit each other is the node's to say, on its own stderr.
-        dispatch.language(tuple(_load_pattern(settings.pattern).role_classes(settings.broken).values()))
+    with contextlib.suppress(BadInput):  # The node reports this error on its own stderr.
+        dispatch.handler_table(tuple(_load_pattern(settings.pattern).role_classes(settings.broken).values()))
 
 
-def _load_pattern(name: str) -> Any:
-    return load(load("chaosctl.patterns:PATTERNS")[name])
+def _load_pattern(name: str) -> Pattern:
+    pattern: Pattern = load(load("chaosctl.patterns:PATTERNS")[name])
+    return pattern
 
 
-def _ended(pid: int) -> int | None:
-    """Return an ended child's status, negative for a signal, without reaping it; None while it lives."""
+def _exit_status(pid: int) -> int | None:
+    """Return a child's exit status without reaping it: negative for a signal, None if it is still running."""
     if not hasattr(os, "waitid"):  # macOS before Python 3.13.
         ended, status = os.waitpid(pid, os.WNOHANG)
         return os.waitstatus_to_exitcode(status) if ended else None
@@ -231,7 +236,7 @@ def _ended(pid: int) -> int | None:
     return result.si_status if result.si_code == os.CLD_EXITED else -result.si_status
 
 
-def _reap_strays(known: set[int]) -> None:
+def _reap_adopted(known: set[int]) -> None:
     """Reap adopted children that have ended; stops at a node's own process, whose end must be reported first."""
     if not hasattr(os, "waitid"):
         return
@@ -264,14 +269,14 @@ def _children() -> list[int]:
 
 
 def _kill_group(pid: int) -> None:
-    with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS answers so for a group of zombies.
+    with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS gives EPERM for a group of zombies.
         os.killpg(pid, signal.SIGKILL)
 
 
-def _control_process(option: int, value: int) -> None:
+def _prctl(option: int, value: int) -> None:
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(option, value, 0, 0, 0)
 
 
-def _only_wake(_number: int, _frame: object) -> None:
-    """Do nothing: the wakeup descriptor is what ends the poll."""
+def _on_sigchld(_number: int, _frame: object) -> None:
+    """Do nothing. Python writes to the wakeup descriptor only for signals that have a handler."""

@@ -1,7 +1,8 @@
-"""How long the machine keeps the runner and the nodes waiting: no system under test is to blame for that.
+"""Measures scheduling delays on the machine, so that they are not blamed on the system under test.
 
-The runner sees how late its own timers are. A node, be it anybody's program, need not take part: Linux counts how long
-each thread was ready to run and got no processor (`schedstat`; elsewhere the runner's own delays must do).
+Before a run, `choose_slowdown` probes the CPU and decides how much slower than real time the run must be. During the
+run, `DelayMonitor` records how late the runner's timers fire and how long nodes wait for a CPU. The waits come from
+Linux's `schedstat` and need no help from the node. On other systems only the timers are measured.
 """
 
 import math
@@ -13,39 +14,38 @@ from typing import NamedTuple
 import trio
 
 WINDOW_S = 0.05
-"""Delays are summed over so much run time: a chain of short ones holds an answer up as a long one does."""
+"""Run time over which waits are added up. Several short waits delay an answer as much as a long one."""
 
-LINUX = "/proc/{}/task"
+THREADS_PATH = "/proc/{}/task"
 
-PROBE_S = 0.12
-"""A quiet machine is known as such after so long."""
+MIN_PROBE_S = 0.12
 
-LONGEST_PROBE_S = 1.0
-STALLS_SEEN = 3
-"""Delays come in bursts: a probe that met one goes on for this many times its length, to meet the next."""
+MAX_PROBE_S = 1.0
+PROBE_STALL_FACTOR = 3
+"""Stalls come in bursts, so the probe runs for this many times the length of its longest stall."""
 
-LEAST_SHARE = 0.01
-"""Processor time is counted in steps: a short probe on a busy machine may see none."""
+MIN_CPU_SHARE = 0.01
+"""CPU time is counted in ticks, so a short probe on a busy machine may measure zero."""
 
 MARGIN = 1.5
-"""A run has more processes than the probe, which wait for each other."""
+"""Safety factor on measured delays. Unlike the probe, a run has several processes that wait for each other."""
 
 MAX_AUTO_SLOWDOWN = 20
-"""For few nodes, chaosctl chooses no larger factor by itself: a run of 5 s would take minutes."""
+"""Largest slowdown that chaosctl chooses for up to `MANY_NODES` nodes. Beyond it, a 5 s run takes minutes."""
 
 MANY_NODES = 20
-"""More nodes than this need a slower run for their number alone. All of them start before the first one begins."""
+"""Above this number, the nodes themselves overload the machine, and the run is slowed down for them."""
 
-EXCHANGE_S = 200e-6
-"""Processor time for a question and its answer, of the runner and both nodes (measured: 70 to 140 us a message)."""
+ROUND_TRIP_CPU_S = 200e-6
+"""CPU time of the runner and two nodes for a request and its reply (measured: 70 to 140 us per message)."""
 
-ELECTION = 5
-"""In so many of the shortest timeouts (heartbeats), each node may have to ask all others: many elections at once."""
+TIMEOUTS_PER_ELECTION = 5
+"""In a contested election, every node may contact every other within this many of the shortest timeouts."""
 
-MOST_FOR_CROWD = 100
-"""A hundred nodes on a busy machine elect nobody in less, however long they try."""
+MAX_MANY_NODES_SLOWDOWN = 100
+"""Largest slowdown that chaosctl chooses at all. A hundred nodes on a busy machine need it to elect a leader."""
 
-LARGEST = 1000
+MAX_SLOWDOWN = 1000
 """The largest factor that a user can set."""
 
 
@@ -53,11 +53,10 @@ ROUNDING_NS = 1_000_000
 """epoll waits for whole milliseconds: timers are late by up to one on any machine."""
 
 MAX_LATENESS_RATIO = 1.5
-"""Where the machine adds more than so many times the link latency to a message, availability and the like change.
+"""Delay that the machine may add to a message, as a multiple of the link latency, before metrics change.
 
-Measured on 2 cores at a latency of 1 ms, all disks together: 0.5 to 1.4 ms where nothing else ran. At a load of 12 it
-was 1.4 to 2.7 ms, and two-phase commit served 60 to 90 % of what it serves else. Four times slower, at that load, it
-was 0.4 to 1.1 ms again, and all was served.
+Measured on 2 cores with 1 ms latency: an idle machine added 0.5 to 1.4 ms. At a load average of 12 it added 1.4 to 2.7
+ms, and two-phase commit lost 10 to 40 % of its availability. A slowdown of 4 restored both.
 """
 
 MAX_WATCHED_THREADS = 4
@@ -65,35 +64,33 @@ MAX_WATCHED_THREADS = 4
 
 
 class Delay(NamedTuple):
-    """What the machine did to a run, in nanoseconds of run time.
-
-    `process` waited longest, for `longest_ns`; the runner's timers were `mean_ns` late on average.
-    """
+    """Summary of the machine's delays during a part of a run, in nanoseconds of run time."""
 
     process: str = ""
+    """The node, or "runner", that had the longest delay."""
     longest_ns: int = 0
     mean_ns: int = 0
+    """Mean lateness of the runner's timers."""
     per_window: tuple[tuple[int, int], ...] = ()
     """The start and length of the longest delay in each window of `WINDOW_S`."""
 
 
 class Stalls(NamedTuple):
-    """How the probe was kept from running (s): at worst, and for how long on average at any moment.
-
-    `share` is the part of one processor that it got.
-    """
+    """Result of `probe`."""
 
     longest: float
+    """Longest time without a CPU, in seconds."""
     mean: float
+    """Expected wait of work that arrives at a random moment, in seconds."""
     share: float = 1.0
+    """Share of one CPU that the probe got."""
 
 
 def choose_slowdown(shortest_timeout: float, latency: float, nodes: int) -> float:
-    """Return the factor by which a run must be slower, so that this machine's delays do not change it.
+    """Probe the machine and return the slowdown at which its delays do not change a run. Times are in seconds.
 
-    They must be shorter than its timeouts, and where that can be reached, on average than the latency of its links.
-    (Processes that mostly sleep wait less than the probe, which always wants to run.) Many nodes must also have the
-    time to elect a leader.
+    The longest stall must fit into the shortest timeout. The mean stall should fit into the link latency, unless that
+    takes more than `MAX_AUTO_SLOWDOWN`. A large cluster also needs enough CPU time for an election.
     """
     stalls = probe()
     for_timeouts, for_latency = slowdown_for(stalls.longest, shortest_timeout), slowdown_for(stalls.mean, latency)
@@ -102,31 +99,33 @@ def choose_slowdown(shortest_timeout: float, latency: float, nodes: int) -> floa
     )
     if nodes <= MANY_NODES:
         return slowdown
-    election_s = nodes**2 * EXCHANGE_S / ((os.cpu_count() or 1) * stalls.share)
-    return max(slowdown, min(MOST_FOR_CROWD, slowdown_for(election_s, ELECTION * shortest_timeout)))
+    election_s = nodes**2 * ROUND_TRIP_CPU_S / ((os.cpu_count() or 1) * stalls.share)
+    return max(
+        slowdown, min(MAX_MANY_NODES_SLOWDOWN, slowdown_for(election_s, TIMEOUTS_PER_ELECTION * shortest_timeout))
+    )
 
 
 def slowdown_for(delay: float, limit: float) -> float:
-    """Return the whole factor at which a delay (real seconds) is shorter than a limit, with a margin."""
-    return float(min(LARGEST, max(1, math.ceil(MARGIN * delay / limit))))
+    """Return the smallest whole slowdown at which `delay` (real time) fits into `limit` (run time), with `MARGIN`."""
+    return float(min(MAX_SLOWDOWN, max(1, math.ceil(MARGIN * delay / limit))))
 
 
 def probe() -> Stalls:
-    """Return how this process, which always wants to run, was kept from it."""
-    begun = last = time.monotonic()
+    """Read the clock in a busy loop. Gaps between readings are times in which this process had no CPU."""
+    started = last = time.monotonic()
     longest = squares = 0.0
-    used = time.process_time()
-    while last - begun < min(LONGEST_PROBE_S, max(PROBE_S, STALLS_SEEN * longest)):
+    cpu_before = time.process_time()
+    while last - started < min(MAX_PROBE_S, max(MIN_PROBE_S, PROBE_STALL_FACTOR * longest)):
         now = time.monotonic()
         longest = max(longest, now - last)
-        squares += (now - last) ** 2  # Who comes in a stall waits for half of it, and long ones are met more often.
+        squares += (now - last) ** 2  # A stall of length t is hit in proportion to t, and costs t / 2.
         last = now
-    share = (time.process_time() - used) / (last - begun)
-    return Stalls(longest, squares / 2 / (last - begun), max(share, LEAST_SHARE))
+    share = (time.process_time() - cpu_before) / (last - started)
+    return Stalls(longest, squares / 2 / (last - started), max(share, MIN_CPU_SHARE))
 
 
-class Delays:
-    """The longest delay of each process so far, in nanoseconds of run time; "runner" is our own."""
+class DelayMonitor:
+    """Collects the delays of the runner and the nodes, in nanoseconds of run time."""
 
     def __init__(self, slowdown: float, now_ns: Callable[[], int]) -> None:
         self._now_ns = now_ns
@@ -139,22 +138,22 @@ class Delays:
         self._timers = 0
 
     def take(self) -> Delay:
-        """Return what there was since the last call."""
-        process, longest_ns = max(self.longest_ns.items(), key=lambda one: one[1], default=("", 0))
-        found = Delay(process, longest_ns, round(self._late_ns / max(1, self._timers)), tuple(self._by_window.values()))
+        """Return the delays since the last call, and reset them."""
+        process, longest_ns = max(self.longest_ns.items(), key=lambda item: item[1], default=("", 0))
+        delay = Delay(process, longest_ns, round(self._late_ns / max(1, self._timers)), tuple(self._by_window.values()))
         self._by_window.clear()
         self.longest_ns.clear()
         self._late_ns, self._timers = 0.0, 0
-        return found
+        return delay
 
-    def ran_late(self, late_ns: int) -> None:
-        """Take note of how late a timer of the runner was."""
+    def record_timer(self, late_ns: int) -> None:
+        """Add a timer's lateness to the mean, without the part that epoll's rounding explains."""
         self._timers += 1
         if late_ns > self._rounding_ns:
             self._late_ns += late_ns - self._rounding_ns
 
-    def saw(self, process: str, delay_ns: int) -> None:
-        """Take note of a delay."""
+    def record_delay(self, process: str, delay_ns: int) -> None:
+        """Record a delay that has just ended."""
         if delay_ns > self.longest_ns.get(process, 0):
             self.longest_ns[process] = delay_ns
         if delay_ns > 2 * self._rounding_ns:
@@ -164,31 +163,31 @@ class Delays:
                 self._by_window[window] = now_ns - delay_ns, delay_ns
 
     async def watch(self, processes: Callable[[], Mapping[str, int]]) -> None:
-        """Look after the processes, named by their ids, until cancelled."""
+        """Sample once per window until cancelled. `processes` returns the current process IDs by name."""
         while True:
             await trio.sleep(WINDOW_S * self._slowdown)
             for name, pid in processes().items():
-                self._look(name, pid)
+                self._sample(name, pid)
 
-    def _look(self, name: str, pid: int) -> None:
-        """Add how long the threads of a process have waited for a processor since the last look."""
-        for thread, waited_ns in _waits(pid):
+    def _sample(self, name: str, pid: int) -> None:
+        """Record how long each thread of a process has waited for a CPU since the last sample."""
+        for thread, waited_ns in _thread_waits(pid):
             before_ns = self._waited_ns.get(thread, waited_ns)
             self._waited_ns[thread] = waited_ns
-            self.saw(name, round((waited_ns - before_ns) / self._slowdown))
+            self.record_delay(name, round((waited_ns - before_ns) / self._slowdown))
 
 
 def waited_ns(pid: int) -> int:
-    """Return how long a process has waited for a processor since it exists; 0 where nobody counts it."""
-    return max((waited for _, waited in _waits(pid)), default=0)
+    """Return the longest total CPU wait among a process's threads, or 0 without `schedstat`."""
+    return max((waited for _, waited in _thread_waits(pid)), default=0)
 
 
-def _waits(pid: int) -> list[tuple[str, int]]:
-    """Return how long each thread of a process has ever waited for a processor (ns); nothing where nobody counts it."""
+def _thread_waits(pid: int) -> list[tuple[str, int]]:
+    """Return (thread ID, total CPU wait in ns) for each thread that can be read."""
     waits = []
     try:
-        for thread in os.listdir(LINUX.format(pid))[:MAX_WATCHED_THREADS]:
-            with open(f"{LINUX.format(pid)}/{thread}/schedstat", "rb") as file:
+        for thread in os.listdir(THREADS_PATH.format(pid))[:MAX_WATCHED_THREADS]:
+            with open(f"{THREADS_PATH.format(pid)}/{thread}/schedstat", "rb") as file:
                 waits.append((thread, int(file.read().split()[1])))
     except (OSError, IndexError, ValueError):
         pass

@@ -1,12 +1,10 @@
-"""What would make a run differ from itself is refused inside a simulation: real time, chance, files, sockets, threads.
+"""Protects a simulation from nondeterministic calls and from busy loops.
 
-Installed for one run, removed after it. A call is refused where it comes from a node's task, whoever makes it there,
-and where code of chaosctl that has to be a function of the seed makes it. trio, msgspec and the recorder go on as ever.
-What no guard can see: names taken by `from time import time` before the run, `datetime.now()` and the order of a set
-of strings; a lint (tests/test_pattern_lint.py) keeps these out of patterns.
+`guarded` patches the standard library's clocks, random functions, files, sockets and threads. They raise if a node's
+task or one of the `DETERMINISTIC_PACKAGES` calls them, and work normally for other callers. Patching cannot catch an
+earlier `from time import time`, `datetime.now()` or the order of a set; tests/test_pattern_lint.py covers those.
 
-The watch is against a loop that never waits, which trio can't interrupt: an alarm raises in the midst of it, and soon
-where somebody wants the run to end. Signals reach the main thread alone: a simulation in another goes unwatched.
+`watched` is a watchdog for a node that loops without awaiting, which trio cannot interrupt.
 """
 
 import builtins
@@ -27,85 +25,82 @@ from typing import Any
 from chaosctl.runtimes.virtual_clock import VirtualClock
 
 inside_node: ContextVar[str] = ContextVar("inside_node", default="")
-"""The node whose task this is; set in the context in which a node is started."""
+"""Name of the node that the current task belongs to, or "" outside of nodes."""
 
-SEEDED = ("patterns", "node", "network", "faults", "workloads")
-"""Packages of chaosctl whose code may not ask the machine for anything, in a node or out of it."""
+DETERMINISTIC_PACKAGES = ("patterns", "node", "network", "faults", "workloads")
+"""Packages of chaosctl that are guarded even outside of a node's tasks."""
 
-TRUSTED = ("trio", "outcome", "msgspec", "importlib", "_frozen_importlib", "traceback", "linecache", "tokenize")
-"""Whose calls are let through even in a node's task: they are not the pattern's, and nothing depends on them."""
+TRUSTED_PACKAGES = (
+    "trio",
+    "outcome",
+    "msgspec",
+    "importlib",
+    "_frozen_importlib",
+    "traceback",
+    "linecache",
+    "tokenize",
+)
+"""Packages that are not guarded even inside a node's tasks. Their calls do not influence the run."""
 
-CHANCE = (
+RANDOM_FUNCTIONS = (
     "random randint randrange uniform choice choices shuffle sample gauss getrandbits expovariate seed betavariate "
     "normalvariate triangular randbytes"
 )
-CLOCKS = "time time_ns monotonic monotonic_ns perf_counter perf_counter_ns process_time process_time_ns"
-"""Functions of the modules random and time that are refused."""
+CLOCK_FUNCTIONS = "time time_ns monotonic monotonic_ns perf_counter perf_counter_ns process_time process_time_ns"
 
 WATCH_S = 1.0
+"""CPU time between two checks of the watchdog."""
 BUSY_S = 15.0
-"""So much CPU time without a step of the simulation is a loop that never waits; looked at once in WATCH_S."""
+"""CPU time without a simulation step after which the watchdog ends the run."""
 
 
 class NotInSimulationError(RuntimeError):
-    """Code under simulation asked the machine for what only the run's seed may give."""
+    """Simulated code made a call whose result does not follow from the seed."""
 
 
-def _refusals() -> list[tuple[Any, str, str]]:
-    chance = [(random, name, "self.random, the node's own seeded generator") for name in CHANCE.split()]
-    clocks = [(time, name, "self.now()") for name in CLOCKS.split()]
-    return [
-        *chance,
-        *clocks,
-        (time, "sleep", "await self.sleep(seconds)"),
-        (os, "urandom", "self.random"),
-        (uuid, "uuid1", "self.random.getrandbits(128)"),
-        (uuid, "uuid4", "self.random.getrandbits(128)"),
-        (socket.socket, "__init__", "self.send and self.rpc"),
-        (builtins, "open", "self.store"),
-        (threading.Thread, "start", "self.spawn"),
-    ]
-
-
-class Busy(BaseException):
-    """Raised in the midst of a loop that never waits; no `except Exception` of a pattern stops this."""
+class BusyLoop(BaseException):
+    """Interrupts a busy loop. It is a BaseException so that `except Exception` in a pattern cannot swallow it."""
 
 
 @contextmanager
 def guarded() -> Iterator[None]:
-    """Refuse what would make a run differ from itself, while the block runs; blocks may overlap in several threads."""
-    this = object()
-    with _CHANGING:
-        _GUARDED.add(this)
+    """Make nondeterministic calls raise NotInSimulationError. Blocks in different threads may overlap."""
+    token = object()
+    with _LOCK:
+        _ACTIVE_GUARDS.add(token)
     try:
-        _put(_REFUSING)
+        _install(_REFUSING)
         yield
     finally:
-        with _CHANGING:
-            _GUARDED.remove(this)
-            if not _GUARDED:
-                _put(_ORIGINALS)
+        with _LOCK:
+            _ACTIVE_GUARDS.remove(token)
+            if not _ACTIVE_GUARDS:
+                _install(_ORIGINALS)
 
 
 @contextmanager
 def watched(clock: VirtualClock, is_unwanted: Callable[[], bool]) -> Iterator[None]:
-    """End a simulation whose node computes for BUSY_S of CPU time without waiting; WATCH_S if unwanted."""
+    """End the simulation if a node computes for `BUSY_S` without awaiting.
+
+    Once `is_unwanted` returns True, as after Ctrl-C, the limit drops to `WATCH_S`. The watchdog uses a signal, so it
+    does nothing outside of the main thread.
+    """
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    last_seen, idle_s = (-1, -1), 0.0
+    last_progress, stuck_s = (-1, -1), 0.0
     busy_s = BUSY_S
     every_s = min(WATCH_S, busy_s)
 
-    def look(_signal: int, _frame: FrameType | None) -> None:
-        nonlocal last_seen, idle_s
-        seen = (clock.now_ns, clock.steps)
-        last_seen, idle_s = seen, idle_s + every_s if seen == last_seen else 0.0
-        if idle_s >= (every_s if is_unwanted() else busy_s) and inside_node.get():
-            clock.end_by_limit(f"{inside_node.get()} computed for {idle_s:g} s of CPU time and never waited")
-            raise Busy
+    def on_alarm(_signal: int, _frame: FrameType | None) -> None:
+        nonlocal last_progress, stuck_s
+        progress = (clock.now_ns, clock.steps)
+        last_progress, stuck_s = progress, stuck_s + every_s if progress == last_progress else 0.0
+        if stuck_s >= (every_s if is_unwanted() else busy_s) and inside_node.get():
+            clock.end_by_limit(f"{inside_node.get()} computed for {stuck_s:g} s of CPU time and never waited")
+            raise BusyLoop
 
-    before = signal.signal(signal.SIGVTALRM, look)
+    before = signal.signal(signal.SIGVTALRM, on_alarm)
     signal.setitimer(signal.ITIMER_VIRTUAL, every_s, every_s)
     try:
         yield
@@ -114,7 +109,7 @@ def watched(clock: VirtualClock, is_unwanted: Callable[[], bool]) -> Iterator[No
         signal.signal(signal.SIGVTALRM, before)
 
 
-def _refusing(owner: Any, name: str, instead: str) -> Callable[..., Any]:
+def _wrap(owner: Any, name: str, instead: str) -> Callable[..., Any]:
     original = getattr(owner, name)
     title = f"{owner.__name__}.{name}".removeprefix("builtins.").removesuffix(".__init__")
 
@@ -130,34 +125,53 @@ def _refusing(owner: Any, name: str, instead: str) -> Callable[..., Any]:
 
 def _is_refused(module: str) -> bool:
     top, _, rest = module.partition(".")
-    if top == "chaosctl" and rest.partition(".")[0] in SEEDED:
+    if top == "chaosctl" and rest.partition(".")[0] in DETERMINISTIC_PACKAGES:
         return True
-    return bool(inside_node.get()) and top not in TRUSTED
+    return bool(inside_node.get()) and top not in TRUSTED_PACKAGES
 
 
-def _put(functions_of: "_Functions") -> None:
-    """Put functions into their modules and classes."""
-    for owner, functions in functions_of:
-        if isinstance(owner, ModuleType):
-            vars(owner).update(functions)  # Forty times a run: one by one this takes twice as long.
-        else:
-            for name, function in functions.items():
-                setattr(owner, name, function)
+def _forbidden_calls() -> list[tuple[Any, str, str]]:
+    """Return (module or class, function name, what a pattern should use instead)."""
+    randoms = [(random, name, "self.random, the node's own seeded generator") for name in RANDOM_FUNCTIONS.split()]
+    clocks = [(time, name, "self.now()") for name in CLOCK_FUNCTIONS.split()]
+    return [
+        *randoms,
+        *clocks,
+        (time, "sleep", "await self.sleep(seconds)"),
+        (os, "urandom", "self.random"),
+        (uuid, "uuid1", "self.random.getrandbits(128)"),
+        (uuid, "uuid4", "self.random.getrandbits(128)"),
+        (socket.socket, "__init__", "self.send and self.rpc"),
+        (builtins, "open", "self.store"),
+        (threading.Thread, "start", "self.spawn"),
+    ]
 
 
 _Functions = list[tuple[Any, dict[str, Callable[..., Any]]]]
 
 
-def _by_owner() -> tuple[_Functions, _Functions]:
+def _install(patches: _Functions) -> None:
+    for owner, functions in patches:
+        if isinstance(owner, ModuleType):
+            vars(owner).update(functions)  # Twice as fast as setattr, and done for every run of a search.
+        else:
+            for name, function in functions.items():
+                setattr(owner, name, function)
+
+
+def _build_patches() -> tuple[_Functions, _Functions]:
+    """Return the original functions and their guarded replacements, grouped by module or class."""
     originals: dict[Any, dict[str, Any]] = {}
     refusing: dict[Any, dict[str, Any]] = {}
-    for owner, name, instead in _refusals():
+    for owner, name, instead in _forbidden_calls():
         originals.setdefault(owner, {})[name] = vars(owner)[name]
-        refusing.setdefault(owner, {})[name] = _refusing(owner, name, instead)
+        refusing.setdefault(owner, {})[name] = _wrap(owner, name, instead)
     return list(originals.items()), list(refusing.items())
 
 
-_ORIGINALS, _REFUSING = _by_owner()
-_CHANGING = threading.Lock()
-_GUARDED: set[object] = set()
-"""The blocks that run in this process: the last one to end puts the originals back."""
+_ORIGINALS, _REFUSING = _build_patches()
+
+_LOCK = threading.Lock()
+
+_ACTIVE_GUARDS: set[object] = set()
+"""One token per open `guarded` block. The last block to exit restores the original functions."""

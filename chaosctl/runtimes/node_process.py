@@ -1,8 +1,7 @@
-"""A node process: the host of node.py over stdin, stdout and a directory; Maelstrom can run it as well as we.
+"""Runs a built-in node as a process that speaks Maelstrom's protocol on stdin and stdout.
 
-Lines come in on stdin (several in one read, or one in several), and go out on stdout through one writer task. The end
-of stdin is the end of the parent, and of us. No thread but the one that SQLite commits in. Nothing of trio is made at
-import, for a supervisor that has only imported this forks us.
+The node stores its data in a directory and exits when stdin closes. The supervisor imports this module and then forks,
+so importing it must not start threads or create trio objects.
 """
 
 import os
@@ -28,92 +27,39 @@ from chaosctl.runtimes.sqlite_disk import SqliteDisk
 
 STDIN, STDOUT = 0, 1
 
-READ_SIZE = 1 << 16
-LONGEST_LINE = 8 << 20
-"""Bytes; a longer line is nobody's message, and ends the node."""
+READ_BYTES = 1 << 16
+MAX_INPUT_LINE_BYTES = 8 << 20
+"""The node exits with an error if it reads a longer line."""
 
-MOST_UNWRITTEN = 1 << 20
-"""Bytes that may wait for stdout; beyond it the node stands still, as any process does that writes to a full pipe."""
+MAX_BUFFERED_BYTES = 1 << 20
+"""With more pending output than this, the whole node blocks, like any process that writes to a full pipe."""
 
-SLOT = 256
-"""Bytes per line of the file `points`: a count in 10 digits, a blank, the name, blanks, a newline."""
+SLOT_BYTES = 256
+"""Fixed length of a line in the `points` file: a 10-digit count, a space, and the padded name."""
 
-DRAIN_S = 5.0
-"""A runner that does not read for so long is gone, and a dying node does not wait for it."""
+DRAIN_TIMEOUT_S = 5.0
+"""How long an exiting node waits for the runner to read its remaining output."""
 
 
 def main(pattern: Pattern, settings: Settings) -> None:
-    """Be a node until stdin ends; exits with 2 where the settings do not fit the pattern."""
-    sys.excepthook = _tell_cause
-    refusal = ""
+    """Run a node until stdin closes. Exits with status 2 if the settings do not fit the pattern."""
+    sys.excepthook = _print_exception
+    message = ""
     try:
         if settings.directory:
             _run(pattern, settings, Path(settings.directory))
         else:
             with tempfile.TemporaryDirectory(prefix="chaosctl-node-") as directory:
                 _run(pattern, settings, Path(directory))
-    except* BadInput as refusals:
-        refusal = "\n".join(_messages(refusals))
-    if refusal:
-        sys.stderr.write(f"{refusal}\n")
+    except* BadInput as errors:
+        message = "\n".join(_messages(errors))
+    if message:
+        sys.stderr.write(f"{message}\n")
         sys.exit(ExitCode.BAD_INPUT)
 
 
-def _tell_cause(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
-    """Write the traceback of what ends this process, and below it the line that reports show."""
-    sys.__excepthook__(kind, error, trace)
-    sys.stderr.write(f"{last_line(error)}\n")
-
-
-class Stdout:
-    """The way out: lines are collected, and written by one task when the pipe takes them."""
-
-    def __init__(self, descriptor: int) -> None:
-        self._descriptor = descriptor
-        self._unwritten = bytearray()
-        self._writer = trio.lowlevel.ParkingLot()
-        os.set_blocking(descriptor, False)
-
-    def write(self, line: bytes) -> None:
-        """Add a line; waits, and all of the node with it, where too much is unwritten already."""
-        self._unwritten += line
-        self._unwritten += b"\n"
-        self._writer.unpark()
-        if len(self._unwritten) > MOST_UNWRITTEN:
-            self.drain(patience=None)
-
-    def is_drained(self) -> bool:
-        """Return whether the kernel has all lines."""
-        return not self._unwritten
-
-    def drain(self, patience: float | None = DRAIN_S) -> None:
-        """Write all lines now, blocking; gives up when nobody has read for so many seconds."""
-        poll = select.poll()
-        poll.register(self._descriptor, select.POLLOUT)
-        while self._unwritten and poll.poll(None if patience is None else patience * 1000):
-            self._write_some()
-
-    async def write_forever(self) -> None:
-        """Write what there is whenever the pipe takes it."""
-        while True:
-            if not self._unwritten:
-                await self._writer.park()
-            if not self._write_some():
-                await trio.lowlevel.wait_writable(self._descriptor)
-
-    def _write_some(self) -> bool:
-        try:
-            written = os.write(self._descriptor, self._unwritten)
-        except BlockingIOError:
-            return False
-        except BrokenPipeError:  # Nobody reads any more; that stdin has ended is about to be seen.
-            written = len(self._unwritten)
-        del self._unwritten[:written]
-        return True
-
-
 class StdioHost:
-    """Implements chaosctl.node.host.Host for one process."""
+    """Implements `node.host.Host` with real time, stdout and SQLite."""
 
     def __init__(self, settings: Settings, directory: Path) -> None:
         self.disk: Disk = SqliteDisk(directory, settings.slowdown)
@@ -125,15 +71,12 @@ class StdioHost:
         self._slowdown = settings.slowdown
 
     def now_ns(self) -> int:
-        """Return the nanoseconds since the run's time 0."""
         return run_time_ns(self._origin_ns, self._slowdown)
 
     async def sleep(self, seconds: float) -> None:
-        """Wait so many seconds of run time."""
         await trio.sleep(seconds * self._slowdown)
 
     def timeout(self, seconds: float) -> AbstractContextManager[trio.CancelScope]:
-        """Return a scope that is left after so many seconds of run time; a stopped process notices when it goes on."""
         return trio.move_on_after(seconds * self._slowdown)
 
     async def crash(self, why: str) -> NoReturn:
@@ -145,16 +88,61 @@ class StdioHost:
         raise AssertionError("SIGKILL does not return")
 
     def recall_points(self) -> Mapping[str, int]:
-        """Return how often each armed point was passed in earlier incarnations."""
         return self._points.read()
 
     def record_point(self, name: str, count: int) -> None:
-        """Keep an armed point's count."""
         self._points.write(name, count)
 
 
+class Stdout:
+    """Buffered output. Any task may call `write`, and one task runs `write_forever`."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+        self._buffer = bytearray()
+        self._writer = trio.lowlevel.ParkingLot()
+        os.set_blocking(descriptor, False)
+
+    def write(self, line: bytes) -> None:
+        """Buffer a line. Blocks the event loop if the buffer exceeds `MAX_BUFFERED_BYTES`."""
+        self._buffer += line
+        self._buffer += b"\n"
+        self._writer.unpark()
+        if len(self._buffer) > MAX_BUFFERED_BYTES:
+            self.drain(timeout_s=None)
+
+    def is_drained(self) -> bool:
+        """Return whether the kernel has all lines."""
+        return not self._buffer
+
+    def drain(self, timeout_s: float | None = DRAIN_TIMEOUT_S) -> None:
+        """Block until the buffer is empty, or until the pipe has been full for `timeout_s` (None: no limit)."""
+        poll = select.poll()
+        poll.register(self._descriptor, select.POLLOUT)
+        while self._buffer and poll.poll(None if timeout_s is None else timeout_s * 1000):
+            self._write_some()
+
+    async def write_forever(self) -> None:
+        while True:
+            if not self._buffer:
+                await self._writer.park()
+            if not self._write_some():
+                await trio.lowlevel.wait_writable(self._descriptor)
+
+    def _write_some(self) -> bool:
+        """Write as much as possible without blocking. Returns False if the pipe is full."""
+        try:
+            written = os.write(self._descriptor, self._buffer)
+        except BlockingIOError:
+            return False
+        except BrokenPipeError:  # The reader has exited, so stdin is about to close too.
+            written = len(self._buffer)
+        del self._buffer[:written]
+        return True
+
+
 class Counters:
-    """How often armed points were passed, in the file `points`: one write per count, which outlives SIGKILL."""
+    """A file that counts how often each armed point was passed. An update is one `pwrite`, so it survives SIGKILL."""
 
     def __init__(self, path: Path) -> None:
         self._file = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
@@ -170,23 +158,22 @@ class Counters:
         return dict(self._counts)
 
     def write(self, name: str, count: int) -> None:
-        """Keep a name's count."""
         slot = self._slots.setdefault(name, len(self._slots))
-        line = f"{count:010} {name}".ljust(SLOT - 1).encode() + b"\n"
-        assert len(line) == SLOT, f"a point's name is too long: {name}"
-        os.pwrite(self._file, line, slot * SLOT)
+        line = f"{count:010} {name}".ljust(SLOT_BYTES - 1).encode() + b"\n"
+        assert len(line) == SLOT_BYTES, f"a point's name is too long: {name}"
+        os.pwrite(self._file, line, slot * SLOT_BYTES)
 
 
 async def read_lines(descriptor: int) -> AsyncIterator[bytes]:
-    """Yield the lines of a descriptor, without their newlines, until its end; raises BadInput at one too long."""
+    """Yield lines without their newlines until end of file. Raises BadInput if a line is too long."""
     rest = b""
     async with trio.lowlevel.FdStream(os.dup(descriptor)) as stream:
-        while chunk := await stream.receive_some(READ_SIZE):
+        while chunk := await stream.receive_some(READ_BYTES):
             *lines, rest = (rest + chunk).split(b"\n")
             for line in lines:
                 yield line
-            if len(rest) > LONGEST_LINE:
-                raise BadInput(f"stdin: a line is longer than {LONGEST_LINE >> 20} MiB")
+            if len(rest) > MAX_INPUT_LINE_BYTES:
+                raise BadInput(f"stdin: a line is longer than {MAX_INPUT_LINE_BYTES >> 20} MiB")
 
 
 def _run(pattern: Pattern, settings: Settings, directory: Path) -> None:
@@ -195,7 +182,7 @@ def _run(pattern: Pattern, settings: Settings, directory: Path) -> None:
         trio.run(_serve, host, Node(host, pattern, settings, ServerBackends(settings, pattern.broker_role)))
     finally:
         host.stdout.drain()
-        os.set_blocking(STDOUT, True)  # It may be somebody's terminal.
+        os.set_blocking(STDOUT, True)  # A terminal shares this flag with the user's shell.
 
 
 async def _serve(host: StdioHost, node: Node) -> None:
@@ -208,10 +195,16 @@ async def _serve(host: StdioHost, node: Node) -> None:
         nursery.cancel_scope.cancel()
 
 
+def _print_exception(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
+    """Print the traceback, followed by the one-line summary that reports show."""
+    sys.__excepthook__(kind, error, trace)
+    sys.stderr.write(f"{last_line(error)}\n")
+
+
 def _messages(group: BaseExceptionGroup[BadInput]) -> list[str]:
-    """Return what each refusal says: nurseries wrap them in groups."""
+    """Return the messages of all errors in a nested exception group."""
     return [
         message
-        for one in group.exceptions
-        for message in (_messages(one) if isinstance(one, BaseExceptionGroup) else [str(one)])
+        for error in group.exceptions
+        for message in (_messages(error) if isinstance(error, BaseExceptionGroup) else [str(error)])
     ]

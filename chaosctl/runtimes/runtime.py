@@ -1,8 +1,8 @@
-"""What a runtime is: where nodes live, and whose time it is. The conductor (conductor.py) drives either alike."""
+"""The interface through which the runner controls time and nodes, on real processes and in simulation alike."""
 
-import re
+from __future__ import annotations
+
 from collections.abc import Callable
-from pathlib import Path
 from typing import Protocol
 
 import msgspec
@@ -10,72 +10,50 @@ import msgspec
 from chaosctl.node.host import Settings
 from chaosctl.runtimes.delays import Delay
 
-
-class Launch(msgspec.Struct, frozen=True):
-    """How to start one incarnation of a node: our own pattern, or a user's command (argv), with its settings.
-
-    `wipe` says that the node's disk is empty from now on (settings.lose_tail that it lost its last syncs).
-    `leaves_group`: its children lead sessions of their own, as PostgreSQL's do, and are signalled one by one.
-    """
-
-    node: str
-    incarnation: int
-    command: tuple[str, ...] | None
-    settings: Settings
-    wipe: bool = False
-    leaves_group: bool = False
-
-
-class Timer(Protocol):
-    """Something due at a time."""
-
-    def cancel(self) -> None:
-        """Forget it; nothing happens where it has already run."""
+MAX_INBOX_LINES = 10_000
+"""Unread lines that a runtime queues per node. Further lines are dropped."""
 
 
 class Runtime(Protocol):
-    """The one face of both runtimes.
+    """A clock, and a set of nodes that can be started, killed, paused and sent lines.
 
-    Callbacks are set by the conductor before anything starts; they are never called from inside `deliver`, `kill` or
-    `start`, but from the runtime's own loop, in the order of events.
-
-    `slowdown`: run time passes slower than real time by this factor; 1 in the simulation, which has no real time.
-    `on_line(node, line)`: a node wrote a line (without its newline).
-    `on_exit(node, incarnation, status)`: that incarnation is gone and all it wrote has been passed on; negative
-    statuses are signals.
-    `on_problem(node, why, line)`: what a node wrote is no line: "line-too-long" (with its beginning; the rest is
-    skipped) or "unfinished-line" (the node ended by itself in the middle of it).
+    Set the three callbacks before starting a node. The runtime calls them from its own loop, in the order of events,
+    and never from inside `start`, `kill` or `deliver`.
     """
 
     name: str
     slowdown: float
+    """Real seconds per second of run time. Always 1 in simulation."""
     on_line: Callable[[str, bytes], None]
+    """Called with (node, line) for each line of output, without the newline."""
     on_exit: Callable[[str, int, int], None]
+    """Called with (node, incarnation, status) after the last line of output. A negative status is a signal."""
     on_problem: Callable[[str, str, bytes], None]
+    """Called with (node, reason, excerpt) for malformed output: "line-too-long" or "unfinished-line"."""
 
     def now_ns(self) -> int:
-        """Return nanoseconds since the runtime began (the conductor subtracts time 0)."""
+        """Return the run time since the runtime was created, which is before the workload's time 0."""
 
     def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> Timer:
-        """Run an action at that time; those of one instant by rank, then in the order they were asked for."""
+        """Schedule an action. Simultaneous actions run by ascending rank, then in the order of the calls."""
 
     async def sleep_until(self, time_ns: int) -> None:
-        """Wait for a time."""
+        """Sleep until `now_ns` reaches `time_ns`."""
 
     def start(self, launch: Launch) -> None:
-        """Begin to start an incarnation; its `init_ok` tells that it is ready. Raises RunError if it can't be."""
+        """Start an incarnation without waiting for it. Raises RunError if it cannot be started."""
 
     def kill(self, node: str) -> None:
-        """SIGKILL the node's whole group (or the like); `on_exit` follows. No call of this loses lines it wrote."""
+        """Kill the node and its children, as SIGKILL does. Lines that it has written still arrive."""
 
     def pause(self, node: str) -> None:
-        """SIGSTOP: nothing of the node runs until `resume`."""
+        """Stop the node, as SIGSTOP does."""
 
     def resume(self, node: str) -> None:
-        """SIGCONT."""
+        """Continue a paused node, as SIGCONT does."""
 
     def deliver(self, node: str, line: bytes) -> bool:
-        """Hand a line to the node's inbox; False where 10,000 wait there unread already."""
+        """Queue a line for the node's stdin. Returns False if the inbox is full."""
 
     def take_delay(self) -> Delay:
         """Return how long the machine kept processes waiting since the last call, the runner included."""
@@ -84,49 +62,29 @@ class Runtime(Protocol):
         """Return for how much run time the machine kept the node's last incarnation from starting and running."""
 
     def inbox_left(self, node: str) -> int:
-        """Return how many delivered lines the node's last incarnation left unread when it died."""
+        """Return how many delivered lines were unread when the node last exited."""
 
     def stderr_edges(self, node: str) -> list[str]:
         """Return the `edge_lines` of what the node's last incarnation wrote to stderr."""
 
-    def random_seed(self) -> int:
-        """Return the run's seed, from which every stream of randomness is derived by name."""
+
+class Launch(msgspec.Struct, frozen=True):
+    """How to start one incarnation of a node."""
+
+    node: str
+    incarnation: int
+    """How often the node was started before."""
+    command: tuple[str, ...] | None
+    """Program and arguments, or None for the built-in pattern in `settings`."""
+    settings: Settings
+    wipe: bool = False
+    """Start with an empty disk."""
+    leaves_group: bool = False
+    """The program's children start their own sessions, as PostgreSQL's do, and must be signalled one by one."""
 
 
-# The first and the last line of what a node wrote to stderr: what it complains of, in most languages one of them.
+class Timer(Protocol):
+    """An action that `Runtime.call_at` has scheduled."""
 
-
-EDGE_BYTES = 4096
-"""Where a log's first and last line are looked for."""
-
-EDGE_LETTERS = 200
-"""Of a line of a node's stderr so many letters are told."""
-
-
-ERROR_LINE = re.compile(r"(error|exception|panic|panicked|fatal)\b", re.IGNORECASE)
-
-SERVICE_ENDED = "chaosctl: the service ended"
-"""Begins the line that the adapter writes after a service's own last line."""
-
-
-def edge_lines(text: str) -> list[str]:
-    """Return the first line of a log, the node's own last error line, and the last line. Long ones are cut short."""
-    lines = [line for line in text.splitlines() if line.strip()]
-    own = [line for line in lines if not line.startswith(SERVICE_ENDED)] or lines
-    errors = [line for line in own if ERROR_LINE.search(line) and not line[0].isspace()]  # Stack frames are indented.
-    if own and own[-1].startswith("chaosctl"):
-        errors = own
-    edges = lines if len(lines) < 2 else [lines[0], (errors or own)[-1], lines[-1]]
-    return [line.strip()[:EDGE_LETTERS] for line in edges]
-
-
-def edges_of_log(path: Path, begin: int) -> list[str]:
-    """Return the `edge_lines` of a log from a place on; nothing where there is no such log."""
-    try:
-        with path.open("rb") as log:
-            log.seek(begin)
-            head = log.read(EDGE_BYTES)
-            log.seek(max(log.tell(), path.stat().st_size - EDGE_BYTES))
-            return edge_lines((head + log.read()).decode("utf-8", "replace"))
-    except OSError:
-        return []
+    def cancel(self) -> None:
+        """Cancel the action, unless it has already run."""

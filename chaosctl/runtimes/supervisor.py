@@ -1,7 +1,13 @@
-"""The supervisor, seen from the runner: a process that starts nodes, and ends them all when the runner is gone.
+"""The runner's handle on the supervisor, a helper process that starts nodes and kills them when the runner exits.
 
-It is started from the main thread before `trio.run`: what a worker thread forks gets its parent-death signal when
-that thread ends, and what has run trio or threads must not fork. `_supervising.py` is what it does.
+The runner cannot fork nodes itself, because forking is unsafe once trio or threads are running. The supervisor's own
+code is in `_supervising.py`. The two talk over a Unix socket, one JSON object per line:
+
+    runner       Start                       Forget
+    supervisor          Started ... Exited
+
+The supervisor reaps a process only after `Forget`. Until then the kernel cannot reuse its ID, so the runner can safely
+signal any node that it believes to be running.
 """
 
 import os
@@ -23,31 +29,31 @@ from chaosctl.linux.shared_memory import remove_shared_memory
 from chaosctl.node.host import Settings
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[5:]; from chaosctl.runtimes._supervising import main; main()"
-"""It imports what the runner would: `-m` would look in the user's folder first, where a `random.py` may lie."""
+"""Uses the runner's import path. `python -m` would search the user's folder first, which may contain a `random.py`."""
 
-END_TIMEOUT_S = 10.0
-"""Killing and reaping takes milliseconds; a supervisor that needs longer is killed (its nodes then die by signal)."""
+EXIT_TIMEOUT_S = 10.0
+"""Cleaning up normally takes milliseconds. A supervisor that needs longer than this is killed."""
 
 
 class Supervisor:
-    """Entered in the main thread before `trio.run`; left after it, when every node and what nodes left behind is gone.
+    """Starts the supervisor process. Leaving the `with` block waits until all nodes and their children are gone.
 
-    `socket` is where orders go and reports come from; it belongs to whoever runs the nodes. In the folder `run`, the
-    supervisor removes the data of servers at its end, among them `nodes`.
+    Create it in the main thread, before `trio.run`: Linux sends the parent-death signal as soon as the creating thread
+    ends. If `run` is given, the supervisor calls `remove_data(run, nodes)` before it exits.
     """
 
     def __init__(self, run: Path | None = None, nodes: Collection[str] = ()) -> None:
         assert threading.current_thread() is threading.main_thread(), "a thread's end would end the supervisor"
-        self.socket, theirs = socket.socketpair()
+        self.socket, child_socket = socket.socketpair()
         data = [str(run.absolute()) if run else "", ",".join(nodes)]
-        arguments = [str(theirs.fileno()), str(os.getpid()), *data, *sys.path]
-        with theirs, ExitStack() as after_failure:
+        arguments = [str(child_socket.fileno()), str(os.getpid()), *data, *sys.path]
+        with child_socket, ExitStack() as after_failure:
             after_failure.callback(self.socket.close)
             self.process = subprocess.Popen(
                 [sys.executable, "-P", "-c", PROGRAM, *arguments],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
-                pass_fds=[theirs.fileno()],
+                pass_fds=[child_socket.fileno()],
                 start_new_session=True,  # A terminal's Ctrl-C is for the runner, which then cleans up.
             )
             after_failure.pop_all()
@@ -60,17 +66,17 @@ class Supervisor:
     ) -> None:
         self.socket.close()
         try:
-            self.process.wait(END_TIMEOUT_S)
+            self.process.wait(EXIT_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
 
 
 def remove_data(run: Path, nodes: Collection[str]) -> None:
-    """Remove the data of servers from a run's folder, when nothing runs any more; the logs stay.
+    """Delete the data of stopped servers from a run's folder, and keep their logs.
 
-    `nodes` are servers themselves. One of etcd's reserves 120 MB. Runner and supervisor both do this at their end:
-    either may be killed.
+    `nodes` names the nodes that are servers themselves, such as etcd, which reserves 120 MB per node. Both the runner
+    and the supervisor call this, because either of them may be killed.
     """
     for folder in (*run.glob("servers/*/data"), *(run / "nodes" / node / "data" for node in nodes)):
         remove_shared_memory(folder)
@@ -81,23 +87,8 @@ def remove_data(run: Path, nodes: Collection[str]) -> None:
         remove_disk(folder)
 
 
-# What runner and supervisor say to each other, one JSON object a line; and how any stream is cut into lines.
-#
-# The runner starts nodes and allows their process ids to be forgotten; the supervisor says what began and what ended.
-# A dead process is reaped only when the runner says so: until then its id cannot become another's, so the runner may
-# signal the group of any node that it believes alive. `Started` comes with three descriptors (SCM_RIGHTS): the
-# runner's ends of the node's stdin, stdout and stderr, in this order.
-
-
-LINE_LIMIT = 1 << 20
-"""A longer line is no message: the rest of it is skipped."""
-
-HEAD = 1024
-"""So much of a line that is too long is shown."""
-
-
 class Start(msgspec.Struct, frozen=True, tag="start"):
-    """Start an incarnation: `command` (argv), or else our own pattern that the settings name."""
+    """Order: start a process that executes `command`, or the built-in pattern in `settings` if that is None."""
 
     node: str
     incarnation: int
@@ -106,19 +97,22 @@ class Start(msgspec.Struct, frozen=True, tag="start"):
 
 
 class Forget(msgspec.Struct, frozen=True, tag="forget"):
-    """Reap a process whose end was reported: nobody will signal it any more."""
+    """Order: reap a process that has exited. The runner will not signal it again."""
 
     pid: int
 
 
 class Refused(msgspec.Struct, frozen=True, tag="refused"):
-    """The supervisor can't go on: the machine gives it no more processes, files or memory."""
+    """Report: the supervisor cannot continue, for example because it is out of processes, files or memory."""
 
     why: str
 
 
 class Started(msgspec.Struct, frozen=True, tag="started"):
-    """A process exists and leads its own group; whether it gets as far as `init_ok` is seen on its stdout."""
+    """Report: the process exists and leads its own process group.
+
+    Three descriptors are attached (SCM_RIGHTS): the runner's ends of stdin, stdout and stderr, in this order.
+    """
 
     node: str
     incarnation: int
@@ -126,7 +120,7 @@ class Started(msgspec.Struct, frozen=True, tag="started"):
 
 
 class Exited(msgspec.Struct, frozen=True, tag="exited"):
-    """A process ended and its group was killed; a negative status is the signal that ended it."""
+    """Report: the process has exited and its group was killed. A negative status is a signal number."""
 
     node: str
     incarnation: int
@@ -136,38 +130,3 @@ class Exited(msgspec.Struct, frozen=True, tag="exited"):
 
 Order = Start | Forget
 Report = Started | Exited | Refused
-
-
-class Lines:
-    """Cuts a stream into lines, holding at most LINE_LIMIT bytes and one read of an unfinished one."""
-
-    def __init__(self) -> None:
-        self._rest = bytearray()
-        self._is_skipping = False
-        self._too_long: list[bytes] = []
-
-    def feed(self, data: bytes) -> list[bytes]:
-        """Return the lines that this data completes, without their newlines."""
-        *lines, rest = data.split(b"\n")
-        if lines:
-            lines[0] = bytes(self._rest) + lines[0]
-            self._rest.clear()
-            if self._is_skipping:
-                self._is_skipping = False
-                del lines[0]
-        if not self._is_skipping:
-            self._rest += rest
-            if len(self._rest) > LINE_LIMIT:
-                self._too_long.append(bytes(self._rest[:HEAD]))
-                self._rest.clear()
-                self._is_skipping = True
-        return lines
-
-    def take_too_long(self) -> list[bytes]:
-        """Return the beginnings of lines that were too long, each once."""
-        heads, self._too_long = self._too_long, []
-        return heads
-
-    def rest(self) -> bytes:
-        """Return what has come of a line that is not complete."""
-        return bytes(self._rest)

@@ -1,12 +1,15 @@
-"""The clock of a simulation: it owns every event to come, and moves time only when no task can run.
+"""The clock and event queue of a discrete-event simulation on trio.
 
-trio asks its clock how long to sleep exactly when nothing is runnable. There the next event is taken off the heap, time
-is set to its instant, and it is run; tasks that it wakes run to their next wait before the event after it. trio's own
-deadlines (cancel scopes) compete with the heap; of one instant a coin decides. Inside, time is int nanoseconds.
+When all tasks are blocked, trio asks its clock how long to sleep. This clock then jumps to the earliest event and runs
+it. Tasks that the event wakes run before the next event. If an event and a trio deadline fall on the same nanosecond,
+the seed decides which comes first.
 
-Where neither events nor deadlines are left the run can never go on: a deadlock, and the run is ended with that reason.
-Nothing is raised inside trio's calls, for that would be a TrioInternalError: the main task is cancelled instead.
+The clock also detects deadlocks, busy loops and floods of events. Its limits are counts, so a run ends at the same
+event on every machine. An exception inside a clock method would become a TrioInternalError, so the clock stores the
+failure and cancels the main task instead.
 """
+
+from __future__ import annotations
 
 import math
 from collections.abc import Callable
@@ -18,87 +21,37 @@ import trio
 from trio.lowlevel import Abort, current_task, reschedule, wait_task_rescheduled
 
 from chaosctl.errors import RunError
-from chaosctl.runtimes.fixed_order import Loop
+from chaosctl.runtimes.fixed_order import run_queue
 
 SECOND_NS = 1_000_000_000
 NEVER_NS = 1 << 62
 
-STEPS_AT_ONE_INSTANT = 1_000_000
-"""So many events and scheduler passes without time moving are a loop that never waits."""
+MAX_STEPS_PER_INSTANT = 1_000_000
+"""Events and scheduler passes allowed while time stands still. More indicate a busy loop."""
 
-STEPS_TO_TIDY_UP = 10_000
-"""So many has a run for its end, and as many more when a limit has ended it; then it is broken off."""
+MAX_CLEANUP_STEPS = 10_000
+"""Steps that cancelled tasks get to finish at the end of a run."""
 
-EVENTS_IN_A_RUN = 1 << 42
-"""More than any run has: rank and number make one int, which a heap compares fastest."""
+RANK_STRIDE = 1 << 42
+"""Exceeds the number of events in any run, so rank and sequence number fit into one fast sort key."""
 
-EVENTS_WAITING = 100_000
-"""So many events to come are a run-away, messages that beget messages, and take hundreds of megabytes."""
-
-
-FIRST_EVENTS = 100_000
-"""So many events more than its length allows may a run have: a burst at the start is no run-away."""
+MAX_PENDING_EVENTS = 100_000
+"""More pending events mean that messages multiply without bound. They would take hundreds of megabytes."""
 
 
-def to_ns(seconds: float) -> int:
-    """Return seconds in whole nanoseconds."""
-    return round(seconds * SECOND_NS)
+MAX_BURST_EVENTS = 100_000
+"""Events allowed on top of the average rate, for the burst at the start of a run."""
 
 
 class LimitReached(RunError):
-    """A simulation was ended by one of its limits: a deadlock, a loop that never waits, a run-away."""
-
-
-class Due:
-    """Something that will happen at an instant, unless it is cancelled before."""
-
-    __slots__ = ("is_off",)
-
-    def __init__(self) -> None:
-        self.is_off = False
-
-    def run(self) -> object:
-        """Do what is due."""
-        raise NotImplementedError
-
-    def cancel(self) -> None:
-        """Forget it; nothing happens where it has already run."""
-        self.is_off = True
-
-    def abort(self, _raise_cancel: Any) -> Abort:
-        """Forget it because the task that waits for it is cancelled."""
-        self.is_off = True
-        return Abort.SUCCEEDED
-
-
-class Action(Due):
-    """A function that will be called."""
-
-    __slots__ = ("run",)
-
-    def __init__(self, function: Callable[[], object]) -> None:
-        self.is_off = False
-        self.run = function  # type: ignore[method-assign]  # One call less per event than a method that calls it.
-
-
-class Wakeup(Due):
-    """A task that will go on."""
-
-    __slots__ = ("_task",)
-
-    def __init__(self) -> None:
-        self.is_off = False
-        self._task = current_task()
-
-    def run(self) -> None:
-        """Let it go on."""
-        reschedule(self._task)
+    """The simulation was ended because of a deadlock, a busy loop or a flood of events."""
 
 
 class VirtualClock(trio.abc.Clock):
-    """A heap of events in order of time, of rank, then of asking. `now_ns` is read freely and set here alone.
+    """A trio clock that runs events ordered by time, then by rank, then by when they were scheduled.
 
-    A run that has more than `events_per_s` on average is ended: a count, so that it is the same on every machine.
+    The main task must run inside `scope` and set `is_over` when it finishes. After the run, `failure` holds the
+    exception to raise, if any. `events_per_s` limits the average number of events per simulated second.
     """
 
     def __init__(self, random: Callable[[], Random], events_per_s: int = SECOND_NS) -> None:
@@ -107,128 +60,165 @@ class VirtualClock(trio.abc.Clock):
         self.failure: BaseException | None = None
         self.scope = trio.CancelScope()
         self.is_over = False
-        self.steps_at_most = STEPS_AT_ONE_INSTANT
+        self.max_steps = MAX_STEPS_PER_INSTANT
         self._random = random
-        self._heap: list[tuple[int, int, Due]] = []
-        self._asked = 0
+        self._heap: list[tuple[int, int, Scheduled]] = []
+        self._event_count = 0
         self._ns_per_event = SECOND_NS // events_per_s
         self.steps = 0
 
-    def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> Due:
-        """Run an action at that time, or at this instant where that is past; those of one instant by rank, in order."""
-        due = Action(action)  # As `put` does, without the call: most events come by here.
-        self._asked += 1
-        order = rank * EVENTS_IN_A_RUN + self._asked
-        heappush(self._heap, (time_ns if time_ns > self.now_ns else self.now_ns, order, due))
-        if len(self._heap) > EVENTS_WAITING:
-            self._run_away()
-        return due
+    def call_at(self, time_ns: int, action: Callable[[], object], rank: int = 0) -> Scheduled:
+        """Schedule a function, and return an event that can be cancelled."""
+        event = Action(action)
+        self.put(time_ns, event, rank)
+        return event
 
-    def put(self, time_ns: int, due: Due, rank: int = 0) -> None:
-        """Have an event run at that time, as `call_at` does an action."""
-        self._asked += 1
-        order = rank * EVENTS_IN_A_RUN + self._asked
-        heappush(self._heap, (time_ns if time_ns > self.now_ns else self.now_ns, order, due))
-        if len(self._heap) > EVENTS_WAITING:
-            self._run_away()
+    def put(self, time_ns: int, event: Scheduled, rank: int = 0) -> None:
+        """Schedule an event. A time in the past means now."""
+        self._event_count += 1
+        order = rank * RANK_STRIDE + self._event_count
+        heappush(self._heap, (max(time_ns, self.now_ns), order, event))
+        if len(self._heap) > MAX_PENDING_EVENTS:
+            self._end_backlog()
 
     async def sleep_until(self, time_ns: int) -> None:
-        """Wait for a time; where it is past, for all that was asked for at this instant before."""
+        """Sleep until `time_ns`. If that has passed, still wait for the events that are already due."""
         wakeup = Wakeup()
         self.put(time_ns, wakeup)
         await wait_task_rescheduled(wakeup.abort)
 
-    def forget_all(self) -> None:
-        """Forget every event to come: the run is at its end, and what is left of it only tidies up."""
+    def clear(self) -> None:
+        """Discard all pending events at the end of the run."""
         self._heap.clear()
-        self.steps, self.steps_at_most = 0, STEPS_TO_TIDY_UP
+        self.steps, self.max_steps = 0, MAX_CLEANUP_STEPS
 
     def end(self, failure: BaseException) -> None:
-        """End the run: the main task is cancelled, and the first failure is what is raised in its place."""
+        """Cancel the main task. Only the first failure is kept."""
         if self.failure is None:
             self.failure = failure
         self.scope.cancel()
 
-    def end_by_limit(self, what: str) -> None:
+    def end_by_limit(self, reason: str) -> None:
         """End the run with LimitReached."""
-        self.end(LimitReached(f"chaosctl ended the simulation: {what}"))
+        self.end(LimitReached(f"chaosctl ended the simulation: {reason}"))
 
     def start_clock(self) -> None:
-        """Begin a run; trio calls it."""
-        self._loop = Loop()
+        self._runnable = run_queue()
 
     def current_time(self) -> float:
-        """Return the time in seconds; trio calls it once a pass, so passes are counted here."""
+        """Return the time in seconds. trio calls this once per scheduler pass, so it also counts steps."""
         self.steps += 1
-        if self.steps > self.steps_at_most:
-            assert self.steps <= self.steps_at_most + STEPS_TO_TIDY_UP, "what never waits shields itself from the end"
+        if self.steps > self.max_steps:
+            assert self.steps <= self.max_steps + MAX_CLEANUP_STEPS, "a busy task ignores cancellation"
             self.end_by_limit(
-                f"{self.steps_at_most:,} steps at {self._now()}, but time does not pass: a task never waits"
+                f"{self.max_steps:,} steps at {self._time_text()}, but time does not pass: a task never waits"
             )
         return self.now_ns / SECOND_NS
 
     def deadline_to_sleep_time(self, deadline: float) -> float:
-        """Run events and the tasks that they wake, as `_run_events` does, and return 0: sleep no real time."""
+        """Advance the simulation, and return 0 so that trio never sleeps in real time."""
         try:
             reached_ns = self._run_events(deadline)
         except BaseException as failure:  # Not swallowed: run_simulated raises it outside of trio.
             self.end(failure)
             return 0
-        if reached_ns == NEVER_NS and not self.is_over:  # When it is over, trio waits for a word to itself.
+        if reached_ns == NEVER_NS and not self.is_over:  # At shutdown, trio waits for its own wakeup socket.
             assert not self.scope.cancel_called, "a task shields itself from the end of the run, and waits forever"
-            self.end_by_limit(f"deadlock at {self._now()}: every task waits, but no event is left")
+            self.end_by_limit(f"deadlock at {self._time_text()}: every task waits, but no event is left")
         return 0
 
     def _run_events(self, deadline: float) -> int:
-        """Run events and the tasks that they wake, until several tasks are runnable or the deadline comes first.
+        """Run events until a task is runnable or trio's next deadline is reached.
 
-        Returns the time, or NEVER_NS.
+        Returns the time reached, or NEVER_NS if there is neither an event nor a deadline.
         """
-        heap, loop = self._heap, self._loop
-        runnable, next_deadline = loop.runnable, loop.next_deadline
+        heap = self._heap
         deadline_ns = _deadline_ns(deadline)
-        while self.steps <= self.steps_at_most:  # Else current_time, which trio calls next, ends the run.
+        while not self._runnable and self.steps <= self.max_steps:  # `current_time` reports too many steps.
             self.steps += 1
-            if runnable:
-                if deadline_ns <= self.now_ns or not loop.run_lone_task():
-                    break
-                newest = next_deadline()  # The task may have set another one.
-                if newest != deadline:
-                    deadline, deadline_ns = newest, _deadline_ns(newest)
-                continue
             if not heap or heap[0][0] > deadline_ns or (heap[0][0] == deadline_ns and self._random().getrandbits(1)):
-                return self._reach(deadline_ns)
-            time_ns, _, due = heappop(heap)
-            if not due.is_off:
+                return self._advance_to(deadline_ns)
+            time_ns, _, event = heappop(heap)
+            if not event.is_cancelled:
                 if time_ns != self.now_ns:
                     self.now_ns = time_ns
                     self.steps = 0
-                    if self._asked - FIRST_EVENTS > time_ns // self._ns_per_event and not self.is_over:
+                    if self._event_count - MAX_BURST_EVENTS > time_ns // self._ns_per_event and not self.is_over:
                         self._end_flood()
-                due.run()
+                event.run()
         return self.now_ns
 
-    def _reach(self, deadline_ns: int) -> int:
+    def _advance_to(self, deadline_ns: int) -> int:
         if self.now_ns < deadline_ns < NEVER_NS:
             self.now_ns = deadline_ns
             self.steps = 0
         return deadline_ns
 
-    def _run_away(self) -> None:
-        self.end_by_limit(f"{EVENTS_WAITING:,} events wait at {self._now()}: each message causes more messages")
+    def _end_backlog(self) -> None:
+        self.end_by_limit(
+            f"{MAX_PENDING_EVENTS:,} events wait at {self._time_text()}: each message causes more messages"
+        )
 
     def _end_flood(self) -> None:
         rate = SECOND_NS // self._ns_per_event
         self.end_by_limit(
-            f"{self._asked:,} events by {self._now()}, more than {rate:,} per second: nodes never stop sending"
+            f"{self._event_count:,} events by {self._time_text()}, "
+            f"more than {rate:,} per second: nodes never stop sending"
         )
 
-    def _now(self) -> str:
+    def _time_text(self) -> str:
         return f"{self.now_ns / SECOND_NS:.6f} s"
 
 
+class Scheduled:
+    """An event in the clock's queue. Subclasses implement `run`."""
+
+    __slots__ = ("is_cancelled",)
+
+    def __init__(self) -> None:
+        self.is_cancelled = False
+
+    def run(self) -> object:
+        raise NotImplementedError
+
+    def cancel(self) -> None:
+        self.is_cancelled = True
+
+    def abort(self, _raise_cancel: Any) -> Abort:
+        """Cancel the event together with its waiting task. Pass this to `wait_task_rescheduled`."""
+        self.is_cancelled = True
+        return Abort.SUCCEEDED
+
+
+class Action(Scheduled):
+    """An event that calls a function."""
+
+    __slots__ = ("run",)
+
+    def __init__(self, function: Callable[[], object]) -> None:
+        self.is_cancelled = False
+        self.run = function  # type: ignore[method-assign]  # One call less per event than a method that calls it.
+
+
+class Wakeup(Scheduled):
+    """An event that wakes the task that created it."""
+
+    __slots__ = ("_task",)
+
+    def __init__(self) -> None:
+        self.is_cancelled = False
+        self._task = current_task()
+
+    def run(self) -> None:
+        reschedule(self._task)
+
+
+def to_ns(seconds: float) -> int:
+    return round(seconds * SECOND_NS)
+
+
 def _deadline_ns(deadline: float) -> int:
-    """Return the first nanosecond at which trio takes the deadline for reached."""
+    """Return the first nanosecond at which trio considers a deadline expired."""
     if deadline == math.inf:
         return NEVER_NS
     time_ns = round(deadline * SECOND_NS)

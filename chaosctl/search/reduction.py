@@ -11,7 +11,7 @@ from typing import Any
 from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.model import Experiment, Step, Table
 from chaosctl.experiment.values import Range, duration_text, toml_value
-from chaosctl.faults.schedule import fault_names
+from chaosctl.faults.plan import fault_names
 
 KeyPath = tuple[str | int, ...]
 

@@ -50,7 +50,7 @@ def test_the_same_seed_gives_the_same_deliveries(now: int, loss: float, duplicat
 @given(probabilities, probabilities, probabilities, seeds)
 def test_an_effect_never_makes_a_delivery_earlier(loss: float, duplicate: float, reorder: float, seed: int) -> None:
     effect = Effect(everything, loss=loss, duplicate=duplicate, reorder=reorder, delay=LATE, bandwidth=1e6)
-    times = effect.worsen([1_500], 1_000, message(), Link(LATENCY), Random(seed))
+    times = effect.apply([1_500], 1_000, message(), Link(LATENCY), Random(seed))
     assert all(time >= 1_000 for time in times)
     assert not times or times[0] >= 1_500
 
@@ -61,7 +61,7 @@ def test_a_link_never_carries_more_bytes_than_its_bandwidth_and_loses_none(sendi
     now = last = 0
     for gap, size in sendings:
         now += gap
-        [arrival] = effect.worsen([now], now, message(size), Link(LATENCY), random)
+        [arrival] = effect.apply([now], now, message(size), Link(LATENCY), random)
         assert arrival == max(now, last) + round(size * 1e9 / bandwidth)
         last = arrival
 
@@ -69,7 +69,7 @@ def test_a_link_never_carries_more_bytes_than_its_bandwidth_and_loses_none(sendi
 def test_a_reordered_message_is_overtaken_by_the_next() -> None:
     effect, random = Effect(everything, reorder=0.5, delay=LATE), Random(2)
     arrivals = [
-        effect.worsen([sent + 1_000_000], sent, message(), Link(LATENCY), random)[0]
+        effect.apply([sent + 1_000_000], sent, message(), Link(LATENCY), random)[0]
         for sent in range(0, 100_000_000, 1_000_000)
     ]
     overtaken = sum(one > other for one, other in pairwise(arrivals))
@@ -79,4 +79,4 @@ def test_a_reordered_message_is_overtaken_by_the_next() -> None:
 @given(some.integers(0, 5), some.integers(1, 5))
 def test_an_effect_hurts_as_many_as_its_limit_after_those_it_skips(skip: int, limit: int) -> None:
     effect = Effect(everything, skip=skip, limit=limit)
-    assert [effect.takes(message()) for _ in range(12)] == [skip <= n < skip + limit for n in range(12)]
+    assert [effect.selects(message()) for _ in range(12)] == [skip <= n < skip + limit for n in range(12)]

@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from chaosctl.errors import BadInput
-from chaosctl.node.dispatch import MOST_KEPT, language
+from chaosctl.node.dispatch import MAX_EARLY_MESSAGES, handler_table
 from chaosctl.node.host import Settings
 from chaosctl.node.messages import Message
 from chaosctl.node.node import Node
@@ -106,11 +106,11 @@ async def test_messages_before_init_are_kept_until_the_roles_have_started(bench)
 async def test_too_many_messages_before_init_are_dropped_and_reported(bench):
     node = bench(ponger=Ponger)
     await node.start(init=False)
-    for number in range(MOST_KEPT + 5):
+    for number in range(MAX_EARLY_MESSAGES + 5):
         node.tell("n2", type="ping", msg_id=number)
     node.init()
     await node.settle()
-    assert len(node.said("pong")) == MOST_KEPT
+    assert len(node.said("pong")) == MAX_EARLY_MESSAGES
     assert "5 messages were dropped" in node.said("problem")[0]["what"]
 
 
@@ -173,4 +173,4 @@ async def test_a_node_refuses_settings_that_do_not_fit_its_pattern(settings, wha
 )
 async def test_a_node_refuses_roles_whose_messages_it_could_not_tell_apart(roles, what):
     with pytest.raises(BadInput, match=what):
-        language(roles)
+        handler_table(roles)

@@ -71,7 +71,7 @@ def run(tmp_path, monkeypatch):
     monkeypatch.setenv(MARK, mark)
 
     async def with_runtime(test, supervisor):
-        async with Processes(supervisor, 7) as runtime:
+        async with Processes(supervisor) as runtime:
             await test(Seen(runtime, tmp_path, supervisor))
 
     def run_test(test):
@@ -335,7 +335,7 @@ def test_the_run_breaks_and_nothing_is_left_when_the_supervisor_is_killed(tmp_pa
     monkeypatch.setenv(MARK, mark)
 
     async def test(supervisor):
-        async with Processes(supervisor, 7) as runtime:
+        async with Processes(supervisor) as runtime:
             seen = Seen(runtime, tmp_path, supervisor)
             seen.start("n1", "sh", "-c", "sleep 1000 & echo up; wait")
             await seen.until(lambda: seen.lines["n1"])

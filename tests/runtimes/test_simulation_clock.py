@@ -139,7 +139,7 @@ def test_a_task_that_shields_itself_and_waits_for_nothing_does_not_hang_the_run(
 
 def test_an_event_that_asks_for_itself_again_at_one_instant_is_ended_by_a_limit() -> None:
     async def main(simulation: Simulation) -> None:
-        simulation._clock.steps_at_most = 1_000
+        simulation._clock.max_steps = 1_000
 
         def again() -> None:
             simulation.call_at(simulation.now_ns(), again)
@@ -153,7 +153,7 @@ def test_an_event_that_asks_for_itself_again_at_one_instant_is_ended_by_a_limit(
 
 def test_a_task_that_only_yields_is_ended_by_a_limit() -> None:
     async def main(simulation: Simulation) -> None:
-        simulation._clock.steps_at_most = 1_000
+        simulation._clock.max_steps = 1_000
         while True:
             await trio.lowlevel.checkpoint()
 
@@ -162,7 +162,7 @@ def test_a_task_that_only_yields_is_ended_by_a_limit() -> None:
 
 
 def test_messages_that_beget_messages_are_ended_by_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("chaosctl.runtimes.virtual_clock.EVENTS_WAITING", 1_000)
+    monkeypatch.setattr("chaosctl.runtimes.virtual_clock.MAX_PENDING_EVENTS", 1_000)
 
     async def main(simulation: Simulation) -> None:
         def double() -> None:
@@ -205,7 +205,7 @@ def test_events_to_come_end_with_the_run() -> None:
 
 
 def test_a_storm_that_grows_slowly_is_ended_by_the_same_event_on_every_machine(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("chaosctl.runtimes.virtual_clock.FIRST_EVENTS", 100)
+    monkeypatch.setattr("chaosctl.runtimes.virtual_clock.MAX_BURST_EVENTS", 100)
 
     async def main(simulation: Simulation) -> None:
         def again() -> None:

@@ -77,7 +77,7 @@ def play(role: type[Role], until_ms: int, kill_ms: int | None = None) -> list[by
 
 
 def test_a_role_that_sleeps_no_time_for_ever_is_ended_by_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(virtual_clock, "STEPS_AT_ONE_INSTANT", 2_000)
+    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 2_000)
     with pytest.raises(LimitReached, match=r"2,000 steps at 0\.001000 s"):
         play(Restless, until_ms=2)
 
@@ -87,7 +87,7 @@ def test_a_roles_last_word_is_not_said_by_a_killed_node() -> None:
 
 
 def test_a_run_that_a_limit_ended_is_unknown_and_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(virtual_clock, "STEPS_AT_ONE_INSTANT", 10)
+    monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 10)
     experiment = load_file(EXPERIMENT, catalogue())
     plan = make_plan(experiment, 1, load_pattern("paxos"), load_workload)
     finished = run_in_simulation(plan, None)
@@ -211,7 +211,7 @@ def test_the_end_of_a_run_is_no_nodes_bug() -> None:
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # Python's own, of what can't be ended.
 def test_a_task_that_will_not_end_does_not_hang_the_end_of_a_run(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(virtual_clock, "STEPS_TO_TIDY_UP", 100)
+    monkeypatch.setattr(virtual_clock, "MAX_CLEANUP_STEPS", 100)
 
     class Stubborn:
         def __init__(self, host: SimulatedHost) -> None: ...

@@ -4,7 +4,8 @@ import asyncio
 
 import trio
 
-from chaosctl.runtimes.simulated_node import INBOX, SimulatedHost
+from chaosctl.runtimes.runtime import MAX_INBOX_LINES
+from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation
 from tests.runtimes.simulated import MS, Seen, body, launch, simulate
 
@@ -193,10 +194,10 @@ def test_a_paused_nodes_inbox_holds_ten_thousand_lines_and_refuses_the_next() ->
         simulation.start(launch())
         await simulation.sleep_until(MS)
         simulation.pause("n1")
-        taken.extend(simulation.deliver("n1", b"x") for _ in range(INBOX + 2))
+        taken.extend(simulation.deliver("n1", b"x") for _ in range(MAX_INBOX_LINES + 2))
         simulation.kill("n1")
         await simulation.sleep_until(2 * MS)
-        assert simulation.inbox_left("n1") == INBOX
+        assert simulation.inbox_left("n1") == MAX_INBOX_LINES
 
     assert simulate(conduct).lines == []
     assert (taken.count(True), taken[-2:]) == (10_000, [False, False])

@@ -90,9 +90,7 @@ def _unchecked() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("_unchecked")
-@pytest.mark.parametrize(
-    "part", ["_r", "_ALLOW_DETERMINISTIC_SCHEDULING", "GLOBAL_RUN_CONTEXT", "CancelShieldedCheckpoint"]
-)
+@pytest.mark.parametrize("part", ["_r", "_ALLOW_DETERMINISTIC_SCHEDULING", "GLOBAL_RUN_CONTEXT"])
 def test_a_trio_without_a_private_part_is_refused_with_what_to_do(part: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The module that chaosctl reaches into is another one than the loop uses, in that part."""
 
@@ -108,7 +106,7 @@ def test_a_trio_without_a_private_part_is_refused_with_what_to_do(part: str, mon
 
     monkeypatch.setattr(trio_run, "_r", random.Random(1))
     monkeypatch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", False)
-    monkeypatch.setattr(fixed_order, "PRIVATE", Moved())
+    monkeypatch.setattr(fixed_order, "TRIO_RUN", Moved())
     with pytest.raises(OrderNotFixed, match=rf"trio {trio.__version__} .* Install trio 0\.\d+, or run without"):
         order_of_tasks(1)
 

@@ -21,7 +21,7 @@ NODES = {
 
 async def run(supervisor: Supervisor, folder: Path) -> None:
     """Start five nodes, say when all are up, and go on restarting one of them."""
-    async with Processes(supervisor, 1) as runtime:
+    async with Processes(supervisor) as runtime:
         up = set()
 
         def start(node: str, incarnation: int) -> None:

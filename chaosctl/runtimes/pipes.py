@@ -1,0 +1,138 @@
+"""The runner's ends of a node's pipes, with bounded memory and fair turns.
+
+Readers take one chunk and then yield to other tasks. A node that floods its stdout therefore blocks on the full pipe;
+it cannot fill the runner's memory or starve other nodes. All descriptors must be non-blocking.
+"""
+
+import array
+import contextlib
+import fcntl
+import os
+import termios
+from collections import deque
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import trio
+
+from chaosctl.masking import LogMask
+
+CHUNK_BYTES = 1 << 14
+"""Size of one read: a few hundred lines, which the runner handles in a few milliseconds."""
+
+PIPE_BYTES = 1 << 16
+"""Capacity of a pipe on Linux."""
+
+MAX_QUEUE_BYTES = 64 << 20
+"""Bounds an Outbox with few but long lines, for example while its node is paused."""
+
+MAX_LOG_BYTES = 10 << 20
+"""Bounds a node's stderr log, over all its incarnations."""
+
+
+class Outbox:
+    """A queue of at most `limit` lines, which one task writes to a pipe or socket."""
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._queue: deque[bytes] = deque()
+        self._queue_bytes = 0
+        self._unwritten = b""
+        self._written: deque[bytes] = deque()
+        self._written_bytes = 0
+        self._filled = trio.Event()
+
+    def put(self, line: bytes) -> bool:
+        """Queue a line; False if the queue is full."""
+        if len(self._queue) >= self._limit or self._queue_bytes >= MAX_QUEUE_BYTES:
+            return False
+        self._queue.append(line)
+        self._queue_bytes += len(line)
+        self._filled.set()
+        return True
+
+    async def write_to(self, descriptor: int) -> None:
+        """Write queued lines until cancelled, or until the reader closes its end."""
+        while True:
+            if not self._queue:
+                self._filled = trio.Event()
+                await self._filled.wait()
+            else:
+                await trio.lowlevel.checkpoint()
+            self._unwritten = self._take()
+            try:
+                await self._write_all(descriptor)
+            except (BrokenPipeError, ConnectionResetError):
+                return
+
+    def lines_left(self, descriptor: int) -> int:
+        """Return how many lines an exited reader left unread: queued, partly written, or still in the pipe."""
+        size = array.array("i", [0])
+        with contextlib.suppress(OSError):
+            fcntl.ioctl(descriptor, termios.FIONREAD, size)
+        in_pipe = b"".join(self._written)[-size[0] :] if size[0] else b""
+        return len(self._queue) + self._unwritten.count(b"\n") + in_pipe.count(b"\n")
+
+    def _take(self) -> bytes:
+        lines, size = [], 0
+        while self._queue and size < PIPE_BYTES:
+            line = self._queue.popleft()
+            lines.append(line)
+            size += len(line)
+        self._queue_bytes -= size
+        return b"\n".join(lines) + b"\n"
+
+    async def _write_all(self, descriptor: int) -> None:
+        while self._unwritten:
+            try:
+                count = os.write(descriptor, self._unwritten)
+            except BlockingIOError:
+                await trio.lowlevel.wait_writable(descriptor)
+            else:
+                self._remember(self._unwritten[:count])
+                self._unwritten = self._unwritten[count:]
+
+    def _remember(self, data: bytes) -> None:
+        """Keep the last `PIPE_BYTES` written. The kernel counts only unread bytes, and `lines_left` needs lines."""
+        self._written.append(data)
+        self._written_bytes += len(data)
+        while self._written_bytes - len(self._written[0]) >= PIPE_BYTES:
+            self._written_bytes -= len(self._written.popleft())
+
+
+async def read_chunks(descriptor: int) -> AsyncIterator[bytes]:
+    """Yield the data of a pipe until end of file."""
+    while True:
+        await trio.lowlevel.wait_readable(descriptor)
+        data = os.read(descriptor, CHUNK_BYTES)
+        if not data:
+            return
+        yield data
+
+
+async def copy_to_log(descriptor: int, path: Path) -> None:
+    """Append the data of a pipe to a log, with secrets masked, until the log reaches `MAX_LOG_BYTES`.
+
+    Write errors are ignored: the recorder uses the same disk and reports them.
+    """
+    with path.open("ab", buffering=0) as log:
+        room = MAX_LOG_BYTES - log.tell()
+
+        def write(data: bytes) -> None:
+            nonlocal room
+            if room > 0:
+                room -= len(data)
+                notice = (
+                    b"\nchaosctl: the log is full: what this node wrote after this was dropped\n" if room <= 0 else b""
+                )
+                try:
+                    log.write(data[: len(data) + min(0, room)] + notice)
+                except OSError:
+                    room = 0
+
+        mask = LogMask()
+        try:
+            async for data in read_chunks(descriptor):
+                write(mask.feed(data))
+        finally:
+            write(mask.flush())

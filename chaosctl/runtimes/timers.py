@@ -1,0 +1,86 @@
+"""Timers for runs on real processes: a heap of actions, and one task that sleeps until the earliest is due.
+
+Run time passes `slowdown` times slower than real time, so that a busy machine can meet its deadlines. epoll rounds
+timeouts up to whole milliseconds, so even on an idle machine an action runs up to 1 ms late.
+"""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+import math
+import time
+from collections.abc import Callable
+
+import trio
+
+from chaosctl.node.host import run_time_ns
+from chaosctl.node.messages import RUNNER
+from chaosctl.runtimes.delays import DelayMonitor
+
+
+class Timers:
+    """The clock of a run and its scheduled actions. Time 0 is `origin_ns` on CLOCK_MONOTONIC."""
+
+    def __init__(self, slowdown: float = 1.0) -> None:
+        self.origin_ns = time.monotonic_ns()
+        self._slowdown = slowdown
+        self.delays = DelayMonitor(slowdown, self.now_ns)
+        self._heap: list[tuple[int, int, ScheduledAction]] = []
+        self._number = itertools.count()
+        self._sleep_scope: trio.CancelScope | None = None
+
+    def now_ns(self) -> int:
+        return run_time_ns(self.origin_ns, self._slowdown)
+
+    def call_at(self, time_ns: int, action: Callable[[], object]) -> ScheduledAction:
+        """Schedule an action for `run` to call. Simultaneous actions run in the order of the calls."""
+        due = ScheduledAction(action)
+        heapq.heappush(self._heap, (time_ns, next(self._number), due))
+        if self._sleep_scope is not None and self._heap[0][2] is due:
+            self._sleep_scope.deadline = self._next_deadline()
+        return due
+
+    async def sleep_until(self, time_ns: int) -> None:
+        """Sleep until `time_ns`. This is a checkpoint even if that time has passed."""
+        await trio.lowlevel.checkpoint()
+        while (left_ns := time_ns - self.now_ns()) > 0:  # noqa: ASYNC110 - trio's float may wake us a bit early.
+            await trio.sleep(left_ns / 1e9 * self._slowdown)
+
+    async def run(self) -> None:
+        """Call the actions as they become due, until cancelled."""
+        while True:
+            with trio.CancelScope(deadline=self._next_deadline()) as self._sleep_scope:
+                await trio.sleep_forever()
+            self._sleep_scope = None
+            self._run_due()
+
+    def _run_due(self) -> None:
+        """Call the actions that are due now. Those that become due meanwhile wait, so that I/O is not starved."""
+        now_ns = self.now_ns()
+        if self._heap:
+            self.delays.record_delay(RUNNER, now_ns - self._heap[0][0])
+        for _ in range(len(self._heap)):
+            if not self._heap or self._heap[0][0] > now_ns:
+                return
+            due_ns, _number, due = heapq.heappop(self._heap)
+            if due.action is not None:
+                self.delays.record_timer(now_ns - due_ns)
+                due.action()
+
+    def _next_deadline(self) -> float:
+        if not self._heap:
+            return math.inf
+        return trio.current_time() + (self._heap[0][0] - self.now_ns()) / 1e9 * self._slowdown
+
+
+class ScheduledAction:
+    """Implements `runtime.Timer`. A cancelled action stays on the heap until it is due."""
+
+    __slots__ = ("action",)
+
+    def __init__(self, action: Callable[[], object]) -> None:
+        self.action: Callable[[], object] | None = action
+
+    def cancel(self) -> None:
+        self.action = None
