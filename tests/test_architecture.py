@@ -1,4 +1,4 @@
-"""The rules of the house that a machine can hold: import direction, docstrings, registries."""
+"""Structural rules of the source code: layering, import cycles, docstrings, and what each pattern must include."""
 
 import ast
 import re
@@ -17,7 +17,7 @@ from tests.conftest import EXPERIMENTS, SHIPPED_PATTERNS, text_of
 ROOT = Path(__file__).parent.parent
 SOURCE = ROOT / "chaosctl"
 
-BELOW = {
+ALLOWED_IMPORTS = {
     "errors": set(),
     "registry": set(),
     "events": set(),
@@ -55,13 +55,13 @@ BELOW = {
         "node",
     },
 }
-BELOW["catalogue"] = BELOW["runner"] - {"runtimes", "backends"} | {"patterns"}
-BELOW["search"] = BELOW["runner"] | {"runner", "catalogue"}
-BELOW["reports"] = BELOW["search"] - {"search"}
-BELOW["cli"] = BELOW["search"] | {"search", "reports", "catalogue"}
+ALLOWED_IMPORTS["catalogue"] = ALLOWED_IMPORTS["runner"] - {"runtimes", "backends"} | {"patterns"}
+ALLOWED_IMPORTS["search"] = ALLOWED_IMPORTS["runner"] | {"runner", "catalogue"}
+ALLOWED_IMPORTS["reports"] = ALLOWED_IMPORTS["search"] - {"search"}
+ALLOWED_IMPORTS["cli"] = ALLOWED_IMPORTS["search"] | {"search", "reports", "catalogue"}
 
-RUNS_PATTERNS = {"chaosctl/runtimes/_supervising.py", "chaosctl/runtimes/simulation.py", "chaosctl/node/__main__.py"}
-"""Where names of patterns are turned into classes: each loads from the registry by name and imports no pattern."""
+PATTERN_LOADERS = {"chaosctl/runtimes/_supervising.py", "chaosctl/runtimes/simulation.py", "chaosctl/node/__main__.py"}
+"""Modules below `patterns` that may use its registry to load a pattern by name."""
 
 pytestmark = pytest.mark.xdist_group("source")  # So that one worker parses it, once.
 
@@ -74,60 +74,66 @@ def trees() -> dict[Path, ast.Module]:
 
 def imports_of(tree: ast.Module) -> set[str]:
     """Return the packages of chaosctl that a module imports, wherever in the file."""
-    found: set[str] = set()
+    packages: set[str] = set()
     for node in ast.walk(tree):
         names = []
         if isinstance(node, ast.ImportFrom) and node.module:
             names = [node.module] if node.module != "chaosctl" else [f"chaosctl.{alias.name}" for alias in node.names]
         elif isinstance(node, ast.Import):
             names = [alias.name for alias in node.names]
-        found |= {name.split(".")[1] for name in names if name.startswith("chaosctl.")}
-    return found - {"__version__"}
+        packages |= {name.split(".")[1] for name in names if name.startswith("chaosctl.")}
+    return packages - {"__version__"}
 
 
 def test_a_module_imports_downwards_only() -> None:
     wrong = {}
     for path, tree in trees().items():
         package = path.relative_to(SOURCE).parts[0].removesuffix(".py")
-        allowed = BELOW.get(package, set()) | {package, "errors", "registry", "events", "masking", "text"}
-        if str(path.relative_to(ROOT)) in RUNS_PATTERNS:
+        allowed = ALLOWED_IMPORTS.get(package, set()) | {package, "errors", "registry", "events", "masking", "text"}
+        if str(path.relative_to(ROOT)) in PATTERN_LOADERS:
             allowed |= {"patterns", "runtimes"}
-        if package in BELOW and not imports_of(tree) <= allowed:
+        if package in ALLOWED_IMPORTS and not imports_of(tree) <= allowed:
             wrong[str(path)] = imports_of(tree) - allowed
     assert not wrong, "these import upwards or sideways"
 
 
-def test_modules_do_not_import_each_other_in_a_circle() -> None:
-    """Such a circle works or not by which of them a command imports first."""
+def test_no_import_cycles() -> None:
+    """Imports inside functions and under TYPE_CHECKING count too."""
     paths = {".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): path for path in trees()}
+
+    def imported_module(node: ast.Import | ast.ImportFrom, name: str) -> str | None:
+        if isinstance(node, ast.Import):
+            return name
+        return f"{node.module}.{name}" if f"{node.module}.{name}" in paths else node.module
+
     graph = {
         name: {
-            module if (module := f"{node.module}.{alias.name}") in paths else node.module
-            for node in trees()[path].body
-            if isinstance(node, ast.ImportFrom)
+            imported_module(node, alias.name)
+            for node in ast.walk(trees()[path])
+            if isinstance(node, ast.Import | ast.ImportFrom)
             for alias in node.names
         }
         for name, path in paths.items()
     }
-    TopologicalSorter(graph).prepare()  # Raises CycleError, with the circle.
+    TopologicalSorter(graph).prepare()  # Raises CycleError, which lists the cycle.
 
 
 def test_checks_and_metrics_read_only_events_that_are_reported() -> None:
-    """An event has the name of its class: to rename that would blind every check that reads it."""
+    """Renaming an event's class must not leave a check that looks for the old name."""
     calls = (node for tree in trees().values() for node in ast.walk(tree) if isinstance(node, ast.Call))
     names = {
-        each.value
+        item.value
         for call in calls
         if getattr(call.func, "id", getattr(call.func, "attr", "")) in {"events_of", "events"}
-        for each in call.args
-        if isinstance(each, ast.Constant)
+        for item in call.args
+        if isinstance(item, ast.Constant)
     }
-    reported = {name for each in SHIPPED_PATTERNS for name in event_names(load_pattern(each).all_role_classes())}
+    reported = {name for item in SHIPPED_PATTERNS for name in event_names(load_pattern(item).all_role_classes())}
     assert "voted" in names
     assert names <= reported | {tag_of(AnsweredEarly)}
 
 
-def test_a_module_says_what_it_is() -> None:
+def test_every_module_has_a_docstring() -> None:
     assert not [path for path, tree in trees().items() if tree.body and not ast.get_docstring(tree)]
 
 
@@ -141,7 +147,7 @@ def test_no_function_has_more_than_fifty_lines_below_its_parameters() -> None:
     assert not [(path, node.name) for path, node in functions if (node.end_lineno or 0) - node.body[0].lineno >= 50]
 
 
-def test_a_broad_except_stands_in_six_places_only() -> None:
+def test_at_most_six_broad_excepts() -> None:
     broad = [
         path.parent.name
         for path, tree in trees().items()
@@ -154,13 +160,13 @@ def test_a_broad_except_stands_in_six_places_only() -> None:
 
 
 @pytest.mark.parametrize("name", SHIPPED_PATTERNS)
-def test_a_pattern_has_checks_two_mistakes_to_convict_and_four_experiments_of_the_right_one(name: str) -> None:
+def test_pattern_has_checks_broken_variants_and_experiments(name: str) -> None:
     pattern = load_pattern(name)
-    texts = [text_of(each) for each in EXPERIMENTS if each.startswith(f"{name}/")]
-    right = [text for text in texts if not re.search(r"^broken = ", text, re.MULTILINE)]
+    texts = [text_of(item) for item in EXPERIMENTS if item.startswith(f"{name}/")]
+    correct = [text for text in texts if not re.search(r"^broken = ", text, re.MULTILINE)]
     assert pattern.checks
     assert len(pattern.broken) >= 2
-    assert len(right) >= 4
-    assert any("[[faults]]" not in text and not re.search(r"^faults = ", text, re.MULTILINE) for text in right)
-    for mistake in pattern.broken:
-        assert any(re.search(rf'^broken = "{mistake}"', text, re.MULTILINE) for text in texts), f"no file for {mistake}"
+    assert len(correct) >= 4
+    assert any("[[faults]]" not in text and not re.search(r"^faults = ", text, re.MULTILINE) for text in correct)
+    for variant in pattern.broken:
+        assert any(re.search(rf'^broken = "{variant}"', text, re.MULTILINE) for text in texts), f"no file for {variant}"

@@ -6,8 +6,9 @@ from pydantic import Field
 
 from chaosctl.experiment.values import Duration
 from chaosctl.faults.control import Control
-from chaosctl.faults.fault import Fault, Occurrence
+from chaosctl.faults.fault import Fault
 from chaosctl.faults.nodes import Nodes
+from chaosctl.faults.occurrence import Occurrence
 
 
 class Command(Fault):

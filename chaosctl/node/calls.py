@@ -41,7 +41,7 @@ class RoleCalls:
         self.database = node.backends.database(
             node, role, getattr(node.options, "lock_timeout", DEFAULT_LOCK_TIMEOUT_S)
         )
-        self.broker = node.backends.broker(node, role) or DirectBroker(self.send)
+        self.broker: MessageBroker = node.backends.broker(node, role) or DirectBroker(self.send)
 
     @property
     def random(self) -> Random:

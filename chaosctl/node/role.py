@@ -21,9 +21,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar
 from chaosctl.events import Event
 from chaosctl.node.messages import Message
 
-if TYPE_CHECKING:  # `validate` reads patterns without trio.
-    from chaosctl.node.calls import RoleCalls
-
 if TYPE_CHECKING:  # typing.TypeVar has no `default` before Python 3.13.
     import typing_extensions
 
@@ -57,7 +54,7 @@ class Role(Generic[OptionsT_co]):
     also: ClassVar[tuple[type["Role"], ...]] = ()
     """For a broken variant: replacements for other roles that have the same bug."""
 
-    def __init__(self, calls: "RoleCalls") -> None:
+    def __init__(self, calls: "Calls") -> None:
         self._calls = calls
         self.node_id: str = calls.node_id
         self.nodes: tuple[str, ...] = calls.nodes
@@ -206,3 +203,26 @@ class MessageBroker(Protocol):
 
 class LockTimeout(Exception):
     """A row stayed locked by another transaction for longer than the lock timeout."""
+
+
+class Calls(Protocol):
+    """What a node provides to a role. `Role` documents the members, and `calls.RoleCalls` implements them."""
+
+    node_id: str
+    nodes: tuple[str, ...]
+    placement: dict[str, tuple[str, ...]]
+    options: Any
+    store: Store
+    database: Database
+    broker: MessageBroker
+
+    @property
+    def random(self) -> Random: ...
+    async def send(self, dest: str, body: Message) -> None: ...
+    async def reply(self, request: Message, body: Message) -> None: ...
+    async def rpc(self, dest: str, body: Message, timeout: float, answer: type[M]) -> M: ...
+    async def sleep(self, seconds: float) -> None: ...
+    def timeout(self, seconds: float) -> AbstractContextManager[Any]: ...
+    def now(self) -> float: ...
+    def emit(self, event: Event | str, *, durable: bool = False, **fields: Any) -> None: ...
+    def spawn(self, task: Callable[[], Awaitable[None]]) -> None: ...

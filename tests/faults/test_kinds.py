@@ -44,13 +44,13 @@ def test_every_kind_is_a_documented_fault_that_carries_its_name(kind: str) -> No
         ("bandwidth", {"bytes_per_second": 0}, "greater than or equal to 1"),
     ],
 )
-def test_a_table_that_makes_no_sense_is_refused_with_what_it_lacks(kind: str, keys: dict[str, Any], words: str) -> None:
+def test_table_that_makes_no_sense_is_refused_with_what_it_lacks(kind: str, keys: dict[str, Any], words: str) -> None:
     with pytest.raises(ValidationError) as refused:
         fault(kind, **keys)
     assert words in str(refused.value)
 
 
-def test_an_aimed_nth_alone_is_written_back_as_that_one() -> None:
+def test_aimed_nth_alone_is_written_back_as_that_one() -> None:
     loss = fault("loss", match={"message": "accept", "nth": 1})
     assert loss == fault("loss", match={"message": "accept", "count": 1})
 
@@ -63,7 +63,7 @@ def test_an_aimed_nth_alone_is_written_back_as_that_one() -> None:
         ({"kind": "operator", "target": "n1", "command": "promote"}, 0),
     ],
 )
-def test_a_kind_says_how_long_it_lasts_so_that_what_follows_can_be_planned(table: dict[str, Any], seconds: int) -> None:
+def test_kind_says_how_long_it_lasts_so_that_what_follows_can_be_planned(table: dict[str, Any], seconds: int) -> None:
     lasts = fault(**table).lasts()
     assert lasts is not None
     assert (lasts.low, lasts.high) == (seconds, seconds)

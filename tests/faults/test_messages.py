@@ -1,4 +1,4 @@
-"""Faults of messages: which ones they hurt, and what is counted."""
+"""Faults of messages: which ones they affect, and what is counted."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ def lost(run: FakeRun, *sent: tuple[str, ...]) -> list[bool]:
 
 
 @pytest.mark.parametrize(
-    ("keys", "ends", "is_hurt"),
+    ("keys", "ends", "is_affected"),
     [
         ({}, ("n1", "n2"), True),
         ({"target": "n2"}, ("n1", "n2"), True),
@@ -37,14 +37,14 @@ def lost(run: FakeRun, *sent: tuple[str, ...]) -> list[bool]:
         ({"match": {"to": "c1"}}, ("n1", "c1"), True),
     ],
 )
-def test_a_fault_hurts_the_messages_it_names_and_no_others(
-    keys: dict[str, Any], ends: tuple[str, ...], is_hurt: bool
+def test_fault_affects_the_messages_it_names_and_no_others(
+    keys: dict[str, Any], ends: tuple[str, ...], is_affected: bool
 ) -> None:
-    assert lost(FakeRun({**LOSS, **keys}), ends) == [is_hurt]
+    assert lost(FakeRun({**LOSS, **keys}), ends) == [is_affected]
 
 
 @pytest.mark.parametrize(
-    ("match", "hurt"),
+    ("match", "affected"),
     [
         ({}, [1, 2, 3, 4, 5]),
         ({"nth": 1}, [1]),
@@ -53,18 +53,18 @@ def test_a_fault_hurts_the_messages_it_names_and_no_others(
         ({"count": 2}, [1, 2]),
     ],
 )
-def test_an_aimed_fault_hurts_the_nth_and_count_from_there_on(match: dict[str, int], hurt: list[int]) -> None:
+def test_aimed_fault_affects_the_nth_and_count_from_there_on(match: dict[str, int], affected: list[int]) -> None:
     run = FakeRun({**LOSS, "match": {"message": "accept", **match}})
     run.send("n1", "n2", "learn")
-    assert [number for number in range(1, 6) if lost(run, ("n1", "n2"))[0]] == hurt
+    assert [number for number in range(1, 6) if lost(run, ("n1", "n2"))[0]] == affected
 
 
-def test_an_aimed_fault_counts_each_link_by_itself_where_it_names_roles_at_both_ends() -> None:
+def test_aimed_fault_counts_each_link_by_itself_if_it_names_roles_at_both_ends() -> None:
     run = FakeRun({**LOSS, "match": {"from": "voter", "to": "acceptor", "nth": 2}})
     assert lost(run, ("n1", "n3"), ("n1", "n4"), ("n1", "n3"), ("n2", "n3"), ("n1", "n3")) == [0, 0, 1, 0, 0]
 
 
-def test_an_aimed_fault_of_the_leader_follows_who_leads() -> None:
+def test_aimed_fault_of_the_leader_follows_who_leads() -> None:
     run = FakeRun({**LOSS, "match": {"from": "leader", "message": "accept"}})
     run.emit("n2", "became_leader")
     assert lost(run, ("n2", "n3"), ("n1", "n3")) == [True, False]
@@ -72,7 +72,7 @@ def test_an_aimed_fault_of_the_leader_follows_who_leads() -> None:
     assert lost(run, ("n2", "n3"), ("n1", "n3")) == [False, True]
 
 
-def test_an_aimed_fault_is_healed_when_there_is_nothing_left_for_it_to_hurt() -> None:
+def test_aimed_fault_is_healed_when_there_is_nothing_left_for_it_to_affect() -> None:
     run = FakeRun({**LOSS, "match": {"message": "accept", "count": 2}})
     for second in (1, 2, 3):
         run.at(second).send("n1", "n2")
@@ -80,32 +80,32 @@ def test_an_aimed_fault_is_healed_when_there_is_nothing_left_for_it_to_hurt() ->
     assert run.row("healed").touched == 2
 
 
-def test_a_fault_that_touched_nothing_says_so() -> None:
+def test_fault_that_touched_nothing_says_so() -> None:
     run = FakeRun({**LOSS, "match": {"message": "accept"}}, {"kind": "partition", "groups": [["n1"]], "at": "1s"})
     run.at(2).send("n3", "n4", "learn")
     assert [row.touched for row in run.end().rows if row.phase == "healed"] == [0, 0]
 
 
-def test_a_delay_holds_messages_until_what_it_waits_for_is_sent() -> None:
+def test_delay_holds_messages_until_what_it_waits_for_is_sent() -> None:
     run = FakeRun({"kind": "delay", "match": {"message": "accept", "to": "n2"}, "until": {"message": "learn"}})
     assert run.send("n1", "n2").held
     assert run.send("n1", "n3").deliver_at == (MS,)
     run.at(2).send("n3", "n1", "learn")
-    [(message, fate)] = run.control.released
-    assert (message.dest, fate.deliver_at) == ("n2", (2001 * MS,))
+    [(message, delivery)] = run.control.released
+    assert (message.dest, delivery.deliver_at) == ("n2", (2001 * MS,))
     assert run.row("healed").touched == 1
 
 
-def test_a_held_message_goes_on_its_way_at_the_end_of_the_load_if_nothing_else_has_freed_it() -> None:
+def test_held_message_goes_on_its_way_at_the_end_of_the_workload_if_nothing_else_has_freed_it() -> None:
     run = FakeRun({"kind": "delay", "match": {"message": "accept", "nth": 1}, "until": {"event": "decided"}})
     run.send("n1", "n2")
     run.at(5)
     assert run.control.released == []
     run.end()
-    assert [fate.deliver_at for _, fate in run.control.released] == [(20_001 * MS,)]
+    assert [delivery.deliver_at for _, delivery in run.control.released] == [(20_001 * MS,)]
 
 
-def test_a_delay_is_constant_or_drawn_for_each_message_from_its_range() -> None:
+def test_delay_is_constant_or_drawn_for_each_message_from_its_range() -> None:
     constant = FakeRun({"kind": "delay", "amount": "50ms"})
     assert {constant.send("n1", "n2").deliver_at for _ in range(5)} == {(51 * MS,)}
     ranged = FakeRun({"kind": "delay", "amount": {"random": ["10ms", "20ms"]}})
@@ -114,11 +114,11 @@ def test_a_delay_is_constant_or_drawn_for_each_message_from_its_range() -> None:
     assert all(11 * MS <= time <= 21 * MS for time in times)
 
 
-def test_a_duplicate_arrives_twice() -> None:
+def test_duplicate_arrives_twice() -> None:
     assert FakeRun({"kind": "duplicate"}).send("n1", "n2").deliver_at == (MS, MS)
 
 
-def test_a_narrow_link_makes_a_burst_queue() -> None:
+def test_narrow_link_makes_a_burst_queue() -> None:
     run = FakeRun({"kind": "bandwidth", "bytes_per_second": 10_000})
     assert [run.send("n1", "n2").deliver_at for _ in range(2)] == [(11 * MS,), (21 * MS,)]
 

@@ -44,7 +44,7 @@ def test_nodes_that_no_group_names_are_a_group_of_their_own() -> None:
     assert run.row("applied").groups == [["n1"], ["n2"], ["n3", "n4", "n5"]]
 
 
-def test_a_leader_is_cut_off_with_a_random_other() -> None:
+def test_leader_is_cut_off_with_a_random_other() -> None:
     run = FakeRun(partition(groups=[["leader", "random"], ["rest"]]))
     cut(run, leader="n3")
     minority, majority = run.row("applied").groups
@@ -53,12 +53,12 @@ def test_a_leader_is_cut_off_with_a_random_other() -> None:
 
 
 @pytest.mark.parametrize(("nodes", "sizes"), [(3, [1, 2]), (4, [1, 3]), (5, [2, 3])])
-def test_a_minority_is_less_than_half(nodes: int, sizes: list[int]) -> None:
+def test_minority_is_less_than_half(nodes: int, sizes: list[int]) -> None:
     run = FakeRun(partition(groups=[["minority"], ["rest"]]), nodes=nodes)
     assert [len(group) for group in run.row("applied").groups] == sizes
 
 
-def test_a_minority_of_two_nodes_is_nobody_so_nothing_ever_happened() -> None:
+def test_minority_of_two_nodes_is_nobody_so_nothing_ever_happened() -> None:
     assert FakeRun(partition(groups=[["minority"], ["rest"]]), nodes=2).end().row("never").why == (
         "it had no link to block"
     )
@@ -72,7 +72,7 @@ def test_random_groups_are_the_same_for_the_same_seed() -> None:
     assert len({str(groups(seed)) for seed in range(20)}) > 3
 
 
-def test_a_node_in_two_groups_bridges_them_and_there_are_no_clean_sides() -> None:
+def test_node_in_two_groups_bridges_them_and_there_are_no_clean_sides() -> None:
     run = FakeRun(partition(groups=[["n1", "n2", "n3"], ["n3", "n4", "n5"]]))
     assert cut(run) == both_ways(["14", "15", "24", "25"])
     assert run.row("applied").groups == []
@@ -96,27 +96,27 @@ def test_clients_are_on_the_side_of_their_node() -> None:
         ({"to": ["n1", "n2"]}, {(one, other) for one in NODES[2:] for other in NODES[:2]}),
     ],
 )
-def test_a_one_way_cut_leaves_the_way_back_whole(ends: dict[str, Any], expected: set[tuple[str, str]]) -> None:
+def test_one_way_cut_leaves_the_way_back_whole(ends: dict[str, Any], expected: set[tuple[str, str]]) -> None:
     assert cut(FakeRun(partition(shape="one-way", **ends)), leader="n3") == expected
 
 
-def test_an_isolated_node_is_alone_and_the_others_are_whole() -> None:
+def test_isolated_node_is_alone_and_the_others_are_whole() -> None:
     run = FakeRun(partition(shape="isolate", target="n2"))
     assert cut(run) == both_ways(["21", "23", "24", "25"])
     assert run.row("applied").groups == [["n2"], ["n1", "n3", "n4", "n5"]]
 
 
-def test_a_bridge_hears_both_halves_which_do_not_hear_each_other() -> None:
+def test_bridge_hears_both_halves_which_do_not_hear_each_other() -> None:
     lost = cut(FakeRun(partition(shape="bridge", target="n3")))
     assert len(lost) == 8
     assert not any("n3" in link for link in lost)
 
 
-def test_a_star_hears_all_and_nobody_else_hears_another() -> None:
+def test_star_hears_all_and_nobody_else_hears_another() -> None:
     assert cut(FakeRun(partition(shape="star", target="n1"))) == both_ways(["23", "24", "25", "34", "35", "45"])
 
 
-def test_a_chain_begins_at_its_target_and_each_hears_its_neighbours() -> None:
+def test_chain_begins_at_its_target_and_each_hears_its_neighbours() -> None:
     lost = cut(FakeRun(partition(shape="chain", target="n4")))
     heard = {node: [other for other in NODES if other != node and (other, node) not in lost] for node in NODES}
     assert len(heard["n4"]) == 1
@@ -148,7 +148,7 @@ def test_two_partitions_at_once_cut_what_either_cuts_until_each_is_healed() -> N
     ]
 
 
-def test_a_partition_counts_the_messages_it_has_really_lost() -> None:
+def test_partition_counts_the_messages_it_has_really_lost() -> None:
     run = FakeRun(partition(groups=[["n1"]], duration="1s"))
     for ends in (("n1", "n2"), ("n2", "n3"), ("n4", "n1")):
         run.send(*ends)

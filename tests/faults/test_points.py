@@ -19,14 +19,14 @@ def armed(run: FakeRun) -> list[tuple[Any, ...]]:
 
 
 @pytest.mark.parametrize("table", [crash("n2/voter.vote:pre#3"), crash(POINT, node="n2", nth=3)])
-def test_a_crash_at_a_nodes_point_is_armed_there_beforehand(table: dict[str, Any]) -> None:
+def test_crash_at_a_nodes_point_is_armed_there_beforehand(table: dict[str, Any]) -> None:
     run = FakeRun(table)
     assert armed(run) == [("n2", POINT, 3, "crash", 0.0)]
     row = run.row("armed")
     assert (row.targets, row.details) == (["n2"], {"point": "n2/voter.vote:pre#3"})
 
 
-def test_a_crash_at_a_point_is_applied_under_its_number_when_the_node_says_so() -> None:
+def test_crash_at_a_point_is_applied_under_its_number_when_the_node_says_so() -> None:
     run = FakeRun(crash("n2/voter.vote:pre#3", restart_after="1s"))
     run.at(2).schedule.saw_point("n2", POINT, 2)
     run.schedule.saw_point("n1", POINT, 3)
@@ -37,22 +37,22 @@ def test_a_crash_at_a_point_is_applied_under_its_number_when_the_node_says_so() 
     assert run.row("healed").touched == 1
 
 
-def test_a_crash_at_a_point_that_is_never_reached_never_happened() -> None:
+def test_crash_at_a_point_that_is_never_reached_never_happened() -> None:
     assert FakeRun(crash("n2/voter.vote:pre")).end().row("never").why == "its point was never reached"
 
 
-def test_a_crash_at_the_point_of_a_role_with_one_host_is_exact() -> None:
+def test_crash_at_the_point_of_a_role_with_one_host_is_exact() -> None:
     assert armed(FakeRun(crash("manager.decision:post"))) == [("n1", "manager.decision:post", 1, "crash", 0.0)]
 
 
-def test_a_crash_at_a_point_is_armed_on_each_node_that_the_target_names() -> None:
+def test_crash_at_a_point_is_armed_on_each_node_that_the_target_names() -> None:
     run = FakeRun(crash(POINT, target=["n2", "n4"]))
     assert [(call[0], call[3]) for call in armed(run)] == [("n2", "crash"), ("n4", "crash")]
     run.schedule.saw_point("n4", POINT, 1)
     assert run.row("applied").targets == ["n4"]
 
 
-def test_a_crash_of_whoever_gets_there_first_happens_once() -> None:
+def test_crash_of_the_first_node_at_a_point_happens_once() -> None:
     run = FakeRun(crash("acceptor.promise:pre"))
     assert [(call[0], call[3]) for call in armed(run)] == [("n3", "tell"), ("n4", "tell"), ("n5", "tell")]
     run.schedule.saw_point("n4", "acceptor.promise:pre", 1)
@@ -60,19 +60,19 @@ def test_a_crash_of_whoever_gets_there_first_happens_once() -> None:
     assert run.control.dead == {"n4"}
 
 
-def test_a_crash_of_one_node_at_the_point_of_another_is_told_not_armed() -> None:
+def test_crash_of_one_node_at_the_point_of_another_is_told_not_armed() -> None:
     run = FakeRun(crash("n2/voter.vote:pre", target="n1"))
     assert armed(run) == [("n2", POINT, 1, "tell", 0.0)]
     run.schedule.saw_point("n2", POINT, 1)
     assert run.control.dead == {"n1"}
 
 
-def test_a_crash_at_a_point_counts_on_over_further_times() -> None:
+def test_crash_at_a_point_counts_on_over_further_times() -> None:
     run = FakeRun(crash("n2/voter.vote:pre", count=2, restart_after="1s"))
     assert [call[2] for call in armed(run)] == [1, 2]
 
 
-def test_a_leader_is_paused_at_its_point_only_while_it_leads() -> None:
+def test_leader_is_paused_at_its_point_only_while_it_leads() -> None:
     run = FakeRun({"kind": "pause", "when": {"point": POINT, "node": "leader"}})
     assert len(armed(run)) == 5
     run.schedule.saw_point("n2", POINT, 1)
@@ -82,7 +82,7 @@ def test_a_leader_is_paused_at_its_point_only_while_it_leads() -> None:
     assert run.row("applied").targets == ["n3"]
 
 
-def test_a_stall_is_armed_for_its_duration_and_counts_as_over_after_it() -> None:
+def test_stall_is_armed_for_its_duration_and_counts_as_over_after_it() -> None:
     run = FakeRun({"kind": "stall", "when": {"point": "n2/voter.vote:pre"}, "duration": "1500ms"})
     assert armed(run) == [("n2", POINT, 1, "stall", 1.5)]
     run.at(2).schedule.saw_point("n2", POINT, 1)
@@ -91,7 +91,7 @@ def test_a_stall_is_armed_for_its_duration_and_counts_as_over_after_it() -> None
     assert run.calls == run.calls[:1], "a stalled task needs nobody to stop it or let it go"
 
 
-def test_a_node_that_crashes_at_its_point_only_after_the_load_is_started_again() -> None:
+def test_node_that_crashes_at_its_point_only_after_the_workload_is_started_again() -> None:
     """It was paused until then, so it read too late that all faults had ended."""
     run = FakeRun(crash("n2/voter.vote:pre")).end()
     run.schedule.saw_point("n2", POINT, 1)
@@ -107,7 +107,7 @@ def test_any_point_will_do_for_the_node_that_leads_when_the_fault_is_due() -> No
     assert armed(run) == [("n2", "*", 7, "crash", 0.0), ("n2", "*", 8, "crash", 0.0)]  # Two crashes, not one.
 
 
-def test_a_node_that_starts_again_when_the_faults_end_does_not_crash_at_an_armed_point(simulate: Any) -> None:
+def test_node_that_starts_again_when_the_faults_end_does_not_crash_at_an_armed_point(simulate: Any) -> None:
     text = """
         name = "armed"
         duration = "500ms"

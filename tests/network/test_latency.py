@@ -36,12 +36,12 @@ LATENCIES = {
 
 
 @pytest.mark.parametrize(("latency", "expected"), LATENCIES.values(), ids=LATENCIES.keys())
-def test_a_distribution_reports_the_mean_that_it_has(latency: Latency, expected: float) -> None:
+def test_distribution_reports_the_mean_that_it_has(latency: Latency, expected: float) -> None:
     assert mean_ns(latency) == pytest.approx(expected, rel=1e-3)
 
 
 @pytest.mark.parametrize("latency", [pair[0] for pair in LATENCIES.values()], ids=LATENCIES.keys())
-def test_a_sampler_draws_around_the_reported_mean_and_never_below_zero(latency: Latency) -> None:
+def test_sampler_draws_around_the_reported_mean_and_never_below_zero(latency: Latency) -> None:
     draw, random = sampler(latency), Random(7)
     draws = [draw(random) for _ in range(20_000)]
     assert min(draws) >= 0
@@ -49,14 +49,14 @@ def test_a_sampler_draws_around_the_reported_mean_and_never_below_zero(latency: 
 
 
 @pytest.mark.parametrize("latency", [pair[0] for pair in LATENCIES.values()], ids=LATENCIES.keys())
-def test_a_sampler_draws_the_same_from_equal_generators_however_often_it_was_used(latency: Latency) -> None:
+def test_sampler_draws_the_same_from_equal_generators_however_often_it_was_used(latency: Latency) -> None:
     draw = sampler(latency)
     draw(Random(1))  # Keeps nothing, as random.gauss would.
     one, other = Random(3), Random(3)
     assert [draw(one) for _ in range(20)] == [draw(other) for _ in range(20)]
 
 
-def test_a_mixture_draws_each_part_by_its_weight() -> None:
+def test_mixture_draws_each_part_by_its_weight() -> None:
     fast = Constant.model_validate({"mean": "1ms"})
     mixture = Mixture.model_validate({"of": [{"weight": 9.0, "latency": fast}, {"weight": 1.0, "latency": SLOW}]})
     draw, random = sampler(mixture), Random(1)
@@ -64,5 +64,5 @@ def test_a_mixture_draws_each_part_by_its_weight() -> None:
     assert 800 < slow < 1200
 
 
-def test_a_pareto_tail_without_a_mean_reports_infinity() -> None:
+def test_pareto_tail_without_a_mean_reports_infinity() -> None:
     assert mean_ns(Pareto.model_validate({"min": "1ms", "alpha": 1.0})) == inf

@@ -27,28 +27,28 @@ def everything(*_: str) -> bool:
 
 
 @given(times_ns, probabilities, probabilities, seeds)
-def test_a_message_is_never_delivered_before_it_was_sent(now: int, loss: float, duplicate: float, seed: int) -> None:
+def test_message_is_never_delivered_before_it_was_sent(now: int, loss: float, duplicate: float, seed: int) -> None:
     assert all(time >= now for time in deliveries(now, Link(LATENCY, loss, duplicate), Random(seed)))
 
 
 @given(times_ns, probabilities, seeds)
-def test_a_link_that_loses_everything_delivers_nothing(now: int, duplicate: float, seed: int) -> None:
+def test_link_that_loses_everything_delivers_nothing(now: int, duplicate: float, seed: int) -> None:
     assert deliveries(now, Link(LATENCY, 1.0, duplicate), Random(seed)) == []
 
 
 @given(times_ns, seeds)
-def test_a_link_that_doubles_everything_delivers_twice(now: int, seed: int) -> None:
+def test_link_that_doubles_everything_delivers_twice(now: int, seed: int) -> None:
     assert len(deliveries(now, Link(LATENCY, 0.0, 1.0), Random(seed))) == 2
 
 
 @given(times_ns, probabilities, probabilities, seeds)
-def test_the_same_seed_gives_the_same_deliveries(now: int, loss: float, duplicate: float, seed: int) -> None:
+def test_same_seed_gives_the_same_deliveries(now: int, loss: float, duplicate: float, seed: int) -> None:
     link = Link(LATENCY, loss, duplicate)
     assert deliveries(now, link, Random(seed)) == deliveries(now, link, Random(seed))
 
 
 @given(probabilities, probabilities, probabilities, seeds)
-def test_an_effect_never_makes_a_delivery_earlier(loss: float, duplicate: float, reorder: float, seed: int) -> None:
+def test_effect_never_makes_a_delivery_earlier(loss: float, duplicate: float, reorder: float, seed: int) -> None:
     effect = Effect(everything, loss=loss, duplicate=duplicate, reorder=reorder, delay=LATE, bandwidth=1e6)
     times = effect.apply([1_500], 1_000, message(), Link(LATENCY), Random(seed))
     assert all(time >= 1_000 for time in times)
@@ -56,7 +56,7 @@ def test_an_effect_never_makes_a_delivery_earlier(loss: float, duplicate: float,
 
 
 @given(some.lists(some.tuples(some.integers(0, 10**7), some.integers(1, 5000)), min_size=1, max_size=30))
-def test_a_link_never_carries_more_bytes_than_its_bandwidth_and_loses_none(sendings: list[tuple[int, int]]) -> None:
+def test_link_never_carries_more_bytes_than_its_bandwidth_and_loses_none(sendings: list[tuple[int, int]]) -> None:
     effect, bandwidth, random = Effect(everything, bandwidth=1e6), 1e6, Random(1)
     now = last = 0
     for gap, size in sendings:
@@ -66,7 +66,7 @@ def test_a_link_never_carries_more_bytes_than_its_bandwidth_and_loses_none(sendi
         last = arrival
 
 
-def test_a_reordered_message_is_overtaken_by_the_next() -> None:
+def test_reordered_message_is_overtaken_by_the_next() -> None:
     effect, random = Effect(everything, reorder=0.5, delay=LATE), Random(2)
     arrivals = [
         effect.apply([sent + 1_000_000], sent, message(), Link(LATENCY), random)[0]
@@ -77,6 +77,6 @@ def test_a_reordered_message_is_overtaken_by_the_next() -> None:
 
 
 @given(some.integers(0, 5), some.integers(1, 5))
-def test_an_effect_hurts_as_many_as_its_limit_after_those_it_skips(skip: int, limit: int) -> None:
+def test_effect_affects_as_many_as_its_limit_after_those_it_skips(skip: int, limit: int) -> None:
     effect = Effect(everything, skip=skip, limit=limit)
     assert [effect.selects(message()) for _ in range(12)] == [skip <= n < skip + limit for n in range(12)]

@@ -43,7 +43,7 @@ def only(source: str, dest: str) -> Callable[[str, str, str], bool]:
     return lambda one, other, _type: (one, other) == (source, dest)
 
 
-def test_a_message_takes_a_millisecond_where_nothing_is_said() -> None:
+def test_message_takes_a_millisecond_if_nothing_is_said() -> None:
     assert delay_ms(network()) == 1
 
 
@@ -55,7 +55,7 @@ def test_of_arrivals_at_one_instant_either_link_may_be_first_and_each_keeps_its_
     assert {of.rank(message("n1"), due) < 0 for due in range(100)} == {True, False}, "what is no arrival has rank 0"
 
 
-def test_the_last_rule_that_fits_counts_for_each_property_that_it_names() -> None:
+def test_last_rule_that_fits_counts_for_each_property_that_it_names() -> None:
     rules = (
         {"from": "n1", "latency": latency("9ms"), "loss": 1.0},
         {"message": "accept", "latency": latency("3ms")},
@@ -77,11 +77,11 @@ def test_the_last_rule_that_fits_counts_for_each_property_that_it_names() -> Non
         ({"message": "accept"}, ("n1", "n2", "prepare"), False),
     ],
 )
-def test_a_rule_fits_by_node_role_client_and_message(rule: dict[str, Any], ends: tuple[str, ...], fits: bool) -> None:
+def test_rule_fits_by_node_role_client_and_message(rule: dict[str, Any], ends: tuple[str, ...], fits: bool) -> None:
     assert (delay_ms(network(rule | {"latency": latency("7ms")}), *ends) == 7) is fits
 
 
-def test_a_node_hears_itself_at_once_and_only_a_rule_that_names_it_twice_changes_that() -> None:
+def test_node_hears_itself_at_once_and_only_a_rule_that_names_it_twice_changes_that() -> None:
     everywhere = {"latency": latency("7ms"), "loss": 1.0}
     assert delay_ms(network(everywhere, {"from": "acceptor", "to": "acceptor", "loss": 1.0}), "n2", "n2") == 0
     assert delay_ms(network({"from": "n2", "to": "n2", "latency": latency("7ms")}), "n2", "n2") == 7
@@ -91,15 +91,15 @@ def test_a_node_hears_itself_at_once_and_only_a_rule_that_names_it_twice_changes
     assert own.is_cut(message("n2", "n2"), 0) is None
 
 
-def test_a_link_loses_and_doubles_as_often_as_it_says() -> None:
+def test_link_loses_and_doubles_as_often_as_it_says() -> None:
     lossy = network(loss=0.2, duplicate=0.1)
-    fates = [lossy.route(message(), 0) for _ in range(5_000)]
-    assert 900 < sum(fate.dropped == "loss" for fate in fates) < 1100
-    assert 320 < sum(len(fate.deliver_at) == 2 for fate in fates) < 480
-    assert all(fate.faults == () for fate in fates)
+    deliveries = [lossy.route(message(), 0) for _ in range(5_000)]
+    assert 900 < sum(delivery.dropped == "loss" for delivery in deliveries) < 1100
+    assert 320 < sum(len(delivery.deliver_at) == 2 for delivery in deliveries) < 480
+    assert all(delivery.faults == () for delivery in deliveries)
 
 
-def test_a_cut_takes_what_is_sent_into_it_and_what_is_under_way_and_healing_revives_neither() -> None:
+def test_cut_takes_what_is_sent_into_it_and_what_is_under_way_and_healing_revives_neither() -> None:
     cut = network()
     under_way = message()
     assert cut.route(under_way, 0).deliver_at == (MS,)
@@ -113,7 +113,7 @@ def test_a_cut_takes_what_is_sent_into_it_and_what_is_under_way_and_healing_revi
     assert cut.is_cut(message(), MS) is None
 
 
-def test_a_cut_of_one_direction_leaves_the_other_whole() -> None:
+def test_cut_of_one_direction_leaves_the_other_whole() -> None:
     cut = network()
     cut.add_effect(Effect(only("n1", "n2"), cut=True))
     assert cut.route(message("n2", "n1"), 0).deliver_at == (MS,)
@@ -132,7 +132,7 @@ def test_two_cuts_compose_and_both_count_what_both_have_lost() -> None:
     assert (one.touched, other.touched) == (1, 2)
 
 
-def test_a_held_message_goes_on_its_way_with_a_fresh_latency_when_the_hold_ends() -> None:
+def test_held_message_goes_on_its_way_with_a_fresh_latency_when_the_hold_ends() -> None:
     holding = network()
     hold = Effect(everything, 3, held=True)
     holding.add_effect(hold)
@@ -141,29 +141,29 @@ def test_a_held_message_goes_on_its_way_with_a_fresh_latency_when_the_hold_ends(
     released = holding.remove_effect(hold, 50 * MS)
     assert hold.touched == 2
     assert [one for one, _ in released] == held
-    assert [(fate.deliver_at, fate.faults) for _, fate in released] == [((51 * MS,), (3,))] * 2
+    assert [(delivery.deliver_at, delivery.faults) for _, delivery in released] == [((51 * MS,), (3,))] * 2
 
 
-def test_a_message_that_two_hold_is_free_when_both_have_let_go() -> None:
+def test_message_that_two_hold_is_free_when_both_have_let_go() -> None:
     holding = network()
     first, second = holds = [Effect(everything, number, held=True) for number in (0, 1)]
     for hold in holds:
         holding.add_effect(hold)
     holding.route(message(), 0)
-    [(_, fate)] = holding.remove_effect(first, 5 * MS)
-    assert fate.held
-    [(_, fate)] = holding.remove_effect(second, 9 * MS)
-    assert fate.deliver_at == (10 * MS,)
+    [(_, delivery)] = holding.remove_effect(first, 5 * MS)
+    assert delivery.held
+    [(_, delivery)] = holding.remove_effect(second, 9 * MS)
+    assert delivery.deliver_at == (10 * MS,)
 
 
-def test_a_message_that_is_released_into_a_cut_is_lost_there() -> None:
+def test_message_that_is_released_into_a_cut_is_lost_there() -> None:
     holding = network()
     hold = Effect(everything, held=True)
     holding.add_effect(hold)
     holding.route(message(), 0)
     holding.add_effect(Effect(everything, 1, cut=True))
-    [(_, fate)] = holding.remove_effect(hold, 5 * MS)
-    assert (fate.dropped, fate.faults) == ("cut", (0, 1))
+    [(_, delivery)] = holding.remove_effect(hold, 5 * MS)
+    assert (delivery.dropped, delivery.faults) == ("cut", (0, 1))
 
 
 def test_effects_add_up_and_each_counts_what_it_has_touched() -> None:
@@ -171,12 +171,12 @@ def test_effects_add_up_and_each_counts_what_it_has_touched() -> None:
     effects = [Effect(everything, number, delay=Fixed(0.01)) for number in (0, 1)]
     for effect in effects:
         slow.add_effect(effect)
-    fate = slow.route(message(), 0)
-    assert (fate.deliver_at, fate.faults) == ((21 * MS,), (0, 1))
+    delivery = slow.route(message(), 0)
+    assert (delivery.deliver_at, delivery.faults) == ((21 * MS,), (0, 1))
     assert [effect.touched for effect in effects] == [1, 1]
 
 
-def test_an_effect_has_not_touched_what_was_lost_without_it() -> None:
+def test_effect_has_not_touched_what_was_lost_without_it() -> None:
     lossy = network(loss=1.0)
     effect = Effect(everything, loss=1.0)
     lossy.add_effect(effect)
@@ -184,21 +184,21 @@ def test_an_effect_has_not_touched_what_was_lost_without_it() -> None:
     assert effect.touched == 0
 
 
-def test_a_burst_over_a_narrow_link_arrives_stretched_and_other_links_are_not_delayed_by_it() -> None:
+def test_burst_over_a_narrow_link_arrives_stretched_and_other_links_are_not_delayed_by_it() -> None:
     narrow = network()
     narrow.add_effect(Effect(everything, bandwidth=1000.0))  # A byte a millisecond.
     assert [narrow.route(message(size=10), 0).deliver_at for _ in range(3)] == [(11 * MS,), (21 * MS,), (31 * MS,)]
     assert narrow.route(message("n3", "n2", size=10), 0).deliver_at == (11 * MS,)
 
 
-def test_an_aimed_effect_hurts_the_nth_of_each_link_where_it_counts_by_link() -> None:
+def test_aimed_effect_affects_the_nth_of_each_link_if_it_counts_by_link() -> None:
     aimed = network()
     aimed.add_effect(Effect(everything, loss=1.0, skip=1, limit=1, per_link=True))
     sent = [("n1", "n2"), ("n1", "n3"), ("n1", "n2"), ("n1", "n2"), ("n1", "n3")]
     assert [aimed.route(message(*ends), 0).dropped for ends in sent] == ["", "", "loss", "", "loss"]
 
 
-def test_an_aimed_effect_says_once_when_its_limit_is_used_up() -> None:
+def test_aimed_effect_says_once_when_its_limit_is_used_up() -> None:
     aimed, said = network(), []
     aimed.add_effect(Effect(everything, loss=1.0, limit=2, on_spent=lambda: said.append("spent")))
     aimed.route(message(), 0)

@@ -27,7 +27,7 @@ in_virtual_time = pytest.mark.trio(run=_run_in_virtual_time)
 
 
 class Puppet(Role):
-    """A role without a will: tests make its calls (`bench.puppet`)."""
+    """A role without handlers, whose calls the tests make (`bench.puppet`)."""
 
     started: ClassVar[list["Puppet"]] = []
 

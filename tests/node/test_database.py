@@ -47,21 +47,21 @@ async def prepare(node, gid="g1", **rows):
         await tx.prepare()
 
 
-async def test_a_transaction_is_durable_when_its_block_ends(node):
+async def test_transaction_is_durable_when_its_block_ends(node):
     await restart(node)
     assert (await read(node, "a"), await read(node, "c")) == (100, None)
 
 
-async def test_a_transaction_writes_all_its_rows_in_one_sync(node):
+async def test_transaction_writes_all_its_rows_in_one_sync(node):
     assert sorted(node.disk.syncs[0]) == ["puppet/db/row/a", "puppet/db/row/b"]
 
 
-async def test_a_transaction_that_only_reads_does_not_sync(node):
+async def test_transaction_that_only_reads_does_not_sync(node):
     await read(node, "a")
     assert len(node.disk.syncs) == 1
 
 
-async def test_a_transaction_that_raises_changes_nothing_and_frees_its_rows(node):
+async def test_transaction_that_raises_changes_nothing_and_frees_its_rows(node):
     async def refuse():
         async with node.puppet.database.transaction() as tx:
             await tx.put("a", 0)
@@ -72,7 +72,7 @@ async def test_a_transaction_that_raises_changes_nothing_and_frees_its_rows(node
     assert await read(node, "a") == 100
 
 
-async def test_a_transaction_that_is_timed_out_changes_nothing_and_frees_its_rows(node):
+async def test_transaction_that_is_timed_out_changes_nothing_and_frees_its_rows(node):
     with node.puppet.timeout(1.0):
         async with node.puppet.database.transaction() as tx:
             await tx.put("a", 0)
@@ -80,7 +80,7 @@ async def test_a_transaction_that_is_timed_out_changes_nothing_and_frees_its_row
     assert await read(node, "a") == 100
 
 
-async def test_a_transaction_sees_its_own_writes_and_nobody_else_does(node):
+async def test_transaction_sees_its_own_writes_and_nobody_else_does(node):
     async with node.puppet.database.transaction() as tx, node.puppet.database.transaction() as other:
         await tx.put("a", 1)
         await tx.delete("b")
@@ -90,7 +90,7 @@ async def test_a_transaction_sees_its_own_writes_and_nobody_else_does(node):
         assert await other.scan("", int) == {"a": 100, "b": 100}
 
 
-async def test_a_row_is_shown_to_others_only_when_it_is_durable(node, nursery):
+async def test_row_is_shown_to_others_only_when_it_is_durable(node, nursery):
     node.disk.takes = 1.0
     async with node.puppet.database.transaction() as other:
 
@@ -109,7 +109,7 @@ async def test_rows_are_no_keys_of_the_roles_store(node):
     assert not node.puppet.store.scan("", int)
 
 
-async def test_whoever_wants_a_locked_row_waits_in_line(node, nursery):
+async def test_locks_are_granted_in_order(node, nursery):
     order = []
 
     async def add(name, seconds):
@@ -127,7 +127,7 @@ async def test_whoever_wants_a_locked_row_waits_in_line(node, nursery):
     assert await read(node, "a") == 103
 
 
-async def test_whoever_waits_longer_than_the_lock_timeout_gets_none(node):
+async def test_lock_wait_times_out(node):
     async with node.puppet.database.transaction() as holder:
         await holder.put("a", 1)
         began = trio.current_time()
@@ -137,7 +137,7 @@ async def test_whoever_waits_longer_than_the_lock_timeout_gets_none(node):
     assert await read(node, "a") == 1
 
 
-async def test_whoever_gave_up_in_line_is_passed_over(node, nursery):
+async def test_cancelled_waiter_is_skipped(node, nursery):
     async with node.puppet.database.transaction() as holder:
         await holder.get("a", int)
         with node.puppet.timeout(0.1):
@@ -147,7 +147,7 @@ async def test_whoever_gave_up_in_line_is_passed_over(node, nursery):
     assert await read(node, "a") == 100
 
 
-async def test_a_prepared_transaction_shows_nothing_and_keeps_its_rows_locked(node):
+async def test_prepared_transaction_shows_nothing_and_keeps_its_rows_locked(node):
     await prepare(node, a=1)
     assert node.puppet.database.prepared() == ["g1"]
     async with node.puppet.database.transaction() as tx:
@@ -156,7 +156,7 @@ async def test_a_prepared_transaction_shows_nothing_and_keeps_its_rows_locked(no
         await read(node, "a")
 
 
-async def test_a_prepared_transaction_is_in_doubt_after_a_crash_with_its_rows_locked(node):
+async def test_prepared_transaction_is_in_doubt_after_a_crash_with_its_rows_locked(node):
     async with node.puppet.database.transaction(gid="g1") as tx:
         await tx.get("b", int)
         await tx.put("a", 1)
@@ -169,7 +169,7 @@ async def test_a_prepared_transaction_is_in_doubt_after_a_crash_with_its_rows_lo
 
 
 @pytest.mark.parametrize("crashes", [False, True])
-async def test_a_prepared_transaction_is_committed_once_and_durably(node, crashes):
+async def test_prepared_transaction_is_committed_once_and_durably(node, crashes):
     await prepare(node, a=1, c=3)
     if crashes:
         await restart(node)
@@ -180,7 +180,7 @@ async def test_a_prepared_transaction_is_committed_once_and_durably(node, crashe
 
 
 @pytest.mark.parametrize("crashes", [False, True])
-async def test_a_prepared_transaction_is_rolled_back_once_and_durably(node, crashes):
+async def test_prepared_transaction_is_rolled_back_once_and_durably(node, crashes):
     await prepare(node, a=1)
     if crashes:
         await restart(node)
@@ -190,7 +190,7 @@ async def test_a_prepared_transaction_is_rolled_back_once_and_durably(node, cras
     assert (await read(node, "a"), node.puppet.database.prepared()) == (100, [])
 
 
-async def test_a_deletion_is_prepared_and_committed_like_any_write(node):
+async def test_deletion_is_prepared_and_committed_like_any_write(node):
     async with node.puppet.database.transaction(gid="g1") as tx:
         await tx.delete("a")
         await tx.prepare()
@@ -200,7 +200,7 @@ async def test_a_deletion_is_prepared_and_committed_like_any_write(node):
     assert await read(node, "a") is None
 
 
-async def test_the_gids_in_doubt_are_listed_oldest_first_also_after_a_crash(node):
+async def test_gids_in_doubt_are_listed_oldest_first_also_after_a_crash(node):
     for gid, row in (("g9", "a"), ("g1", "b"), ("g5", "c")):
         await prepare(node, gid, **{row: 1})
     assert node.puppet.database.prepared() == ["g9", "g1", "g5"]
@@ -209,7 +209,7 @@ async def test_the_gids_in_doubt_are_listed_oldest_first_also_after_a_crash(node
     assert node.puppet.database.prepared() == ["g9", "g1", "g5", "g0"]
 
 
-async def test_a_crash_before_a_prepare_is_synced_leaves_nothing_in_doubt(node, nursery):
+async def test_crash_before_a_prepare_is_synced_leaves_nothing_in_doubt(node, nursery):
     node.disk.takes = 1.0
     nursery.start_soon(prepare, node)
     await trio.sleep(0.5)
@@ -218,7 +218,7 @@ async def test_a_crash_before_a_prepare_is_synced_leaves_nothing_in_doubt(node, 
     assert node.puppet.database.prepared() == []
 
 
-async def test_a_second_commit_of_a_gid_is_not_answered_before_the_first_is_durable(node, nursery):
+async def test_second_commit_of_a_gid_is_not_answered_before_the_first_is_durable(node, nursery):
     await prepare(node, a=1)
     node.disk.takes = 1.0
     nursery.start_soon(node.puppet.database.commit_prepared, "g1")
@@ -228,7 +228,7 @@ async def test_a_second_commit_of_a_gid_is_not_answered_before_the_first_is_dura
     assert len(node.disk.syncs) == syncs + 1
 
 
-async def test_a_decision_that_comes_while_the_prepare_is_being_synced_follows_it(node, nursery):
+async def test_decision_that_comes_while_the_prepare_is_being_synced_follows_it(node, nursery):
     node.disk.takes = 1.0
     nursery.start_soon(prepare, node, "g1")
     await trio.sleep(0.5)
@@ -236,14 +236,14 @@ async def test_a_decision_that_comes_while_the_prepare_is_being_synced_follows_i
     assert node.puppet.database.prepared() == []
 
 
-async def test_a_gid_that_is_in_doubt_can_not_be_prepared_again(node):
+async def test_gid_that_is_in_doubt_cannot_be_prepared_again(node):
     await prepare(node, a=1)
     with pytest.raises(RpcError, match="already prepared"):
         await prepare(node, b=1)
     assert await read(node, "b") == 100
 
 
-async def test_a_prepared_transaction_takes_no_further_writes(node):
+async def test_prepared_transaction_takes_no_further_writes(node):
     async def write_after_prepare():
         async with node.puppet.database.transaction(gid="g1") as tx:
             await tx.prepare()
@@ -254,7 +254,7 @@ async def test_a_prepared_transaction_takes_no_further_writes(node):
     assert node.puppet.database.prepared() == ["g1"]
 
 
-async def test_a_commit_that_has_begun_ends_even_if_its_role_is_timed_out(node):
+async def test_commit_that_has_begun_ends_even_if_its_role_is_timed_out(node):
     node.disk.takes = 1.0
     with node.puppet.timeout(0.5) as scope:
         async with node.puppet.database.transaction() as tx:
@@ -264,7 +264,7 @@ async def test_a_commit_that_has_begun_ends_even_if_its_role_is_timed_out(node):
     assert await read(node, "a") == 1
 
 
-async def test_a_transaction_and_the_store_are_written_by_the_same_sync(node):
+async def test_transaction_and_the_store_are_written_by_the_same_sync(node):
     async with node.puppet.database.transaction() as tx:
         await tx.put("a", 1)
         node.puppet.store.put("inbox/m1", "seen")

@@ -83,20 +83,20 @@ async def node(bench):
     return node
 
 
-async def test_a_message_arrives_as_its_class_with_its_sender(node):
+async def test_message_arrives_as_its_class_with_its_sender(node):
     node.tell("n3", type="promise", in_reply_to=17, ballot=[3, "n1"])
     await node.settle()
     (promise,) = node.puppet.promises
     assert (promise.src, promise.in_reply_to, promise.msg_id, promise.ballot) == ("n3", 17, None, (3, "n1"))
 
 
-async def test_a_reply_that_no_rpc_waits_for_goes_to_the_handler_of_its_type(node):
+async def test_reply_that_no_rpc_waits_for_goes_to_the_handler_of_its_type(node):
     node.tell("n3", type="promise", in_reply_to=17, ballot=[3, "n1"])
     await node.settle()
     assert len(node.puppet.promises) == 1
 
 
-async def test_a_reply_that_nobody_takes_is_dropped_and_many_are_reported(node):
+async def test_reply_that_nobody_takes_is_dropped_and_many_are_reported(node):
     for _ in range(1_000):
         node.tell("n3", type="unheard_of", in_reply_to=17, msg_id=3)
     assert [body["type"] for body in node.said("problem") + node.said("error")] == ["problem"]
@@ -109,19 +109,19 @@ async def test_unknown_keys_of_envelope_and_body_are_ignored(node):
     assert node.said("count_ok")[0]["total"] == 3
 
 
-async def test_a_request_of_unknown_type_is_answered_not_supported(node):
+async def test_request_of_unknown_type_is_answered_not_supported(node):
     answer = await node.ask(type="fly", msg_id=4)
     assert (answer["type"], answer["in_reply_to"], answer["code"]) == ("error", 4, ErrorCode.NOT_SUPPORTED)
 
 
-async def test_a_body_that_does_not_fit_its_type_is_answered_malformed(node):
+async def test_body_that_does_not_fit_its_type_is_answered_malformed(node):
     answer = await node.ask(type="count", msg_id=4, to="three")
     assert (answer["in_reply_to"], answer["code"]) == (4, ErrorCode.MALFORMED_REQUEST)
     assert "to" in answer["text"]
 
 
 @pytest.mark.parametrize("line", [b"", b"{", b"[]", b'{"src":"n2"}', b'{"src":"n2","body":{}}', b"\xff"])
-async def test_a_line_that_is_no_message_is_dropped(node, line):
+async def test_line_that_is_no_message_is_dropped(node, line):
     said = len(node.host.lines)
     node.node.receive(line)
     await node.settle()
@@ -129,17 +129,17 @@ async def test_a_line_that_is_no_message_is_dropped(node, line):
     assert (await node.ask(type="count", msg_id=1, to=2))["total"] == 2
 
 
-async def test_an_rpc_error_that_leaves_a_handler_answers_its_request(node):
+async def test_rpc_error_that_leaves_a_handler_answers_its_request(node):
     answer = await node.ask(type="fail", msg_id=4, how="refuse")
     assert answer == {"type": "error", "in_reply_to": 4, "code": 11, "text": "no leader yet", "leader": "n2"}
 
 
-async def test_a_lock_timeout_that_leaves_a_handler_is_answered_as_a_conflict(node):
+async def test_lock_timeout_that_leaves_a_handler_is_answered_as_a_conflict(node):
     answer = await node.ask(type="fail", msg_id=4, how="locked")
     assert (answer["in_reply_to"], answer["code"]) == (4, ErrorCode.TXN_CONFLICT)
 
 
-async def test_a_refusal_of_a_message_without_msg_id_is_not_answered(node):
+async def test_refusal_of_a_message_without_msg_id_is_not_answered(node):
     node.tell("n2", type="fail", how="refuse")
     node.tell("n2", type="fly")
     node.tell("n2", type="count", to="three")
@@ -155,7 +155,7 @@ async def test_anything_else_raised_in_a_handler_ends_the_node(node):
     assert not node.said("wait_ok")
 
 
-async def test_an_error_that_nobody_waits_for_goes_to_on_error(bench):
+async def test_error_that_nobody_waits_for_goes_to_on_error(bench):
     node = bench(griever=Griever)
     await node.start()
     node.tell("n2", type="error", in_reply_to=8, code=14, text="no")
@@ -163,7 +163,7 @@ async def test_an_error_that_nobody_waits_for_goes_to_on_error(bench):
     assert (node.host.lines[-1]["dest"], node.host.lines[-1]["body"]["code"]) == ("n9", 14)
 
 
-async def test_an_error_that_nobody_waits_for_is_dropped_where_no_role_wants_it(node):
+async def test_error_that_nobody_waits_for_is_dropped_if_no_role_wants_it(node):
     said = len(node.host.lines)
     node.tell("n2", type="error", in_reply_to=8, code=14, text="no")
     await node.settle()
@@ -171,14 +171,14 @@ async def test_an_error_that_nobody_waits_for_is_dropped_where_no_role_wants_it(
     assert node.host.bug is None
 
 
-async def test_the_runner_gives_orders_to_roles_and_nobody_else_does(node):
+async def test_runner_gives_orders_to_roles_and_nobody_else_does(node):
     node.tell("runner", type="operator", command="promote", arguments={"to": "n2"})
     await node.settle()
     assert (await node.ask(type="operator", msg_id=1, command="promote"))["code"] == ErrorCode.NOT_SUPPORTED
     assert node.puppet.orders == [("promote", {"to": "n2"})]
 
 
-async def test_a_handler_that_waits_does_not_keep_others_waiting(node):
+async def test_handler_that_waits_does_not_keep_others_waiting(node):
     node.tell("c1", type="wait", msg_id=1, seconds=1.0)
     await node.settle()
     assert (await node.ask(type="count", msg_id=2, to=1))["total"] == 1
@@ -186,25 +186,25 @@ async def test_a_handler_that_waits_does_not_keep_others_waiting(node):
     assert node.said("wait_ok")
 
 
-async def test_an_idle_task_is_woken_with_the_next_message(node):
+async def test_idle_task_is_woken_with_the_next_message(node):
     for number in range(3):
         await node.ask(type="count", msg_id=number)
     assert len(set(node.puppet.tasks)) == 1
 
 
-async def test_a_context_variable_that_one_handling_sets_is_not_seen_by_the_next(node):
+async def test_context_variable_that_one_handling_sets_is_not_seen_by_the_next(node):
     for number in range(3):
         await node.ask(type="count", msg_id=number)
     assert node.puppet.contexts == ["clean"] * 3
 
 
-async def test_the_context_of_whoever_delivers_is_not_seen_by_the_handler(node):
+async def test_context_of_the_caller_is_not_seen_by_the_handler(node):
     LEAK.set("the deliverer's")
     await node.ask(type="count", msg_id=1)
     assert node.puppet.contexts == ["clean"]
 
 
-async def test_a_timeout_of_one_handling_does_not_cancel_the_next_on_the_same_task(node):
+async def test_timeout_of_one_handling_does_not_cancel_the_next_on_the_same_task(node):
     await node.ask(type="wait", msg_id=1, seconds=0.0)
     node.tell("c1", type="wait", msg_id=2, seconds=4.0)
     await trio.sleep(4.5)
@@ -214,7 +214,7 @@ async def test_a_timeout_of_one_handling_does_not_cancel_the_next_on_the_same_ta
     assert len(set(node.puppet.tasks)) == 1
 
 
-async def test_a_message_that_comes_while_idle_tasks_are_being_cancelled_wakes_none_twice(node):
+async def test_message_that_comes_while_idle_tasks_are_being_cancelled_wakes_none_twice(node):
     await node.ask(type="count", msg_id=1)
     node.host.scope.cancel()
     node.tell("c1", type="count", msg_id=2)
@@ -224,7 +224,7 @@ async def test_a_message_that_comes_while_idle_tasks_are_being_cancelled_wakes_n
     assert node.host.bug is None
 
 
-async def test_a_node_that_has_ended_hears_nothing(node):
+async def test_node_that_has_ended_hears_nothing(node):
     await node.ask(type="count", msg_id=1)
     node.crash()
     await node.settle()

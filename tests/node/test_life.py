@@ -81,7 +81,7 @@ async def test_init_is_answered_once_all_roles_have_started(bench):
     assert node.host.lines == [{"src": "n1", "dest": "c0", "body": {"type": "init_ok", "in_reply_to": 1}}]
 
 
-async def test_an_init_that_comes_twice_is_answered_twice_and_starts_nothing_again(bench):
+async def test_init_that_comes_twice_is_answered_twice_and_starts_nothing_again(bench):
     node = bench(puppet=Puppet)
     await node.start()
     puppet = node.puppet
@@ -114,7 +114,7 @@ async def test_too_many_messages_before_init_are_dropped_and_reported(bench):
     assert "5 messages were dropped" in node.said("problem")[0]["what"]
 
 
-async def test_a_role_may_ask_others_before_it_has_started(bench):
+async def test_role_may_ask_others_before_it_has_started(bench):
     node = bench(ponger=AsksFirst, nodes=("n1", "n2"))
     await node.start()
     node.tell("n2", type="pong", in_reply_to=node.said("ping")[0]["msg_id"])
@@ -122,7 +122,7 @@ async def test_a_role_may_ask_others_before_it_has_started(bench):
     assert node.said("init_ok")
 
 
-async def test_a_role_sees_who_it_is_and_who_there_is(bench):
+async def test_role_sees_who_it_is_and_who_there_is(bench):
     node = bench(puppet=Puppet, nodes=("n1", "n2", "n3"))
     await node.start(placement={"puppet": ["n3", "n1"]})
     puppet = node.puppet
@@ -130,20 +130,20 @@ async def test_a_role_sees_who_it_is_and_who_there_is(bench):
     assert puppet.placement == {"puppet": ("n3", "n1")}
 
 
-async def test_a_role_that_is_placed_elsewhere_does_not_run_here(bench):
+async def test_role_that_is_placed_elsewhere_does_not_run_here(bench):
     node = bench(ponger=Ponger, puppet=Puppet, nodes=("n1", "n2"))
     await node.start(placement={"ponger": ["n2"]})
     assert (await node.ask(type="ping", msg_id=1))["code"] == 10
     assert node.puppet.node_id == "n1"
 
 
-async def test_a_role_reads_the_options_that_the_settings_give(bench):
+async def test_role_reads_the_options_that_the_settings_give(bench):
     node = bench(pattern=Pattern("p", "", {"puppet": Puppet}, (), (), options=Faster))
     await node.start(options={"speed": 3})
     assert node.puppet.options == Faster(speed=3.0)
 
 
-async def test_a_broken_variant_takes_the_place_of_the_role_it_derives_from():
+async def test_broken_variant_takes_the_place_of_the_role_it_derives_from():
     node = Node(FakeHost(), PATTERN, Settings(broken="forgetful"))
     assert node._classes == {"ponger": Forgetful}
 
@@ -156,7 +156,7 @@ async def test_a_broken_variant_takes_the_place_of_the_role_it_derives_from():
         (Settings(options={"speed": "fast"}), "speed"),
     ],
 )
-async def test_a_node_refuses_settings_that_do_not_fit_its_pattern(settings, what):
+async def test_node_refuses_settings_that_do_not_fit_its_pattern(settings, what):
     with pytest.raises(BadInput, match=what):
         Node(FakeHost(), PATTERN, settings)
 
@@ -171,6 +171,6 @@ async def test_a_node_refuses_settings_that_do_not_fit_its_pattern(settings, wha
         ((Presumptuous,), "belongs to the node itself"),
     ],
 )
-async def test_a_node_refuses_roles_whose_messages_it_could_not_tell_apart(roles, what):
+async def test_node_refuses_roles_whose_messages_it_could_not_tell_apart(roles, what):
     with pytest.raises(BadInput, match=what):
         handler_table(roles)

@@ -42,7 +42,7 @@ async def vote(node, times=1):
             await node.settle()
 
 
-async def test_no_point_goes_off_any_more_once_the_load_is_over(node):
+async def test_no_point_goes_off_any_more_once_the_workload_is_over(node):
     await node.start()
     node.tell("runner", type="arm", name="voter.decision:pre", nth=1, action="crash")
     node.tell("runner", type="disarm")
@@ -63,7 +63,7 @@ async def test_every_call_is_a_point_before_and_after_it(node):
     ]
 
 
-async def test_an_rpc_and_the_calls_of_the_database_are_points_too(node, nursery):
+async def test_rpc_and_the_calls_of_the_database_are_points_too(node, nursery):
     await node.start(armed=armed("*", 0, "tell"))
     database = node.puppet.database
     async with database.transaction("transfer", "g1") as tx:
@@ -89,7 +89,7 @@ async def test_an_rpc_and_the_calls_of_the_database_are_points_too(node, nursery
         ("voter.reply.vote_ok:post", 1, 1),
     ],
 )
-async def test_a_node_crashes_at_the_armed_point_and_says_so_as_its_last_word(node, point, syncs, answers):
+async def test_node_crashes_at_the_armed_point_and_says_so_as_its_last_message(node, point, syncs, answers):
     await node.start(armed=armed(point))
     await vote(node)
     assert node.host.died is not None
@@ -98,7 +98,7 @@ async def test_a_node_crashes_at_the_armed_point_and_says_so_as_its_last_word(no
     assert not node.said("problem")
 
 
-async def test_a_node_crashes_at_the_nth_time_and_not_before(node):
+async def test_node_crashes_at_the_nth_time_and_not_before(node):
     await node.start(armed=armed("voter.decision:post", nth=3))
     await vote(node, times=5)
     assert (len(node.disk.syncs), len(node.said("vote_ok"))) == (3, 2)
@@ -114,7 +114,7 @@ async def test_which_time_it_is_counts_over_all_incarnations(node):
     assert node.said("point_reached")[0]["nth"] == 3
 
 
-async def test_a_node_does_not_crash_at_the_same_time_again_after_a_restart(node):
+async def test_node_does_not_crash_at_the_same_time_again_after_a_restart(node):
     point = armed("voter.decision:post", nth=1)
     await node.start(armed=point)
     await vote(node)
@@ -130,7 +130,7 @@ async def test_times_that_only_the_runner_knows_of_count_too(node):
     assert node.host.died is not None
 
 
-async def test_a_stall_holds_the_task_alone_and_for_its_time(node):
+async def test_stall_holds_the_task_alone_and_for_its_time(node):
     await node.start(armed=armed("voter.send.vote:pre", action="stall", stall=2.0))
     await vote(node, times=2)
     assert len(node.said("vote")) == 1
@@ -139,7 +139,7 @@ async def test_a_stall_holds_the_task_alone_and_for_its_time(node):
     assert len(node.said("vote")) == 2
 
 
-async def test_a_send_does_not_yield_where_nothing_is_armed(node):
+async def test_send_does_not_yield_if_nothing_is_armed(node):
     await node.start()
     order = []
 
@@ -154,7 +154,7 @@ async def test_a_send_does_not_yield_where_nothing_is_armed(node):
     assert order[0] == order[1] != order[2]
 
 
-async def test_a_point_is_armed_while_the_node_runs_and_earlier_times_count(node):
+async def test_point_is_armed_while_the_node_runs_and_earlier_times_count(node):
     await node.start()
     await vote(node)
     node.tell("runner", type="arm", name="voter.decision:post", nth=2, action="crash")
@@ -163,7 +163,7 @@ async def test_a_point_is_armed_while_the_node_runs_and_earlier_times_count(node
     assert node.host.died is not None
 
 
-async def test_a_point_is_told_where_no_events_are_wanted(node):
+async def test_point_is_reported_if_no_events_are_wanted(node):
     await node.start(armed=armed("voter.decision:pre", action="tell"), events=False)
     await vote(node)
     assert node.said("point_reached")

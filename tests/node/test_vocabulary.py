@@ -19,12 +19,12 @@ def messages_of(pattern: str) -> tuple[str, ...]:
 
 
 @pytest.mark.parametrize("name", PATTERNS)
-def test_a_fault_can_aim_at_every_request_that_clients_and_nodes_send(name: str) -> None:
+def test_fault_can_aim_at_every_request_that_clients_and_nodes_send(name: str) -> None:
     handled = {tag_of(kind) for role in load_pattern(name).roles.values() for kind in handled_by(role)}
     assert handled <= set(messages_of(name))
 
 
-def test_a_patterns_messages_are_its_own_whatever_else_is_loaded() -> None:
+def test_patterns_messages_are_its_own_whatever_else_is_loaded() -> None:
     for name in PATTERNS:
         load_pattern(name)
     assert "half" in messages_of("message-transaction")
@@ -33,7 +33,7 @@ def test_a_patterns_messages_are_its_own_whatever_else_is_loaded() -> None:
 
 
 @pytest.mark.parametrize("name", PATTERNS)
-def test_a_fault_can_wait_for_every_event_that_the_pattern_declares(name: str) -> None:
+def test_fault_can_wait_for_every_event_that_the_pattern_declares(name: str) -> None:
     pattern = load_pattern(name)
     declared = {pattern.leader_event, pattern.stepped_down_event, *pattern.sometimes} - {None}
     assert declared <= set(event_names(pattern.all_role_classes()))
@@ -64,7 +64,7 @@ class Answers(Role):
         await self.reply(ask, answer())
 
 
-def test_a_message_that_a_role_sends_by_way_of_a_function_is_its_own_and_one_that_it_never_names_is_not() -> None:
+def test_message_that_a_role_sends_by_way_of_a_function_is_its_own_and_one_that_it_never_names_is_not() -> None:
     assert message_types((Answers,)) == ("answer", "ask", "error")
 
 

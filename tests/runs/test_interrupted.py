@@ -45,7 +45,7 @@ def interrupted(request, program):
     assert len(marked(program.mark)) >= 4  # chaosctl, its supervisor, two nodes.
     process.send_signal(request.param)
     output, stderr = process.communicate(timeout=HANGS)
-    assert left_after(program.mark, patience=0) == []
+    assert left_after(program.mark, timeout_s=0) == []
     return process.returncode, folder, output, stderr
 
 

@@ -250,7 +250,7 @@ def test_children_that_a_node_leaves_behind_die_with_it(run_nodes, monkeypatch):
     assert run.verdict == "pass"
     logs = [(run.finished.folder / "nodes" / node / "stderr.log").read_text().split() for node in ("n1", "n2")]
     assert [len(children) for children in logs] == [2, 2]
-    assert left_after("left-by-a-node", patience=0) == []
+    assert left_after("left-by-a-node", timeout_s=0) == []
 
 
 def test_a_program_that_does_not_exist_is_named(run_nodes):

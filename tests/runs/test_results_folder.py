@@ -32,7 +32,7 @@ def in_mount(program):
         done = subprocess.run(
             command, cwd=program.folder, env=environment, capture_output=True, text=True, timeout=HANGS, check=False
         )
-        assert left_after(program.mark, patience=0) == []
+        assert left_after(program.mark, timeout_s=0) == []
         return done
 
     return run

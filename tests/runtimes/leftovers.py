@@ -22,9 +22,9 @@ def marked(mark: str) -> list[str]:
     return found
 
 
-def left_after(mark: str, patience: float = HANGS) -> list[str]:
+def left_after(mark: str, timeout_s: float = HANGS) -> list[str]:
     """Return which marked processes are left when so many seconds have passed, or none as soon as there is none."""
-    deadline = time.monotonic() + patience
+    deadline = time.monotonic() + timeout_s
     while (left := marked(mark)) and time.monotonic() < deadline:
         time.sleep(0.005)
     return left

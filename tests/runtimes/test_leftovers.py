@@ -58,13 +58,13 @@ def test_nothing_is_left_when_the_runner_is_ended_at_a_random_moment(victim, num
     assert left_after(mark) == []
 
 
-def test_the_runner_cleans_up_itself_when_it_gets_ctrl_c(victim):
+def test_runner_cleans_up_itself_when_it_gets_ctrl_c(victim):
     process, mark = victim()
     assert process.stdout.readline() == b"up\n"
     assert len(marked(mark)) > 5
     process.send_signal(signal.SIGINT)
     process.wait(timeout=HANGS)
-    assert left_after(mark, patience=0) == []  # Not a moment later: the supervisor was waited for.
+    assert left_after(mark, timeout_s=0) == []  # Not a moment later: the supervisor was waited for.
 
 
 @pytest.mark.conformance

@@ -73,7 +73,7 @@ def process():
         one.popen.communicate()
 
 
-def test_a_node_decides_alone_as_maelstrom_would_run_it(process):
+def test_node_decides_alone_as_maelstrom_would_run_it(process):
     node = process()
     node.init()
     assert node.wait_for("init_ok")["in_reply_to"] == 1
@@ -83,21 +83,21 @@ def test_a_node_decides_alone_as_maelstrom_would_run_it(process):
     assert not [body for body in node.lines if body["type"] == "event"]
 
 
-def test_a_node_reads_several_lines_in_one_read(process):
+def test_node_reads_several_lines_in_one_read(process):
     node = process()
     init = {"type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n1"]}
     node.tell(init, {"type": "fly", "msg_id": 2}, {"type": "fly", "msg_id": 3})
     assert [node.wait_for("error")["in_reply_to"] for _ in range(2)] == [2, 3]
 
 
-def test_a_node_ends_with_its_stdin(process):
+def test_node_ends_with_its_stdin(process):
     node = process()
     node.init()
     node.wait_for("init_ok")
     assert node.end() == (0, "", "")
 
 
-def test_a_node_process_imports_neither_the_command_line_nor_its_packages(process):
+def test_node_process_imports_neither_the_command_line_nor_its_packages(process):
     node = process("paxos", ("-X", "importtime"))
     node.init()
     node.wait_for("init_ok")
@@ -107,7 +107,7 @@ def test_a_node_process_imports_neither_the_command_line_nor_its_packages(proces
         assert f" {package}\n" not in imported
 
 
-def test_a_node_keeps_what_it_synced_when_it_is_killed(process, tmp_path):
+def test_node_keeps_what_it_synced_when_it_is_killed(process, tmp_path):
     settings = {"pattern": "paxos", "directory": str(tmp_path)}
     node = process(**settings, incarnation=0)
     node.init()
@@ -122,7 +122,7 @@ def test_a_node_keeps_what_it_synced_when_it_is_killed(process, tmp_path):
     assert again.wait_for("refused")["promised"] == [7, "n9"]
 
 
-def test_a_node_kills_itself_at_an_armed_point_after_its_last_word(process, tmp_path):
+def test_node_kills_itself_at_an_armed_point_after_its_last_message(process, tmp_path):
     node = process(directory=str(tmp_path), armed=[{"name": "acceptor.reply.promise:pre", "nth": 1, "action": "crash"}])
     node.init()
     node.wait_for("init_ok")
@@ -142,7 +142,7 @@ def test_a_node_kills_itself_at_an_armed_point_after_its_last_word(process, tmp_
         ("paxos", {"options": {"retyr": 1}}, "retyr"),
     ],
 )
-def test_a_node_that_can_not_start_says_why_and_exits_with_2(process, pattern, settings, what):
+def test_node_that_cannot_start_says_why_and_exits_with_2(process, pattern, settings, what):
     node = process(pattern, **settings)
     node.init()
     status, _, why = node.end()
@@ -151,7 +151,7 @@ def test_a_node_that_can_not_start_says_why_and_exits_with_2(process, pattern, s
     assert "Traceback" not in why
 
 
-def test_a_node_stands_still_while_nobody_reads_it_and_loses_no_line(process):
+def test_node_stands_still_while_nobody_reads_it_and_loses_no_line(process):
     node = process()
     node.init()
     node.wait_for("init_ok")

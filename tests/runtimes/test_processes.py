@@ -27,7 +27,7 @@ INIT = b'{"src":"c0","dest":"n1","body":{"type":"init","msg_id":1,"node_id":"n1"
 
 
 class Seen:
-    """The conductor's ears: what came, in one order; `until` waits for it with a deadline."""
+    """Records the callbacks of a runtime in order."""
 
     def __init__(self, runtime, folder, supervisor):
         self.runtime, self.folder, self.supervisor = runtime, folder, supervisor.process.pid
@@ -82,7 +82,7 @@ def run(tmp_path, monkeypatch):
     return run_test
 
 
-def test_a_node_gets_its_lines_and_gives_its_own_in_order(run):
+def test_node_gets_its_lines_and_gives_its_own_in_order(run):
     async def test(seen):
         seen.start("n1", "cat")
         expected = [b'{"number":%d}' % number for number in range(5000)]
@@ -95,7 +95,7 @@ def test_a_node_gets_its_lines_and_gives_its_own_in_order(run):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only /proc tells whether a process waits")
-def test_the_first_line_comes_to_many_nodes_when_the_slowest_has_started(run):
+def test_first_line_comes_to_many_nodes_when_the_slowest_has_started(run):
     slow = "i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done; echo started; exec cat"
 
     async def test(seen):
@@ -110,7 +110,7 @@ def test_the_first_line_comes_to_many_nodes_when_the_slowest_has_started(run):
     run(test)
 
 
-def test_an_exit_is_told_with_its_status_after_all_the_node_wrote(run):
+def test_exit_is_reported_with_its_status_after_all_the_node_wrote(run):
     async def test(seen):
         seen.start("n1", "sh", "-c", "seq 1 9000; exit 3")
         await seen.until(lambda: ("n1", 0) in seen.exits)
@@ -121,7 +121,7 @@ def test_an_exit_is_told_with_its_status_after_all_the_node_wrote(run):
     run(test)
 
 
-def test_a_kill_loses_no_line_that_was_written(run, tmp_path):
+def test_kill_loses_no_line_that_was_written(run, tmp_path):
     (tmp_path / "lines").write_bytes(b"0123456789\n" * 5000)  # Less than a pipe holds: written by one call.
 
     async def test(seen):
@@ -139,7 +139,7 @@ def test_a_kill_loses_no_line_that_was_written(run, tmp_path):
     run(test)
 
 
-def test_a_kill_takes_the_whole_group(run):
+def test_kill_takes_the_whole_group(run):
     async def test(seen):
         seen.start("n1", "sh", "-c", "sleep 1000 & echo $!; wait")
         await seen.until(lambda: seen.lines["n1"])
@@ -167,7 +167,7 @@ def test_what_escaped_from_its_group_neither_holds_up_the_exit_nor_survives_the_
     run(test)  # The fixture looks for what is left.
 
 
-def test_a_node_killed_while_it_is_being_started_dies_and_can_be_started_again_at_once(run):
+def test_node_killed_while_it_is_being_started_dies_and_can_be_started_again_at_once(run):
     async def test(seen):
         def start_again(node, incarnation, status):
             seen.exit(node, incarnation, status)
@@ -184,7 +184,7 @@ def test_a_node_killed_while_it_is_being_started_dies_and_can_be_started_again_a
     run(test)
 
 
-def test_a_paused_node_keeps_what_fits_its_inbox_and_reads_it_when_resumed(run):
+def test_paused_node_keeps_what_fits_its_inbox_and_reads_it_when_resumed(run):
     async def test(seen):
         seen.start("n1", "cat")
         seen.runtime.deliver("n1", b"awake")
@@ -203,7 +203,7 @@ def test_a_paused_node_keeps_what_fits_its_inbox_and_reads_it_when_resumed(run):
     run(test)
 
 
-def test_a_paused_nodes_inbox_is_full_at_64_mebibytes_of_long_lines(run):
+def test_paused_nodes_inbox_is_full_at_64_mebibytes_of_long_lines(run):
     async def test(seen):
         seen.start("n1", "cat")
         seen.runtime.pause("n1")
@@ -213,7 +213,7 @@ def test_a_paused_nodes_inbox_is_full_at_64_mebibytes_of_long_lines(run):
     run(test)
 
 
-def test_the_users_own_modules_do_not_stand_in_for_the_standard_librarys(run, tmp_path, monkeypatch):
+def test_users_own_modules_do_not_stand_in_for_the_standard_librarys(run, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("selectors.py").write_text("raise SystemExit('the wrong module')")
 
@@ -240,7 +240,7 @@ def test_what_a_killed_node_left_unread_is_counted_to_the_line(run):
     run(test)
 
 
-def test_a_line_that_is_too_long_is_told_and_skipped_and_the_next_one_comes(run):
+def test_line_that_is_too_long_is_reported_and_skipped_and_the_next_one_comes(run):
     async def test(seen):
         seen.start("n1", sys.executable, "-c", "print('before'); print('y' * 3_000_000); print('after')")
         await seen.until(lambda: ("n1", 0) in seen.exits)
@@ -250,7 +250,7 @@ def test_a_line_that_is_too_long_is_told_and_skipped_and_the_next_one_comes(run)
     run(test)
 
 
-def test_a_line_without_an_end_is_told_when_its_writer_ended_by_itself(run):
+def test_line_without_an_end_is_reported_when_its_writer_ended_by_itself(run):
     async def test(seen):
         seen.start("n1", "printf", "whole\\nhalf")
         await seen.until(lambda: ("n1", 0) in seen.exits)
@@ -260,7 +260,7 @@ def test_a_line_without_an_end_is_told_when_its_writer_ended_by_itself(run):
     run(test)
 
 
-def test_a_flood_of_one_node_does_not_hold_up_another(run):
+def test_flood_of_one_node_does_not_hold_up_another(run):
     async def test(seen):
         seen.start("n1", "yes", '{"src":"n1","dest":"n2","body":{"type":"flood"}}')
         seen.start("n2", "cat")
@@ -283,7 +283,7 @@ def test_stderr_goes_to_the_nodes_log_and_no_further_than_its_bound(run, tmp_pat
     assert b"dropped" in log[-100:]
 
 
-def test_a_command_runs_in_its_data_directory_and_finds_its_settings(run, tmp_path, monkeypatch):
+def test_command_runs_in_its_data_directory_and_finds_its_settings(run, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("my_node.py").write_text("import os; print(os.getcwd()); print(os.environ['CHAOSCTL_NODE'])")
 
@@ -296,7 +296,7 @@ def test_a_command_runs_in_its_data_directory_and_finds_its_settings(run, tmp_pa
     run(test)
 
 
-def test_a_wiped_node_finds_nothing_of_what_it_had_and_another_all(run):
+def test_wiped_node_finds_nothing_of_what_it_had_and_another_all(run):
     async def test(seen):
         for node in ("n1", "n2"):
             seen.start(node, "sh", "-c", "mkdir -p deep; echo kept >deep/file")
@@ -309,7 +309,7 @@ def test_a_wiped_node_finds_nothing_of_what_it_had_and_another_all(run):
     run(test)
 
 
-def test_a_program_that_is_not_there_breaks_the_run_by_name(run):
+def test_program_that_is_not_there_breaks_the_run_by_name(run):
     async def test(seen):
         with pytest.raises(RunError, match="no such program: no-such-program"):
             seen.start("n1", "no-such-program", "--option")
@@ -317,7 +317,7 @@ def test_a_program_that_is_not_there_breaks_the_run_by_name(run):
     run(test)
 
 
-def test_a_program_that_cannot_be_executed_ends_with_the_shells_status_and_says_why(run, tmp_path):
+def test_program_that_cannot_be_executed_ends_with_the_shells_status_and_says_why(run, tmp_path):
     script = tmp_path / "script"
     script.write_text("#!/no/such/interpreter\n")
     script.chmod(0o755)
@@ -330,7 +330,7 @@ def test_a_program_that_cannot_be_executed_ends_with_the_shells_status_and_says_
     assert "cannot execute" in (tmp_path / "n1" / "stderr.log").read_text()
 
 
-def test_the_run_breaks_and_nothing_is_left_when_the_supervisor_is_killed(tmp_path, monkeypatch):
+def test_run_breaks_and_nothing_is_left_when_the_supervisor_is_killed(tmp_path, monkeypatch):
     mark = uuid.uuid4().hex
     monkeypatch.setenv(MARK, mark)
 
@@ -364,7 +364,7 @@ def test_due_actions_run_in_order_and_never_early(run):
     run(test)
 
 
-def test_an_error_inside_the_block_comes_out_as_it_is(run):
+def test_error_inside_the_block_comes_out_as_it_is(run):
     async def test(seen):
         seen.start("n1", "cat")
         raise RunError("it is mine")
@@ -373,7 +373,7 @@ def test_an_error_inside_the_block_comes_out_as_it_is(run):
         run(test)
 
 
-def test_a_node_of_our_own_answers_init_is_killed_and_comes_back(run):
+def test_node_of_our_own_answers_init_is_killed_and_comes_back(run):
     async def test(seen):
         for incarnation in range(3):
             settings = Settings(

@@ -33,7 +33,7 @@ def test_at_one_instant_the_lower_rank_comes_first_whatever_was_asked_before() -
     assert run_simulated(1, main) == [-1, 0, 0, 1]
 
 
-def test_an_event_that_is_cancelled_never_happens() -> None:
+def test_event_that_is_cancelled_never_happens() -> None:
     async def main(simulation: Simulation) -> list[str]:
         happened: list[str] = []
         simulation.call_at(MS, lambda: happened.append("cancelled")).cancel()
@@ -43,7 +43,7 @@ def test_an_event_that_is_cancelled_never_happens() -> None:
     assert run_simulated(1, main) == []
 
 
-def test_an_event_asked_for_in_the_past_happens_now() -> None:
+def test_event_asked_for_in_the_past_happens_now() -> None:
     async def main(simulation: Simulation) -> list[int]:
         times: list[int] = []
         await simulation.sleep_until(5 * MS)
@@ -54,7 +54,7 @@ def test_an_event_asked_for_in_the_past_happens_now() -> None:
     assert run_simulated(1, main) == [5 * MS]
 
 
-def test_a_task_that_an_event_wakes_runs_before_the_next_event_of_that_instant() -> None:
+def test_task_that_an_event_wakes_runs_before_the_next_event_of_that_instant() -> None:
     async def main(simulation: Simulation) -> list[str]:
         happened: list[str] = []
         woken = trio.Event()
@@ -73,7 +73,7 @@ def test_a_task_that_an_event_wakes_runs_before_the_next_event_of_that_instant()
     assert run_simulated(1, main) == ["task", "next event"]
 
 
-def test_a_long_time_passes_to_the_nanosecond() -> None:
+def test_long_time_passes_to_the_nanosecond() -> None:
     async def main(simulation: Simulation) -> int:
         await simulation.sleep_until(86_400 * 365 * 10**9 + 1)
         return simulation.now_ns()
@@ -98,7 +98,7 @@ def test_trio_deadlines_pass_in_virtual_time_between_events(seconds: float) -> N
     assert len(times) == 1
 
 
-def test_an_event_and_a_deadline_of_one_instant_come_in_either_order_as_the_seed_says() -> None:
+def test_event_and_a_deadline_of_one_instant_come_in_either_order_as_the_seed_says() -> None:
     async def main(simulation: Simulation) -> str:
         first: list[str] = []
         simulation.call_at(MS, lambda: first.append("event"))
@@ -111,7 +111,7 @@ def test_an_event_and_a_deadline_of_one_instant_come_in_either_order_as_the_seed
     assert orders == {seed: run_simulated(seed, main) for seed in range(20)}
 
 
-def test_a_run_in_which_all_wait_for_nothing_ends_as_a_deadlock() -> None:
+def test_run_in_which_all_wait_for_nothing_ends_as_a_deadlock() -> None:
     cleaned: list[int] = []
 
     async def main(simulation: Simulation) -> None:
@@ -127,7 +127,7 @@ def test_a_run_in_which_all_wait_for_nothing_ends_as_a_deadlock() -> None:
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # trio's own, of what can't be ended.
-def test_a_task_that_shields_itself_and_waits_for_nothing_does_not_hang_the_run() -> None:
+def test_task_that_shields_itself_and_waits_for_nothing_does_not_hang_the_run() -> None:
     async def main(_: Simulation) -> None:
         with trio.CancelScope(shield=True):
             await trio.sleep_forever()
@@ -137,7 +137,7 @@ def test_a_task_that_shields_itself_and_waits_for_nothing_does_not_hang_the_run(
     gc.collect()
 
 
-def test_an_event_that_asks_for_itself_again_at_one_instant_is_ended_by_a_limit() -> None:
+def test_event_that_asks_for_itself_again_at_one_instant_is_ended_by_a_limit() -> None:
     async def main(simulation: Simulation) -> None:
         simulation._clock.max_steps = 1_000
 
@@ -151,7 +151,7 @@ def test_an_event_that_asks_for_itself_again_at_one_instant_is_ended_by_a_limit(
         run_simulated(1, main)
 
 
-def test_a_task_that_only_yields_is_ended_by_a_limit() -> None:
+def test_task_that_only_yields_is_ended_by_a_limit() -> None:
     async def main(simulation: Simulation) -> None:
         simulation._clock.max_steps = 1_000
         while True:
@@ -204,7 +204,7 @@ def test_events_to_come_end_with_the_run() -> None:
     assert happened == []
 
 
-def test_a_storm_that_grows_slowly_is_ended_by_the_same_event_on_every_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_storm_that_grows_slowly_is_ended_by_the_same_event_on_every_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("chaosctl.runtimes.virtual_clock.MAX_BURST_EVENTS", 100)
 
     async def main(simulation: Simulation) -> None:

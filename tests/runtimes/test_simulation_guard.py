@@ -42,7 +42,7 @@ async def conduct_one(simulation: Simulation, _: Seen) -> None:
 
 
 @pytest.mark.parametrize("name", FORBIDDEN)
-def test_a_node_that_asks_the_machine_is_told_where_and_what_to_call_instead(name: str) -> None:
+def test_node_that_asks_the_machine_is_reported_where_and_what_to_call_instead(name: str) -> None:
     refusals: list[str] = []
 
     async def ask(_: SimulatedHost) -> None:
@@ -55,7 +55,7 @@ def test_a_node_that_asks_the_machine_is_told_where_and_what_to_call_instead(nam
     assert Path(__file__).name in refusals[0]
 
 
-def test_a_task_that_a_node_spawns_is_refused_as_well() -> None:
+def test_task_that_a_node_spawns_is_refused_as_well() -> None:
     async def ask(host: SimulatedHost) -> None:
         import trio  # noqa: PLC0415
 
@@ -69,7 +69,7 @@ def test_a_task_that_a_node_spawns_is_refused_as_well() -> None:
     assert simulate(conduct_one, body(ask)).exits == [("n1", 0, 1)]
 
 
-def test_the_runner_itself_may_look_at_the_clock_and_write_files(tmp_path: Path) -> None:
+def test_runner_itself_may_look_at_the_clock_and_write_files(tmp_path: Path) -> None:
     async def conduct(simulation: Simulation, _: Seen) -> None:
         assert time.time() > 0
         (tmp_path / "history.jsonl").write_text("{}\n")
@@ -91,14 +91,14 @@ def test_code_that_must_be_a_function_of_the_seed_is_refused_outside_of_nodes_to
         simulate(conduct)
 
 
-def test_a_run_leaves_the_machine_as_it_was() -> None:
+def test_run_leaves_the_machine_as_it_was() -> None:
     simulate(conduct_one)
     assert not [
         name for owner, refusing in guard._REFUSING for name in refusing if getattr(owner, name) is refusing[name]
     ]
 
 
-def test_a_node_that_computes_for_ever_is_ended_by_the_watch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_that_computes_for_ever_is_ended_by_the_watch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(guard, "BUSY_S", 0.05)
 
     async def spin(_: SimulatedHost) -> None:
@@ -110,7 +110,7 @@ def test_a_node_that_computes_for_ever_is_ended_by_the_watch(monkeypatch: pytest
         simulate(conduct_one, body(spin))
 
 
-def test_a_node_that_computes_much_but_waits_now_and_then_is_left_in_peace(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_that_computes_much_but_waits_now_and_then_is_not_ended(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(guard, "BUSY_S", 0.03)
     monkeypatch.setattr(guard, "WATCH_S", 0.005)
 
@@ -123,7 +123,7 @@ def test_a_node_that_computes_much_but_waits_now_and_then_is_left_in_peace(monke
     assert simulate(conduct_one, body(work)).texts() == ["done"]
 
 
-def test_a_runner_that_computes_for_long_is_left_in_peace(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_runner_that_computes_for_long_is_not_ended(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(guard, "BUSY_S", 0.02)
 
     async def conduct(_simulation: Simulation, _: Seen) -> None:
@@ -134,7 +134,7 @@ def test_a_runner_that_computes_for_long_is_left_in_peace(monkeypatch: pytest.Mo
     simulate(conduct)
 
 
-def test_a_simulation_in_another_thread_runs_unwatched() -> None:
+def test_simulation_in_another_thread_runs_unwatched() -> None:
     seen: list[Seen] = []
     thread = threading.Thread(target=lambda: seen.append(simulate(conduct_one)))
     thread.start()

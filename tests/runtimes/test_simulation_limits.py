@@ -76,17 +76,17 @@ def play(role: type[Role], until_ms: int, kill_ms: int | None = None) -> list[by
     return lines
 
 
-def test_a_role_that_sleeps_no_time_for_ever_is_ended_by_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_role_that_sleeps_no_time_for_ever_is_ended_by_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 2_000)
     with pytest.raises(LimitReached, match=r"2,000 steps at 0\.001000 s"):
         play(Restless, until_ms=2)
 
 
-def test_a_roles_last_word_is_not_said_by_a_killed_node() -> None:
+def test_roles_last_message_is_not_said_by_a_killed_node() -> None:
     assert len(play(Tidy, until_ms=20, kill_ms=10)) == 2, "its init_ok and its first word"
 
 
-def test_a_run_that_a_limit_ended_is_unknown_and_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_run_that_a_limit_ended_is_unknown_and_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 10)
     experiment = load_file(EXPERIMENT, catalogue())
     plan = make_plan(experiment, 1, load_pattern("paxos"), load_workload)
@@ -95,7 +95,7 @@ def test_a_run_that_a_limit_ended_is_unknown_and_says_why(monkeypatch: pytest.Mo
     assert "10 steps at 0.000000 s" in finished.verdict.why
 
 
-def test_a_program_of_the_users_own_is_refused_for_virtual_time_is_not_its_time() -> None:
+def test_program_of_the_users_own_is_refused_for_virtual_time_is_not_its_time() -> None:
     async def main(simulation: Simulation) -> None:
         simulation.start(Launch("n1", 0, ("node", "my_node.js"), Settings()))
 
@@ -132,7 +132,7 @@ class Curious(Role):
             await self.send("n1", go)
 
 
-def test_the_handlers_of_a_pattern_that_is_not_ours_are_guarded_too() -> None:
+def test_handlers_of_a_pattern_that_is_not_ours_are_guarded_too() -> None:
     assert len(play(Curious, until_ms=2)) == 2, "its init_ok, and that it was refused"
 
 
@@ -144,7 +144,7 @@ class Busy(Role):
             pass
 
 
-def test_a_role_that_never_waits_is_ended_by_the_watch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_role_that_never_waits_is_ended_by_the_watch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(guard, "BUSY_S", 0.05)
     with pytest.raises(LimitReached, match=r"n1 computed for 0\.05 s of CPU time and never waited"):
         play(Busy, until_ms=2)
@@ -193,7 +193,7 @@ def test_ctrl_c_ends_a_whole_run_whose_node_never_waits_and_what_it_saw_is_kept(
     assert finished.recording.operations
 
 
-def test_the_end_of_a_run_is_no_nodes_bug() -> None:
+def test_end_of_a_run_is_no_nodes_bug() -> None:
     hosts: list[SimulatedHost] = []
 
     async def main(simulation: Simulation) -> None:
@@ -210,7 +210,7 @@ def test_the_end_of_a_run_is_no_nodes_bug() -> None:
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # Python's own, of what can't be ended.
-def test_a_task_that_will_not_end_does_not_hang_the_end_of_a_run(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_task_that_will_not_end_does_not_hang_the_end_of_a_run(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_clock, "MAX_CLEANUP_STEPS", 100)
 
     class Stubborn:

@@ -10,7 +10,7 @@ from chaosctl.runtimes.simulation import Simulation
 from tests.runtimes.simulated import MS, Seen, body, launch, simulate
 
 
-def test_a_node_reads_its_lines_in_the_order_of_delivery() -> None:
+def test_node_reads_its_lines_in_the_order_of_delivery() -> None:
     async def conduct(simulation: Simulation, _: Seen) -> None:
         simulation.start(launch())
         for line in (b"one", b"two", b"three"):
@@ -20,7 +20,7 @@ def test_a_node_reads_its_lines_in_the_order_of_delivery() -> None:
     assert simulate(conduct).texts() == ["one at 0", "two at 0", "three at 0"]
 
 
-def test_a_line_is_passed_on_from_the_runtimes_own_loop_never_from_inside_a_call() -> None:
+def test_line_is_passed_on_from_the_runtimes_own_loop_never_from_inside_a_call() -> None:
     inside: list[bool] = []
     running = [False]
 
@@ -38,7 +38,7 @@ def test_a_line_is_passed_on_from_the_runtimes_own_loop_never_from_inside_a_call
     assert inside == [False]
 
 
-def test_an_exit_is_told_after_all_that_the_node_wrote() -> None:
+def test_exit_is_reported_after_all_that_the_node_wrote() -> None:
     async def write(host: SimulatedHost) -> None:
         for number in range(3):
             host.transmit(b"%d" % number)
@@ -51,7 +51,7 @@ def test_an_exit_is_told_after_all_that_the_node_wrote() -> None:
     assert simulate(conduct, body(write)).told == ["0", "1", "2", "exit -9"]
 
 
-def test_a_dying_node_sends_stores_and_sleeps_nothing_in_its_finally_blocks() -> None:
+def test_dying_node_sends_stores_and_sleeps_nothing_in_its_finally_blocks() -> None:
     reached: list[str] = []
 
     async def clean_up(host: SimulatedHost) -> None:
@@ -81,7 +81,7 @@ def test_a_dying_node_sends_stores_and_sleeps_nothing_in_its_finally_blocks() ->
     assert reached == ["after sending"], "what is sent goes nowhere, and what waits does not go on"
 
 
-def test_a_node_dies_once_however_often_it_is_killed() -> None:
+def test_node_dies_once_however_often_it_is_killed() -> None:
     async def conduct(simulation: Simulation, _: Seen) -> None:
         simulation.start(launch(incarnation=4))
         await simulation.sleep_until(MS)
@@ -94,7 +94,7 @@ def test_a_node_dies_once_however_often_it_is_killed() -> None:
     assert simulate(conduct).exits == [("n1", 4, -9)]
 
 
-def test_a_node_whose_code_raises_exits_with_1_and_a_traceback_and_the_others_go_on() -> None:
+def test_node_whose_code_raises_exits_with_1_and_a_traceback_and_the_others_go_on() -> None:
     async def fail(host: SimulatedHost) -> None:
         await host.sleep(0.001)
         raise ZeroDivisionError("a bug of the pattern")
@@ -111,7 +111,7 @@ def test_a_node_whose_code_raises_exits_with_1_and_a_traceback_and_the_others_go
     assert "in fail" in errors[0]
 
 
-def test_a_node_that_awaits_another_librarys_future_exits_with_1_and_the_reason() -> None:
+def test_node_that_awaits_another_librarys_future_exits_with_1_and_the_reason() -> None:
     async def wait(_: SimulatedHost) -> None:
         await asyncio.sleep(0)
 
@@ -126,7 +126,7 @@ def test_a_node_that_awaits_another_librarys_future_exits_with_1_and_the_reason(
     assert "Are you trying to use a library written for some other framework like asyncio?" in errors[0]
 
 
-def test_a_node_that_can_not_be_made_exits_with_1() -> None:
+def test_node_that_cannot_be_made_exits_with_1() -> None:
     def refuse(_: SimulatedHost) -> None:
         raise ValueError("these options make no sense")
 
@@ -138,7 +138,7 @@ def test_a_node_that_can_not_be_made_exits_with_1() -> None:
     assert simulate(conduct, refuse).exits == [("n1", 0, 1)]
 
 
-def test_a_paused_node_reads_nothing_until_it_is_resumed_and_then_everything_in_order() -> None:
+def test_paused_node_reads_nothing_until_it_is_resumed_and_then_everything_in_order() -> None:
     async def conduct(simulation: Simulation, _: Seen) -> None:
         simulation.start(launch())
         await simulation.sleep_until(MS)
@@ -153,7 +153,7 @@ def test_a_paused_node_reads_nothing_until_it_is_resumed_and_then_everything_in_
     assert simulate(conduct).texts() == ["one at 7", "two at 7", "three at 7"]
 
 
-def test_a_paused_nodes_sleeps_and_timeouts_end_when_it_is_resumed() -> None:
+def test_paused_nodes_sleeps_and_timeouts_end_when_it_is_resumed() -> None:
     async def wait(host: SimulatedHost) -> None:
         with host.timeout(0.004) as scope:
             await trio.sleep_forever()
@@ -173,7 +173,7 @@ def test_a_paused_nodes_sleeps_and_timeouts_end_when_it_is_resumed() -> None:
     assert simulate(conduct, body(wait)).texts() == ["timed out 1 at 9", "slept at 30"]
 
 
-def test_a_timeout_that_is_left_in_time_does_nothing_later() -> None:
+def test_timeout_that_is_left_in_time_does_nothing_later() -> None:
     async def wait(host: SimulatedHost) -> None:
         with host.timeout(0.004) as scope:
             await host.sleep(0.003)
@@ -187,7 +187,7 @@ def test_a_timeout_that_is_left_in_time_does_nothing_later() -> None:
     assert simulate(conduct, body(wait)).texts() == ["slept at 13, cancelled 0"]
 
 
-def test_a_paused_nodes_inbox_holds_ten_thousand_lines_and_refuses_the_next() -> None:
+def test_paused_nodes_inbox_holds_ten_thousand_lines_and_refuses_the_next() -> None:
     taken: list[bool] = []
 
     async def conduct(simulation: Simulation, _: Seen) -> None:
@@ -203,7 +203,7 @@ def test_a_paused_nodes_inbox_holds_ten_thousand_lines_and_refuses_the_next() ->
     assert (taken.count(True), taken[-2:]) == (10_000, [False, False])
 
 
-def test_a_killed_node_that_is_resumed_stays_dead() -> None:
+def test_killed_node_that_is_resumed_stays_dead() -> None:
     async def conduct(simulation: Simulation, _: Seen) -> None:
         simulation.start(launch())
         await simulation.sleep_until(MS)

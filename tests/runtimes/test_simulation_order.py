@@ -31,7 +31,7 @@ def order_of_tasks(seed: int) -> str:
     return "".join(order)
 
 
-def test_the_tasks_of_one_instant_are_ordered_by_the_seed_alone() -> None:
+def test_tasks_of_one_instant_are_ordered_by_the_seed_alone() -> None:
     orders = [order_of_tasks(seed) for seed in range(8)]
     random.seed(1)
     trio_run._r.seed(1)
@@ -61,7 +61,7 @@ def test_runs_of_trio_in_other_threads_change_nothing() -> None:
     assert [here, *beside] == [alone, alone]
 
 
-def test_a_wait_that_trio_does_not_know_is_an_error_of_its_task() -> None:
+def test_wait_that_trio_does_not_know_is_an_error_of_its_task() -> None:
     async def main(_: Simulation) -> None:
         await asyncio.sleep(0)
 
@@ -69,7 +69,7 @@ def test_a_wait_that_trio_does_not_know_is_an_error_of_its_task() -> None:
         run_simulated(1, main)
 
 
-def test_a_call_from_a_signal_or_a_thread_is_made_while_one_task_alone_is_busy() -> None:
+def test_call_from_a_signal_or_a_thread_is_made_while_one_task_alone_is_busy() -> None:
     async def main(simulation: Simulation) -> int:
         called: list[bool] = []
         trio.lowlevel.current_trio_token().run_sync_soon(called.append, True)
@@ -91,7 +91,7 @@ def _unchecked() -> Iterator[None]:
 
 @pytest.mark.usefixtures("_unchecked")
 @pytest.mark.parametrize("part", ["_r", "_ALLOW_DETERMINISTIC_SCHEDULING", "GLOBAL_RUN_CONTEXT"])
-def test_a_trio_without_a_private_part_is_refused_with_what_to_do(part: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_trio_without_a_private_part_is_refused_with_what_to_do(part: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The module that chaosctl reaches into is another one than the loop uses, in that part."""
 
     class Moved:
@@ -111,7 +111,7 @@ def test_a_trio_without_a_private_part_is_refused_with_what_to_do(part: str, mon
         order_of_tasks(1)
 
 
-def test_a_simulation_inside_of_a_run_of_trio_is_refused_and_the_run_goes_on() -> None:
+def test_simulation_inside_of_a_run_of_trio_is_refused_and_the_run_continues() -> None:
     async def main(_: Simulation) -> str:
         with pytest.raises(RuntimeError, match="from inside"):
             order_of_tasks(1)

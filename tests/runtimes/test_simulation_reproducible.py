@@ -87,7 +87,7 @@ def test_signals_that_reach_the_process_meanwhile_change_nothing(monkeypatch: py
 
 
 @pytest.mark.thorough
-def test_a_seed_gives_the_same_bytes_in_processes_cold_and_warm_that_hash_strings_differently() -> None:
+def test_seed_gives_the_same_bytes_in_processes_cold_and_warm_that_hash_strings_differently() -> None:
     here = [digest(name, 7) for name in MIXED]
     assert [digest_elsewhere(MIXED, 7, hash_seed) for hash_seed in ("0", "4294967295")] == [here, here]
     assert digest(MIXED[0], 8) != here[0]

@@ -38,7 +38,7 @@ async def test_lose_tail_of_more_than_there_was_leaves_nothing(tmp_path):
     assert SqliteDisk(tmp_path).load(5) == {}
 
 
-async def test_a_disk_goes_on_where_lose_tail_left_it(tmp_path):
+async def test_disk_goes_on_where_lose_tail_left_it(tmp_path):
     await written(tmp_path, {"a": b"1"}, {"a": b"2"})
     disk = SqliteDisk(tmp_path)
     disk.load(1)
@@ -51,7 +51,7 @@ async def test_only_the_last_syncs_can_be_undone(tmp_path):
     assert SqliteDisk(tmp_path).load(MAX_LOST_SYNCS + 3) == {"a": b"2"}
 
 
-async def test_a_commit_that_sqlite_refuses_fails_as_a_disk_does_and_leaves_nothing(tmp_path):
+async def test_commit_that_sqlite_refuses_fails_as_a_disk_does_and_leaves_nothing(tmp_path):
     disk = await written(tmp_path, {"a": b"1"})
     other = sqlite3.connect(tmp_path / "store.sqlite", isolation_level=None)
     other.execute("DROP TABLE undo")
@@ -60,7 +60,7 @@ async def test_a_commit_that_sqlite_refuses_fails_as_a_disk_does_and_leaves_noth
     assert other.execute("SELECT value FROM store").fetchall() == [(b"1",)]
 
 
-async def test_the_file_itself_is_whole_before_the_first_commit_is_told_of(tmp_path):
+async def test_file_itself_is_whole_before_the_first_commit_is_told_of(tmp_path):
     await written(tmp_path, {"a": b"1"})
     alone = tmp_path / "alone"  # Without its log, which SQLite drops where the file is empty.
     alone.write_bytes((tmp_path / "store.sqlite").read_bytes())
@@ -70,12 +70,12 @@ async def test_the_file_itself_is_whole_before_the_first_commit_is_told_of(tmp_p
     ]
 
 
-async def test_a_disk_that_nothing_was_written_to_has_no_file_and_holds_nothing(tmp_path):
+async def test_disk_that_nothing_was_written_to_has_no_file_and_holds_nothing(tmp_path):
     assert SqliteDisk(tmp_path).load(1) == {}
     assert list(tmp_path.iterdir()) == []
 
 
-async def test_a_disk_syncs_in_full_again_after_its_tables_are_made(tmp_path):
+async def test_disk_syncs_in_full_again_after_its_tables_are_made(tmp_path):
     disk = await written(tmp_path, {"a": b"1"})
     assert disk._file.execute("PRAGMA synchronous").fetchone() == (2,)
     assert disk._file.execute("PRAGMA journal_mode").fetchone() == ("wal",)

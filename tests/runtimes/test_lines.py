@@ -18,7 +18,7 @@ def test_lines_are_the_same_however_the_stream_is_cut(expected, data):
     assert lines.rest() == b""
 
 
-def test_a_line_at_the_limit_is_one_and_a_longer_one_is_skipped_to_its_end():
+def test_line_at_the_limit_is_one_and_a_longer_one_is_skipped_to_its_end():
     lines = LineSplitter()
     assert lines.feed(b"x" * MAX_LINE_BYTES) == []
     assert lines.feed(b"\n") == [b"x" * MAX_LINE_BYTES]
@@ -29,7 +29,7 @@ def test_a_line_at_the_limit_is_one_and_a_longer_one_is_skipped_to_its_end():
     assert lines.take_too_long() == []
 
 
-def test_an_endless_line_is_not_kept():
+def test_endless_line_is_not_kept():
     lines = LineSplitter()
     for _ in range(100):
         lines.feed(b"x" * (1 << 16))
