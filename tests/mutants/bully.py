@@ -5,13 +5,6 @@ from tests.mutants.mutant import Edit, Mutant
 BULLY = (
     Mutant(
         "bully",
-        "no-wait",
-        (Edit("Member.start_election", "await self.sleep(self.options.answer_timeout)", "pass"),),
-        "elections",
-        "bully/no-fault",
-    ),
-    Mutant(
-        "bully",
         "trusting",
         (
             Edit(
@@ -80,20 +73,6 @@ BULLY = (
         (Edit("Member.start", 'self.term = self.store.get("term", int, 0)', "self.term = 0"),),
         "terms-grow",
         "bully/back-to-the-deposed",
-    ),
-    Mutant(
-        "bully",
-        "obeys-unsynced",
-        (Edit("Member.adopt_term", 'await self.store.sync("term")', "pass"),),
-        "terms-grow",
-        "bully/back-to-the-deposed",
-    ),
-    Mutant(
-        "bully",
-        "keeps-serving",
-        (Edit("Member.adopt_term", 'await self.stop_serving("newer-term")', "pass"),),
-        "leader-in-the-end",
-        "bully/leader-crash",
     ),
     Mutant(
         "bully",

@@ -58,20 +58,6 @@ EVENTUAL = (
     ),
     Mutant(
         "eventual",
-        "counts-a-doubled-request",
-        (Edit("Replica.update", "if not is_new(self.store, request):", "if False:"),),
-        "no-lost-update",
-        "eventual/increment-doubled",
-    ),
-    Mutant(  # A slot that is acknowledged before it is on disk.
-        "eventual",
-        "volatile-slot",
-        (Edit("Replica.merge_in", 'await self.store.sync("take")', "pass"),),
-        "no-lost-update",
-        "eventual/alone-and-crashed",
-    ),
-    Mutant(
-        "eventual",
         "actor-of-a-former-life",
         (
             Edit(

@@ -28,13 +28,6 @@ FAILURE_DETECTOR = (
     ),
     Mutant(
         "failure-detector",
-        "looks-when-it-hears",
-        (Edit("Monitor.start", "self.spawn(partial(self.watch, of))", "pass"),),
-        "strong-completeness",
-        "failure-detector/crash",
-    ),
-    Mutant(
-        "failure-detector",
         "numbers-anew",
         (
             Edit("Watched.beat", "period = self.options.heartbeat", "period, number = self.options.heartbeat, 0"),
@@ -74,12 +67,5 @@ FAILURE_DETECTOR = (
         ),
         "strong-completeness",
         "failure-detector/crash-after-outage",
-    ),
-    Mutant(
-        "failure-detector",
-        "believes-its-clock",
-        (Edit("Suspicion.now", "if now < self.latest:", "if False:"),),
-        "strong-completeness",
-        "failure-detector/clock-set-back",
     ),
 )

@@ -50,13 +50,6 @@ LEADER_WORKERS = (
     ),
     Mutant(
         "leader-workers",
-        "cold-no-replay",
-        (Edit("LeaderTerm.begin", "if is_incomplete:", "if False:"),),
-        "recovery-point",
-        "leader-workers/cold-automatic",
-    ),
-    Mutant(
-        "leader-workers",
         "cold-asks-nobody",
         (
             Edit(
@@ -96,13 +89,6 @@ LEADER_WORKERS = (
     ),
     Mutant(
         "leader-workers",
-        "results-in-memory",
-        (Edit("Worker.work", 'self.store.put(f"held/{task}", held)', "pass"),),
-        "recovery-point",
-        "leader-workers/workers-restart",
-    ),
-    Mutant(
-        "leader-workers",
         "epoch-in-memory",
         (Edit("Worker.start", "self.epoch, self.leader = obeyed", 'self.epoch, self.leader = 0, ""'),),
         "obedience",
@@ -114,13 +100,6 @@ LEADER_WORKERS = (
         (Edit("Replication.commit", 'await self.supervisor.store.sync("commit")', "await self.supervisor.sleep(0)"),),
         "recovery-point",
         "leader-workers/dies-as-it-answers",
-    ),
-    Mutant(
-        "leader-workers",
-        "never-reassigns",
-        (Edit("LeaderTerm.reassign_late", "self.supervisor.spawn(partial(self.hand_out, task))", "pass"),),
-        "no-task-lost",
-        "leader-workers/worker-crash",
     ),
     Mutant(
         "leader-workers",
@@ -189,13 +168,6 @@ LEADER_WORKERS = (
     ),
     Mutant(
         "leader-workers",
-        "one-order-for-ever",
-        (Edit("Supervisor.ask_to_lead", "self.is_ordered = False", "pass"),),
-        "manual-means-manual",
-        "leader-workers/ordered-back",
-    ),
-    Mutant(
-        "leader-workers",
         "believes-itself-alone",
         (
             Edit(
@@ -246,12 +218,5 @@ LEADER_WORKERS = (
         ),
         "availability",
         "leader-workers/partition",
-    ),
-    Mutant(
-        "leader-workers",
-        "in-step-unsynced",
-        (Edit("Supervisor.on_beat", 'await self.store.sync("in-step")', "pass"),),
-        "recovery-point",
-        "leader-workers/half-in-step",
     ),
 )

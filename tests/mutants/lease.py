@@ -12,13 +12,6 @@ LEASE = (
     ),
     Mutant(
         "lease",
-        "grants-unsynced",
-        (Edit("Grantor.on_ask", 'await self.store.sync("grant")', "pass"),),
-        "leases-disjoint",
-        "lease/grantors-restart",
-    ),
-    Mutant(
-        "lease",
         "amnesiac",
         (Edit("Grantor.start", "self.is_silent = self.highest > 0", "self.is_silent = False"),),
         "leases-disjoint",
@@ -81,13 +74,6 @@ LEASE = (
         ),
         "quorum-backed",
         "lease/gives-back",
-    ),
-    Mutant(
-        "lease",
-        "late-grants-count",
-        (Edit("Holder.on_granted", "if granted.token != self.asked:", "if False:"),),
-        "quorum-backed",
-        "lease/late-grant",
     ),
     Mutant(
         "lease",

@@ -19,28 +19,12 @@ def _message(name: str, step: str, line: str, becomes: str, check: str, schedule
 
 TCC = (
     _tcc(
-        "request-twice",
-        f"{TM}.carry_out",
-        "if not is_new(self.store, request):",
-        "if False:",
-        "atomic-commit",
-        "request-again",
-    ),
-    _tcc(
         "tries-again",
         "Participant.on_try",
         'if fence in ("", CANCELLED):',
         'if fence in ("", TRIED, CANCELLED):',
         "nothing-reserved",
         "late-and-double",
-    ),
-    _tcc(
-        "try-unfenced",
-        "Participant.on_try",
-        'await transaction.put(f"fence/{request.gid}", TRIED)',
-        "pass",
-        "nothing-in-doubt",
-        "crashes",
     ),
     _tcc(
         "empty-rollback-unnoted",
@@ -55,14 +39,6 @@ TCC = (
         "Participant.on_cancel",
         "if fence == TRIED:",
         "if fence in (TRIED, CANCELLED):",
-        "nothing-reserved",
-        "late-and-double",
-    ),
-    _tcc(
-        "keeps-the-reservation",
-        "Participant.on_cancel",
-        "await self.business.cancel(transaction, await self.effects_of(transaction, cancel.gid))",
-        "pass",
         "nothing-reserved",
         "late-and-double",
     ),
@@ -83,31 +59,6 @@ TCC = (
         "no-fault",
     ),
     _tcc(
-        "begin-unsynced",
-        f"{TM}.carry_out",
-        'await self.store.sync("begin")',
-        "pass",
-        "nothing-in-doubt",
-        "undecided-crash",
-    ),
-    _tcc(
-        "begin-unlogged",
-        f"{TM}.carry_out",
-        "self.put(gid, TRYING, sorted(effects))",
-        "pass",
-        "nothing-in-doubt",
-        "manager-crash",
-        "faults[0].when.point='n1/transaction-manager.decision:pre'",  # A logged decision would hide the bug.
-    ),
-    _tcc(
-        "decision-unsynced",
-        f"{TM}.confirm",
-        'await self.store.sync("decision")',
-        "pass",
-        "atomic-commit",
-        "unlogged-decision",
-    ),
-    _tcc(
         "confirms-the-undecided",
         f"{TM}.start",
         "self.put(gid, CANCELLING, log.participants)",
@@ -116,14 +67,6 @@ TCC = (
         "crashes",
     ),
     _tcc("tells-once", f"{TM}.finish", "while missing:", "for _ in range(1):", "nothing-in-doubt", "late-and-double"),
-    _tcc(
-        "forgets-at-start",
-        f"{TM}.start",
-        "self.spawn(partial(self.finish, gid))",
-        "pass",
-        "nothing-in-doubt",
-        "manager-crash",
-    ),
     _tcc(
         "audits-what-is-to-be-had",
         f"{RM}.on_audit",
@@ -139,30 +82,6 @@ TCC = (
 )
 
 OUTBOX = (
-    _outbox(
-        "inbox-unwritten",
-        f"{RM}.consume",
-        'await transaction.put(f"inbox/{message.gid}", Receipt(sender, message, CREDITED, effects))',
-        "pass",
-        "single-effect",
-        "late-and-double",
-    ),
-    _outbox(
-        "parks-and-drops",
-        f"{RM}.count_try",
-        'await transaction.put(f"parked/{message.gid}", current)',
-        "pass",
-        "eventual-atomicity",
-        "partition",
-    ),
-    _outbox(
-        "request-again",
-        f"{RM}.carry_out",
-        'await transaction.put(f"done/{forward.gid}", Answer())',
-        "pass",
-        "single-effect",
-        "late-and-double",
-    ),
     _outbox(
         "sends-once",
         f"{RM}.relay",
@@ -188,14 +107,6 @@ OUTBOX = (
         "order-undone",
     ),
     _outbox(
-        "passes-nothing-on",
-        f"{RM}.consume",
-        "await self.keep(transaction, message.onward())",
-        "pass",
-        "eventual-atomicity",
-        "order",
-    ),
-    _outbox(
         "forgets-the-way-back",
         "OutboxMessage.onward",
         "undo = [negated(self.steps[0]), *self.undo] if self.undo else []",
@@ -217,42 +128,10 @@ OUTBOX = (
         "lossy",
     ),
     _outbox(
-        "takes-anew-each-time",
-        "Reconciler.look_for_source",
-        'await transaction.put(f"sent/{gid}", receipt.message)',
-        "pass",
-        "reconciles-exactly",
-        "reconciliation",
-    ),
-    _outbox(
-        "corrects-again",
-        "Reconciler.correct",
-        "receipt.effects = correct.effects",
-        "pass",
-        "reconciles-exactly",
-        "reconciliation",
-    ),
-    _outbox(
-        "repairs-wrongly",
-        "Reconciler.correct",
-        "await accounts.change_all(transaction, change)",
-        "pass",
-        "single-effect",
-        "reconciliation",
-    ),
-    _outbox(
         "misses-sums",
         "Reconciler.compare",
         "elif receipt.outcome == CREDITED and receipt.effects != message.steps[0]:",
         "elif False:",
-        "reconciles-exactly",
-        "reconciliation",
-    ),
-    _outbox(
-        "misses-sources",
-        "Reconciler.compare",
-        "await self.look_for_source(gid, statement.receipts[gid])",
-        "pass",
         "reconciles-exactly",
         "reconciliation",
     ),
@@ -310,7 +189,6 @@ OUTBOX = (
 )
 
 MESSAGE_TRANSACTION = (
-    _message("half-unsynced", "Broker.on_half", 'await self.store.sync("half")', "pass", "atomic-commit", "crashes"),
     _message(
         "delivers-once",
         "Broker.process_message",
@@ -320,35 +198,11 @@ MESSAGE_TRANSACTION = (
         "late-and-double",
     ),
     _message(
-        "forgets-at-start",
-        "Broker.start",
-        "self.spawn(partial(self.process_message, stored.gid))",
-        "pass",
-        "nothing-left",
-        "broker-crash",
-    ),
-    _message(
         "takes-rollback-for-commit",
         "Broker.on_end",
         "if end.outcome != COMMIT:",
         'if end.outcome == "never":',
         "atomic-commit",
-        "late-and-double",
-    ),
-    _message(
-        "outcome-unwritten",
-        f"{RM}.carry_out",
-        'await transaction.put(f"outcome/{forward.gid}", COMMIT)',
-        "pass",
-        "atomic-commit",
-        "late-and-double",
-    ),
-    _message(
-        "inbox-unwritten",
-        f"{RM}.on_deliver_parcel",
-        'await transaction.put(f"inbox/{payload.gid}", value=True)',
-        "pass",
-        "single-effect",
         "late-and-double",
     ),
     _message(
@@ -409,14 +263,6 @@ MESSAGE_TRANSACTION = (
         "await self.forget(gid)",
         "atomic-commit",
         "no-check",
-    ),
-    _message(
-        "fence-unread",
-        f"{RM}.carry_out",
-        'if await transaction.get(f"outcome/{forward.gid}", str) is not None:',
-        'if await transaction.get(f"outcome/{forward.gid}", str) == COMMIT:',
-        "atomic-commit",
-        "no-fence",
     ),
     Mutant(
         "message-transaction",

@@ -5,32 +5,6 @@ from tests.mutants.mutant import Edit, Mutant
 MULTI_PAXOS = (
     Mutant(
         "multi-paxos",
-        "next-free-local",
-        (
-            Edit(
-                "LogProposer.become_leader",
-                "self.last = self.read_slot = max([self.chosen_up_to, *reported])",
-                "self.last = self.read_slot = self.chosen_up_to",
-            ),
-        ),
-        "agreement",
-        "multi-paxos/first-slot-only",
-    ),
-    Mutant(
-        "multi-paxos",
-        "promises-nothing",
-        (
-            Edit(
-                "LogAcceptor.on_prepare_log",
-                "accepted = [(slot, *entry) for slot, entry in self.accepted.items() if slot >= prepare.first]",
-                "accepted: list = []",
-            ),
-        ),
-        "agreement",
-        "multi-paxos/first-slot-only",
-    ),
-    Mutant(
-        "multi-paxos",
         "no-noop",
         (
             Edit(
@@ -62,13 +36,6 @@ MULTI_PAXOS = (
         ),
         "log-agreement",
         "multi-paxos/hole",
-    ),
-    Mutant(
-        "multi-paxos",
-        "accept-unsynced",
-        (Edit("LogAcceptor.on_accept_slot", 'await self.store.sync("accept")', "pass"),),
-        "linearizable",
-        "multi-paxos/all-crash",
     ),
     Mutant(
         "multi-paxos",

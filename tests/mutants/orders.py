@@ -25,14 +25,6 @@ ORDERS = (
         "few",
     ),
     _mutant(
-        "choice-in-memory",
-        "Storefront.note",
-        'await self.store.sync("note")',
-        "pass",
-        "sold-once",
-        "choice-crash",
-    ),
-    _mutant(
         "forgets-open-orders",
         "Storefront.start",
         'if order.status == "pending":',
@@ -57,25 +49,6 @@ ORDERS = (
         "till-away",
     ),
     _mutant(
-        "till-unsynced", "Till.on_charge", 'await self.store.sync("charge")', "pass", "orders-settled", "parts-crash"
-    ),
-    _mutant(
-        "stock-unsynced",
-        "Stock.on_reserve",
-        'await self.store.sync("reserve")',
-        "pass",
-        "orders-settled",
-        "parts-crash",
-    ),
-    _mutant(
-        "sells-one-more",
-        "Stock.sell",
-        "sold = self.left(item) > 0",
-        "sold = self.left(item) >= 0",
-        "never-oversold",
-        "few",
-    ),
-    _mutant(
         "young-when-heard",
         "Storefront.ask_levels",
         "self.levels[stock] = CachedLevels(*asked, answer.left)",
@@ -83,7 +56,6 @@ ORDERS = (
         "soft-state-bounded",
         "late-levels",
     ),
-    _mutant("tells-once", "Storefront.share_with", "return", "pass", "orders-settled", "storefronts-apart"),
     _mutant(
         "believes-old-news",
         "Storefront.on_share",

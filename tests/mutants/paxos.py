@@ -18,19 +18,6 @@ PAXOS = (
     ),
     Mutant(
         "paxos",
-        "lowest-value",
-        (
-            Edit(
-                "Proposer.pick_value",
-                "return max(reported, key=lambda proposal: proposal.ballot).value",
-                "return min(reported, key=lambda proposal: proposal.ballot).value",
-            ),
-        ),
-        "adoption",
-        "paxos/two-values-reported",
-    ),
-    Mutant(
-        "paxos",
         "majority-value",
         (
             Edit(
@@ -51,19 +38,6 @@ PAXOS = (
         (Edit("Proposer.pick_value", "return self.waiting[0].value", 'return "nothing"'),),
         "validity",
         "paxos/no-fault",
-    ),
-    Mutant(
-        "paxos",
-        "no-accepted",
-        (
-            Edit(
-                "Acceptor.on_prepare",
-                "await self.reply(prepare, Promise(ballot=prepare.ballot, accepted=accepted))",
-                "await self.reply(prepare, Promise(ballot=prepare.ballot))",
-            ),
-        ),
-        "agreement",
-        "paxos/own-value",
     ),
     Mutant(
         "paxos",
@@ -96,19 +70,6 @@ PAXOS = (
     ),
     Mutant(
         "paxos",
-        "accept-unsynced",
-        (
-            Edit(
-                "Acceptor.on_accept",
-                'await self.store.sync("accept")',
-                "pass",
-            ),
-        ),
-        "agreement",
-        "paxos/acceptor-forgets",
-    ),
-    Mutant(
-        "paxos",
         "volatile-accepted",
         (
             Edit(
@@ -135,29 +96,8 @@ PAXOS = (
     ),
     Mutant(
         "paxos",
-        "accept-strict",
-        (Edit("Acceptor.may_accept", "return ballot >= self.promised", "return ballot > self.promised"),),
-        "progress",
-        "paxos/no-fault",
-    ),
-    Mutant(
-        "paxos",
-        "remind-unsynced",
-        (Edit("Acceptor.on_remind", 'await self.store.sync("remind")', "pass"),),
-        "learned-is-chosen",
-        "paxos/reminded-too-early",
-    ),
-    Mutant(
-        "paxos",
         "volatile-ballot",
         (Edit("Proposer.start", 'self.round: int = self.store.get("round", int, 0)', "self.round: int = 0"),),
-        "one-value-a-ballot",
-        "paxos/round-forgotten",
-    ),
-    Mutant(
-        "paxos",
-        "round-unsynced",
-        (Edit("Proposer.prepare", 'await self.store.sync("round")', "pass"),),
         "one-value-a-ballot",
         "paxos/round-forgotten",
     ),
@@ -269,13 +209,6 @@ PAXOS = (
         ),
         "agreement",
         "paxos/two-halves",
-    ),
-    Mutant(
-        "paxos",
-        "no-backoff",
-        (Edit("Proposer.on_refused", "await self.sleep(self.random.uniform(0, self.backoff))", "pass"),),
-        "progress",
-        "paxos/duel",
     ),
     Mutant(
         "paxos",

@@ -10,25 +10,4 @@ PRIMARY_BACKUP = (
         "linearizable",
         "primary-backup/promoted-without-the-last-write",
     ),
-    Mutant(
-        "primary-backup",
-        "backup-unsynced",
-        (Edit("Server.on_replicate", 'await self.store.sync("copy")', "pass"),),
-        "linearizable",
-        "primary-backup/acknowledges-first",
-    ),
-    Mutant(
-        "primary-backup",
-        "primary-unsynced",
-        (Edit("Server.on_write", 'await self.store.sync("write")', "pass"),),
-        "linearizable",
-        "primary-backup/primary-forgets",
-    ),
-    Mutant(
-        "primary-backup",
-        "discards-in-memory",
-        (Edit("Server.replace", "self.store.delete(key)", "pass"),),
-        "discarded-for-good",
-        "primary-backup/discarded-and-back",
-    ),
 )

@@ -51,13 +51,6 @@ QUORUM_REGISTER = (
     ),
     Mutant(
         "quorum-register",
-        "update-unsynced",
-        (Edit("Replica.on_update", 'await self.store.sync("update")', "pass"),),
-        "linearizable",
-        "quorum-register/copies-forget",
-    ),
-    Mutant(
-        "quorum-register",
         "overwrites-newer",
         (Edit("Replica.on_update", "if update.timestamp > self.copy(update.key)[0]:", "if True:"),),
         "linearizable",
@@ -101,19 +94,6 @@ QUORUM_REGISTER = (
         ),
         "linearizable",
         "quorum-register/left-behind",
-    ),
-    Mutant(
-        "quorum-register",
-        "any-value",
-        (
-            Edit(
-                "Replica.choose",
-                "highest = max(round_.answers.values(), key=lambda answer: answer[0])",
-                "highest = next(iter(round_.answers.values()))",
-            ),
-        ),
-        "linearizable",
-        "quorum-register/local-timestamp",
     ),
     Mutant(
         "quorum-register",

@@ -54,33 +54,6 @@ RAFT = (
     ),
     Mutant(
         "raft",
-        "half-commits",
-        (Edit("Replica.advance_commit_index", "index = have[self.quorum() - 1]", "index = have[self.quorum() - 2]"),),
-        "linearizable",
-        "raft/leader-cut-off",
-    ),
-    Mutant(
-        "raft",
-        "stale-log-end",
-        (Edit("Replica.append", "self.last_log = self.end()", "pass"),),
-        "leader-completeness",
-        "raft/behind-and-first",
-    ),
-    Mutant(
-        "raft",
-        "volatile-log",
-        (
-            Edit(
-                "Replica.start",
-                'self.log: list[Entry] = list(self.store.scan("log/", Entry).values())',
-                "self.log: list[Entry] = []",
-            ),
-        ),
-        "linearizable",
-        "raft/append-unsynced",
-    ),
-    Mutant(
-        "raft",
         "no-dedup",
         (
             Edit(

@@ -110,13 +110,6 @@ RAFT_ELECTION = (
     ),
     Mutant(
         "raft-election",
-        "keeps-leading",
-        (Edit("Voter.enter_term", 'self.step_down("newer-term")', "pass"),),
-        "leader-in-the-end",
-        "raft-election/deposed-leader-asked",
-    ),
-    Mutant(
-        "raft-election",
         "deaf-leader",
         (
             Edit(
@@ -270,20 +263,6 @@ RAFT_ELECTION = (
         ),
         "elections",
         "raft-election/disruptor",
-    ),
-    Mutant(
-        "raft-election",
-        "heard-for-ever",
-        (Edit("Voter.run_election_timer", "self.heard = set()", "pass"),),
-        "availability",
-        "raft-election/deaf-leader",
-    ),
-    Mutant(
-        "raft-election",
-        "term-unsynced",
-        (Edit("Voter.adopt_term", 'await self.store.sync("term")', "pass"),),
-        "terms-grow",
-        "raft-election/term-forgotten",
     ),
     Mutant(
         "raft-election",

@@ -70,24 +70,4 @@ RING = (
         "terms-grow",
         "ring/back-to-the-deposed",
     ),
-    Mutant(
-        "ring",
-        "obeys-unsynced",
-        (
-            Edit(
-                "RingMember.adopt_term",
-                'await self.store.sync("term")',
-                "pass",
-            ),
-        ),
-        "terms-grow",
-        "ring/back-to-the-deposed",
-    ),
-    Mutant(
-        "ring",
-        "keeps-serving",
-        (Edit("RingMember.adopt_term", 'await self.stop_serving("newer-term")', "pass"),),
-        "leader-in-the-end",
-        "ring/leader-pause",
-    ),
 )

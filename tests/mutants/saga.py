@@ -11,21 +11,6 @@ def _saga(name: str, step: str, line: str, becomes: str, schedule: str, check: s
 
 SAGA = (
     _saga(
-        "request-twice",
-        f"{SEC}.carry_out",
-        "if not is_new(self.store, request):",
-        "if False:",
-        "request-again",
-    ),
-    _saga(
-        "begin-unsynced",
-        f"{SEC}.carry_out",
-        'await self.store.sync("begin")',
-        "pass",
-        "crashes",
-    ),
-    _saga("begin-unlogged", f"{SEC}.carry_out", 'self.store.put(f"log/{gid}", saga)', "pass", "crashes"),
-    _saga(
         "spares-the-first",
         f"{SEC}.compensate_steps",
         "for step in reversed(saga.steps[: saga.undo]):",
@@ -47,27 +32,12 @@ SAGA = (
         "late-and-double",
     ),
     _saga(
-        "fence-unwritten",
-        f"{RM}.carry_out",
-        'await transaction.put(f"fence/{request.gid}", EXECUTED)',
-        "pass",
-        "late-and-double",
-        "single-effect",
-    ),
-    _saga(
         "executes-again",
         f"{RM}.carry_out",
         "if fence == EXECUTED:",
         'if fence == "never":',
         "late-and-double",
         "single-effect",
-    ),
-    _saga(
-        "empty-rollback-unnoted",
-        f"{RM}.on_compensate",
-        'if fence in ("", EXECUTED):',
-        "if fence == EXECUTED:",
-        "no-suspension",
     ),
     _saga(
         "compensation-unnoted",
@@ -77,7 +47,6 @@ SAGA = (
         "refusals",
         "single-effect",
     ),
-    _saga("undoes-nothing", f"{RM}.on_compensate", "await self.undo(transaction, compensate.gid)", "pass", "refusals"),
     _saga(
         "acknowledges-first",
         f"{RM}.on_execute",
@@ -87,13 +56,6 @@ SAGA = (
         await self.carry_out(request)
         """,
         "refusals",
-    ),
-    _saga(
-        "forgets-at-start",
-        f"{SEC}.start",
-        'self.spawn(partial(self.resume, key.removeprefix("log/"), saga))',
-        "pass",
-        "crashes",
     ),
     Mutant(
         "saga",

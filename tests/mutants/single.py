@@ -5,13 +5,6 @@ from tests.mutants.mutant import Edit, Mutant
 SINGLE = (
     Mutant(
         "single",
-        "cas-unsynced",
-        (Edit("Server.on_cas", 'await self.store.sync("cas")', "pass"),),
-        "linearizable",
-        "single/cas-forgotten",
-    ),
-    Mutant(
-        "single",
         "cas-without-compare",
         (Edit("Server.on_cas", "if value == cas.from_:", "if True:"),),
         "linearizable",

@@ -5,32 +5,6 @@ from tests.mutants.mutant import Edit, Mutant
 TWO_PHASE_COMMIT = (
     Mutant(
         "two-phase-commit",
-        "no-log",
-        (
-            Edit(
-                "TransactionManager.commit",
-                'self.store.put(f"commit/{transaction.gid}", transaction.participants)',
-                "pass",
-            ),
-        ),
-        "atomic-commit",
-        "two-phase-commit/log-after-send",
-    ),
-    Mutant(
-        "two-phase-commit",
-        "decision-unsynced",
-        (
-            Edit(
-                "TransactionManager.commit",
-                'await self.store.sync("decision")',
-                "pass",
-            ),
-        ),
-        "atomic-commit",
-        "two-phase-commit/log-after-send",
-    ),
-    Mutant(
-        "two-phase-commit",
         "acks-before-decision",
         (
             Edit(
@@ -61,13 +35,6 @@ TWO_PHASE_COMMIT = (
     ),
     Mutant(
         "two-phase-commit",
-        "decides-twice",
-        (Edit("TransactionManager.commit", "transaction.state = DECIDING", "pass"),),
-        "atomic-commit",
-        "two-phase-commit/slow-decision-heard-by-one",
-    ),
-    Mutant(
-        "two-phase-commit",
         "forgets-early",
         (
             Edit(
@@ -88,19 +55,6 @@ TWO_PHASE_COMMIT = (
     ),
     Mutant(
         "two-phase-commit",
-        "no-timeout",
-        (
-            Edit(
-                "TransactionManager.begin",
-                'await self.abort(transaction, "not all votes came in time", PARTICIPANT_TIMEOUT)',
-                "pass",
-            ),
-        ),
-        "nothing-in-doubt",
-        "two-phase-commit/vote-lost",
-    ),
-    Mutant(
-        "two-phase-commit",
         "gid-again",
         (
             Edit(
@@ -114,26 +68,6 @@ TWO_PHASE_COMMIT = (
     ),
     Mutant(
         "two-phase-commit",
-        "request-twice",
-        (Edit("TransactionManager.begin", "if not is_new(self.store, request):", "if False:"),),
-        "ack-truth",
-        "two-phase-commit/request-doubled",
-    ),
-    Mutant(
-        "two-phase-commit",
-        "seen-unsynced",
-        (
-            Edit(
-                "TransactionManager.abort",
-                'await self.store.sync("seen")',
-                "pass",
-            ),
-        ),
-        "ack-truth",
-        "two-phase-commit/request-again-late",
-    ),
-    Mutant(
-        "two-phase-commit",
         "votes-first",
         (
             Edit(
@@ -144,13 +78,6 @@ TWO_PHASE_COMMIT = (
         ),
         "atomic-commit",
         "two-phase-commit/vote-crash",
-    ),
-    Mutant(
-        "two-phase-commit",
-        "no-ledger",
-        (Edit("ResourceManager.prepare", 'await transaction.put(f"ledger/{prepare.gid}", prepare.effects)', "pass"),),
-        "single-effect",
-        "two-phase-commit/prepare-again-soon",
     ),
     Mutant(
         "two-phase-commit",
@@ -258,13 +185,6 @@ TWO_PHASE_COMMIT = (
     ),
     Mutant(
         "two-phase-commit",
-        "back-and-silent",
-        (Edit("ResourceManager.start", "self.spawn(partial(self.resolve, gid))", "pass"),),
-        "nothing-in-doubt",
-        "two-phase-commit/back-in-doubt",
-    ),
-    Mutant(
-        "two-phase-commit",
         "reader-for-all",
         (
             Edit(
@@ -286,13 +206,6 @@ TWO_PHASE_COMMIT = (
         (Edit("ResourceManager.on_prepare", "if not prepare.effects:", "if prepare.covers:"),),
         "atomic-commit",
         "two-phase-commit/reader-writes-too",
-    ),
-    Mutant(
-        "two-phase-commit",
-        "drops-who-is-prepared",
-        (Edit("TransactionManager.on_vote", "if vote.read_only:", "if not vote.read_only:"),),
-        "ack-truth",
-        "two-phase-commit/reader-first",
     ),
     Mutant(
         "two-phase-commit",

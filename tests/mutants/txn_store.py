@@ -7,20 +7,6 @@ FORWARDED = "answer = (await self.rpc(self.nodes[0], request, self.options.reque
 TXN_STORE = (
     Mutant(
         "txn-store",
-        "commit-unsynced",
-        (Edit("Store.execute", 'await self.store.sync("commit")', "pass"),),
-        "strict-serializable",
-        "txn-store/append-forgotten",
-    ),
-    Mutant(
-        "txn-store",
-        "tell-unsynced",
-        (Edit("Store.on_since", 'await self.store.sync("tell")', "pass"),),
-        "strict-serializable",
-        "txn-store/told-too-early",
-    ),
-    Mutant(
-        "txn-store",
         "count-forgotten",
         (Edit("Store.start", 'self.done = len(self.store.scan("log/", Any))', "self.done = 0"),),
         "strict-serializable",
