@@ -1,6 +1,6 @@
-"""What patterns may not do, held by a machine: they live on the calls of `chaosctl.node.role` and on nothing else.
+"""A lint that keeps patterns deterministic: they may use only the API of `chaosctl.node.role`.
 
-Else a pattern would know which runtime it is in, or differ between two runs of one seed.
+Otherwise a pattern could behave differently in the two runtimes, or in two runs with the same seed.
 """
 
 import ast
@@ -10,33 +10,33 @@ import pytest
 
 PATTERNS = sorted((Path(__file__).parent.parent / "chaosctl" / "patterns").rglob("*.py"))
 
-OF_THE_MACHINE = {
+FORBIDDEN_MODULES = {
     *("asyncio", "concurrent", "datetime", "io", "multiprocessing", "os", "pathlib", "queue", "random", "secrets"),
     *("selectors", "signal", "socket", "subprocess", "sys", "tempfile", "threading", "time", "trio", "uuid"),
 }
-"""Modules by which a pattern would get at time, chance, files, processes or the scheduler behind the runtime's back."""
+"""Modules that bypass the runtime for time, randomness, files, processes or scheduling."""
 
-BUILT_IN = {"open", "hash", "id", "input", "print", "exec", "eval", "__import__", "breakpoint"}
+FORBIDDEN_BUILTINS = {"open", "hash", "id", "input", "print", "exec", "eval", "__import__", "breakpoint"}
 """Functions that reach out of the node, or differ from process to process."""
 
 SETS = {"set", "frozenset"}
 
 
-def mistakes(source: str) -> list[str]:
-    """Return what a pattern's source does that no pattern may, each with its line."""
+def violations(source: str) -> list[str]:
+    """Return the forbidden constructs in a pattern's source, as "line: reason"."""
     found = []
     for node in ast.walk(ast.parse(source)):
-        what = _mistake(node)
+        what = _violation(node)
         if what:
             found.append(f"{node.lineno}: {what}")  # type: ignore[attr-defined]
     return found
 
 
-def _mistake(node: ast.AST) -> str:
+def _violation(node: ast.AST) -> str:
     if isinstance(node, ast.Import | ast.ImportFrom):
-        return _mistake_of_import(node)
+        return _violation_of_import(node)
     if isinstance(node, ast.Call):
-        return _mistake_of_call(node)
+        return _violation_of_call(node)
     if isinstance(node, ast.For | ast.AsyncFor | ast.comprehension) and _is_set(node.iter):
         return "goes through a set, whose order differs from process to process: sort it" if _ordered(node) else ""
     if isinstance(node, ast.ExceptHandler) and _catches_all(node):
@@ -44,26 +44,26 @@ def _mistake(node: ast.AST) -> str:
     return ""
 
 
-def _mistake_of_import(node: ast.Import | ast.ImportFrom) -> str:
+def _violation_of_import(node: ast.Import | ast.ImportFrom) -> str:
     names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else [node.module or ""]
     for name in names:
         top, _, rest = name.partition(".")
         # `from random import Random` is a type for annotations: self.random is one.
         if top == "random" and isinstance(node, ast.ImportFrom) and [a.name for a in node.names] == ["Random"]:
             continue
-        if top in OF_THE_MACHINE:
+        if top in FORBIDDEN_MODULES:
             return f"imports {name}: use the role's calls"
         if top == "chaosctl" and rest.partition(".")[0] not in {"node", "patterns", "events"}:
             return f"imports {name}: patterns import chaosctl.node and chaosctl.events"
     return ""
 
 
-def _mistake_of_call(node: ast.Call) -> str:
+def _violation_of_call(node: ast.Call) -> str:
     name = _name_of(node)
-    if isinstance(node.func, ast.Name) and name in BUILT_IN:
+    if isinstance(node.func, ast.Name) and name in FORBIDDEN_BUILTINS:
         return f"calls {name}()"
     if any(keyword.arg == "shield" for keyword in node.keywords) or name == "CancelScope":
-        return "makes a cancel scope or shields one: a ghost that outlives the crash; use self.timeout"
+        return "makes a cancel scope or shields one: the task would outlive a crash; use self.timeout"
     if isinstance(node.func, ast.Name) and name in {"list", "tuple"} and node.args and _is_set(node.args[0]):
         return "makes a list of a set, whose order differs from process to process: sort it"
     return ""
@@ -74,7 +74,7 @@ def _name_of(call: ast.Call) -> str:
 
 
 def _ordered(node: ast.AST) -> bool:
-    """Return whether going through these in another order could show: in a comprehension it may be any() or a sum."""
+    """Return whether the order of iteration matters. A comprehension may only feed any() or sum()."""
     return isinstance(node, ast.For | ast.AsyncFor)
 
 
@@ -92,14 +92,14 @@ def _catches_all(node: ast.ExceptHandler) -> bool:
 
 FROM_THE_NODE = {"node_id", "nodes", "placement", "options", "store", "database", "broker", "random"}
 TERMS = {"ballot", "term", "epoch", "view"}
-"""What a leader's messages are of: under the next one, what it decided before means something else."""
+"""Attributes that identify a leader's term."""
 
 
-def late_words(source: str, changing: set[str]) -> list[str]:
-    """Return where a loop that waits between its messages composes them of state that handlers change meanwhile.
+def racy_sends(source: str, changing: set[str]) -> list[str]:
+    """Find loops that await between sends, and build their messages from attributes in `changing`.
 
-    The first would be of one ballot, the next of another, all with the old command. So a message is composed before the
-    loop, or of arguments; a method that the loop calls is given the ballot too. `changing`: what handlers assign.
+    Another handler may start a new ballot during the await. The loop would then send an old command under the new
+    ballot. Build the message before the loop, or pass the ballot as an argument.
     """
     found = set()
     for role in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.ClassDef)):
@@ -108,9 +108,9 @@ def late_words(source: str, changing: set[str]) -> list[str]:
         for loop in (node for method in methods.values() for node in ast.walk(method) if isinstance(node, ast.For)):
             awaited = {name for node in ast.walk(loop) if isinstance(node, ast.Await) for name in _read(node.value)}
             if awaited:
-                found |= {(line, name) for line, name in _said(loop) if name in changed}
+                found |= {(line, name) for line, name in _message_attributes(loop) if name in changed}
             for method in (methods[name] for name in awaited if name in methods):
-                found |= {(line, name) for line, name in _said(method) if name in changed & TERMS}
+                found |= {(line, name) for line, name in _message_attributes(method) if name in changed & TERMS}
     return [f"{line}: self.{name} may have changed since the loop began" for line, name in sorted(found)]
 
 
@@ -134,8 +134,8 @@ def _of_self(tree: ast.AST, context: type[ast.expr_context]) -> list[str]:
     return [node.attr for node in nodes if isinstance(node.value, ast.Name) and node.value.id == "self"]
 
 
-def _said(tree: ast.AST) -> list[tuple[int, str]]:
-    """Return of which attributes of `self` messages are composed, with the line: a message's class is capitalized."""
+def _message_attributes(tree: ast.AST) -> list[tuple[int, str]]:
+    """Return the line and name of each attribute of `self` that is passed to a message class."""
     calls = [node for node in ast.walk(tree) if isinstance(node, ast.Call)]
     messages = [call for call in calls if _name_of(call)[:1].isupper()]
     parts = [(call.lineno, part) for call in messages for part in (*call.args, *(each.value for each in call.keywords))]
@@ -143,10 +143,10 @@ def _said(tree: ast.AST) -> list[tuple[int, str]]:
 
 
 @pytest.mark.parametrize("folder", sorted({path.parent for path in PATTERNS}), ids=lambda folder: folder.name)
-def test_a_loop_that_sends_is_of_one_ballot(folder: Path) -> None:
+def test_loop_that_sends_is_of_one_ballot(folder: Path) -> None:
     sources = {path.name: path.read_text() for path in PATTERNS if path.parent == folder}
     changing = set().union(*(_assigned(ast.parse(source)) for source in sources.values())) - FROM_THE_NODE
-    found = {name: late_words(source, changing) for name, source in sources.items()}
+    found = {name: racy_sends(source, changing) for name, source in sources.items()}
     assert {name: lines for name, lines in found.items() if lines} == {}
 
 
@@ -159,14 +159,14 @@ def test_a_loop_that_sends_is_of_one_ballot(folder: Path) -> None:
         ("for node in self.nodes: accepts.append(Accept(ballot=self.ballot))", 0),
     ],
 )
-def test_the_lint_convicts_a_loop_whose_messages_may_be_of_several_ballots(loop: str, count: int) -> None:
+def test_lint_finds_racy_sends(loop: str, count: int) -> None:
     propose = "async def propose(self, slot): await self.send(slot, Accept(ballot=self.ballot))"
-    assert len(late_words(f"class P:\n async def lead(self):\n  {loop}\n {propose}", {"ballot"})) == count
+    assert len(racy_sends(f"class P:\n async def lead(self):\n  {loop}\n {propose}", {"ballot"})) == count
 
 
 @pytest.mark.parametrize("path", PATTERNS, ids=lambda path: f"{path.parent.name}/{path.name}")
-def test_a_pattern_uses_the_calls_of_a_role_and_nothing_of_the_machine(path: Path) -> None:
-    assert mistakes(path.read_text()) == []
+def test_pattern_uses_only_the_role_api(path: Path) -> None:
+    assert violations(path.read_text()) == []
 
 
 @pytest.mark.parametrize(
@@ -190,8 +190,8 @@ def test_a_pattern_uses_the_calls_of_a_role_and_nothing_of_the_machine(path: Pat
         "try: pass\nexcept: pass",
     ],
 )
-def test_the_lint_convicts_a_pattern_that_reaches_out_of_its_node(source: str) -> None:
-    assert len(mistakes(source)) == 1
+def test_lint_rejects_forbidden_code(source: str) -> None:
+    assert len(violations(source)) == 1
 
 
 @pytest.mark.parametrize(
@@ -206,5 +206,5 @@ def test_the_lint_convicts_a_pattern_that_reaches_out_of_its_node(source: str) -
         "with self.timeout(1): pass",
     ],
 )
-def test_the_lint_lets_what_is_harmless_pass(source: str) -> None:
-    assert mistakes(source) == []
+def test_lint_accepts_harmless_code(source: str) -> None:
+    assert violations(source) == []

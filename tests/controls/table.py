@@ -1,8 +1,4 @@
-"""Changes that look wrong and are harmless: a check that convicts one of them has a false alarm.
-
-Rows as of mutants, without a check. The first three of Paxos are reference/consensus.md's (the end of section 6): no
-conviction in 48,000 random runs there.
-"""
+"""Controls: changes that look wrong but are harmless. A check that fails one raises a false alarm."""
 
 from tests.mutants.mutant import Edit, Mutant
 
@@ -12,7 +8,7 @@ RAFT_ELECTION = (
         "deaf-to-answers",
         (Edit("Voter.on_heartbeat_ack", "await self.adopt_term(ack.term)", "pass"),),
     ),
-    Mutant(  # They time out, or are answered with the term of the next reign.
+    Mutant(  # They time out, or are answered with the term of the next term.
         "raft-election",
         "leaves-the-waiting-alone",
         (Edit("Voter.step_down", "self.spawn(self.leadership.refuse_all)", "pass"),),
@@ -61,7 +57,7 @@ PAXOS = (
             ),
         ),
     ),
-    Mutant(  # Whoever comes first to a majority has the ballot for itself.
+    Mutant(  # Only the first proposer to reach a majority gets the ballot.
         "paxos",
         "ballots-without-id-strictly",
         (
@@ -110,7 +106,7 @@ PAXOS = (
             ),
         ),
     ),
-    Mutant(  # Whoever has answered is asked again.
+    Mutant(  # Acceptors answer a repeated request in the same way.
         "paxos",
         "asks-everybody-again",
         (Edit("Proposer.tell_acceptors", "if acceptor not in answered:", "if True:"),),
@@ -179,7 +175,7 @@ SINGLE = (
 )
 
 TWO_PHASE_COMMIT = (
-    Mutant(  # Who has missed it asks.
+    Mutant(  # A participant that missed it asks.
         "two-phase-commit",
         "tells-once",
         (Edit("TransactionManager.tell_commit", "while transaction.missing:", "for _ in range(1):"),),
@@ -200,7 +196,7 @@ TWO_PHASE_COMMIT = (
         "never-forgets",
         (Edit("TransactionManager.on_committed", 'self.store.delete(f"commit/{transaction.gid}")', "pass"),),
     ),
-    Mutant(  # Who is in doubt asks.
+    Mutant(  # A participant in doubt asks.
         "two-phase-commit",
         "tells-nobody-of-an-abort",
         (Edit("TransactionManager.abort", "await self.send(participant, Rollback(gid=transaction.gid))", "pass"),),

@@ -1,4 +1,4 @@
-"""No correct pattern is convicted, whichever of its variants and mutants a schedule was aimed at."""
+"""Correct patterns pass the schedules that are aimed at their variants and mutants."""
 
 import os
 
@@ -6,7 +6,7 @@ import pytest
 
 from tests.conftest import SHIPPED_PATTERNS
 from tests.mutants.hunt import aimed_texts
-from tests.mutants.mutant import convictions
+from tests.mutants.mutant import failures
 
 MORE_SEEDS = (1, 2, 3) if os.environ.get("CHAOSCTL_CONFORMANCE") else ()
 """Beside the seed that a file names."""
@@ -14,11 +14,11 @@ MORE_SEEDS = (1, 2, 3) if os.environ.get("CHAOSCTL_CONFORMANCE") else ()
 
 @pytest.mark.conformance
 @pytest.mark.parametrize("pattern", SHIPPED_PATTERNS)
-def test_a_correct_pattern_survives_all_that_is_aimed_at_its_variants_and_mutants(pattern, simulate):
+def test_correct_pattern_passes_aimed_schedules(pattern, simulate):
     wrong = {}
     for text in aimed_texts(pattern):
         run = simulate(text)
-        if convictions(run.finished.verdict):
+        if failures(run.finished.verdict):
             wrong[run.finished.plan.experiment.name] = run.why
         for seed in MORE_SEEDS:  # A file's thresholds are for its own seed.
             run = simulate(text, seed)

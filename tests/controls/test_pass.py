@@ -1,11 +1,11 @@
-"""No check convicts what is harmless: controls pass every aimed schedule of their pattern, and a soak."""
+"""Controls pass every aimed schedule of their pattern, and its soak."""
 
 import pytest
 
 from chaosctl.search.trial import Trial, run_trial
 from tests.controls.table import CONTROLS
 from tests.mutants.hunt import SOAKS, aimed_texts
-from tests.mutants.mutant import convictions, installed
+from tests.mutants.mutant import failures, installed
 
 SEEDS = range(20)
 
@@ -14,16 +14,16 @@ every_control = pytest.mark.parametrize("control", CONTROLS, ids=str)
 
 @pytest.mark.conformance
 @every_control
-def test_a_control_passes_every_schedule_that_is_aimed_at_its_pattern(control, simulate):
+def test_control_passes_every_schedule_that_is_aimed_at_its_pattern(control, simulate):
     with installed(control):
         for text in aimed_texts(control.pattern):
             run = simulate(text)
-            assert not convictions(run.finished.verdict), (run.finished.plan.experiment.name, run.why)
+            assert not failures(run.finished.verdict), (run.finished.plan.experiment.name, run.why)
 
 
 @pytest.mark.conformance
 @every_control
-def test_a_control_passes_a_soak(control):
+def test_control_passes_a_soak(control):
     text = (SOAKS / f"{control.pattern}.toml").read_text(encoding="utf-8")
     with installed(control):
         results = [run_trial(Trial(text, seed, swarm=True)) for seed in SEEDS]
@@ -31,6 +31,6 @@ def test_a_control_passes_a_soak(control):
     assert sum(result.verdict == "pass" for result in results) > len(SEEDS) / 2
 
 
-def test_a_control_is_no_mutant_and_comes_once():
+def test_control_is_no_mutant_and_comes_once():
     assert len({str(control) for control in CONTROLS}) == len(CONTROLS)
     assert not any(control.check for control in CONTROLS)

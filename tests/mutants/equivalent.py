@@ -1,4 +1,4 @@
-"""Mutants of mutation.py that change nothing that anybody can see, with the reason."""
+"""Generated mutants that do not change observable behaviour, each with the reason."""
 
 EQUIVALENT: dict[str, str] = {
     "bully.Member.become_coordinator: await self.send(node, Coordinator(term=term)) -> pass": (

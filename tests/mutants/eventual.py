@@ -1,4 +1,4 @@
-"""What people get wrong in stores whose copies meet later (reference/consensus.md, section 6), beyond the variants."""
+"""Hand-written mutants of `eventual`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 
@@ -161,7 +161,7 @@ EVENTUAL = (
     Mutant(
         "eventual",
         "hands-back-once",
-        (Edit("Handoff.hand_back_to", "return", "del self.hints[name]"),),
+        (Edit("Handoff.hand_back_to", "return", "del self.hints[name]\nreturn"),),
         "convergence",
         "eventual/missed-more-meanwhile",
     ),

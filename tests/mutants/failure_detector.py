@@ -1,4 +1,4 @@
-"""What people get wrong with failure detectors, beyond the variants."""
+"""Hand-written mutants of `failure-detector`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

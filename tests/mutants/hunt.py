@@ -1,9 +1,7 @@
-"""How long it takes to convict a subject: aimed, and blind.
+"""Measures how many runs it takes to detect a broken variant or a mutant.
 
-A subject is a broken variant or a mutant. Aimed: the one schedule that was made for it, with its own seed and the next
-two until it is convicted of what it must be. Blind: the soak of its pattern, which knows nothing of it, seed after
-seed, each with its own faults, until any check convicts; a swarm carries no limits on figures. Seconds are of one
-process's CPU.
+The aimed search runs the schedule that was written for the bug, with up to three seeds, until the expected checks
+fail. The blind search runs the pattern's soak with random faults, seed after seed, until any check fails.
 """
 
 import time
@@ -28,7 +26,7 @@ AIMED_SEEDS = 3
 
 @dataclass(frozen=True)
 class Subject:
-    """Who is hunted, and the schedule that is aimed at it as its file has it ("": there is none)."""
+    """A broken variant or a mutant. `schedule` is the TOML that is aimed at it, or ""."""
 
     pattern: str
     name: str
@@ -46,7 +44,7 @@ class Subject:
 
     @cached_property
     def soak(self) -> str:
-        """The generic schedule of its pattern as TOML, or "" where the pattern has none."""
+        """The soak of its pattern as TOML, or "" if there is none."""
         path = SOAKS / f"{self.pattern}.toml"
         if not path.exists():
             return ""
@@ -54,13 +52,13 @@ class Subject:
         return dump(load(path.read_text(encoding="utf-8"), catalogue(), overrides=overrides))
 
     def installed(self) -> AbstractContextManager[None]:
-        """Let the pattern's name mean this subject; a variant's files name it themselves."""
+        """Install a mutant. A variant needs nothing, because its experiment selects it."""
         return nullcontext() if self.mutant is None else installed(self.mutant)
 
 
 @dataclass(frozen=True)
 class Bound:
-    """How far a blind hunt goes: `seeds` at most, and none is begun after `seconds` of CPU."""
+    """Limits of a blind search: the number of seeds, and the CPU seconds after which no run starts."""
 
     seeds: int
     seconds: float
@@ -68,7 +66,7 @@ class Bound:
 
 @dataclass(frozen=True)
 class Found:
-    """What a hunt came to: the seeds it took, the last of which convicted of `violated` (empty: none did)."""
+    """The cost of a search, and the checks that failed in its last run, if any."""
 
     seeds: int
     cpu_s: float
@@ -85,7 +83,7 @@ class Hunt:
 
 @dataclass(frozen=True)
 class Report:
-    """Both hunts of one subject; None where there is nothing to hunt with."""
+    """The results of both searches. None means that there was no schedule to run."""
 
     aimed: Found | None = None
     blind: Found | None = None
@@ -101,9 +99,9 @@ def hunt(job: Hunt) -> Report:
 
 
 def aimed_texts(pattern: str) -> list[str]:
-    """Return every schedule that is aimed at a variant or a mutant of a pattern, as one for the correct pattern.
+    """Return every schedule that is aimed at a bug of this pattern, set up to run the correct pattern.
 
-    The limits of a variant's file go: they say what the variant does.
+    The thresholds of a variant's experiment are removed, because they describe the variant.
     """
     shipped = [
         dump(load(without_broken(text), catalogue(), overrides=["expect.thresholds=[]"]))
@@ -115,7 +113,9 @@ def aimed_texts(pattern: str) -> list[str]:
         for each in MUTANTS
         if each.pattern == pattern
     ]
-    return list(dict.fromkeys([*shipped, *ours]))
+    paths = sorted((HERE / "schedules" / pattern).glob("*.toml"))  # Some are aimed at generated mutants only.
+    files = [dump(load(path.read_text(encoding="utf-8"), catalogue())) for path in paths]
+    return list(dict.fromkeys([*shipped, *ours, *files]))
 
 
 def subjects() -> list[Subject]:

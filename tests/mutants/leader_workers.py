@@ -1,4 +1,4 @@
-"""What people get wrong with leaders, workers and standbys (reference/consensus.md, section 6), beyond the variants."""
+"""Hand-written mutants of `leader-workers`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

@@ -1,4 +1,4 @@
-"""What people get wrong in leases with fencing tokens (reference/consensus.md, section 6), beyond its variants."""
+"""Hand-written mutants of `lease`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

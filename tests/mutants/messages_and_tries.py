@@ -1,4 +1,4 @@
-"""What people get wrong in tcc, outbox and message-transaction (reference/transactions.md, 1.2 to 1.4 and 2.2)."""
+"""Hand-written mutants of `tcc`, `outbox` and `message-transaction`."""
 
 from tests.mutants.mutant import Edit, Mutant
 
@@ -139,7 +139,7 @@ OUTBOX = (
         "looks-at-the-first-page",
         "Reconciler.compare",
         "for message in sent.values():",
-        "for message in list(sent.values())[:3]:",
+        "for message in list(sent.values())[:1]:",
         "reconciles-exactly",
         "reconciliation",
     ),

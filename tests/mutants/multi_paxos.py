@@ -1,4 +1,4 @@
-"""What people get wrong in Multi-Paxos (reference/consensus.md, section 6), beyond its broken variants."""
+"""Hand-written mutants of `multi-paxos`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

@@ -1,8 +1,7 @@
-"""A mutant: a pattern with one step of one role changed as people get it wrong, put in when the role is loaded.
+"""Loads a mutant: a pattern in which a few source lines are replaced with a realistic bug.
 
-A row names the class and method, the exact source line, and what it becomes. The module that has it is compiled afresh
-with that line replaced, and so are those of the pattern that import it, with its declaration. A line that is gone, or
-that is not the only one of its kind in its method, is an error: a mutant that changes nothing convicts nobody.
+The edited module is compiled again, with every module of the pattern that imports it. A line must occur exactly once
+in its method, so a mutant cannot silently stop changing anything.
 """
 
 import ast
@@ -29,12 +28,12 @@ HERE = Path(__file__).parent
 
 
 class LineGone(Exception):
-    """The line that a mutant changes does not stand in its step, exactly once: the table must follow the pattern."""
+    """The line of an edit does not occur exactly once in its method. Update the mutant."""
 
 
 @dataclass(frozen=True)
 class Edit:
-    """In a `step` ("Acceptor.on_accept") the `line`, without its indentation, becomes what `becomes` says."""
+    """Replaces `line`, given without indentation and comment, in the method `step` ("Acceptor.on_accept")."""
 
     step: str
     line: str
@@ -43,9 +42,9 @@ class Edit:
 
 @dataclass(frozen=True)
 class Mutant:
-    """A row. `check` must convict it, a check or (where the file sets a limit) a figure; `schedule` is the aimed one.
+    """A bug, and the `check` or threshold that must fail when it runs under `schedule` with `overrides`.
 
-    A control has no check: it looks wrong, is harmless, and must pass.
+    A control is a mutant without a check: it looks wrong but is harmless, and must pass.
     """
 
     pattern: str
@@ -60,12 +59,12 @@ class Mutant:
 
     @property
     def text(self) -> str:
-        """The aimed schedule."""
+        """The schedule as TOML."""
         return schedule_text(self.schedule)
 
 
 def schedule_text(name: str) -> str:
-    """Return a schedule of ours, else an experiment, as one for the correct pattern."""
+    """Return a file of schedules/, or else the experiment of that name without its broken variant."""
     path = HERE / "schedules" / f"{name}.toml"
     return without_broken((path if path.exists() else EXPERIMENTS[name]).read_text(encoding="utf-8"))
 
@@ -75,22 +74,22 @@ def without_broken(text: str) -> str:
     return "\n".join(line for line in text.splitlines() if not line.startswith("broken = ")) + "\n"
 
 
-def convictions(findings: Findings) -> set[str]:
-    """Return the checks that convict, and the figures that are not within their limits."""
+def failures(findings: Findings) -> set[str]:
+    """Return the names of the failed checks and thresholds."""
     checks = {name for name, check in findings.checks.items() if check.valid == "fail"}
     return checks | {threshold.metric for threshold in findings.thresholds if threshold.valid == "fail"}
 
 
 @contextmanager
 def installed(mutant: Mutant) -> Iterator[None]:
-    """Let the registry's name of the pattern mean the mutant, in this process, until the block ends."""
+    """Run the mutant in place of its pattern, in this process, until the block ends."""
     with replaced(mutant.pattern, mutated(mutant)):
         yield
 
 
 @contextmanager
 def replaced(name: str, pattern: Pattern) -> Iterator[None]:
-    """Let the registry's name of a pattern mean another, in this process, until the block ends."""
+    """Register `pattern` under `name`, in this process, until the block ends."""
     module_name, _, attribute = PATTERNS[name].partition(":")
     module = import_module(module_name)
     right = getattr(module, attribute)
@@ -108,14 +107,14 @@ def mutated(mutant: Mutant) -> Pattern:
 
 
 def made_of(name: str, sources: dict[str, str]) -> Pattern:
-    """Return a pattern as its module declares it with these sources in place of some of its modules'."""
+    """Build a pattern from `sources`, which replace the source code of some of its modules."""
     fresh = _compiled(modules_of(load_pattern(name)), sources)
     module, _, attribute = PATTERNS[name].partition(":")
     return replace(fresh[module][attribute], broken={})
 
 
 def sources(mutant: Mutant) -> dict[str, str]:
-    """Return the modules that a mutant changes, as it has them; raises LineGone."""
+    """Return the edited source of each module that a mutant changes; raises LineGone."""
     pattern = load_pattern(mutant.pattern)
     edits = defaultdict(list)
     for edit in mutant.edits:
@@ -124,7 +123,7 @@ def sources(mutant: Mutant) -> dict[str, str]:
 
 
 def _module_of(pattern: Pattern, edit: Edit) -> str:
-    """Return the module that has the step: a role's own, else one that it is made of."""
+    """Return the module that defines the edited method. The roles' own modules are searched first."""
     own = [role.__module__ for role in pattern.roles.values()]
     for module in [*own, *modules_of(pattern)]:
         if _step(source_of(module), edit.step) is not None:
@@ -133,7 +132,7 @@ def _module_of(pattern: Pattern, edit: Edit) -> str:
 
 
 def modules_of(pattern: Pattern) -> dict[str, set[str]]:
-    """Return which modules of patterns each module imports, of those that the pattern is made of, parts first."""
+    """Map each module of a pattern to the pattern modules that it imports, dependencies first."""
     found: dict[str, set[str]] = {}
     wanted = sorted({PATTERNS[pattern.name].partition(":")[0], *(role.__module__ for role in pattern.roles.values())})
     while wanted:
@@ -170,7 +169,7 @@ _parsed = cache(ast.parse)
 
 
 def _step(source: str, step: str) -> range | None:
-    """Return the places of a method's lines, counted from 0; None where the module has no such method."""
+    """Return a method's line numbers, from 0, or None if the module has no such method."""
     class_name, _, method = step.partition(".")
     for node in _parsed(source).body:
         if isinstance(node, ast.ClassDef) and node.name == class_name:
@@ -182,7 +181,7 @@ def _step(source: str, step: str) -> range | None:
 
 
 def _compiled(imports: dict[str, set[str]], sources: dict[str, str]) -> dict[str, dict[str, Any]]:
-    """Return the edited modules compiled afresh, and with them those that import one, parts first."""
+    """Compile the edited modules and their importers, and return the namespace of each."""
     fresh: dict[str, ModuleType] = {}
     right = {module: sys.modules[module] for module in imports}
     try:

@@ -1,9 +1,8 @@
-"""How many mistakes go unseen: mutants at random places of the patterns, and which of them nothing notices.
+"""Mutation testing of the patterns: `make mutation` reports the random changes that no experiment notices.
 
-`make mutation` chooses the places by a seed. Each mutant then meets what its pattern is tested with, until something
-fails: the first seeds of its soak, the baselines, every experiment, what is aimed at its broken variants, more seeds,
-then single faults of the experiments that are made for `chaosctl explore`. A run that ends as `unknown` where it should
-pass notices it too.
+A seed chooses the mutants. Each runs until something fails: the first seeds of its pattern's soak, the baselines, the
+experiments, the aimed schedules, more seeds, and then the single faults of `chaosctl explore`. An experiment that ends
+as `unknown` instead of `pass` also counts.
 """
 
 import argparse
@@ -29,7 +28,7 @@ from tests.mutants.mutant import made_of, modules_of, replaced, source_of
 from tests.mutants.operators import Change, changes
 
 FIRST_SEEDS = 5
-"""So many seeds of a soak find most mutants, and come before what takes longer."""
+"""These seeds of a soak find most mutants, so they run before anything slower."""
 
 BUGS = ("A bug in chaosctl ended", "never waited", "maximum number of steps")
 """What an unknown verdict says if a node raised an exception, or never came to rest. In a soak, others may be unknown
@@ -47,7 +46,7 @@ class Mutant:
 
     @property
     def place(self) -> str:
-        """The change with its step, whatever the number of the line: so EQUIVALENT names it."""
+        """The method and the change, without a line number. This is the key in EQUIVALENT."""
         before = source_of(self.module).encode()[self.change.start : self.change.end].decode()
         step = f"{self.module.removeprefix('chaosctl.patterns.')}.{self.change.step}"
         return f"{step}: {' '.join(before.split())} -> {' '.join(self.change.text.split())}"
@@ -78,7 +77,7 @@ def mutants() -> list[Mutant]:
 
 
 def noticed(job: Hunt) -> str:
-    """Return what notices a mutant first; "" where nothing does."""
+    """Describe the first run that detects a mutant, or return "" if it survives."""
     mutant = job.mutant
     changed = {mutant.module: mutant.change.applied(source_of(mutant.module))}
     explore.prepared.cache_clear()  # It has the pattern of the last job.
@@ -104,7 +103,7 @@ def _findings(pattern: str, job: Hunt) -> Iterator[str]:
     for text in aimed_texts(pattern):
         verdict, why = _verdict(Trial(text, load(text, catalogue()).seed or 0))
         if verdict in ("fail", BROKEN):
-            yield f"aimed at another mistake: {why}"
+            yield f"aimed at another bug: {why}"
     yield from _soaked(soak, range(FIRST_SEEDS, job.seeds))
     for name, experiment in _experiments(pattern).items():
         if "/explore" in name:
@@ -144,11 +143,11 @@ def _compared(name: str, experiment: Experiment) -> Iterator[str]:
 def _explored(name: str, experiment: Experiment, schedules: int) -> Iterator[str]:
     text, seed = dump(experiment), experiment.seed or 0
     bare = explore.try_schedule(explore.Attempt(text, seed, (), occurrences=1))
-    harms = [harm for _, place in bare.places for harm in explore.faults_at(place)]
-    for harm in harms[:: len(harms) // schedules + 1]:
-        outcome = explore.try_schedule(explore.Attempt(text, seed, (harm,)))
+    faults = [fault for _, place in bare.places for fault in explore.faults_at(place)]
+    for fault in faults[:: len(faults) // schedules + 1]:
+        outcome = explore.try_schedule(explore.Attempt(text, seed, (fault,)))
         if outcome.violated:
-            yield f"explore {name}, {harm}: {outcome.why}"
+            yield f"explore {name}, {fault}: {outcome.why}"
 
 
 def _verdict(trial: Trial) -> tuple[str, str]:

@@ -1,4 +1,4 @@
-"""What people get wrong in a shop in parts, beyond the broken variants of `orders`."""
+"""Hand-written mutants of `orders`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

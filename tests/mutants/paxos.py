@@ -1,4 +1,4 @@
-"""What people get wrong in single-decree Paxos (reference/consensus.md, section 6), beyond its broken variants."""
+"""Hand-written mutants of `paxos`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 
@@ -314,4 +314,4 @@ PAXOS_CONTROLS = (
         ),
     ),
 )
-"""Changes that look wrong and are harmless (reference/consensus.md, "Not broken"): none of these may be convicted."""
+"""Changes that look wrong and are harmless: no safety check may fail them."""

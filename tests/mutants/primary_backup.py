@@ -1,4 +1,4 @@
-"""What people get wrong with a primary and its backup, beyond the broken variants of `primary-backup`."""
+"""Hand-written mutants of `primary-backup`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

@@ -1,4 +1,4 @@
-"""What people get wrong in ABD (reference/consensus.md, sections 5 and 6), beyond its broken variants."""
+"""Hand-written mutants of `quorum-register`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

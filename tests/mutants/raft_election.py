@@ -1,4 +1,4 @@
-"""What people get wrong in Raft's election (reference/consensus.md, sections 2 and 6), beyond its broken variants."""
+"""Hand-written mutants of `raft-election`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 
@@ -145,7 +145,7 @@ RAFT_ELECTION = (
             ),
         ),
         "one-effective-leader",
-        "raft-election/acks-of-a-former-reign",
+        "raft-election/acks-of-a-former-term",
     ),
     Mutant(
         "raft-election",
@@ -158,7 +158,7 @@ RAFT_ELECTION = (
             ),
         ),
         "one-effective-leader",
-        "raft-election/heartbeat-of-a-former-reign",
+        "raft-election/heartbeat-of-a-former-term",
     ),
     Mutant(
         "raft-election",

@@ -1,4 +1,4 @@
-"""What people get wrong in sagas (reference/transactions.md, 1.5 and the rows s..)."""
+"""Hand-written mutants of `saga`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

@@ -1,4 +1,4 @@
-"""What people get wrong with one copy on one disk, beyond the broken variants of `single`."""
+"""Hand-written mutants of `single`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

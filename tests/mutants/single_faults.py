@@ -1,8 +1,7 @@
-"""Which single fault of `chaosctl explore` convicts each broken variant and mutant of the transaction patterns.
+"""Finds a single fault that exposes each broken variant and mutant of the transaction patterns.
 
-The experiments are those made for explore, `PATTERN/explore*`. What convicts of the very check that is
-meant goes before what convicts of another, then what comes first in explore's order; who fails with no fault at all
-needs none. `python -m tests.mutants.single_faults` tries all and writes the table of tests/patterns/fault-matrix.md.
+`python -m tests.mutants.single_faults` explores the experiments `PATTERN/explore*`, and writes the last table of
+tests/patterns/fault-matrix.md.
 """
 
 from collections.abc import Iterator
@@ -19,17 +18,17 @@ from tests.conftest import EXPERIMENTS
 from tests.mutants.hunt import Subject, subjects
 
 PAGE = Path(__file__).parents[1] / "patterns" / "fault-matrix.md"
-HEADING = "| variant or mutant | experiment | fault | convicted of |\n|---|---|---|---|\n"
+HEADING = "| variant or mutant | experiment | fault | failed checks |\n|---|---|---|---|\n"
 PATTERNS = ("two-phase-commit", "message-transaction", "tcc", "outbox", "saga")
 NO_FAULT = "no fault at all"
 
 
 @dataclass(frozen=True)
 class Single:
-    """A counterexample: in which experiment, by which fault (None: by none at all), of what."""
+    """A counterexample: the experiment, the fault (None if it needs none), and the failed checks."""
 
     experiment: str
-    harm: PlacedFault | None
+    fault: PlacedFault | None
     violated: tuple[str, ...]
 
 
@@ -51,24 +50,24 @@ def transactions() -> list[Subject]:
     )
 
 
-def convict(subject: Subject) -> Single | None:
-    """Try every single fault until one convicts the subject of what is meant; else return what convicts of another."""
+def find_single_fault(subject: Subject) -> Single | None:
+    """Return the first single fault that fails the expected checks, or else the first that fails any."""
     other: Single | None = None
     with installed(subject):
         for experiment in explored_files(subject.pattern):
-            for harm, outcome in _attempts(text_for(experiment, subject)):
-                found = Single(experiment, harm, outcome.violated)
+            for fault, outcome in _attempts(text_for(experiment, subject)):
+                found = Single(experiment, fault, outcome.violated)
                 if set(subject.checks) <= set(outcome.violated):
                     return found
                 other = other or (found if outcome.violated else None)
     return other
 
 
-def attempt(experiment: str, harm: PlacedFault | None, subject: Subject) -> Outcome:
-    """Return what becomes of a subject under one fault, or none."""
+def attempt(experiment: str, fault: PlacedFault | None, subject: Subject) -> Outcome:
+    """Run a subject with one fault, or with none."""
     with installed(subject):
         text = text_for(experiment, subject)
-        return try_schedule(Attempt(text, seed_of(text), (harm,) if harm else ()))
+        return try_schedule(Attempt(text, seed_of(text), (fault,) if fault else ()))
 
 
 @contextmanager
@@ -90,7 +89,7 @@ def text_for(experiment: str, subject: Subject) -> str:
 
 
 def seed_of(text: str) -> int:
-    """Return the seed of an experiment's text: explore's own, where nobody gives another."""
+    """Return the seed that `explore` uses for this experiment."""
     return prepared(text)[0].seed or 0
 
 
@@ -100,13 +99,13 @@ def _attempts(text: str) -> Iterator[tuple[PlacedFault | None, Outcome]]:
     bare = try_schedule(Attempt(text, seed, (), occurrences=3))
     yield None, bare
     for _, place in bare.places if bare.verdict == "pass" else ():
-        for harm in faults_at(place):
-            yield harm, try_schedule(Attempt(text, seed, (harm,)))
+        for fault in faults_at(place):
+            yield fault, try_schedule(Attempt(text, seed, (fault,)))
 
 
 def _row(subject: Subject, found: Single | None) -> str:
-    assert found is not None, f"no single fault convicts {name_of(subject)}"
-    case = f"`{found.harm.what} {found.harm.place}`" if found.harm else NO_FAULT
+    assert found is not None, f"no single fault exposes {name_of(subject)}"
+    case = f"`{found.fault.what} {found.fault.place}`" if found.fault else NO_FAULT
     what = subject.checks if set(subject.checks) <= set(found.violated) else found.violated[:1]
     return f"| `{name_of(subject)}` | `{found.experiment}` | {case} | {', '.join(what)} |\n"
 
@@ -115,7 +114,7 @@ def main() -> None:
     """Try all, and write the table."""
     wanted = transactions()
     found: dict[str, Single | None] = {}
-    for subject, single in Pool(convict, workers=2).run(wanted):
+    for subject, single in Pool(find_single_fault, workers=2).run(wanted):
         assert not isinstance(single, Died), f"{name_of(subject)}: {single.how}"
         found[name_of(subject)] = single
     text = PAGE.read_text(encoding="utf-8")

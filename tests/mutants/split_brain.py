@@ -1,4 +1,4 @@
-"""What we got wrong in taking over an account, and a bridge between two leaders showed."""
+"""Hand-written mutants of `split-brain`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

@@ -1,4 +1,4 @@
-"""The table of mutants: mistakes beyond the broken variants, a row each, each convicted by its check."""
+"""All hand-written mutants. Add one only if no broken variant and no operator of operators.py has its bug."""
 
 from tests.mutants.bully import BULLY
 from tests.mutants.eventual import EVENTUAL
@@ -42,11 +42,11 @@ MUTANTS: tuple[Mutant, ...] = (
     *SAGA,
     *OUTBOX,
     *MESSAGE_TRANSACTION,
-    *TWO_PHASE_COMMIT,  # a family a line, so that two changes don't meet.
+    *TWO_PHASE_COMMIT,
 )
 
 CONTROLS: tuple[Mutant, ...] = (
     *RAFT_CONTROLS,
-    *PAXOS_CONTROLS,  # a family a line, as above.
+    *PAXOS_CONTROLS,
 )
-"""Changes that look wrong and break nothing: a check that convicts one has a false alarm."""
+"""Changes that look wrong and break nothing: a check that fails one raises a false alarm."""

@@ -1,4 +1,4 @@
-"""A mutant is put in when the role is loaded, is loud when its line is gone, and leaves nothing behind."""
+"""Installing a mutant replaces its pattern temporarily, and raises if the edited line is missing."""
 
 from dataclasses import replace
 
@@ -13,7 +13,7 @@ LOOSE = Mutant(
 )
 
 
-def test_a_mutant_stands_in_for_its_pattern_until_it_is_taken_out():
+def test_mutant_stands_in_for_its_pattern_until_it_is_taken_out():
     with installed(LOOSE):
         roles = load_pattern("paxos").roles
         assert roles["acceptor"] is not Acceptor
@@ -21,7 +21,7 @@ def test_a_mutant_stands_in_for_its_pattern_until_it_is_taken_out():
     assert load_pattern("paxos").roles["acceptor"] is Acceptor
 
 
-def test_a_mutant_is_taken_out_when_its_run_breaks():
+def test_mutant_is_taken_out_when_its_run_breaks():
     with pytest.raises(ZeroDivisionError), installed(LOOSE):
         raise ZeroDivisionError
     assert load_pattern("paxos").roles["acceptor"] is Acceptor
@@ -37,12 +37,12 @@ def test_a_mutant_is_taken_out_when_its_run_breaks():
     ],
     ids=["another line", "no such method", "no such class", "in another method"],
 )
-def test_a_mutant_whose_line_is_gone_is_an_error(edit):
+def test_mutant_whose_line_is_gone_is_an_error(edit):
     with pytest.raises(LineGone, match=edit.step):
         mutated(replace(LOOSE, edits=(edit,)))
 
 
-def test_a_line_that_stands_twice_in_its_step_is_an_error():
+def test_line_that_stands_twice_in_its_step_is_an_error():
     edit = Edit("Voter.on_who_leads", "await self.refuse(request)", "pass")
     with pytest.raises(LineGone, match="2 times"):
         mutated(Mutant("raft-election", "silent", (edit,)))

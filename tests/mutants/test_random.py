@@ -4,8 +4,10 @@ import ast
 
 import pytest
 
+from chaosctl.catalogue import load_pattern
+from chaosctl.search.trial import Trial, run_trial
 from tests.mutants.equivalent import EQUIVALENT
-from tests.mutants.mutant import source_of
+from tests.mutants.mutant import made_of, replaced, schedule_text, source_of
 from tests.mutants.mutation import Hunt, mutants, noticed
 from tests.mutants.operators import changes
 
@@ -49,7 +51,26 @@ def test_every_pattern_has_mutants_that_compile_and_equivalent_ones_are_among_th
 
 
 @pytest.mark.conformance
-def test_a_vote_that_is_not_on_disk_is_noticed():
+def test_vote_that_is_not_on_disk_is_noticed():
     place = "raft.Voter.on_request_vote: await self.sync_vote() -> pass"
     (mutant,) = (each for each in mutants() if each.place == place)
     assert noticed(Hunt(mutant, seeds=40, schedules=0))
+
+
+@pytest.mark.parametrize(
+    ("schedule", "role", "step", "operator"),
+    [
+        ("leader-workers/checkpoint-ahead-of-disk", "supervisor", "Replication.ship", "skip a sync"),
+        ("primary-backup/fail-back", "server", "Server.on_join", "negate a condition"),
+    ],
+)
+def test_schedule_kills_generated_mutants(schedule, role, step, operator):
+    pattern, trial = schedule.partition("/")[0], Trial(schedule_text(schedule), 1)
+    assert run_trial(trial).verdict == "pass"
+    module = load_pattern(pattern).roles[role].__module__
+    source = source_of(module)
+    chosen = [change for change in changes(source) if (change.step, change.operator) == (step, operator)]
+    assert chosen
+    for change in chosen:
+        with replaced(pattern, made_of(pattern, {module: change.applied(source)})):
+            assert run_trial(trial).verdict == "fail", change

@@ -1,4 +1,4 @@
-"""The table of the fault matrix's page: each variant and mutant convicted by the single fault that its row names."""
+"""Each variant and mutant in fault-matrix.md fails under the single fault that its row names."""
 
 import re
 from functools import cache
@@ -37,16 +37,16 @@ def test_every_variant_and_mutant_of_the_transactions_has_a_row():
 
 
 @pytest.mark.parametrize("experiment", [each for pattern in PATTERNS for each in explored_files(pattern)])
-def test_what_comes_late_comes_while_the_checks_still_look(experiment):
-    of, _, patience = prepared(text_of(experiment))
-    assert patience.late < of.duration - FIRST_OPERATION
+def test_delayed_messages_arrive_before_the_run_ends(experiment):
+    of, _, timing = prepared(text_of(experiment))
+    assert timing.late < of.duration - FIRST_OPERATION
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("name", "experiment", "what", "place", "words", "checks"), every_third(ROWS))
-def test_the_fault_of_a_row_convicts_its_variant_or_mutant(name, experiment, what, place, words, checks):
-    harm = PlacedFault(place_of(place), what) if what else None
-    outcome = attempt(experiment, harm, by_name()[name])
+def test_listed_fault_fails_the_listed_checks(name, experiment, what, place, words, checks):
+    fault = PlacedFault(place_of(place), what) if what else None
+    outcome = attempt(experiment, fault, by_name()[name])
     assert set(checks.split(", ")) <= set(outcome.violated), outcome.why
     assert not outcome.missed
-    assert harm is not None or words == NO_FAULT
+    assert fault is not None or words == NO_FAULT

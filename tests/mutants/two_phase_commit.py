@@ -1,4 +1,4 @@
-"""What people get wrong in two-phase commit (reference/transactions.md, 1.1 and 2.2), beyond its broken variants."""
+"""Hand-written mutants of `two-phase-commit`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

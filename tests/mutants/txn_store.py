@@ -1,4 +1,4 @@
-"""What people get wrong with transactions on one node and copies on others, beyond the variants of `txn-store`."""
+"""Hand-written mutants of `txn-store`: realistic bugs that its broken variants do not have."""
 
 from tests.mutants.mutant import Edit, Mutant
 

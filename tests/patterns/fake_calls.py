@@ -1,4 +1,4 @@
-"""A role without a node: its calls are written down in their order, its store is a dict, and nothing ever waits."""
+"""A fake node for unit tests of roles. It logs each call, stores rows in a dict, and never waits."""
 
 from random import Random
 from typing import Any
@@ -10,13 +10,13 @@ from chaosctl.node.messages import Message
 
 
 class FakeStore:
-    def __init__(self, said: list[tuple[Any, ...]]) -> None:
+    def __init__(self, log: list[tuple[Any, ...]]) -> None:
         self.rows: dict[str, bytes] = {}
-        self._said = said
+        self._log = log
 
     def put(self, key: str, value: object) -> None:
         self.rows[key] = msgspec.json.encode(value)
-        self._said.append(("put", key))
+        self._log.append(("put", key))
 
     def get(self, key: str, kind: Any, default: Any = None) -> Any:
         return msgspec.json.decode(self.rows[key], type=kind) if key in self.rows else default
@@ -28,43 +28,43 @@ class FakeStore:
         return {key: self.get(key, kind) for key in sorted(self.rows) if key.startswith(prefix)}
 
     async def sync(self, point: str = "sync") -> None:
-        self._said.append(("sync", point))
+        self._log.append(("sync", point))
 
 
 class FakeCalls:
-    """`said` is everything the role did, in order; `sent` and `replied` are the messages of it."""
+    """`log` lists the calls of the role in order; `sent` and `replied` pick out its messages."""
 
     def __init__(self, node_id: str, nodes: list[str], options: Any, roles: list[str]) -> None:
         self.node_id, self.nodes, self.options = node_id, tuple(nodes), options
         self.placement = dict.fromkeys(roles, self.nodes)
         self.random = Random(0)
-        self.said: list[tuple[Any, ...]] = []
-        self.store = FakeStore(self.said)
+        self.log: list[tuple[Any, ...]] = []
+        self.store = FakeStore(self.log)
         self.database = self.broker = None
         self.time = 0.0
 
     @property
     def sent(self) -> list[tuple[str, Message]]:
-        return [(entry[1], entry[2]) for entry in self.said if entry[0] == "send"]
+        return [(entry[1], entry[2]) for entry in self.log if entry[0] == "send"]
 
     @property
     def replied(self) -> list[Message]:
-        return [entry[2] for entry in self.said if entry[0] == "reply"]
+        return [entry[2] for entry in self.log if entry[0] == "reply"]
 
     async def send(self, dest: str, body: Message) -> None:
-        self.said.append(("send", dest, body))
+        self.log.append(("send", dest, body))
 
     async def reply(self, request: Message, body: Message) -> None:
-        self.said.append(("reply", request.src, body))
+        self.log.append(("reply", request.src, body))
 
     async def sleep(self, seconds: float) -> None:
-        self.said.append(("sleep", seconds))
+        self.log.append(("sleep", seconds))
 
     def now(self) -> float:
         return self.time
 
     def emit(self, event: Event | str, *, durable: bool = False, **fields: Any) -> None:
-        self.said.append(("emit", event, durable, fields))
+        self.log.append(("emit", event, durable, fields))
 
     def spawn(self, task: Any) -> None:
-        self.said.append(("spawn", task))
+        self.log.append(("spawn", task))

@@ -1,4 +1,4 @@
-"""What comes to a participant again and changes nothing is counted, alike in all five patterns of transactions."""
+"""All five transaction patterns count the duplicate messages that their participants ignore."""
 
 import pytest
 
@@ -22,7 +22,7 @@ DOUBLED = 'faults=[{ kind = "duplicate", message = "%s", at = "0s", duration = "
         ("message-transaction/explore", "deliver_parcel", 1),
     ],
 )
-def test_a_message_that_comes_twice_is_absorbed_once_by_each_participant(experiment, message, participants, simulate):
+def test_message_that_comes_twice_is_absorbed_once_by_each_participant(experiment, message, participants, simulate):
     run = simulate(experiment, overrides=[DOUBLED % message])
     assert not run.violated, run.why
     assert run.metric("duplicates-absorbed") == participants
@@ -33,7 +33,7 @@ def test_a_message_that_comes_twice_is_absorbed_once_by_each_participant(experim
     "experiment",
     ["two-phase-commit/no-fault", "tcc/no-fault", "saga/refusals", "outbox/refusals", "message-transaction/no-fault"],
 )
-def test_where_nothing_comes_twice_nothing_is_absorbed(experiment, simulate):
+def test_nothing_is_absorbed_without_duplicates(experiment, simulate):
     run = simulate(experiment)
     assert run.metric("duplicates-absorbed") == 0
 
@@ -41,7 +41,5 @@ def test_where_nothing_comes_twice_nothing_is_absorbed(experiment, simulate):
 @pytest.mark.parametrize(
     ("experiment", "message"), [("two-phase-commit/explore-refused", "rollback"), ("two-phase-commit/explore", "vote")]
 )
-def test_neither_an_abort_of_what_is_not_kept_nor_a_vote_is_a_duplicate_for_a_participant(
-    experiment, message, simulate
-):
+def test_repeated_rollback_or_vote_is_not_counted(experiment, message, simulate):
     assert simulate(experiment, overrides=[DOUBLED % message]).metric("duplicates-absorbed") == 0

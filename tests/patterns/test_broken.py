@@ -1,4 +1,4 @@
-"""Every broken variant is one step changed, convicted at once by an aimed experiment that the right one passes."""
+"""Every broken variant overrides one step, and has an experiment that it fails."""
 
 import inspect
 import tomllib
@@ -18,11 +18,11 @@ AIMED = {
     for name, path in sorted(EXPERIMENTS.items())
     if "broken" in (table := tomllib.loads(path.read_text(encoding="utf-8")))["system"]
 }
-"""(pattern, variant) to the experiment that is aimed at it, and the checks that it says must convict."""
+"""(pattern, variant) to the experiment that is aimed at it, and the checks that it says must fail."""
 
 
 @pytest.mark.parametrize(("pattern", "variant"), VARIANTS)
-def test_a_broken_variant_overrides_one_step_and_an_experiment_is_aimed_at_the_check_that_it_names(pattern, variant):
+def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
     broken = load_pattern(pattern).broken[variant]
     [right] = [role for role in load_pattern(pattern).roles.values() if issubclass(broken, role)][:1]
     [step] = [name for name, what in vars(broken).items() if inspect.isfunction(what)]
@@ -36,7 +36,7 @@ def test_a_broken_variant_overrides_one_step_and_an_experiment_is_aimed_at_the_c
 @pytest.mark.conformance
 @pytest.mark.parametrize(("pattern", "variant"), sorted(AIMED))
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_a_broken_variant_is_convicted_whatever_the_seed(pattern, variant, seed, simulate):
+def test_variant_fails_with_other_seeds(pattern, variant, seed, simulate):
     """With the seed that its file names, tests/conformance has it."""
     experiment, violates = AIMED[pattern, variant]
     run = simulate(experiment, seed)

@@ -42,23 +42,23 @@ async def member(name: str = "n5", nodes: list[str] = NODES, **options) -> tuple
     calls = FakeCalls(name, nodes, BullyOptions(**options), ["member"])
     role = Member(calls)
     await role.start()
-    calls.said.clear()
+    calls.log.clear()
     return role, calls
 
 
 async def coordinator(name: str = "n5", **options) -> tuple[Member, FakeCalls]:
     role, calls = await member(name, **options)
     await role.start_election()
-    calls.said.clear()
+    calls.log.clear()
     return role, calls
 
 
 def kinds(calls: FakeCalls) -> list[tuple]:
-    return [entry[:2] for entry in calls.said]
+    return [entry[:2] for entry in calls.log]
 
 
 @pytest.mark.trio
-async def test_a_member_asks_all_of_higher_rank_and_nobody_else():
+async def test_member_asks_all_of_higher_rank_and_nobody_else():
     role, calls = await member("n3")
     await role.start_election()
     asked = [dest for dest, body in calls.sent if isinstance(body, Election)]
@@ -66,7 +66,7 @@ async def test_a_member_asks_all_of_higher_rank_and_nobody_else():
 
 
 @pytest.mark.trio
-async def test_a_member_announces_itself_to_all_of_lower_rank_when_its_term_is_on_disk():
+async def test_member_announces_itself_to_all_of_lower_rank_when_its_term_is_on_disk():
     role, calls = await member("n3")
     await role.start_election()
     assert [dest for dest, body in calls.sent if isinstance(body, Coordinator)] == ["n1", "n2"]
@@ -78,7 +78,7 @@ async def test_a_member_announces_itself_to_all_of_lower_rank_when_its_term_is_o
 
 
 @pytest.mark.trio
-async def test_a_member_that_was_answered_does_not_announce_itself():
+async def test_member_that_was_answered_does_not_announce_itself():
     role, calls = await member("n3")
     calls.sleep = lambda _: role.on_answer(Answer(src="n4", attempt=role.attempt))
     await role.start_election()
@@ -86,7 +86,7 @@ async def test_a_member_that_was_answered_does_not_announce_itself():
 
 
 @pytest.mark.trio
-async def test_an_answer_to_an_older_election_stops_nobody():
+async def test_answer_to_an_older_election_stops_nobody():
     role, calls = await member("n3")
     calls.sleep = lambda _: role.on_answer(Answer(src="n4", attempt=role.attempt - 1))
     await role.start_election()
@@ -107,7 +107,7 @@ async def test_no_two_members_ever_use_the_same_term_and_each_new_one_is_higher(
 
 
 @pytest.mark.trio
-async def test_an_announcement_of_an_older_term_is_not_obeyed():
+async def test_announcement_of_an_older_term_is_not_obeyed():
     role, _calls = await member("n1")
     await role.on_coordinator(Coordinator(src="n3", term=12))
     await role.on_coordinator(Coordinator(src="n5", term=9))
@@ -115,7 +115,7 @@ async def test_an_announcement_of_an_older_term_is_not_obeyed():
 
 
 @pytest.mark.trio
-async def test_a_member_answers_a_heartbeat_only_when_its_term_is_on_disk():
+async def test_member_answers_a_heartbeat_only_when_its_term_is_on_disk():
     role, calls = await member("n1")
     await role.on_alive(Alive(src="n5", term=9, round=4))
     assert calls.replied == [AliveAck(term=9, round=4)]
@@ -125,7 +125,7 @@ async def test_a_member_answers_a_heartbeat_only_when_its_term_is_on_disk():
 
 
 @pytest.mark.trio
-async def test_a_late_heartbeat_of_an_older_reign_answers_no_round_of_the_newer_one():
+async def test_late_heartbeat_of_an_older_term_answers_no_round_of_the_newer_one():
     role, calls = await member("n1")
     await role.on_alive(Alive(src="n5", term=14, round=1))
     await role.on_alive(Alive(src="n5", term=9, round=16))
@@ -133,7 +133,7 @@ async def test_a_late_heartbeat_of_an_older_reign_answers_no_round_of_the_newer_
 
 
 @pytest.mark.trio
-async def test_a_member_remembers_its_term_after_a_restart():
+async def test_member_remembers_its_term_after_a_restart():
     role, calls = await member("n1")
     await role.on_alive(Alive(src="n5", term=9, round=1))
     again = Member(calls)
@@ -143,7 +143,7 @@ async def test_a_member_remembers_its_term_after_a_restart():
 
 
 @pytest.mark.trio
-async def test_a_coordinator_that_is_elected_again_sends_no_heartbeat_before_its_new_term_is_on_disk():
+async def test_reelected_coordinator_syncs_before_its_heartbeat():
     role, calls = await coordinator("n5")
 
     async def beat_meanwhile(_point: str) -> None:
@@ -155,7 +155,7 @@ async def test_a_coordinator_that_is_elected_again_sends_no_heartbeat_before_its
 
 
 @pytest.mark.trio
-async def test_a_coordinator_that_hears_of_a_newer_term_while_it_announces_itself_sends_no_heartbeat_of_that_term():
+async def test_newer_term_during_announcement_stops_heartbeats():
     role, calls = await member("n5")
     sent = []
 
@@ -169,7 +169,7 @@ async def test_a_coordinator_that_hears_of_a_newer_term_while_it_announces_itsel
 
 
 @pytest.mark.trio
-async def test_a_coordinator_serves_once_a_majority_of_all_members_answers_it():
+async def test_coordinator_serves_once_a_majority_of_all_members_answers_it():
     role, _calls = await coordinator("n5")
     await role.on_alive_ack(AliveAck(src="n4", term=role.term, round=1))
     await role.on_alive_ack(AliveAck(src="n4", term=role.term, round=1))
@@ -179,7 +179,7 @@ async def test_a_coordinator_serves_once_a_majority_of_all_members_answers_it():
 
 
 @pytest.mark.trio
-async def test_a_question_is_answered_only_by_a_round_begun_after_it():
+async def test_question_is_answered_only_by_a_round_begun_after_it():
     role, calls = await coordinator("n5")
     for other in ("n1", "n2"):
         await role.on_alive_ack(AliveAck(src=other, term=role.term, round=1))
@@ -192,7 +192,7 @@ async def test_a_question_is_answered_only_by_a_round_begun_after_it():
 
 
 @pytest.mark.trio
-async def test_a_coordinator_that_nobody_answers_refuses_those_who_wait():
+async def test_coordinator_that_nobody_answers_refuses_those_who_wait():
     role, calls = await coordinator("n5")
     for other in ("n1", "n2"):
         await role.on_alive_ack(AliveAck(src=other, term=role.term, round=1))
@@ -227,21 +227,21 @@ async def test_without_the_rule_a_coordinator_serves_alone():
 
 
 @pytest.mark.parametrize("nodes", [3, 5, 8])
-def test_an_election_that_the_lowest_calls_takes_as_many_messages_as_the_paper_counts(nodes, simulate):
+def test_election_that_the_lowest_calls_takes_as_many_messages_as_the_paper_counts(nodes, simulate):
     run = simulate(ordered(nodes), seed=1)
     elected_ns = min(row.time for row in run.finished.recording.events if row.event == "became_leader")
     n = nodes
     assert counts(run, elected_ns) == [n * (n - 1) // 2, (n - 1) * (n - 2) // 2, n - 2]  # To the dead one included.
 
 
-def test_an_election_that_all_call_at_once_is_over_with_the_first_announcement(simulate):
+def test_election_that_all_call_at_once_is_over_with_the_first_announcement(simulate):
     late = 'network.links=[{from="n5", latency={distribution="constant", mean="2ms"}}]'
-    run = simulate("bully/no-fault", seed=1, overrides=[late])  # Whoever asks after it is a new election.
+    run = simulate("bully/no-fault", seed=1, overrides=[late])  # A later question would start a new election.
     n = 5
     asked = n * (n - 1) // 2  # Each asks all above it, and each is answered; the highest announces itself unasked,
     assert counts(run, 2_000_000_000) == [asked, asked, 2 * (n - 1)]  # and once more to each who asks meanwhile.
 
 
-def test_an_election_that_the_second_highest_calls_takes_n_minus_1_messages(simulate):
+def test_election_that_the_second_highest_calls_takes_n_minus_1_messages(simulate):
     run = simulate(ordered(5, caller=4, pause="600ms"), seed=1)
     assert counts(run, 500_000_000) == [1, 0, 3]

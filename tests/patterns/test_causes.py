@@ -1,4 +1,4 @@
-"""Why transactions come to nothing: each cause has an experiment in which it is the only one, and all add up."""
+"""Abort causes: each is the only cause in some experiment, and together they add up to the abort rate."""
 
 import pytest
 
@@ -36,7 +36,7 @@ def rates(run, phase="all"):
         ),
     ],
 )
-def test_what_comes_to_nothing_is_counted_under_its_cause_and_no_other(experiment, cause, overrides, simulate):
+def test_abort_is_counted_under_its_cause(experiment, cause, overrides, simulate):
     run = simulate(experiment, overrides=overrides)
     assert rates(run) == {cause: pytest.approx(run.metric("abort-rate"))}
     assert not run.violated, run.why
@@ -47,7 +47,7 @@ def test_what_comes_to_nothing_is_counted_under_its_cause_and_no_other(experimen
 @pytest.mark.parametrize(
     "experiment", ["two-phase-commit/order-crash", "two-phase-commit/read-only", "tcc/order-crash", "saga/order-crash"]
 )
-def test_the_causes_add_up_to_the_abort_rate(experiment, simulate):
+def test_causes_add_up_to_the_abort_rate(experiment, simulate):
     run = simulate(experiment)
     for phase in ("all", "before", "faults", "after"):
         total = run.metric("abort-rate", phase=phase) or 0  # No transaction may end while a node is down.
@@ -55,12 +55,12 @@ def test_the_causes_add_up_to_the_abort_rate(experiment, simulate):
         assert "untold" not in rates(run, phase)
 
 
-def test_a_try_that_comes_after_its_cancel_is_told_that_the_fence_kept_it_out_which_is_no_cause_of_that(simulate):
+def test_fenced_try_is_not_an_abort_cause(simulate):
     run = simulate("tcc/late-try")
     bodies = [bytes(row.body) for row in run.finished.recording.messages() if row.type == "error" and row.body]
     assert any(b"was cancelled before" in body and b'"code":22' in body for body in bodies)
     assert set(rates(run)) == {"participant-timeout"}
 
 
-def test_who_votes_no_says_why_in_a_word(simulate):
+def test_no_vote_names_its_cause(simulate):
     assert {event["cause"] for event in simulate("two-phase-commit/deadlock").events("voted_no")} == {"lock-timeout"}

@@ -44,6 +44,6 @@ duration = "50ms"
     [("1ms", "600ms", ""), ("500ms", "700ms", ""), ("500ms", "700ms", CRASH)],
     ids=["refused", "done", "done-before-a-crash"],
 )
-def test_a_write_whose_copy_comes_later_than_the_next_write_has_one_effect(pattern, at, late, more, simulate):
+def test_write_whose_copy_comes_later_than_the_next_write_has_one_effect(pattern, at, late, more, simulate):
     run = simulate(LATE_COPY.format(pattern=pattern, at=at, late=late, more=more))
     assert not run.violated, run.why

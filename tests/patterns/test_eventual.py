@@ -1,4 +1,4 @@
-"""What `eventual` keeps merges (Shapiro 2011): the laws, on states that updates and merges really reach."""
+"""The merge laws of CRDTs (Shapiro 2011), on states that random updates and merges reach."""
 
 import msgspec
 import pytest
@@ -53,7 +53,7 @@ def test_merging_is_commutative_associative_and_idempotent_on_states_that_are_re
 @every_kind
 @settings(max_examples=40)
 @given(data=st.data())
-def test_an_update_is_not_undone_by_merging_with_what_it_was_made_from(kind, data):
+def test_update_is_not_undone_by_merging_with_what_it_was_made_from(kind, data):
     base = merged(*data.draw(reached(kind))[:2])
     updated = update(kind, base, "n1/a", 100)
     assert merged(base, updated) == merged(updated, base) == updated
@@ -62,7 +62,7 @@ def test_an_update_is_not_undone_by_merging_with_what_it_was_made_from(kind, dat
 @every_kind
 @settings(max_examples=20)
 @given(data=st.data())
-def test_a_state_comes_back_from_disk_and_wire_as_it_was(kind, data):
+def test_state_comes_back_from_disk_and_wire_as_it_was(kind, data):
     for state in data.draw(reached(kind)):
         assert msgspec.json.decode(msgspec.json.encode(state), type=State | None) == state
 
@@ -75,19 +75,19 @@ def test_of_two_concurrent_writes_the_last_writer_wins_and_siblings_keep_both():
     assert both.write("n3/c", "z").shown() == "z"
 
 
-def test_of_a_concurrent_add_and_remove_the_add_wins_and_a_remove_that_saw_the_add_stays():
+def test_add_wins_over_a_concurrent_remove():
     seen = Elements().add("n1/a", "e")
     removed, added_again = seen.remove("e"), seen.add("n2/b", "e")
     assert merged(removed, seen).shown() == []
     assert merged(removed, added_again).shown() == ["e"]
 
 
-def test_a_counter_counts_every_increment_once_however_often_it_is_told():
+def test_counter_counts_every_increment_once_however_often_it_is_told():
     one, other = Counter().increment("n1/a", 5), Counter().increment("n2/b", -2)
     together = merged(merged(one, other), one)
     assert together.shown() == 3
 
 
-def test_a_key_that_was_used_as_two_types_is_the_same_one_on_all_copies():
+def test_key_that_was_used_as_two_types_is_the_same_one_on_all_copies():
     one, other = Latest((1.0, "n1/a"), "x"), Counter().increment("n2/b", 1)
     assert merged(one, other) == merged(other, one)

@@ -1,4 +1,4 @@
-"""What failure detectors promise: each rule by itself, the watched and the monitor, and all together in figures."""
+"""Failure detectors: each rule, the monitor, and the metrics against Chen's closed form."""
 
 import math
 
@@ -18,7 +18,7 @@ from chaosctl.patterns.failure_detector import (
 from tests.patterns.fake_calls import FakeCalls
 
 
-def test_a_fixed_timeout_counts_from_when_the_last_heartbeat_came():
+def test_fixed_timeout_counts_from_when_the_last_heartbeat_came():
     detector = FixedTimeout(0.25, now=1.0)
     assert detector.fresh_until == 1.25
     detector.heard(1.1, 7)
@@ -48,7 +48,7 @@ def test_phi_accrual_waits_until_a_later_heartbeat_is_as_unlikely_as_its_thresho
     assert 0.5 * math.erfc(deviations / math.sqrt(2)) == pytest.approx(1e-3, rel=1e-6)
 
 
-def test_phi_accrual_waits_longer_where_heartbeats_are_uneven_and_is_never_sure_of_an_even_rhythm():
+def test_phi_accrual_waits_longer_for_irregular_heartbeats():
     even, uneven = after([0.1] * 200), after([0.02, 0.18] * 100)
     assert 0.1 < even.timeout() < uneven.timeout() / 2
 
@@ -63,7 +63,7 @@ def monitor(calls: FakeCalls) -> Monitor:
 
 
 @pytest.mark.trio
-async def test_a_monitor_suspects_whom_it_never_heard_and_trusts_whom_it_hears_again():
+async def test_monitor_suspects_whom_it_never_heard_and_trusts_whom_it_hears_again():
     calls = FakeCalls("n1", ["n1", "n2", "n3"], NfdOptions(), [])
     role = monitor(calls)
     await role.start()
@@ -87,14 +87,14 @@ def test_nfd_s_makes_the_mistakes_that_its_closed_form_says():
     assert measured.accuracy == pytest.approx(formula.accuracy, abs=0.01)
 
 
-def test_the_closed_form_is_that_of_the_paper_where_it_can_be_worked_out_by_hand():
+def test_closed_form_is_that_of_the_paper_where_it_can_be_worked_out_by_hand():
     formula = closed_form(0.15)  # A mistake begins where two of two heartbeats are missing.
     missing = 0.05 + 0.95 * math.exp(-5)
     begins = (1 - 0.05 - 0.95 * math.exp(-25)) * missing * (0.05 + 0.95 * math.exp(-15))
     assert formula.recurrence == pytest.approx(0.1 / begins, rel=1e-3)
 
 
-def test_nfd_s_detects_a_crash_within_period_and_shift_and_a_fixed_timeout_within_itself_and_a_heartbeats_way(simulate):
+def test_detection_time_is_within_its_bound(simulate):
     nfd = simulate("failure-detector/crash", overrides=['system.options={detector="nfd-s", shift="30ms"}'])
     assert nfd.metric("detect-time") <= 0.05
     fixed = simulate("failure-detector/crash", overrides=['system.options={suspect="100ms"}'])
@@ -103,7 +103,7 @@ def test_nfd_s_detects_a_crash_within_period_and_shift_and_a_fixed_timeout_withi
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["bully", "ring"])
-def test_an_election_suspects_its_leader_by_the_detector_that_the_file_names(pattern, simulate):
+def test_election_suspects_its_leader_by_the_detector_that_the_file_names(pattern, simulate):
     took = {}
     for detector in ("fixed", "phi-accrual"):
         overrides = [f"system.options.detector='{detector}'"]

@@ -19,7 +19,6 @@ IDS = {
     *(f"o{number:02}" for number in range(1, 14)),
     *(f"s{number:02}" for number in range(1, 11)),
 }
-"""Those of the reference, which leaves the saga's unnumbered: those are ours."""
 
 
 def rows() -> dict[str, tuple[str, str]]:
@@ -43,13 +42,13 @@ def test_every_fault_of_the_matrix_has_a_row_with_a_case_or_the_reason_why_there
 
 
 @pytest.mark.parametrize(("key", "pattern", "case"), cases(shipped=True))
-def test_an_experiment_of_the_matrix_ships_and_is_of_its_pattern(key, pattern, case):
+def test_experiment_of_the_matrix_ships_and_is_of_its_pattern(key, pattern, case):
     text = text_of(case)
     assert f'pattern = "{pattern}"' in text, key
 
 
 @pytest.mark.parametrize(("key", "pattern", "case"), cases(shipped=False))
-def test_a_schedule_of_the_matrix_happens_and_passes(key, pattern, case):
+def test_schedule_of_the_matrix_happens_and_passes(key, pattern, case):
     schedule, *refused = case.split("refused ")[::-1]
     what, _, place = schedule.partition(" ")
     text = text_of(f"{pattern}/explore{'-refused' if refused else ''}")

@@ -1,4 +1,4 @@
-"""What work under a leader's term promises, of an executor, of the resource, and under every election alike."""
+"""Fencing tokens: the executor, the resource, and both under each election."""
 
 import pytest
 
@@ -20,7 +20,7 @@ class ExecutorCalls(FakeCalls):
         self.answers = answers
 
     async def rpc(self, dest, body, _timeout, _answer):
-        self.said.append(("rpc", dest, body))
+        self.log.append(("rpc", dest, body))
         answer = self.answers[dest, type(body)]
         if isinstance(answer, RpcError):
             raise answer
@@ -36,16 +36,16 @@ async def play(kind: type, name: str = "n1") -> tuple:
 
 
 @pytest.mark.trio
-async def test_an_executor_writes_under_the_term_that_the_elector_beside_it_leads():
+async def test_executor_writes_under_the_term_that_the_elector_beside_it_leads():
     role, calls = await play(Executor)
     calls.answer_with({("n1", WhoLeads): WhoLeadsOk(leader="n1", term=9), ("n6", Write): Written(position=4)})
     await role.on_work(Work(src="c1", msg_id=3))
-    assert ("rpc", "n6", Write(token=9, client="c1", client_msg_id=3)) in calls.said
+    assert ("rpc", "n6", Write(token=9, client="c1", client_msg_id=3)) in calls.log
     assert calls.replied == [WorkOk(holder="n1", token=9, position=4)]
 
 
 @pytest.mark.trio
-async def test_an_executor_whose_node_does_not_lead_passes_work_on_once():
+async def test_executor_whose_node_does_not_lead_passes_work_on_once():
     role, calls = await play(Executor)
     done = WorkOk(holder="n5", token=9, position=4)
     calls.answer_with({("n1", WhoLeads): RpcError(11, leader="n5"), ("n5", Work): done})
@@ -56,16 +56,16 @@ async def test_an_executor_whose_node_does_not_lead_passes_work_on_once():
 
 
 @pytest.mark.trio
-async def test_an_executor_whose_elector_is_silent_refuses_and_has_written_nothing():
+async def test_executor_whose_elector_is_silent_refuses_and_has_written_nothing():
     role, calls = await play(Executor)
     calls.answer_with({("n1", WhoLeads): RpcError(0, "timeout")})
     with pytest.raises(RpcError, match="11"):
         await role.on_work(Work(src="c1"))
-    assert not [entry for entry in calls.said if isinstance(entry[2], Write)]
+    assert not [entry for entry in calls.log if isinstance(entry[2], Write)]
 
 
 @pytest.mark.trio
-async def test_a_resource_refuses_tokens_lower_than_one_it_has_seen_over_restarts_too():
+async def test_resource_refuses_tokens_lower_than_one_it_has_seen_over_restarts_too():
     role, calls = await play(Resource, "n6")
     await role.on_write(Write(src="n1", token=5))
     await role.on_write(Write(src="n2", token=9))
@@ -76,20 +76,20 @@ async def test_a_resource_refuses_tokens_lower_than_one_it_has_seen_over_restart
     assert calls.replied == [Written(position=1), Written(position=2)]
 
 
-def test_what_elects_and_where_work_is_done_are_apart_where_a_file_says_so():
+def test_resource_can_be_placed_apart():
     placed = BULLY.place(NODES, {"resource": ["n6"]})
     assert placed == {"member": NODES[:5], "executor": NODES[:5], "resource": ["n6"]}
     assert BULLY.place(NODES, {})["member"] == NODES
 
 
 @pytest.mark.parametrize("pattern", ELECTIONS)
-def test_a_leader_that_is_cut_from_all_that_elect_does_no_damage_at_the_resource(pattern, simulate):
+def test_leader_that_is_cut_from_all_that_elect_does_no_damage_at_the_resource(pattern, simulate):
     run = simulate("elections/cut-from-members", seed=2, overrides=[f"system.pattern='{pattern}'"])
     assert run.verdict == "pass"
     assert run.metric("damaging-writes") == 0
 
 
-def test_two_leaders_show_as_damage_where_nothing_fences_and_as_refusals_where_terms_do(simulate):
+def test_fencing_refuses_the_writes_of_a_second_leader(simulate):
     damaged, fenced, ruled = (simulate(f"bully/{name}") for name in ("no-fence", "both-sides-work", "two-sides-work"))
     assert (damaged.verdict, fenced.verdict, ruled.verdict) == ("fail", "pass", "pass")
     assert damaged.metric("damaging-writes") > 10

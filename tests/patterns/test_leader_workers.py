@@ -6,6 +6,7 @@ import pytest
 
 from benchmarks.leader_bottleneck import served
 
+DURATION_NS = 1_100_000_000  # The duration of ONE_TASK.
 ONE_TASK = """name = "one-task"
 duration = "1100ms"
 grace = "1ms"
@@ -29,9 +30,9 @@ OF_A_TASK = {"submit", "accept", "assign", "done", "release", "append", "append_
     [("none", 0, 1), ("hot", 2, 1), ("cold", 0, 0)],
     ids=["none", "hot", "cold"],
 )
-def test_a_task_without_faults_costs_exactly_what_its_steps_say(standby, appends, released, simulate):
+def test_task_without_faults_costs_exactly_what_its_steps_say(standby, appends, released, simulate):
     run = simulate(ONE_TASK.replace("STANDBY", standby))
-    rows = [row for row in run.finished.recording.messages() if row.fate == "sent" and row.time < 1_100_000_000]
+    rows = [row for row in run.finished.recording.messages() if row.fate == "sent" and row.time < DURATION_NS]
     assert (
         Counter(row.type for row in rows if row.type in OF_A_TASK)
         == Counter(
@@ -51,7 +52,7 @@ def test_a_task_without_faults_costs_exactly_what_its_steps_say(standby, appends
 
 
 @pytest.mark.thorough
-def test_a_cold_standby_asks_back_what_a_hot_one_has(simulate):
+def test_cold_standby_asks_back_what_a_hot_one_has(simulate):
     runs = {
         standby: simulate("leader-workers/leader-crash", overrides=[f'system.options.standby="{standby}"'])
         for standby in ("none", "cold", "hot")
@@ -81,7 +82,7 @@ def test_only_a_cold_standby_takes_time_to_start_and_to_load_its_tasks(standby, 
 
 
 @pytest.mark.conformance
-def test_the_leaders_own_speed_ends_the_growth_until_it_assigns_several_tasks_at_once():
+def test_batching_lifts_the_leaders_throughput_limit():
     eighteen, cheap = "system.nodes=18", 'system.options.work="80ms"'  # 16 workers: 200 tasks a second at most.
     slow = 'system.options.assign_cost="10ms"'  # 100 assignments a second.
     alone, _ = served(eighteen, cheap, slow)

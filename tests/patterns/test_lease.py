@@ -14,7 +14,7 @@ async def play(kind: type, name: str = "n1") -> tuple:
     calls.placement = {role: tuple(nodes) for role, nodes in LEASE.place(NODES, {}).items()}
     role = kind(calls)
     await role.start()
-    calls.said.clear()
+    calls.log.clear()
     return role, calls
 
 
@@ -24,20 +24,20 @@ async def holding() -> tuple[Holder, FakeCalls]:
     for grantor in ("n1", "n2", "n3"):
         await role.on_granted(Granted(src=grantor, token=role.asked))
     assert role.leading
-    calls.said.clear()
+    calls.log.clear()
     return role, calls
 
 
 @pytest.mark.trio
-async def test_a_grantor_says_a_grant_only_when_its_token_is_on_disk():
+async def test_grantor_says_a_grant_only_when_its_token_is_on_disk():
     role, calls = await play(Grantor)
     await role.on_ask(Ask(src="n2", token=6))
-    order = [entry[:2] for entry in calls.said]
+    order = [entry[:2] for entry in calls.log]
     assert order.index(("put", "highest")) < order.index(("sync", "grant")) < order.index(("reply", "n2"))
 
 
 @pytest.mark.trio
-async def test_a_grantor_grants_to_one_at_a_time_and_to_that_one_again_under_a_higher_token():
+async def test_grantor_grants_to_one_at_a_time_and_to_that_one_again_under_a_higher_token():
     role, calls = await play(Grantor)
     for source, token in (("n2", 6), ("n3", 7), ("n2", 11), ("n2", 11), ("n2", 6)):
         await role.on_ask(Ask(src=source, token=token))
@@ -46,7 +46,7 @@ async def test_a_grantor_grants_to_one_at_a_time_and_to_that_one_again_under_a_h
 
 
 @pytest.mark.trio
-async def test_a_grantor_forgets_a_grant_when_its_own_time_is_over_but_no_renewal():
+async def test_grantor_forgets_a_grant_when_its_own_time_is_over_but_no_renewal():
     role, calls = await play(Grantor)
     await role.on_ask(Ask(src="n2", token=6))
     await role.on_ask(Ask(src="n2", token=11))
@@ -55,11 +55,11 @@ async def test_a_grantor_forgets_a_grant_when_its_own_time_is_over_but_no_renewa
     assert role.lease == (11, "n2")
     await role.expire(11)
     assert role.lease == (0, "")
-    assert [entry[1] for entry in calls.said if entry[0] == "sleep"] == [pytest.approx(0.44)] * 2
+    assert [entry[1] for entry in calls.log if entry[0] == "sleep"] == [pytest.approx(0.44)] * 2
 
 
 @pytest.mark.trio
-async def test_a_grantor_is_silent_after_a_restart_until_what_it_may_have_granted_is_over():
+async def test_grantor_is_silent_after_a_restart_until_what_it_may_have_granted_is_over():
     role, calls = await play(Grantor)
     await role.on_ask(Ask(src="n2", token=6))
     again = Grantor(calls)
@@ -72,7 +72,7 @@ async def test_a_grantor_is_silent_after_a_restart_until_what_it_may_have_grante
 
 
 @pytest.mark.trio
-async def test_a_holder_needs_a_majority_of_distinct_grantors_for_one_token():
+async def test_holder_needs_a_majority_of_distinct_grantors_for_one_token():
     role, _calls = await play(Holder)
     await role.ask()
     for grantor, token in (("n1", role.asked), ("n1", role.asked), ("n2", role.asked), ("n3", role.asked - 5)):
@@ -83,11 +83,11 @@ async def test_a_holder_needs_a_majority_of_distinct_grantors_for_one_token():
 
 
 @pytest.mark.trio
-async def test_a_holder_that_an_operator_has_ask_while_it_asks_uses_each_token_once():
+async def test_concurrent_asks_use_distinct_tokens():
     role, calls = await play(Holder)
 
     async def order_meanwhile(_point: str) -> None:
-        calls.store.sync = FakeStore(calls.said).sync
+        calls.store.sync = FakeStore(calls.log).sync
         await role.on_operator("ask", {})
 
     calls.store.sync = order_meanwhile
@@ -97,7 +97,7 @@ async def test_a_holder_that_an_operator_has_ask_while_it_asks_uses_each_token_o
 
 
 @pytest.mark.trio
-async def test_a_holder_counts_its_lease_from_before_it_asked_and_less_than_all_of_it():
+async def test_holder_counts_its_lease_from_before_it_asked_and_less_than_all_of_it():
     role, calls = await play(Holder)
     calls.time = 1.0
     await role.ask()
@@ -108,7 +108,7 @@ async def test_a_holder_counts_its_lease_from_before_it_asked_and_less_than_all_
 
 
 @pytest.mark.trio
-async def test_a_holder_leads_no_longer_when_its_time_is_over_even_if_nothing_has_woken_it():
+async def test_holder_leads_no_longer_when_its_time_is_over_even_if_nothing_has_woken_it():
     role, calls = await holding()
     calls.time = 0.35
     await role.on_who_leads(WhoLeads(src="n1", forwarded=True))
@@ -119,7 +119,7 @@ async def test_a_holder_leads_no_longer_when_its_time_is_over_even_if_nothing_ha
 
 
 @pytest.mark.trio
-async def test_a_holder_gives_back_what_it_can_not_use_and_nothing_while_it_leads():
+async def test_holder_gives_back_what_it_can_not_use_and_nothing_while_it_leads():
     role, calls = await play(Holder)
     await role.ask()
     await role.on_granted(Granted(src="n1", token=role.asked))
@@ -133,7 +133,7 @@ async def test_a_holder_gives_back_what_it_can_not_use_and_nothing_while_it_lead
     assert not [body for _, body in calls.sent if isinstance(body, Release)]
 
 
-def test_a_write_that_outlives_its_holder_is_refused_by_the_token_not_by_the_lease(simulate):
+def test_write_that_outlives_its_holder_is_refused_by_the_token_not_by_the_lease(simulate):
     run = simulate("lease/late-write", seed=2)
     assert run.verdict == "pass"
     late = [
@@ -145,6 +145,6 @@ def test_a_write_that_outlives_its_holder_is_refused_by_the_token_not_by_the_lea
     assert all(b"token" in bytes(row.body) for row in late)
 
 
-def test_a_successor_waits_for_the_lease_of_a_dead_holder_to_run_out(simulate):
+def test_successor_waits_for_the_lease_of_a_dead_holder_to_run_out(simulate):
     run = simulate("lease/holder-crash", seed=2)
     assert run.metric("takeover-time") > 0.3

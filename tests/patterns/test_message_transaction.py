@@ -4,13 +4,14 @@ from itertools import pairwise
 
 import pytest
 
+SLOW_SYNC_NS = 200_000_000  # The sync time in SLOW_COMMIT.
 SLOW_COMMIT = [
     'system.options.check_after="50ms"',
     'faults=[{ kind = "disk", mode = "slow", sync = "200ms", target = "n1" }]',
     'faults[0].when={ message = "end" }',
     'faults[0].duration="300ms"',
 ]
-"""The disk takes longer for the commit than the broker has patience for a half message."""
+"""The disk takes longer for the commit than the broker waits before it checks back."""
 
 
 @pytest.fixture
@@ -23,7 +24,7 @@ def sent(run, kind):
     return [row.time for row in run.finished.recording.messages() if row.fate == "sent" and row.type == kind]
 
 
-def test_a_message_is_delivered_once_however_long_the_disk_takes_for_its_commit(slow_commit):
+def test_message_is_delivered_once_however_long_the_disk_takes_for_its_commit(slow_commit):
     assert slow_commit.verdict == "pass", slow_commit.why
     assert len(sent(slow_commit, "deliver_parcel")) == len(slow_commit.events("message_stored")) == 2
     assert not slow_commit.events("absorbed")
@@ -31,10 +32,10 @@ def test_a_message_is_delivered_once_however_long_the_disk_takes_for_its_commit(
 
 
 def test_no_consumer_sees_a_message_before_its_commit_is_on_disk(slow_commit):
-    assert sent(slow_commit, "deliver_parcel")[0] - sent(slow_commit, "end")[0] > 200_000_000
+    assert sent(slow_commit, "deliver_parcel")[0] - sent(slow_commit, "end")[0] > SLOW_SYNC_NS
 
 
-def test_a_consumer_that_had_a_message_before_the_disk_forgot_its_commit_is_believed_while_it_is_committed_again(
+def test_ack_during_a_repeated_commit_counts(
     simulate,
 ):
     late = '{ kind = "delay", message = "consumed", amount = "215ms", at = "0s", duration = "399ms" }'
@@ -51,7 +52,7 @@ def test_a_consumer_that_had_a_message_before_the_disk_forgot_its_commit_is_beli
     assert len(sent(run, "deliver_parcel")) == len(run.events("message_done")) == 2
 
 
-def test_a_dead_letter_that_an_operator_has_delivered_while_it_is_being_parked_gets_all_of_its_deliveries(simulate):
+def test_redelivery_during_parking_gets_all_attempts(simulate):
     slow = '{ kind = "disk", mode = "slow", sync = "100ms", target = "n1", at = "700ms", duration = "200ms" }'
     order = '{ kind = "operator", command = "redeliver", target = "n1", at = "800ms" }'
     run = simulate("message-transaction/poison", overrides=[f"faults=[{slow}, {order}]", "expect.thresholds=[]"])

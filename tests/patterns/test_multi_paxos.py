@@ -19,7 +19,7 @@ async def acceptor(calls: FakeCalls) -> LogAcceptor:
 
 
 @pytest.mark.trio
-async def test_an_acceptor_that_forgot_slots_says_in_every_promise_that_they_are_chosen():
+async def test_acceptor_that_forgot_slots_says_in_every_promise_that_they_are_chosen():
     calls = FakeCalls("n1", ["n1", "n2", "n3"], MultiPaxosOptions(), ["acceptor", "proposer", "store"])
     role = await acceptor(calls)
     for slot in (1, 2, 3):
@@ -30,7 +30,7 @@ async def test_an_acceptor_that_forgot_slots_says_in_every_promise_that_they_are
     assert calls.replied[-1] == PromiseLog(ballot=(2, "n3"), accepted=[(3, (1, "n2"), WRITE)], snapshot_slot=2)
 
 
-def test_a_snapshot_has_what_clients_were_answered_so_that_a_retry_has_no_second_effect():
+def test_snapshot_has_what_clients_were_answered_so_that_a_retry_has_no_second_effect():
     machine = Machine(NOTHING)
     machine.apply(WRITE)
     machine.apply(READ)
@@ -41,7 +41,7 @@ def test_a_snapshot_has_what_clients_were_answered_so_that_a_retry_has_no_second
     assert again.slot == 4
 
 
-def test_a_node_that_was_away_takes_the_state_in_place_of_the_commands(simulate):
+def test_node_that_was_away_takes_the_state_in_place_of_the_commands(simulate):
     run = simulate("multi-paxos/away")
     assert run.verdict == "pass"
     assert run.events("installed")
@@ -49,7 +49,7 @@ def test_a_node_that_was_away_takes_the_state_in_place_of_the_commands(simulate)
 
 
 @pytest.mark.thorough
-def test_a_stable_leader_prepares_once_and_then_takes_one_round_a_command(simulate):
+def test_stable_leader_prepares_once_and_then_takes_one_round_a_command(simulate):
     run = simulate("multi-paxos/no-fault")
     assert len({str(event["ballot"]) for event in run.events("promised")}) == 1
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.conftest import every_third
-from tests.mutants.mutant import convictions
+from tests.mutants.mutant import failures
 
 pytestmark = pytest.mark.thorough
 
@@ -22,7 +22,7 @@ def balances(run):
 
 
 @pytest.mark.parametrize("pattern", PATTERNS)
-def test_what_is_sold_is_gone_from_stock_and_paid_by_somebody_and_the_hot_item_is_never_oversold(pattern, simulate):
+def test_goods_and_money_are_conserved(pattern, simulate):
     run = simulate(f"{pattern}/order")
     found = balances(run)
     for item in range(4):
@@ -64,11 +64,11 @@ def test_doubled_and_lost_messages_and_two_crashes_leave_no_order_half_done(patt
         ]
     ),
 )
-def test_a_broken_variant_is_convicted_by_orders_too(pattern, broken, check, simulate):
+def test_variant_fails_with_orders_too(pattern, broken, check, simulate):
     variant = [f'system.broken="{broken}"']
     extra = DOUBLED_AND_LOST if broken != "unlogged-decision" else []
     runs = (simulate(f"{pattern}/order-crash", seed=seed, overrides=[*variant, *extra]) for seed in range(1, 7))
-    assert any(check in convictions(run.finished.verdict) for run in runs)
+    assert any(check in failures(run.finished.verdict) for run in runs)
 
 
 @pytest.mark.parametrize("seed", every_third([1, 2, 3]))
@@ -81,7 +81,7 @@ def test_any_service_of_an_outbox_may_refuse_and_all_before_it_is_undone(seed, s
     assert len(undone) > len({one["gid"] for one in undone})  # At two services where the third refused.
 
 
-def test_of_a_message_with_two_consumers_only_who_has_not_its_parcel_gets_it_again(simulate):
+def test_only_the_missing_consumer_gets_a_redelivery(simulate):
     crash = 'faults=[{ kind = "crash", target = "n4", at = "600ms", restart_after = "300ms" }]'
     run = simulate("message-transaction/order-crash", overrides=[crash])
     assert run.verdict == "pass", run.why
@@ -90,7 +90,7 @@ def test_of_a_message_with_two_consumers_only_who_has_not_its_parcel_gets_it_aga
     assert not run.events("absorbed")  # The orders had theirs, and said so.
 
 
-def test_an_order_without_cover_is_sold_and_its_payment_a_dead_letter(simulate):
+def test_order_without_cover_is_sold_and_its_payment_a_dead_letter(simulate):
     run = simulate("message-transaction/order-unpaid")
     assert run.verdict == "unknown", run.why
     dead = {one["gid"] for one in run.events("dead_lettered")}
@@ -114,7 +114,7 @@ def test_damaged_rows_of_orders_are_found_and_repaired(simulate):
     assert run.verdict == "pass", run.why
 
 
-def test_an_order_of_what_does_not_exist_is_refused(simulate):
+def test_order_of_what_does_not_exist_is_refused(simulate):
     script = (
         'workload.script=[{at = "10ms", node = "n1", f = "buy", value = { customer = "c99", item = "i0", price = 1 } }]'
     )

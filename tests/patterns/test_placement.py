@@ -1,4 +1,4 @@
-"""A role is refused where it can't work: a node without what it needs would never serve."""
+"""A placement is rejected if a role could never serve in it."""
 
 import pytest
 
@@ -19,12 +19,12 @@ from tests.conftest import plan_of, text_of
         ),
     ],
 )
-def test_a_role_that_can_never_serve_where_it_is_placed_is_refused(experiment, change, why):
+def test_role_that_can_never_serve_where_it_is_placed_is_refused(experiment, change, why):
     with pytest.raises(BadInput) as refusal:
         plan_of(text_of(experiment), overrides=[change])
     assert why in str(refusal.value)
 
 
-def test_a_role_follows_the_one_that_it_needs_beside_it():
+def test_role_follows_the_one_that_it_needs_beside_it():
     plan = plan_of(text_of("raft-election/no-fault"), overrides=['system.roles.voter=["n1", "n2", "n3"]'])
     assert list(plan.placement["executor"]) == ["n1", "n2", "n3"]

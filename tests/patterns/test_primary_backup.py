@@ -24,20 +24,20 @@ async def server(node: str) -> tuple[Server, FakeCalls]:
     calls = FakeCalls(node, NODES, PrimaryBackupOptions(), ["server"])
     role = Server(calls)
     await role.start()
-    calls.said.clear()
+    calls.log.clear()
     return role, calls
 
 
 @pytest.mark.trio
-async def test_a_primary_that_its_backup_has_not_confirmed_refuses_before_it_writes():
+async def test_primary_that_its_backup_has_not_confirmed_refuses_before_it_writes():
     role, calls = await server("n1")
     with pytest.raises(RpcError):
         await role.on_write(Write(src="c1", key=0, value=1))
-    assert calls.said == []
+    assert calls.log == []
 
 
 @pytest.mark.trio
-async def test_a_promoted_backup_writes_alone_once_its_view_is_led():
+async def test_promoted_backup_writes_alone_once_its_view_is_led():
     role, calls = await server("n2")
     await role.on_operator("promote", {})
     assert not role.leading
@@ -48,7 +48,7 @@ async def test_a_promoted_backup_writes_alone_once_its_view_is_led():
 
 
 @pytest.mark.trio
-async def test_a_second_promotion_begins_no_second_view():
+async def test_second_promotion_begins_no_second_view():
     role, _ = await server("n2")
     for _ in range(2):
         await role.on_operator("promote", {})
@@ -64,7 +64,7 @@ async def test_nobody_but_the_backup_can_be_promoted(node):
 
 
 @pytest.mark.trio
-async def test_a_promoted_backup_refuses_the_copies_of_the_old_primary():
+async def test_promoted_backup_refuses_the_copies_of_the_old_primary():
     role, _ = await server("n2")
     await role.on_operator("promote", {})
     with pytest.raises(RpcError):
@@ -73,7 +73,7 @@ async def test_a_promoted_backup_refuses_the_copies_of_the_old_primary():
 
 
 @pytest.mark.trio
-async def test_an_old_primary_that_hears_of_a_newer_view_leads_no_longer_and_asks_to_join():
+async def test_old_primary_that_hears_of_a_newer_view_leads_no_longer_and_asks_to_join():
     role, calls = await server("n1")
     role.leading = True
     await role.on_announce(Announce(src="n2", view=View(2, "n2")))
@@ -82,16 +82,16 @@ async def test_an_old_primary_that_hears_of_a_newer_view_leads_no_longer_and_ask
 
 
 @pytest.mark.trio
-async def test_an_old_primary_counts_what_it_drops_for_the_new_ones_copy():
+async def test_old_primary_counts_what_it_drops_for_the_new_ones_copy():
     role, calls = await server("n1")
     role.keep({"key/0": (4, "mine"), "key/1": (3, "both")})
     await role.on_transfer(Transfer(src="n2", view=View(3, "n2", "n1"), entries={"key/1": (3, "both")}, base=3))
-    assert ("emit", Discarded(term=1, base=3, writes=1, values=[("0", "mine")]), True, {}) in calls.said
+    assert ("emit", Discarded(term=1, base=3, writes=1, values=[("0", "mine")]), True, {}) in calls.log
     assert role.entries == {"key/1": (3, "both")}
 
 
 @pytest.mark.trio
-async def test_a_transfer_that_comes_late_undoes_nothing():
+async def test_transfer_that_comes_late_undoes_nothing():
     role, _ = await server("n1")
     view = View(3, "n2", "n1")
     await role.on_transfer(Transfer(src="n2", view=view, entries={}, base=0))
@@ -108,7 +108,7 @@ def test_what_an_asynchronous_primary_had_not_copied_is_lost_and_counted(simulat
 
 
 @pytest.mark.thorough
-def test_two_copies_that_take_silence_for_death_both_lead_under_a_partition_and_not_under_a_crash(simulate):
+def test_automatic_switch_gives_two_leaders_in_a_partition(simulate):
     split, crashed = simulate("no-partition/partition"), simulate("no-partition/crash")
     assert {event["node"] for event in split.events("went_alone")} == {"n1", "n2"}
     assert {event["node"] for event in crashed.events("went_alone")} == {"n2"}

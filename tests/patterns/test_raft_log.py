@@ -16,7 +16,7 @@ async def replica(*log: Entry, term: int = 0) -> tuple[Replica, FakeCalls]:
         calls.store.put(f"log/{index:012}", entry)
     role = Replica(calls)
     await role.start()
-    calls.said.clear()
+    calls.log.clear()
     return role, calls
 
 
@@ -25,7 +25,7 @@ async def leader(*log: Entry, term: int) -> tuple[Replica, FakeCalls]:
     await role.become_candidate()
     await role.count_vote(term, "n2")
     await role.replicate()
-    calls.said.clear()
+    calls.log.clear()
     return role, calls
 
 
@@ -34,16 +34,16 @@ def append(entries: list[Entry], previous: tuple[int, int], term: int = 3, commi
 
 
 @pytest.mark.trio
-async def test_a_follower_answers_for_entries_only_when_they_are_on_disk():
+async def test_follower_answers_for_entries_only_when_they_are_on_disk():
     role, calls = await replica(A)
     await role.on_append_entries(append([C], (1, 1)))
-    kinds = [entry[:2] for entry in calls.said]
+    kinds = [entry[:2] for entry in calls.log]
     assert kinds.index(("put", "log/000000000002")) < kinds.index(("sync", "append")) < kinds.index(("reply", "n2"))
 
 
 @pytest.mark.trio
 @pytest.mark.parametrize("previous", [(2, 1), (3, 2)], ids=["of another term", "not there"])
-async def test_a_follower_refuses_what_does_not_follow_on_its_own_log(previous):
+async def test_follower_refuses_what_does_not_follow_on_its_own_log(previous):
     role, calls = await replica(A)
     await role.on_append_entries(append([C], previous, committed=2))
     assert calls.replied == [Appended(term=3, round=1, success=False, index=previous[1] - 1)]
@@ -51,37 +51,37 @@ async def test_a_follower_refuses_what_does_not_follow_on_its_own_log(previous):
 
 
 @pytest.mark.trio
-async def test_a_leader_sends_nothing_at_once_to_a_follower_whose_disk_forgot_what_it_had_confirmed():
+async def test_leader_sends_nothing_at_once_to_a_follower_whose_disk_forgot_what_it_had_confirmed():
     role, calls = await leader(A, B, term=3)
     await role.on_appended(Appended(src="n2", term=3, round=1, success=True, index=2))
-    calls.said.clear()
+    calls.log.clear()
     await role.on_appended(Appended(src="n2", term=3, round=1, success=False, index=0))
-    assert not [entry for entry in calls.said if entry[0] == "send"]
+    assert not [entry for entry in calls.log if entry[0] == "send"]
 
 
 @pytest.mark.trio
-async def test_a_conflict_takes_an_entry_and_all_after_it_away():
+async def test_conflict_takes_an_entry_and_all_after_it_away():
     role, _ = await replica(A, B, B, term=2)
     await role.on_append_entries(append([C], (1, 1)))
     assert role.log == [A, C]
 
 
 @pytest.mark.trio
-async def test_a_late_message_takes_nothing_away():
+async def test_late_message_takes_nothing_away():
     role, _ = await replica(A, B, C, term=3)
     await role.on_append_entries(append([B], (1, 1)))
     assert role.log == [A, B, C]
 
 
 @pytest.mark.trio
-async def test_a_follower_commits_no_further_than_its_log_is_the_leaders():
+async def test_follower_commits_no_further_than_its_log_is_the_leaders():
     role, _ = await replica(A, B, term=2)
     await role.on_append_entries(append([], (1, 1), committed=2))
     assert role.commit_index == 1
 
 
 @pytest.mark.trio
-async def test_a_leader_commits_no_entry_of_an_earlier_term_by_counting():
+async def test_leader_commits_no_entry_of_an_earlier_term_by_counting():
     role, _ = await leader(A, B, term=4)
     await role.on_appended(Appended(src="n2", term=4, round=1, success=True, index=2))
     assert role.commit_index == 0
@@ -90,7 +90,7 @@ async def test_a_leader_commits_no_entry_of_an_earlier_term_by_counting():
 
 
 @pytest.mark.trio
-async def test_a_leader_goes_back_to_where_a_follower_agrees():
+async def test_leader_goes_back_to_where_a_follower_agrees():
     role, calls = await leader(A, B, term=4)
     await role.on_appended(Appended(src="n2", term=4, round=1, success=False, index=0))
     sent = [body for _, body in calls.sent if isinstance(body, AppendEntries)]
@@ -99,7 +99,7 @@ async def test_a_leader_goes_back_to_where_a_follower_agrees():
 
 
 @pytest.mark.trio
-async def test_a_command_that_is_under_way_is_not_appended_twice():
+async def test_command_that_is_under_way_is_not_appended_twice():
     role, _ = await leader(term=1)
     for _ in range(2):
         await role.on_submit(Submit(src="n2", command=A.command))
@@ -121,7 +121,7 @@ async def test_one_round_of_heartbeats_confirms_all_reads_that_came_before_it_an
 
 
 @pytest.mark.trio
-async def test_a_read_waits_for_the_no_op_of_a_new_leader():
+async def test_read_waits_for_the_no_op_of_a_new_leader():
     role, calls = await leader(A, B, term=4)
     await role.on_ask_slot(AskSlot(src="n3", client="c1", number=1))
     await role.leadership.begin_round()
@@ -130,7 +130,7 @@ async def test_a_read_waits_for_the_no_op_of_a_new_leader():
 
 
 @pytest.mark.thorough
-def test_a_log_under_raft_goes_on_after_its_leader_has_died(simulate):
+def test_log_under_raft_goes_on_after_its_leader_has_died(simulate):
     run = simulate("raft/crash")
     assert run.verdict == "pass"
     assert run.metric("longest-unavailability") > run.metric("takeover-time")

@@ -10,6 +10,7 @@ from chaosctl.node.messages import RpcError
 from chaosctl.patterns.ring import Elected, Passed, Pong, RingMember, RingOptions, Token, rank
 from tests.patterns.fake_calls import FakeCalls
 
+ELECTED_NS = 450_000_000  # After the first election, and before the next heartbeat.
 NODES = ["n1", "n2", "n3", "n4", "n5"]
 
 ONE_ELECTION = """
@@ -31,14 +32,14 @@ class RingCalls(FakeCalls):
     dead: frozenset[str] = frozenset()
 
     async def rpc(self, dest, body, _timeout, _answer):
-        self.said.append(("rpc", dest, body))
+        self.log.append(("rpc", dest, body))
         if dest in self.dead:
             raise RpcError(0, "timeout")
         return Passed(term=0)
 
     @property
     def passed_on(self) -> list[tuple]:
-        return [(entry[1], entry[2]) for entry in self.said if entry[0] == "rpc"]
+        return [(entry[1], entry[2]) for entry in self.log if entry[0] == "rpc"]
 
 
 async def member(name: str, dead: str = "") -> tuple[RingMember, RingCalls]:
@@ -46,7 +47,7 @@ async def member(name: str, dead: str = "") -> tuple[RingMember, RingCalls]:
     calls.dead = frozenset(dead.split())
     role = RingMember(calls)
     await role.start()
-    calls.said.clear()
+    calls.log.clear()
     return role, calls
 
 
@@ -55,14 +56,14 @@ async def member(name: str, dead: str = "") -> tuple[RingMember, RingCalls]:
     ("candidate", "passed_on"),
     [("n4", "n4"), ("n2", "n3")],  # A lower one is swallowed, and one stands instead of it.
 )
-async def test_a_member_passes_on_the_higher_of_a_candidate_and_itself(candidate, passed_on):
+async def test_member_passes_on_the_higher_of_a_candidate_and_itself(candidate, passed_on):
     role, calls = await member("n3")
     await role.on_token(Token(src="n2", round=1, candidate=candidate))
     assert calls.passed_on == [("n4", Token(round=1, candidate=passed_on))]
 
 
 @pytest.mark.trio
-async def test_a_member_that_stands_swallows_lower_candidates():
+async def test_member_that_stands_swallows_lower_candidates():
     role, calls = await member("n3")
     await role.start_election()
     await role.on_token(Token(src="n2", round=1, candidate="n2"))
@@ -70,7 +71,7 @@ async def test_a_member_that_stands_swallows_lower_candidates():
 
 
 @pytest.mark.trio
-async def test_a_token_whose_candidate_is_dead_does_not_circle_for_ever():
+async def test_token_whose_candidate_is_dead_does_not_circle_for_ever():
     role, calls = await member("n3")
     for _ in range(3):
         await role.on_token(Token(src="n2", round=1, candidate="n5"))
@@ -78,7 +79,7 @@ async def test_a_token_whose_candidate_is_dead_does_not_circle_for_ever():
 
 
 @pytest.mark.trio
-async def test_a_token_of_an_older_round_is_dropped():
+async def test_token_of_an_older_round_is_dropped():
     role, calls = await member("n3")
     await role.on_token(Token(src="n2", round=2, candidate="n5"))
     await role.on_token(Token(src="n2", round=1, candidate="n4"))
@@ -86,24 +87,24 @@ async def test_a_token_of_an_older_round_is_dropped():
 
 
 @pytest.mark.trio
-async def test_the_dead_are_skipped_until_they_answer_again():
+async def test_dead_are_skipped_until_they_answer_again():
     role, calls = await member("n3", dead="n4 n5")
     await role.start_election()
     assert [dest for dest, _ in calls.passed_on] == ["n4", "n5", "n1"]
-    calls.said.clear()
+    calls.log.clear()
     await role.on_pong(Pong(src="n5"))
     assert role.successors() == ["n5", "n1", "n2", "n3"]
 
 
 @pytest.mark.trio
-async def test_a_member_that_is_alone_wins_and_does_not_serve():
+async def test_member_that_is_alone_wins_and_does_not_serve():
     role, _calls = await member("n3", dead="n1 n2 n4 n5")
     await role.start_election()
     assert (role.leader, role.serving) == ("n3", False)
 
 
 @pytest.mark.trio
-async def test_a_leader_serves_when_its_word_comes_back_obeyed_by_a_majority_of_all():
+async def test_leader_serves_after_a_majority_circuit():
     role, _calls = await member("n5")
     await role.on_token(Token(src="n4", round=1, candidate="n5"))
     word = {"src": "n4", "term": role.term, "leader": "n5", "circuit": 1}
@@ -114,19 +115,19 @@ async def test_a_leader_serves_when_its_word_comes_back_obeyed_by_a_majority_of_
 
 
 @pytest.mark.trio
-async def test_a_member_puts_its_name_to_the_word_only_when_the_term_is_on_disk():
+async def test_member_syncs_the_term_before_forwarding():
     role, calls = await member("n1")
     await role.on_elected(Elected(src="n5", term=9, leader="n5", circuit=1, passed=["n5"]))
-    order = [entry[:2] for entry in calls.said]
+    order = [entry[:2] for entry in calls.log]
     assert order.index(("put", "term")) < order.index(("sync", "term")) < order.index(("rpc", "n2"))
     assert calls.passed_on[0][1].passed == ["n5", "n1"]
 
 
 @pytest.mark.trio
-async def test_the_word_of_an_older_term_goes_no_further_and_its_bearer_is_told():
+async def test_old_announcement_is_rejected():
     role, calls = await member("n1")
     await role.on_elected(Elected(src="n4", term=13, leader="n4", circuit=1, passed=["n4"]))
-    calls.said.clear()
+    calls.log.clear()
     await role.on_elected(Elected(src="n5", term=9, leader="n5", circuit=1, passed=["n5"]))
     assert (calls.replied, calls.passed_on) == ([Passed(term=13)], [])
 
@@ -143,30 +144,30 @@ def test_candidates_are_ordered_by_their_numbers():
         ('["n2", "n5", "n1", "n4", "n3"]', 12),  # Each as far as the next higher, the highest round: 1, 5, 1, 3, 2.
     ],
 )
-def test_an_election_that_all_begin_takes_as_many_tokens_as_the_paper_counts(nodes, tokens, simulate):
+def test_election_that_all_begin_takes_as_many_tokens_as_the_paper_counts(nodes, tokens, simulate):
     run = simulate(ONE_ELECTION.format(nodes=nodes), seed=1)
-    sent = [row for row in run.finished.recording.messages() if row.fate == "sent" and row.time < 450_000_000]
+    sent = [row for row in run.finished.recording.messages() if row.fate == "sent" and row.time < ELECTED_NS]
     assert sum(row.type == "token" for row in sent) == tokens
     words = [msgspec.json.decode(row.body)["circuit"] for row in sent if row.type == "elected"]
     assert words.count(1) == 5  # N for the word, which later goes round again as a heartbeat.
 
 
-def test_an_election_that_all_begin_takes_n_times_the_nth_harmonic_number_on_average_over_all_rings(simulate):
+def test_mean_token_count_is_n_times_harmonic_n(simulate):
     counts = []
     for others in permutations(["n1", "n2", "n3"]):  # Rings that differ by a turn are one.
         run = simulate(ONE_ELECTION.format(nodes=str(["n4", *others]).replace("'", '"')), seed=1)
-        sent = [row for row in run.finished.recording.messages() if row.fate == "sent" and row.time < 450_000_000]
+        sent = [row for row in run.finished.recording.messages() if row.fate == "sent" and row.time < ELECTED_NS]
         counts.append(sum(row.type == "token" for row in sent))
     harmonic = Fraction(1) + Fraction(1, 2) + Fraction(1, 3) + Fraction(1, 4)
     assert Fraction(sum(counts), len(counts)) == 4 * harmonic
 
 
-def test_a_side_with_a_minority_elects_and_refuses(simulate):
+def test_side_with_a_minority_elects_and_refuses(simulate):
     run = simulate("ring/leader-in-minority", seed=3)
     assert run.verdict == "pass"
     assert run.metric("availability", phase="faults", side="minority") < 0.1
     assert "no-majority" in [event["why"] for event in run.events("stepped_down")]
 
 
-def test_a_leader_that_returns_does_not_unseat_its_successor(simulate):
+def test_leader_that_returns_does_not_unseat_its_successor(simulate):
     assert simulate("ring/leader-crash", seed=2).metric("elections") == 2

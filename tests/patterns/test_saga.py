@@ -29,7 +29,7 @@ def balances(run) -> dict[str, int]:
     return {account: balance for row in rows for account, balance in row.value.items() if account in ("a0", "a1")}
 
 
-def test_a_transfer_between_two_nodes_takes_four_messages_and_four_syncs(simulate):
+def test_transfer_between_two_nodes_takes_four_messages_and_four_syncs(simulate):
     run = simulate(ONE % 10, seed=1)
     rows = [row for row in run.finished.recording.messages() if row.fate == "sent"]
     inner = [row.type for row in rows if row.process != row.dest and not {row.process[0], row.dest[0]} & {"c"}]
@@ -38,7 +38,7 @@ def test_a_transfer_between_two_nodes_takes_four_messages_and_four_syncs(simulat
     assert balances(run) == {"a0": 90, "a1": 110}
 
 
-def test_a_transfer_whose_last_step_is_refused_is_undone_and_the_client_told(simulate):
+def test_transfer_whose_last_step_is_refused_is_undone_and_the_client_told(simulate):
     run = simulate(ONE % 11, seed=1)
     assert run.outcomes("transfer") == ["fail"]
     assert [event["gid"] for event in run.events("committed")] == ["c1-1", "c1-1/back"]
@@ -46,7 +46,7 @@ def test_a_transfer_whose_last_step_is_refused_is_undone_and_the_client_told(sim
 
 
 @pytest.mark.parametrize("point", ["begin:post", "rpc.execute:post", "end:pre", "end:post"])
-def test_an_orchestrator_that_dies_on_the_way_goes_on_forward(point, simulate):
+def test_orchestrator_that_dies_on_the_way_goes_on_forward(point, simulate):
     run = simulate(ONE % 10 + crash(f"n1/orchestrator.{point}"), seed=1)
     assert "fail" not in run.verdict, run.why
     assert balances(run) == {"a0": 90, "a1": 110}
@@ -60,7 +60,7 @@ def test_no_step_is_given_up_after_a_crash_for_the_last_one_may_be_done(simulate
 
 
 @pytest.mark.parametrize("point", ["decision:pre", "decision:post", "rpc.compensate:post"])
-def test_an_orchestrator_that_dies_turning_back_goes_on_backward(point, simulate):
+def test_orchestrator_that_dies_turning_back_goes_on_backward(point, simulate):
     run = simulate(ONE % 11 + crash(f"n1/orchestrator.{point}"), seed=1)
     assert "fail" not in run.verdict, run.why
     assert balances(run) == {"a0": 100, "a1": 100}
@@ -68,7 +68,7 @@ def test_an_orchestrator_that_dies_turning_back_goes_on_backward(point, simulate
 
 @pytest.mark.parametrize("step", ["step:pre", "step:post", "refuse:post", "compensate:pre", "compensate:post"])
 @pytest.mark.parametrize("node", ["n2", "n3"])
-def test_a_participant_that_dies_at_any_step_does_each_once(node, step, simulate):
+def test_participant_that_dies_at_any_step_does_each_once(node, step, simulate):
     run = simulate(ONE % 11 + crash(f"{node}/resource-manager.{step}"), seed=1)
     assert "fail" not in run.verdict, run.why
     assert balances(run) == {"a0": 100, "a1": 100}

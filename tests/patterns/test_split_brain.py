@@ -1,4 +1,4 @@
-"""A cluster cut in parts, and one account: with no rule every side pays out, with it the smaller ones refuse."""
+"""One account in a partitioned cluster: every side pays out, unless the majority rule stops it."""
 
 from pathlib import Path
 
@@ -26,7 +26,7 @@ FIVE = ["n1", "n2", "n3", "n4", "n5"]
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("case", every_third(CASES))
-def test_without_a_rule_the_sides_take_the_money_twice_and_with_it_nothing_is_lost(case, simulate):
+def test_majority_rule_prevents_double_spending(case, simulate):
     both = simulate(f"split-brain/{case}-both-serve", seed=2)
     assert both.violated >= {"acknowledged-kept", "never-overdrawn"}
     assert both.metric("conflicting-writes") > both.metric("lost-writes") > 10
@@ -35,7 +35,7 @@ def test_without_a_rule_the_sides_take_the_money_twice_and_with_it_nothing_is_lo
 
 
 @pytest.mark.thorough
-def test_the_lost_acknowledged_writes_are_named_with_who_took_them_and_who_dropped_them(simulate):
+def test_evidence_names_the_lost_writes(simulate):
     run = simulate("split-brain/two-three-both-serve")
     check = run.finished.verdict.checks["acknowledged-kept"]
     lost = check.counts["lost"]
@@ -59,7 +59,7 @@ def test_with_a_tie_breaker_only_its_half_serves(simulate):
     assert {row.node for row in rows} == {"n1", "n2"}
 
 
-def test_the_files_of_a_split_brain_differ_in_one_line_of_the_system():
+def test_files_of_a_split_brain_differ_in_one_line_of_the_system():
     def system(name: str) -> list[str]:
         text = text_of(f"split-brain/{name}")
         return text[text.index("duration") : text.index("[expect]")].splitlines()
@@ -70,7 +70,7 @@ def test_the_files_of_a_split_brain_differ_in_one_line_of_the_system():
 
 
 @pytest.mark.thorough
-def test_the_two_files_of_the_demo_differ_in_one_line_which_makes_the_difference(simulate):
+def test_two_files_of_the_demo_differ_in_one_line_which_makes_the_difference(simulate):
     folder = Path(__file__).parents[2] / "examples" / "split-brain"
     texts = [(folder / f"{name}.toml").read_text() for name in ("both-sides-serve", "smaller-side-refuses")]
     changed = [pair for pair in zip(*(text.splitlines() for text in texts), strict=True) if pair[0] != pair[1]]
@@ -89,7 +89,7 @@ async def account(**options):
 
 
 @pytest.mark.trio
-async def test_a_copy_takes_nothing_more_from_a_leader_whose_successor_it_has_promised():
+async def test_copy_takes_nothing_more_from_a_leader_whose_successor_it_has_promised():
     role, calls = await account()
     await role.on_ask(Ask(src="n4", msg_id=1, term=13))
     await role.on_append(Append(src="n5", msg_id=2, term=9, after=0, entries=[Entry(1, 5)]))
@@ -98,7 +98,7 @@ async def test_a_copy_takes_nothing_more_from_a_leader_whose_successor_it_has_pr
 
 
 @pytest.mark.trio
-async def test_a_late_copy_of_fewer_entries_takes_none_away():
+async def test_late_copy_of_fewer_entries_takes_none_away():
     role, calls = await account()
     first, second = Entry(1, 5), Entry(2, 6)
     await role.on_append(Append(src="n5", msg_id=1, term=9, after=0, entries=[first, second]))
@@ -117,7 +117,7 @@ async def test_half_of_the_members_are_enough_only_with_the_tie_breaker_among_th
 
 
 @pytest.mark.trio
-async def test_an_attempt_to_take_over_that_fails_leaves_the_one_for_a_newer_term_alone():
+async def test_attempt_to_take_over_that_fails_leaves_the_one_for_a_newer_term_alone():
     role, calls = await account()
 
     async def meanwhile(_seconds: float) -> None:
@@ -130,7 +130,7 @@ async def test_an_attempt_to_take_over_that_fails_leaves_the_one_for_a_newer_ter
 
 
 @pytest.mark.trio
-async def test_a_term_is_taken_over_once():
+async def test_term_is_taken_over_once():
     role, calls = await account(rule="none")
     role.promised = 9
     calls.sleep = lambda _seconds: role.on_have(Have(src="n2", term=9, entries_term=4, entries=[Entry(1, 5)]))
@@ -142,7 +142,7 @@ async def test_a_term_is_taken_over_once():
 
 
 @pytest.mark.trio
-async def test_clients_that_wait_in_a_term_that_ends_while_others_are_answered_do_not_wait_in_the_next():
+async def test_waiting_clients_do_not_carry_over_to_the_next_term():
     role, calls = await account()
     role.promised = role.term = 9
     first, second = Balance(src="c1", msg_id=1), Balance(src="c2", msg_id=2)

@@ -1,4 +1,4 @@
-"""States that only move forward: which broken variants take one back, in the experiment that convicts them of more."""
+"""`monotone-states` names the illegal transition of a broken variant."""
 
 import pytest
 
@@ -14,9 +14,9 @@ import pytest
         ("message-transaction/no-dedup", "committed twice"),
     ],
 )
-def test_a_broken_variant_that_takes_a_state_back_is_convicted_of_it(variant, states, simulate):
+def test_illegal_transition_is_reported(variant, states, simulate):
     run = simulate(variant)
     assert run.as_expected, run.why
-    said = run.finished.verdict.checks["monotone-states"]
-    assert said.valid == "fail"
-    assert said.why.endswith(f"reported c1-1 as {states}.")
+    check = run.finished.verdict.checks["monotone-states"]
+    assert check.valid == "fail"
+    assert check.why.endswith(f"reported c1-1 as {states}.")

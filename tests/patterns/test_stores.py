@@ -1,10 +1,10 @@
-"""What each replicated store gives up in the same split: the CAP table's columns, a promise a test."""
+"""The CAP trade-off of each replicated store in the same partition."""
 
 import pytest
 
 
 @pytest.mark.thorough
-def test_a_store_without_quorums_answers_everybody_in_a_split_and_reads_what_is_overwritten(simulate):
+def test_eventual_store_is_available_but_stale(simulate):
     run = simulate("cap/eventual")
     assert run.as_expected
     assert run.violated == {"linearizable"}
@@ -16,7 +16,7 @@ def test_a_store_without_quorums_answers_everybody_in_a_split_and_reads_what_is_
 
 
 @pytest.mark.thorough
-def test_a_store_with_quorums_serves_one_side_of_a_split_and_never_reads_what_is_overwritten(simulate):
+def test_quorum_store_is_consistent_and_serves_the_majority(simulate):
     run = simulate("cap/quorum-register")
     assert run.verdict == "pass"
     assert run.metric("availability") < 1
@@ -35,7 +35,7 @@ def test_siblings_lose_nothing_in_a_split_in_which_the_last_writer_wins_loses_wr
 
 
 @pytest.mark.thorough
-def test_a_clock_five_seconds_slow_breaks_the_last_writer_wins_with_no_link_cut_unless_stamps_are_lamports(simulate):
+def test_slow_clock_breaks_wall_stamps_but_not_lamport_stamps(simulate):
     wall = simulate("eventual/clock-offset")
     lamport = simulate("eventual/clock-offset", overrides=["system.options.stamps=lamport"])
     assert wall.metric("availability") == lamport.metric("availability") == 1
@@ -68,7 +68,7 @@ def test_two_copies_on_the_ring_are_two_of_five_nodes_and_every_node_serves_them
         ("multi-paxos/crash", 'acceptor = ["n1", "n2", "n3"], proposer = ["n1", "n2"], store = ["n3", "n4", "n5"]'),
     ],
 )
-def test_a_store_on_a_node_that_does_not_vote_serves_too(experiment, roles, simulate):
+def test_store_on_a_node_that_does_not_vote_serves_too(experiment, roles, simulate):
     faults = 'faults=[{ kind = "crash", target = "n2", at = "1s", restart_after = "300ms" }]'
     run = simulate(
         experiment, overrides=[f"system.roles={{ {roles} }}", faults, "workload.rate=40", "expect.thresholds=[]"]

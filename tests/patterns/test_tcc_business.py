@@ -13,7 +13,7 @@ def _deducting(install):
 
 
 @pytest.mark.parametrize("name", ["no-fault", "lossy", "manager-crash", "resource-crash", "order-crash"])
-def test_a_second_business_passes_what_the_first_does(name, simulate):
+def test_second_business_passes_what_the_first_does(name, simulate):
     text = text_of(f"tcc/{name}")
     run = simulate(text.replace('pattern = "tcc"', 'pattern = "deducting"'))
     assert run.verdict == "pass", run.why

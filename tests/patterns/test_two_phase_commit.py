@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.mutants.mutant import Edit, Mutant, convictions, installed
+from tests.mutants.mutant import Edit, Mutant, failures, installed
 
 ONE = """
 name = "one-transfer"
@@ -42,7 +42,7 @@ def balances(run) -> dict[str, int]:
     return {account: balance for row in rows for account, balance in row.value.items() if account in ("a0", "a1")}
 
 
-def test_a_transfer_between_two_nodes_takes_eight_messages_and_five_syncs(simulate):
+def test_transfer_between_two_nodes_takes_eight_messages_and_five_syncs(simulate):
     run = simulate(ONE % 10, seed=1)
     rows = [row for row in run.finished.recording.messages() if row.fate == "sent"]
     inner = [row.type for row in rows if row.process != row.dest and not {row.process[0], row.dest[0]} & {"c"}]
@@ -55,7 +55,7 @@ def test_a_transfer_between_two_nodes_takes_eight_messages_and_five_syncs(simula
 GUARANTEED = ONE.replace("nodes = 3", "nodes = 4").replace("amount = %d", 'amount = %d, guarantor = "a2"')
 
 
-def test_a_participant_that_only_read_writes_nothing_and_is_not_told_the_end(simulate):
+def test_participant_that_only_read_writes_nothing_and_is_not_told_the_end(simulate):
     run = simulate(GUARANTEED % 10, seed=1)
     rows = [row for row in run.finished.recording.messages() if row.fate == "sent"]
     inner = [row.type for row in rows if row.process != row.dest and not {row.process[0], row.dest[0]} & {"c"}]
@@ -67,7 +67,7 @@ def test_a_participant_that_only_read_writes_nothing_and_is_not_told_the_end(sim
     assert balances(run) == {"a0": 90, "a1": 110}
 
 
-def test_a_guarantor_without_cover_refuses_the_transfer_for_all(simulate):
+def test_guarantor_without_cover_refuses_the_transfer_for_all(simulate):
     empty = """
 [[workload.script]]
 at = "100ms"
@@ -81,7 +81,7 @@ value = { from = "a2", to = "a0", amount = 95 }
     assert not run.violated, run.why
 
 
-def test_who_only_read_is_in_no_doubt_while_the_manager_is_down(simulate):
+def test_read_only_participant_is_never_in_doubt(simulate):
     run = simulate(GUARANTEED % 10 + crash("n1/transaction-manager.decision:pre", "400ms"), seed=1)
     assert {event["node"] for event in run.events("asked")} == {"n2", "n3"}
     assert run.metric("in-doubt-time") == pytest.approx(0.4, abs=0.1)
@@ -89,13 +89,13 @@ def test_who_only_read_is_in_no_doubt_while_the_manager_is_down(simulate):
 
 
 @pytest.mark.parametrize("guarantor", ["a0", "a99"])
-def test_a_guarantor_is_a_third_account_that_exists(guarantor, simulate):
+def test_guarantor_is_a_third_account_that_exists(guarantor, simulate):
     run = simulate(GUARANTEED.replace('"a2"', f'"{guarantor}"') % 10, seed=1)
     [refused] = [row for row in run.finished.recording.operations if row.f == "transfer" and row.type == "fail"]
     assert "a third account" in str(refused.error)
 
 
-def test_a_transfer_that_is_not_covered_is_refused_and_changes_nothing(simulate):
+def test_transfer_that_is_not_covered_is_refused_and_changes_nothing(simulate):
     run = simulate(ONE % 101, seed=1)
     assert run.outcomes("transfer") == ["fail"]
     assert balances(run) == {"a0": 100, "a1": 100}
@@ -112,26 +112,26 @@ def test_a_transfer_that_is_not_covered_is_refused_and_changes_nothing(simulate)
     ],
 )
 @pytest.mark.parametrize("restart_after", ["5ms", "400ms"])
-def test_a_manager_that_crashes_decides_by_what_is_on_its_disk(point, decision, restart_after, simulate):
+def test_manager_that_crashes_decides_by_what_is_on_its_disk(point, decision, restart_after, simulate):
     run = simulate(ONE % 10 + crash(point, restart_after), seed=1)
     assert not run.violated, run.why
     assert set().union(*ends(run).values()) == {decision}
 
 
-def test_whoever_is_prepared_stays_in_doubt_for_as_long_as_the_manager_is_down(simulate):
+def test_participants_are_in_doubt_while_the_manager_is_down(simulate):
     run = simulate(ONE % 10 + crash("n1/transaction-manager.decision:pre", "400ms"), seed=1)
     assert run.metric("in-doubt-time") == pytest.approx(0.4, abs=0.1)
     assert {event["node"] for event in run.events("asked")} == {"n2", "n3"}
 
 
-def test_an_inquiry_is_answered_neither_way_while_the_decision_is_being_written(simulate):
+def test_inquiry_is_answered_neither_way_while_the_decision_is_being_written(simulate):
     run = simulate(ONE % 10 + stall("n1/transaction-manager.decision:pre", "300ms"), seed=1)
     assert run.events("asked")
     assert ends(run) == {"n2": {"committed"}, "n3": {"committed"}}
 
 
 @pytest.mark.parametrize("restart_after", ["5ms", "400ms"])
-def test_a_participant_that_crashes_after_its_prepare_finds_itself_in_doubt_and_asks(restart_after, simulate):
+def test_participant_that_crashes_after_its_prepare_finds_itself_in_doubt_and_asks(restart_after, simulate):
     run = simulate(ONE % 10 + crash("n2/resource-manager.prepare:post", restart_after), seed=1)
     assert not run.violated, run.why
     assert ends(run)["n2"] == {"aborted"}
@@ -139,7 +139,7 @@ def test_a_participant_that_crashes_after_its_prepare_finds_itself_in_doubt_and_
 
 @pytest.mark.parametrize("message", ["transfer", "prepare", "vote", "commit", "committed", "transfer_ok"])
 @pytest.mark.parametrize("how", ["duplicate", "late", "lost"])
-def test_a_message_that_is_doubled_late_or_lost_leaves_the_transfer_whole(message, how, simulate):
+def test_message_that_is_doubled_late_or_lost_leaves_the_transfer_whole(message, how, simulate):
     match = f'match = {{ message = "{message}", nth = 1 }}'
     fault = {
         "duplicate": f'[[faults]]\nkind = "duplicate"\n{match}\n',
@@ -152,13 +152,13 @@ def test_a_message_that_is_doubled_late_or_lost_leaves_the_transfer_whole(messag
     assert len({"committed" in how_it_ended for how_it_ended in ends(run).values()}) == 1
 
 
-def test_a_participant_that_is_told_twice_while_it_commits_commits_once(simulate):
+def test_participant_that_is_told_twice_while_it_commits_commits_once(simulate):
     run = simulate(ONE % 10 + stall("n2/resource-manager.commit-prepared:pre", "300ms"), seed=1)
     assert not run.violated, run.why
     assert len([event for event in run.events("committed") if event["node"] == "n2"]) == 1
 
 
-def test_a_prepare_that_comes_after_the_abort_is_undone_by_asking(simulate):
+def test_prepare_that_comes_after_the_abort_is_undone_by_asking(simulate):
     late = '[[faults]]\nkind = "delay"\namount = "300ms"\nmatch = { message = "prepare", to = "n3", nth = 1 }\n'
     run = simulate(ONE % 10 + late, seed=1)
     assert run.outcomes("transfer") == ["fail"]
@@ -168,7 +168,7 @@ def test_a_prepare_that_comes_after_the_abort_is_undone_by_asking(simulate):
 
 
 @pytest.mark.parametrize(("order", "mixed"), [("abort", ["n2"]), ("commit", [])])
-def test_an_operator_who_decides_for_the_manager_is_told_when_that_was_wrong(order, mixed, simulate):
+def test_operator_who_decides_for_the_manager_is_told_when_that_was_wrong(order, mixed, simulate):
     operator = f'[[faults]]\nkind = "operator"\ncommand = "{order}"\ntarget = "n2"\nat = "400ms"\n'
     run = simulate(ONE % 10 + crash("n1/transaction-manager.decision:post", "400ms") + operator, seed=1)
     assert [event["node"] for event in run.events("heuristic_mixed")][:1] == mixed
@@ -181,7 +181,7 @@ def operator(order: str, at: str) -> str:
 
 @pytest.mark.parametrize(("order", "mixed"), [("commit", ["n2"]), ("abort", [])])
 @pytest.mark.parametrize("lost", [False, True])
-def test_an_operator_is_told_too_where_the_manager_had_decided_nothing(order, mixed, lost, simulate):
+def test_operator_is_told_too_where_the_manager_had_decided_nothing(order, mixed, lost, simulate):
     faults = crash("n1/transaction-manager.decision:pre", "400ms") + operator(order, "300ms")
     if lost:  # n2 crashes before it has heard: what an operator ordered is on its disk.
         faults += '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "400ms"\nrestart_after = "100ms"\n'
@@ -190,14 +190,14 @@ def test_an_operator_is_told_too_where_the_manager_had_decided_nothing(order, mi
     assert ("atomic-commit" in run.violated) == bool(mixed)
 
 
-def test_an_order_that_a_crash_interrupts_is_carried_out_by_who_comes_back(simulate):
+def test_heuristic_decision_survives_a_crash(simulate):
     faults = crash("n1/transaction-manager.decision:post", "400ms") + operator("abort", "300ms")
     run = simulate(ONE % 10 + faults + crash("n2/resource-manager.heuristic:post", "50ms"), seed=1)
     assert ends(run) == {"n2": {"aborted"}, "n3": {"committed"}}
     assert [event["node"] for event in run.events("heuristic_mixed")] == ["n2"]
 
 
-def test_a_right_guess_is_compared_once_though_the_manager_forgets(simulate):
+def test_right_guess_is_compared_once_though_the_manager_forgets(simulate):
     twice = '[[faults]]\nkind = "duplicate"\nmatch = { message = "commit", to = "n2", nth = 1 }\n'
     faults = crash("n1/transaction-manager.decision:post", "400ms") + operator("commit", "300ms") + twice
     run = simulate(ONE % 10 + faults, seed=1)
@@ -205,7 +205,7 @@ def test_a_right_guess_is_compared_once_though_the_manager_forgets(simulate):
     assert not run.violated, run.why
 
 
-def test_a_deadlock_between_two_resource_managers_ends_by_the_lock_timeout(simulate):
+def test_deadlock_between_two_resource_managers_ends_by_the_lock_timeout(simulate):
     against = (
         ONE % 10
         + """
@@ -241,16 +241,16 @@ value = { from = "a1", to = "a0", amount = 10 }
         ),
     ],
 )
-def test_who_guessed_wrong_and_never_tells_is_convicted_where_the_right_pattern_is_not(experiment, edit, simulate):
-    def convicted():
-        return convictions(simulate(f"two-phase-commit/{experiment}").finished.verdict)
+def test_unreported_heuristic_damage_fails(experiment, edit, simulate):
+    def failed():
+        return failures(simulate(f"two-phase-commit/{experiment}").finished.verdict)
 
-    assert "heuristics-told" not in convicted()
+    assert "heuristics-told" not in failed()
     with installed(Mutant("two-phase-commit", "untold", (edit,))):
-        assert "heuristics-told" in convicted()
+        assert "heuristics-told" in failed()
 
 
-def test_the_shipped_deadlock_ends_by_the_lock_timeout_and_the_next_transfer_goes_through(simulate):
+def test_shipped_deadlock_ends_by_the_lock_timeout_and_the_next_transfer_goes_through(simulate):
     run = simulate("two-phase-commit/deadlock")
     assert run.verdict == "pass", run.why
     assert [event["why"] for event in run.events("voted_no")] == ["a row is locked"] * 2
@@ -263,4 +263,4 @@ def test_rows_that_stay_locked_until_participants_ask_are_noticed(simulate):
     )
     with installed(Mutant("two-phase-commit", "commits-when-asked", (told_by_nobody,))):
         run = simulate("two-phase-commit/rows-unlocked")
-    assert convictions(run.finished.verdict) == {"availability"}
+    assert failures(run.finished.verdict) == {"availability"}

@@ -1,4 +1,4 @@
-"""Every mutant is convicted by its check under its aimed schedule; tests/controls has the correct pattern under it."""
+"""Every mutant fails its check under its schedule. tests/controls runs the correct pattern under the same ones."""
 
 from dataclasses import replace
 from unittest.mock import Mock
@@ -8,16 +8,16 @@ import pytest
 from chaosctl.search.trial import run_trial
 from tests.conftest import every_third
 from tests.mutants.hunt import Bound, Hunt, hunt, subjects
-from tests.mutants.mutant import convictions, installed, schedule_text, sources
+from tests.mutants.mutant import failures, installed, schedule_text, sources
 from tests.mutants.table import CONTROLS, MUTANTS
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("mutant", every_third(MUTANTS), ids=str)
-def test_a_mutant_is_convicted_by_its_check_under_its_aimed_schedule(mutant, simulate):
+def test_mutant_fails_its_check(mutant, simulate):
     with installed(mutant):
         run = simulate(mutant.text, overrides=list(mutant.overrides))
-    assert mutant.check in convictions(run.finished.verdict), run.why
+    assert mutant.check in failures(run.finished.verdict), run.why
 
 
 def test_every_line_that_a_mutant_changes_is_there():
@@ -25,7 +25,7 @@ def test_every_line_that_a_mutant_changes_is_there():
         assert sources(mutant)
 
 
-def test_a_hunt_begins_with_the_seed_that_the_aimed_schedule_names(monkeypatch):
+def test_hunt_begins_with_the_seed_that_the_aimed_schedule_names(monkeypatch):
     (subject,) = (each for each in subjects() if str(each.mutant) == "two-phase-commit.audits-by-halves")
     subject = replace(subject, mutant=replace(subject.mutant, overrides=("seed=6", "duration='100ms'")))
     trials = Mock(wraps=run_trial)
@@ -36,12 +36,12 @@ def test_a_hunt_begins_with_the_seed_that_the_aimed_schedule_names(monkeypatch):
 
 @pytest.mark.conformance
 @pytest.mark.parametrize("control", CONTROLS, ids=str)
-def test_a_control_is_convicted_by_no_schedule_that_convicts_a_mutant(control, simulate):
+def test_control_passes_the_schedules_of_mutants(control, simulate):
     schedules = sorted({mutant.schedule for mutant in MUTANTS if mutant.pattern == control.pattern})
     with installed(control):
         runs = {schedule: simulate(schedule_text(schedule)) for schedule in schedules}
-    convicted = {schedule: convictions(run.finished.verdict) for schedule, run in runs.items()}
-    assert not {schedule: safety for schedule, names in convicted.items() if (safety := names - {"progress"})}
+    failed = {schedule: failures(run.finished.verdict) for schedule, run in runs.items()}
+    assert not {schedule: safety for schedule, names in failed.items() if (safety := names - {"progress"})}
 
 
 def test_no_row_comes_twice():
