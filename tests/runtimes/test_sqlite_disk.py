@@ -77,5 +77,5 @@ async def test_disk_that_nothing_was_written_to_has_no_file_and_holds_nothing(tm
 
 async def test_disk_syncs_in_full_again_after_its_tables_are_made(tmp_path):
     disk = await written(tmp_path, {"a": b"1"})
-    assert disk._file.execute("PRAGMA synchronous").fetchone() == (2,)
-    assert disk._file.execute("PRAGMA journal_mode").fetchone() == ("wal",)
+    assert disk._db.execute("PRAGMA synchronous").fetchone() == (2,)
+    assert disk._db.execute("PRAGMA journal_mode").fetchone() == ("wal",)
