@@ -164,6 +164,7 @@ EVENTUAL = (
         (Edit("Handoff.hand_back_to", "return", "del self.hints[name]\nreturn"),),
         "convergence",
         "eventual/missed-more-meanwhile",
+        ('faults=[{ kind = "crash", target = "n3", at = "1ms", restart_after = "1900ms" }]',),
     ),
     Mutant(  # Push alone: who has nothing to say never hears of it.
         "eventual",
