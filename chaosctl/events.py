@@ -4,8 +4,8 @@ An event is a class beside the protocol that emits it, as a message is. Its name
 snake case, or the class's `tag`. `self.emit(Voted(term=3, candidate="n2"))` becomes a row with the event `voted` and
 the fields `{"term": 3, "candidate": "n2"}`.
 
-A field that was added later, or that only some protocols know, has the default `UNSET` and is left out of the row: a
-recording without it can still be read.
+A field that only some protocols have gets the default `UNSET`, which leaves it out of the row. Checks and metrics read
+the rows as the types in `history.event_types`.
 """
 
 import re
@@ -24,12 +24,12 @@ class Event(msgspec.Struct, tag_field="event", tag=snake_case):
 
 
 def fields_of(event: Event) -> dict[str, Any]:
-    """Return an event's fields as they stand in its row."""
+    """Return an event's fields for its row, without those that are unset."""
     return {name: value for name, value in msgspec.structs.asdict(event).items() if value is not msgspec.UNSET}
 
 
 LEADER_SILENT, LEADER_CONFIRMED = "leader_silent", "leader_confirmed"
-"""A real server that led could not be asked whether it still does; and it has answered again that it does."""
+"""A leading server stopped answering chaosctl's polls for its role, or confirmed that role again."""
 
 TERMINATED = "terminated"
 """A service has ended after SIGTERM."""

@@ -1,51 +1,36 @@
-"""Whether nodes answer, and in the right form: what a program of the user's own may get wrong first.
+"""Checks that nodes answer their clients at all, in the right form, and only after their disk has the change.
 
-The log of messages tells whether a node read a request and never wrote an answer, however long its client waited. So a
-slow node is not silent, and no fault of the network makes it so. A fault may still be why a node can't answer: it waits
-for another node. Only requests far from all faults prove something against it.
+Silence is read from the message log, not from client timeouts: the node read a request and never wrote an answer. So
+neither a slow node nor a dropped answer counts as silence.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import ClassVar
 
-from chaosctl.checkers.check import at, event_evidence
+from chaosctl.checkers.check import MAX_EXAMPLES, at, count_text, event_evidence
 from chaosctl.history.downtimes import NEVER, downtimes_of
-from chaosctl.history.events import events_of, runner_events
+from chaosctl.history.event_types.runner import MalformedAnswer, MalformedLine, NeverAsked, Problem
+from chaosctl.history.event_types.storage import AnsweredEarly
+from chaosctl.history.events import events_of
 from chaosctl.history.phases import occurrences
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import Event
+from chaosctl.history.suspicions import Span
 from chaosctl.verdict.advice import too_few
 from chaosctl.verdict.result import CheckResult, Evidence, overdue, passed, violated
 
-MIN_IGNORED = 3
-"""Fewer requests without an answer are taken for bad luck."""
+MIN_IGNORED_REQUESTS = 3
+"""`Answers` tolerates fewer unanswered requests per node."""
 
 MAX_ANSWER_NS = 3_000_000_000
-"""A node on a busy machine may take so long for an answer, and twice as long as its slowest one in this run."""
+"""How long an answer may take on a busy machine."""
 
 RECOVERY_NS = 5_000_000_000
-"""So long after a fault a correct node may still be busy with its consequences."""
+"""For this long after a fault, a correct node may still be unable to answer."""
 
-OF_NODES = frozenset({"clock", "crash", "disk", "pause", "stall"})
-"""Kinds of faults that keep a node itself from answering."""
-
-MAX_SHOWN = 3
-
-Span = tuple[int, int]
-"""From when to when, in ns of the run."""
-
-
-@dataclass
-class Request:
-    """A client's request that a node read: when it was sent, read, and answered (None: never)."""
-
-    node: str
-    type: str
-    sent_ns: int
-    read_ns: int = 0
-    answered_ns: int | None = None
+NODE_FAULTS = frozenset({"clock", "crash", "disk", "pause", "stall"})
+"""The kinds of faults that hinder a node itself, and not its network."""
 
 
 class Answers:
@@ -58,18 +43,16 @@ class Answers:
     needs: ClassVar[tuple[str, ...]] = ("operations",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording."""
-        if malformed := runner_events(recording, "malformed-answer"):
-            first = malformed[0]
-            shown = [Evidence(f"{event.node}: {event.fields['why']} {at(event.time)}") for event in malformed]
-            return violated(f"{first.node} sent a malformed answer: {first.fields['why']}.", *shown[:MAX_SHOWN])
-        requests = requests_of(recording)
-        end_ns = max(row.time for row in recording.operations)
-        if ignored := _ignored(recording, requests, end_ns):
-            return _judge_ignored(recording, ignored)
+        if malformed := events_of(recording, MalformedAnswer):
+            evidence = (Evidence(f"{event.node}: {event.why} {at(event.time)}") for event in malformed[:MAX_EXAMPLES])
+            return violated(f"{malformed[0].node} sent a malformed answer: {malformed[0].why}.", *evidence)
+        requests = _delivered_requests(recording)
         if not requests:
             return too_few(recording, "Nothing was compared: no node read a request.")
-        return passed("Every node answered.", requests=len(requests))
+        ignored = _ignored_without_faults(recording, requests)
+        if len(ignored) < MIN_IGNORED_REQUESTS:
+            return passed("Every node answered.", requests=len(requests))
+        return _unusable_output(recording, ignored[0].node) or _silence(recording, ignored, "no fault was near")
 
 
 class DurableAnswers:
@@ -81,143 +64,137 @@ class DurableAnswers:
     needs: ClassVar[tuple[str, ...]] = ("operations",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording."""
-        if early := events_of(recording, "answered_early"):
-            what = early[0].fields["answer"]
-            why = f'{early[0].node} answered "{what}" before its disk had what the request changed.'
-            return violated(
-                why, *(event_evidence(event, "answered too early") for event in early[:MAX_SHOWN]), answers=len(early)
-            )
+        if early := events_of(recording, AnsweredEarly):
+            why = f'{early[0].node} answered "{early[0].answer}" before its disk had what the request changed.'
+            evidence = (event_evidence(event, "answered too early") for event in early[:MAX_EXAMPLES])
+            return violated(why, *evidence, answers=len(early))
         return passed("Every answer came after the sync.")
 
 
-def requests_of(recording: Recording) -> list[Request]:
-    """Return the clients' requests that nodes read, in order, with what became of them."""
-    nodes = {*recording.declared.nodes}
-    sent: dict[int, Request] = {}
-    of_client: dict[tuple[str, int | None], Request] = {}
-    read: list[Request] = []
+def silence_in_simulation(recording: Recording) -> CheckResult | None:
+    """Find a simulated node that was running but never answered a request.
+
+    This is stricter than `Answers`: a node must not wait for others forever, so requests during network faults count.
+    They do not count during a fault of the node itself, or if the client gave up before the node read them.
+    """
+    if not recording.declared.is_simulated:
+        return None
+    disturbed: dict[str, list[Span]] = defaultdict(list)
+    for fault in occurrences(recording, NEVER):
+        if fault.row.kind in NODE_FAULTS:
+            for node in fault.row.targets:
+                disturbed[node].append((fault.start_ns, NEVER if fault.row.kind == "stall" else fault.end_ns))
+    for node, downtimes in downtimes_of(recording).items():
+        disturbed[node] += [(down.died_ns, down.ready_ns) for down in downtimes if down.is_death]
+    timeout_ns = round(recording.declared.timeout * 1e9)
+    requests = [request for request in _delivered_requests(recording) if request.read_ns < request.sent_ns + timeout_ns]
+    # The node may wait for others as long as the client waits for it, or until its own long timeouts are over.
+    allowed_ns = 2 * timeout_ns + round(recording.declared.extra_recovery_s * 1e9)
+    ignored = _ignored_by_worst_node(requests, allowed_ns, recording.declared.end_ns, disturbed)
+    return _silence(recording, ignored, "it was running") if ignored else None
+
+
+@dataclass
+class _Request:
+    """A client's request to a node, as the message log shows it."""
+
+    node: str
+    type: str
+    sent_ns: int
+    read_ns: int = 0
+    answered_ns: int | None = None
+
+
+def _delivered_requests(recording: Recording) -> list[_Request]:
+    nodes = set(recording.declared.nodes)
+    in_transit: dict[int, _Request] = {}
+    by_msg_id: dict[tuple[str, int | None], _Request] = {}
+    delivered: list[_Request] = []
     for row in recording.messages():
-        if row.fate == "delivered" and row.id in sent:
-            read.append(sent.pop(row.id))
-            read[-1].read_ns = row.time
+        if row.fate == "delivered" and row.id in in_transit:
+            delivered.append(in_transit.pop(row.id))
+            delivered[-1].read_ns = row.time
         elif row.fate != "sent" or (row.dest in nodes and row.process in nodes):
             continue
         elif row.dest in nodes and row.in_reply_to is None:
-            of_client[row.process, row.msg_id] = sent[row.id] = Request(row.dest, row.type, row.time)
-        elif (request := of_client.get((row.dest, row.in_reply_to))) and request.answered_ns is None:
-            request.answered_ns = row.time  # Whoever wrote it: a node may pass a request on.
-    return read
+            by_msg_id[row.process, row.msg_id] = in_transit[row.id] = _Request(row.dest, row.type, row.time)
+        elif (request := by_msg_id.get((row.dest, row.in_reply_to))) and request.answered_ns is None:
+            request.answered_ns = row.time  # Any node may answer, because requests can be forwarded.
+    return delivered
 
 
-def ignored_requests(recording: Recording) -> list[Request]:
-    """Return the requests that one node read in a simulation and never answered, although it was running.
-
-    A node must not wait for others for ever, so requests count during faults of the network too. They do not count
-    during faults of the node itself, or if the client had given up before the node read them.
-    """
-    if not recording.declared.is_simulated:
-        return []
-    disturbed: dict[str, list[Span]] = defaultdict(list)
-    for one in occurrences(recording, NEVER):
-        for node in one.row.targets if one.row.kind in OF_NODES else ():
-            disturbed[node].append((one.start_ns, NEVER if one.row.kind == "stall" else one.end_ns))
-    for node, times in downtimes_of(recording).items():
-        disturbed[node] += [(one.died_ns, one.ready_ns) for one in times if one.is_death]
-    timeout_ns = round(recording.declared.timeout * 1e9)
-    requests = [each for each in requests_of(recording) if each.read_ns < each.sent_ns + timeout_ns]
-    # The node may wait for others as long as the client waits for it, or until its own long timeouts are over.
-    allowed_ns = 2 * timeout_ns + round(recording.declared.extra_recovery_s * 1e9)
-    return _most_in_vain(requests, allowed_ns, recording.declared.end_ns, disturbed)
-
-
-def _most_in_vain(
-    requests: list[Request], least_ns: int, end_ns: int, disturbed: Mapping[str, list[Span]]
-) -> list[Request]:
-    """Return the requests that one node never answered, although it had the time, and no trouble in it.
-
-    It had the time from `least_ns` on, and from twice the time that the slowest answer took.
-    """
-    slowest_ns = max((each.answered_ns - each.sent_ns for each in requests if each.answered_ns is not None), default=0)
-    allowed_ns = max(least_ns, 2 * slowest_ns)
-    found = [
-        each
-        for each in requests
-        if each.answered_ns is None
-        and each.sent_ns + allowed_ns <= end_ns
-        and not any(begin <= each.sent_ns + allowed_ns and each.sent_ns <= end for begin, end in disturbed[each.node])
-    ]
-    return max(_by_node(found).values(), key=len, default=[])
-
-
-def _judge_ignored(recording: Recording, ignored: list[Request]) -> CheckResult:
-    """Return that a node did not answer; where it wrote answers that no client can use, what is wrong with them."""
-    node = ignored[0].node
-    if unreadable := _unreadable(recording, node):
-        return _wrote(unreadable[0], f"an unreadable line: {unreadable[0].fields['why']}")
-    if astray := [event for event in runner_events(recording, "never-asked") if event.node == node]:
-        return _wrote(astray[0], "answers whose in_reply_to is not the msg_id of a request.")
-    return silence(recording, ignored, f"{len(ignored)} requests, although no fault was near")
-
-
-def _wrote(event: Event, what: str) -> CheckResult:
-    line = Evidence(f"{event.node} wrote {event.fields['line']} {at(event.time)}")
-    return violated(f"{event.node} sent {what}", line)
-
-
-def _unreadable(recording: Recording, node: str) -> list[Event]:
-    """Return the lines of a node that were meant as messages, but which no client can read."""
-    lines = [event for event in runner_events(recording, "malformed-line") if event.node == node]
-    return [event for event in lines if str(event.fields.get("line", "")).startswith("{")]
-
-
-def _ignored(recording: Recording, requests: list[Request], end_ns: int) -> list[Request]:
-    """Return one node's requests that it never answered, although it had the time and no fault was near."""
+def _ignored_without_faults(recording: Recording, requests: list[_Request]) -> list[_Request]:
     if any(row.why == "loss" for row in recording.messages()):
-        return []
-    troubles = _troubles(recording, requests)
-    worst = _most_in_vain(requests, MAX_ANSWER_NS, end_ns, dict.fromkeys(recording.declared.nodes, troubles))
-    return worst if len(worst) >= MIN_IGNORED else []
+        return []  # A node may wait for a message that the network lost.
+    disturbed = dict.fromkeys(recording.declared.nodes, _disturbed_spans(recording, requests))
+    return _ignored_by_worst_node(requests, MAX_ANSWER_NS, max(row.time for row in recording.operations), disturbed)
 
 
-def _troubles(recording: Recording, requests: list[Request]) -> list[Span]:
-    """Return when faults, or nodes that were down, may have kept any node from answering.
+def _disturbed_spans(recording: Recording, requests: list[_Request]) -> list[Span]:
+    """Return when a fault or a downtime may have kept any node from answering.
 
-    That lasts until each node has answered each type of request again. The check `progress` bounds this time.
+    Each interval lasts until every node has answered every type of request again. The check `progress` bounds that.
     """
-    faults = [(one.start_ns, one.end_ns) for one in occurrences(recording, NEVER)]
-    down = (one for times in downtimes_of(recording).values() for one in times if one.is_death)
-    answered: dict[tuple[str, str], list[int]] = defaultdict(list)
-    for each in requests:
-        if each.answered_ns is not None:
-            answered[each.node, each.type].append(each.sent_ns)
+    answered_sent_ns: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
+    for request in requests:
+        if request.answered_ns is not None:
+            answered_sent_ns[request.node, request.type].append(request.sent_ns)
 
     def recovered_ns(end_ns: int) -> int:
-        again = (next((time for time in times if time >= end_ns), NEVER) for times in answered.values())
-        return max([end_ns + RECOVERY_NS, *again])
+        firsts = (next((time for time in times if time >= end_ns), NEVER) for times in answered_sent_ns.values())
+        return max([end_ns + RECOVERY_NS, *firsts])
 
-    spans = [*faults, *((one.died_ns, one.ready_ns) for one in down)]
-    return [(begin_ns, recovered_ns(end_ns)) for begin_ns, end_ns in spans]
+    spans = [(fault.start_ns, fault.end_ns) for fault in occurrences(recording, NEVER)]
+    for downtimes in downtimes_of(recording).values():
+        spans += [(down.died_ns, down.ready_ns) for down in downtimes if down.is_death]
+    return [(start_ns, recovered_ns(end_ns)) for start_ns, end_ns in spans]
 
 
-def _by_node(requests: Iterable[Request]) -> dict[str, list[Request]]:
-    found: dict[str, list[Request]] = defaultdict(list)
+def _ignored_by_worst_node(
+    requests: list[_Request], allowed_ns: int, end_ns: int, disturbed: Mapping[str, list[Span]]
+) -> list[_Request]:
+    """Return the unanswered requests of the node that has the most.
+
+    A request counts if its node had enough undisturbed time for it before `end_ns`: `allowed_ns`, and at least twice
+    the time of the slowest answer in this run.
+    """
+    latencies = (request.answered_ns - request.sent_ns for request in requests if request.answered_ns is not None)
+    allowed_ns = max(allowed_ns, 2 * max(latencies, default=0))
+    ignored: defaultdict[str, list[_Request]] = defaultdict(list)
     for request in requests:
-        found[request.node].append(request)
-    return found
+        due_ns = request.sent_ns + allowed_ns
+        if request.answered_ns is not None or due_ns > end_ns:
+            continue
+        if not any(start <= due_ns and request.sent_ns <= end for start, end in disturbed[request.node]):
+            ignored[request.node].append(request)
+    return max(ignored.values(), key=len, default=[])
 
 
-def silence(recording: Recording, requests: list[Request], which: str) -> CheckResult:
-    """Report that a node never answered these requests. `which` says what they are."""
-    first = requests[0]
+def _unusable_output(recording: Recording, node: str) -> CheckResult | None:
+    """Explain a node's silence by answers that it wrote, but that could not reach a client."""
+
+    def finding(problem: Problem, what: str) -> CheckResult:
+        return violated(f"{node} sent {what}", Evidence(f"{node} wrote {problem.line} {at(problem.time)}"))
+
+    for malformed in events_of(recording, MalformedLine):
+        if malformed.node == node and malformed.line.startswith("{"):  # Other lines are stray logging.
+            return finding(malformed, f"an unreadable line: {malformed.why}")
+    for unmatched in events_of(recording, NeverAsked):
+        if unmatched.node == node:
+            return finding(unmatched, "answers whose in_reply_to is not the msg_id of a request.")
+    return None
+
+
+def _silence(recording: Recording, ignored: list[_Request], although: str) -> CheckResult:
+    first, count = ignored[0], count_text(len(ignored), "request")
     return overdue(
-        f'{first.node} never answered {which}. The first was "{first.type}" {at(first.sent_ns)}.',
+        f'{first.node} never answered {count}, although {although}. The first was "{first.type}" {at(first.sent_ns)}.',
         *(
-            Evidence(f"{each.node} read a {each.type} {at(each.sent_ns)}", node=each.node)
-            for each in requests[:MAX_SHOWN]
+            Evidence(f"{first.node} read a {request.type} {at(request.sent_ns)}", node=first.node)
+            for request in ignored[:MAX_EXAMPLES]
         ),
         since_ns=first.sent_ns,
         waits_for=(),
-        needs_ns=0,  # These requests have had their time.
+        needs_ns=0,  # Only requests that had enough time count as ignored.
         until_ns=max(recording.declared.end_ns, recording.operations[-1].time),
     )

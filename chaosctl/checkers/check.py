@@ -1,41 +1,54 @@
-"""The `Check` protocol, and the functions with which checks word their evidence."""
+"""The `Check` protocol, and the helpers that checks share to qualify findings and to word evidence."""
 
+from collections.abc import Iterable
 from typing import Any, ClassVar, Protocol
 
 from chaosctl.checkers.values import encode
+from chaosctl.history.balances import Audit, Legs
 from chaosctl.history.calls import Call
-from chaosctl.history.downtimes import forgetful_nodes
-from chaosctl.history.events import Ballot, incarnation_of
+from chaosctl.history.downtimes import nodes_with_disk_loss
+from chaosctl.history.event_types import RecordedEvent
+from chaosctl.history.event_types.consensus import Ballot
+from chaosctl.history.events import incarnation_of
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import Event, Operation
-from chaosctl.history.transactions import Audit, Legs
+from chaosctl.history.records import Operation
 from chaosctl.text import shorten
 from chaosctl.verdict.result import CheckResult, Evidence, overdue, untested
 
+MAX_EXAMPLES = 3
+"""The evidence of a finding lists at most this many similar events or operations."""
 
-class Check(Protocol):
-    """A check, named in the registry; its docstring is what `chaosctl list` says of it.
-
-    `needs` names what must be there, or the verdict is unknown: "operations", "events:<name>", "f:<operation>",
-    "ok:<operation>" (one that completed), "messages", "quorum" (the experiment declares one), and "complete" (the
-    recording is whole: for a check that convicts by what is missing in it). "|" stands between names of which one is
-    enough, in events, f and ok. An optional `rank` (see `Rank`) says how early reports show a failure of this check.
-    """
-
-    needs: ClassVar[tuple[str, ...]]
-
-    def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording."""
-
+MAX_VALUE_CHARS = 60
+MAX_FINAL_WINDOW_NS = 500_000_000
 
 KEEP_DISK = 'Remove "disk" from the crash fault.'
+"""The advice if lost data may explain a finding."""
 
 REDELIVER = 'Add a fault with kind = "operator" and command = "redeliver".'
 """The advice for dead letters, which wait for an operator and not for time."""
 
 
+class Check(Protocol):
+    """A property of a run. `chaosctl list` prints the docstring of each check.
+
+    A check may also have a `rank` (see `Rank`), which decides how early reports show its failure.
+    """
+
+    needs: ClassVar[tuple[str, ...]]
+    """What the recording must have. Otherwise the result is unknown, and `judge` is not called.
+
+    - "operations", "messages": at least one of them.
+    - "events:NAME", "f:NAME", "ok:NAME": such an event, operation or successful operation. "A|B" accepts either name.
+    - "quorum": the system declares its quorum size.
+    - "complete": the run was not cut short. A check that fails because something is absent needs this.
+    """
+
+    def judge(self, recording: Recording) -> CheckResult:
+        """Return one of the results in `verdict.result`. If this raises an exception, the result is unknown."""
+
+
 def missing_from_read(recording: Recording, read: Call, since_ns: int, finding: CheckResult) -> CheckResult:
-    """Return a finding as overdue: a final read lacks an update of `since_ns` that other nodes may still deliver."""
+    """Turn a finding into `overdue`: a final read lacks an update from `since_ns` that may still arrive."""
     declared = recording.declared
     return overdue(
         finding.why,
@@ -49,56 +62,75 @@ def missing_from_read(recording: Recording, read: Call, since_ns: int, finding: 
 
 
 def after_disk_loss(recording: Recording, finding: CheckResult) -> CheckResult:
-    """Return a finding, or `untested` if a fault erased synced data: the history does not say which."""
-    if not (nodes := ", ".join(sorted(forgetful_nodes(recording)))):
-        return finding
-    why = f"{finding.why} But the disk of {nodes} lost data. {KEEP_DISK}"
-    return untested(why, **finding.counts)
+    """Turn a finding into `untested` if a fault erased synced data. The recording does not say which data it was."""
+    if nodes := ", ".join(sorted(nodes_with_disk_loss(recording))):
+        return untested(f"{finding.why} But the disk of {nodes} lost data. {KEEP_DISK}", **finding.counts)
+    return finding
 
 
-def ballot_text(ballot: Ballot) -> str:
-    """Return a ballot for people."""
-    return f"({', '.join(str(part) for part in ballot)})"
+def final_window_ns(recording: Recording) -> int:
+    """Return the length of the window in which a property must be true once to count as true "at the end".
+
+    A single instant could fall into a change of leaders. The window takes at most half of the grace period.
+    """
+    return min(MAX_FINAL_WINDOW_NS, round(recording.declared.grace * 1e9 / 2))
+
+
+def hosts_of(recording: Recording, role: str) -> tuple[str, ...]:
+    """Return the nodes that have a role; all nodes if the experiment does not place it."""
+    return recording.declared.placement.get(role, recording.declared.nodes)
+
+
+def event_evidence(event: RecordedEvent, text: str) -> Evidence:
+    """Cite an event. The text "voted for n1" becomes "n2 voted for n1 at 0.202 s"."""
+    restarts = incarnation_of(event)
+    node = f"{event.node} (after restart {restarts})" if restarts else event.node
+    return Evidence(f"{node} {text} {at(event.time)}", events=(event.id,) if event.id else (), time_ns=event.time)
+
+
+def operation_evidence(operation: Operation, text: str) -> Evidence:
+    """Cite a row of the history. Its time is appended to the text."""
+    return Evidence(f"{text} {at(operation.time)}", operations=(operation.index,), time_ns=operation.time)
+
+
+def audit_evidence(audit: Audit) -> Evidence:
+    text = f"the final audit of {audit.node} found {sum(audit.balances.values())} on {len(audit.balances)} accounts"
+    return operation_evidence(audit.call.last, text)
+
+
+def at(time_ns: int) -> str:
+    """Format a time as "at 1.250 s". Before time 0, the nodes are still starting."""
+    return f"at {time_ns / 1e9:.3f} s" if time_ns >= 0 else "during the start"
+
+
+def client_name(operation: Operation) -> str:
+    """Return "c3", or "process 3" in an imported history, which has no client names."""
+    return operation.client or f"process {operation.process}"
 
 
 def value_text(value: Any) -> str:
-    """Return a value for people, shortened."""
-    return shorten(encode(value), 60)
+    """Format a value as short JSON."""
+    return shorten(encode(value), MAX_VALUE_CHARS)
 
 
 def count_text(count: int, noun: str) -> str:
-    """Return "1 read", "2 reads"."""
+    """Format a count as "1 read" or "2 reads"."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
+def ballot_text(ballot: Ballot) -> str:
+    """Format a ballot as "(2, n1)"."""
+    return f"({', '.join(str(part) for part in ballot)})"
+
+
 def legs_text(legs: Legs) -> str:
-    """Return legs for people."""
+    """Format a transfer as "5 from a0 to a1", and an order as a list of its changes."""
     if len(legs) == 2:
         (source, _), (dest, amount) = sorted(legs, key=lambda leg: leg[1])
         return f"{amount} from {source} to {dest}"
     return ", ".join(f"{change:+} on {account}" for account, change in legs)
 
 
-def at(time_ns: int) -> str:
-    """Return a run time for people; the time before 0 is that in which nodes start."""
-    return f"at {time_ns / 1e9:.3f} s" if time_ns >= 0 else "during the start"
-
-
-def event_evidence(event: Event, text: str) -> Evidence:
-    """Return an event as evidence: its node, what the text says of it, when."""
-    restarted = incarnation_of(event)
-    node = f"{event.node} (after restart {restarted})" if restarted else event.node
-    return Evidence(f"{node} {text} {at(event.time)}", events=(event.id,) if event.id else (), time_ns=event.time)
-
-
-def operation_evidence(operation: Operation, text: str) -> Evidence:
-    """Return a row of the history as evidence."""
-    return Evidence(f"{text} {at(operation.time)}", operations=(operation.index,), time_ns=operation.time)
-
-
-def audited(audit: Audit) -> Evidence:
-    """Return a final audit as evidence."""
-    total = sum(audit.balances.values())
-    return operation_evidence(
-        audit.call.last, f"the final audit of {audit.node} found {total} on {len(audit.balances)} accounts"
-    )
+def changes_text(changes: Iterable[tuple[str, int]]) -> str:
+    """Format changes of balances as "a0 -5, a1 +5"."""
+    return ", ".join(f"{account} {change:+}" for account, change in changes)

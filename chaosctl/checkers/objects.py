@@ -11,7 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from chaosctl.checkers.check import value_text
+from chaosctl.checkers.check import client_name, value_text
 from chaosctl.checkers.linearizable_models import MODELS, Model, MultiRegister, Mutex, OwnerAwareMutex
 from chaosctl.checkers.linearizable_plan import NEVER, Step
 from chaosctl.checkers.values import hashable
@@ -180,7 +180,7 @@ def why_nothing_compared(model: Model) -> str:
 
 def who(call: Call) -> str:
     """Return the name of a call's client, such as "c5" or "process 4"."""
-    return call.invoked.client or f"process {call.invoked.process}"
+    return client_name(call.invoked)
 
 
 def call_text(call: Call, key: Any = None) -> str:

@@ -1,28 +1,20 @@
-"""Refusals: a transfer is refused if the money is not there, and only then.
+"""The check `refusals-justified`, which catches a system that stays consistent by refusing valid requests.
 
-What an account held while a request was in progress lies between two bounds, because other transactions in progress may
-count already or not yet. A refusal is wrong if no balance between these bounds explains it.
+While a request is in progress, concurrent transactions may or may not count towards a balance. That gives a lower and
+an upper bound. A refusal is wrong if no balance between these bounds explains it.
 """
 
-from collections import defaultdict
+import math
 from typing import ClassVar, NamedTuple
 
-from chaosctl.checkers.check import event_evidence, legs_text, operation_evidence
-from chaosctl.checkers.objects import who
-from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.downtimes import NEVER, forgetful_nodes
+from chaosctl.checkers.check import client_name, event_evidence, legs_text, operation_evidence
+from chaosctl.history.balances import is_on_server, legs_of, opening_balances, transfer_calls
+from chaosctl.history.calls import Call
+from chaosctl.history.downtimes import NEVER, nodes_with_disk_loss
+from chaosctl.history.event_types.transactions import Aborted, Committed, Damaged, Decided, Prepared, TransactionEvent
 from chaosctl.history.events import events_of, incarnation_of
 from chaosctl.history.recording import Recording, cached_per_recording
-from chaosctl.history.records import Event
-from chaosctl.history.transactions import (
-    LEGS,
-    Branch,
-    effects_of,
-    is_on_server,
-    opened_with,
-    option,
-    transactions_of,
-)
+from chaosctl.history.transactions import Branch, branches_of
 from chaosctl.verdict.result import CheckResult, passed, violated
 
 
@@ -36,84 +28,78 @@ class RefusalsJustified:
     needs: ClassVar[tuple[str, ...]] = ("f:transfer|buy",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording, at the first refusal that no balance explains."""
-        refusals = [
-            event for event in events_of(recording, "decided") if event.fields.get("cause") == "business-refusal"
-        ]
-        if refusals and (forgetful_nodes(recording) or events_of(recording, "damaged")):
+        refusals = [event for event in events_of(recording, Decided) if event.cause == "business-refusal"]
+        if refusals and (nodes_with_disk_loss(recording) or events_of(recording, Damaged)):
             return passed("Disks lost data, so the refusals could not be checked.")
+        calls = transfer_calls(recording)
         for refusal in refusals:
-            asked = _asked(recording, refusal)
-            if asked and not any(_is_explained(recording, call, refusal.time) for call in asked):
-                call = asked[-1]
-                what = legs_text(LEGS[call.invoked.f](call.invoked.value))
+            candidates = _candidates(calls, refusal)
+            if candidates and not any(_is_justified(recording, call, refusal.time) for call in candidates):
+                request, what = candidates[-1].invoked, legs_text(legs_of(candidates[-1]))
                 return violated(
                     f"{refusal.node} refused to move {what}, but the accounts allowed it.",
-                    operation_evidence(call.invoked, f"{who(call)} asked {call.invoked.node} to move {what}"),
+                    operation_evidence(request, f"{client_name(request)} asked {request.node} to move {what}"),
                     event_evidence(refusal, "refused this"),
                 )
         return passed("Every refusal had a reason.", refused=len(refusals))
 
 
-def _asked(recording: Recording, refusal: Event) -> list[Call]:
-    """Return the requests that may be the refused one: in progress, and of the client that the gid names, if any."""
-    calls = [
+def _candidates(calls: list[Call], refusal: Decided) -> list[Call]:
+    """Return the requests that a refusal may belong to. A `gid` usually starts with the name of the client."""
+    in_progress = [
         call
-        for f in LEGS
-        for call in calls_of(recording, f)
+        for call in calls
         if call.invoked.time <= refusal.time
         and (call.outcome == "info" or (call.outcome == "fail" and refusal.time <= call.last.time))
     ]
-    gid = str(refusal.fields["gid"])
-    return [call for call in calls if gid.startswith(f"{call.invoked.client}-")] or calls
+    return [call for call in in_progress if refusal.gid.startswith(f"{call.invoked.client}-")] or in_progress
 
 
-def _is_explained(recording: Recording, call: Call, until_ns: int) -> bool:
-    """Return whether an account may have had too little, or too much, from the request to its refusal."""
-    value, limit = call.invoked.value, option(recording, "limit") or 0
-    legs = dict(LEGS[call.invoked.f](value))
-    if "guarantor" in value:
-        legs[value["guarantor"]] = -value["amount"]
+def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:
+    """Return whether the request could have overdrawn an account, or raised one above the limit."""
+    request, limit = call.invoked.value, recording.declared.int_option("limit") or math.inf
+    legs = dict(legs_of(call))
+    if "guarantor" in request:  # This account does not change, but it must cover the amount too.
+        legs[request["guarantor"]] = -request["amount"]
     for account, amount in legs.items():
-        low = high = opened_with(recording).get(account, 0)
-        for change in _changes(recording).get(account, ()):
-            if change.committed_ns < call.invoked.time:
-                low, high = low + change.amount, high + change.amount
-            elif change.begun_ns <= until_ns and change.aborted_ns >= call.invoked.time:
-                low, high = low + min(change.amount, 0), high + max(change.amount, 0)
-        if low + amount < 0 or (amount > 0 and 0 < limit < high + amount):
+        lowest, highest = _balance_bounds(recording, account, call.invoked.time, refused_ns)
+        if lowest + amount < 0 or (amount > 0 and highest + amount > limit):
             return True
     return False
 
 
-class Change(NamedTuple):
-    """What a transaction adds to an account, and when it began, committed and aborted there (NEVER: it did not)."""
+def _balance_bounds(recording: Recording, account: str, start_ns: int, end_ns: int) -> tuple[int, int]:
+    """Return the lowest and the highest balance that an account may have had in an interval."""
+    lowest = highest = opening_balances(recording).get(account, 0)
+    for change in _changes_by_account(recording).get(account, ()):
+        if change.committed_ns < start_ns:
+            lowest, highest = lowest + change.amount, highest + change.amount
+        elif change.prepared_ns <= end_ns and change.aborted_ns >= start_ns:
+            lowest, highest = lowest + min(change.amount, 0), highest + max(change.amount, 0)
+    return lowest, highest
+
+
+class _Change(NamedTuple):
+    """The amount that one branch adds to an account. A step that did not happen has the time NEVER."""
 
     amount: int
-    begun_ns: int
+    prepared_ns: int
     committed_ns: int
     aborted_ns: int
 
 
 @cached_per_recording
-def _changes(recording: Recording) -> dict[str, list[Change]]:
-    """Return all changes by account."""
-    found: defaultdict[str, list[Change]] = defaultdict(list)
-    for transaction in transactions_of(recording).values():
-        for branch in transaction.branches.values():
-            for account, amount in (effects_of(branch) or {}).items():
-                begun_ns = 0 if is_on_server(recording) else _begun_ns(branch)
-                found[account].append(
-                    Change(amount, begun_ns, _ended_ns(branch, "committed"), _ended_ns(branch, "aborted"))
-                )
-    return dict(found)
+def _changes_by_account(recording: Recording) -> dict[str, list[_Change]]:
+    changes: dict[str, list[_Change]] = {}
+    for branch in branches_of(recording):
+        # After a crash, or on a database server, a prepare may have happened at any time before its event.
+        was_delayed = any(event.incarnation != incarnation_of(event) for event in branch.all(Prepared))
+        prepared_ns = 0 if was_delayed or is_on_server(recording) else _first_ns(branch, Prepared)
+        for account, amount in (branch.effects or {}).items():
+            change = _Change(amount, prepared_ns, _first_ns(branch, Committed), _first_ns(branch, Aborted))
+            changes.setdefault(account, []).append(change)
+    return changes
 
 
-def _begun_ns(branch: Branch) -> int:
-    """Return when a branch was prepared; 0 where a crash delayed the event."""
-    times = [0 if event.incarnation != incarnation_of(event) else event.time for event in branch.all("prepared")]
-    return min(times, default=0)
-
-
-def _ended_ns(branch: Branch, how: str) -> int:
-    return min((event.time for event in branch.all(how)), default=NEVER)
+def _first_ns(branch: Branch, step: type[TransactionEvent]) -> int:
+    return min((event.time for event in branch.all(step)), default=NEVER)

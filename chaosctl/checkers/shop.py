@@ -1,61 +1,33 @@
-"""A shop in parts (BASE): orders are kept, sold once and never from nothing, and settled in the end.
+"""Checks for a shop whose storefronts, stocks and payments are only eventually consistent (BASE).
 
-The books that every part lays open in the end must agree with each other and with what customers were told.
+Three final reads must agree with each other, and with the answers that customers received:
+
+- `books`, from each storefront: [order number, item, status] for every order.
+- `sales`, from each stock: [order number, item] for every unit sold.
+- `charges`: the numbers of the orders that were paid.
 """
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
-from functools import cached_property
-from typing import ClassVar
+from itertools import product
+from typing import ClassVar, NamedTuple
 
-from chaosctl.checkers.check import (
-    count_text,
-    event_evidence,
-    missing_from_read,
-    operation_evidence,
-)
+from chaosctl.checkers.check import count_text, event_evidence, missing_from_read, operation_evidence
 from chaosctl.history.calls import Call, answered, calls_of
+from chaosctl.history.event_types.business import Settled
 from chaosctl.history.events import events_of
-from chaosctl.history.levels import levels_of, was_so
 from chaosctl.history.recording import Recording
-from chaosctl.history.transactions import option
+from chaosctl.history.records import Operation
+from chaosctl.history.stock_levels import had_level, stock_levels
 from chaosctl.verdict.advice import no_answer, not_applicable, too_few
 from chaosctl.verdict.liveness import suspected
 from chaosctl.verdict.machine import busy_machine, lost_ns
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, violated
 
-SLACK = 1.1
-"""Soft state may be told for so many times its `expiry`: clocks may drift by a tenth (the pattern's model)."""
+FINAL_READS = ("books", "sales", "charges")
 
-WHOLE = ("f:books", "f:sales", "f:charges", "complete")
-
-
-@dataclass(frozen=True)
-class Audit:
-    """The books of the end: those of each storefront, the sales and the charges, each with the call that told."""
-
-    recording: Recording
-
-    def of(self, f: str) -> list[Call]:
-        """Return the final calls of a kind that were answered."""
-        return answered(self.recording, f, final=True)
-
-    @cached_property
-    def missing(self) -> str:
-        """What was not laid open, for people; empty where all was."""
-        asked = [call for f in ("books", "sales", "charges") for call in calls_of(self.recording, f)]
-        return ", ".join(f"{c.invoked.f} of {c.invoked.node}" for c in asked if c.invoked.final and c.outcome != "ok")
-
-    @cached_property
-    def sold(self) -> list[tuple[int, int, Call]]:
-        """Every sale: the order's number, the item, and who told."""
-        return [(number, item, call) for call in self.of("sales") for number, item in call.result]
-
-    @cached_property
-    def charged(self) -> list[tuple[int, Call]]:
-        """Every charge: the order's number, and who told."""
-        return [(number, call) for call in self.of("charges") for number in call.result]
+CLOCK_DRIFT_FACTOR = 1.1
+"""The pattern allows clocks to drift by 10 %, so cached stock levels may outlive their `expiry` by this factor."""
 
 
 class OrdersKept:
@@ -65,96 +37,39 @@ class OrdersKept:
     needs: ClassVar[tuple[str, ...]] = ("f:books", "ok:order", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording, at the first order that is missing."""
-        books = Audit(recording).of("books")
+        books, orders = answered(recording, "books", final=True), answered(recording, "order")
         if not books:
             return no_answer(recording, "No storefront returned its final list of orders.")
-        taken = answered(recording, "order")
-        anywhere = {(number, item) for book in books for number, item, _status in book.result}
-        gone = [call for call in taken if (call.result["number"], call.result["item"]) not in anywhere]
+        lost_everywhere = _unlisted(orders, books)
         for book in books:
-            listed = {(number, item) for number, item, _status in book.result}
-            lost = gone or [call for call in taken if (call.result["number"], call.result["item"]) not in listed]
-            if lost:
-                number = lost[0].result["number"]
+            if lost := lost_everywhere or _unlisted(orders, [book]):
+                answer, number = lost[0].last, lost[0].result["number"]
                 finding = violated(
-                    f"{len(lost)} of {len(taken)} acknowledged orders are lost, first order {number}.",
-                    operation_evidence(lost[0].last, f"{lost[0].last.node} acknowledged order {number}"),
-                    operation_evidence(book.last, f"{book.last.node} listed {len(listed)} orders without it"),
+                    f"{len(lost)} of {len(orders)} acknowledged orders are lost, first order {number}.",
+                    operation_evidence(answer, f"{answer.node} acknowledged order {number}"),
+                    operation_evidence(book.last, f"{book.last.node} listed {len(book.result)} orders without it"),
                     lost=len(lost),
                 )
-                if gone and not Audit(recording).missing:  # No storefront has a copy to pass on.
+                if lost_everywhere and not _failed_final_reads(recording):  # No storefront can pass it on any more.
                     return finding
-                return missing_from_read(recording, book, lost[0].last.time, finding)
-        return passed("Every storefront lists all acknowledged orders.", orders=len(taken))
+                return missing_from_read(recording, book, answer.time, finding)
+        return passed("Every storefront lists all acknowledged orders.", orders=len(orders))
 
 
 class OrdersSettled:
     """At the end, all parts agree: each order is filled, sold and charged, or refused because the item was sold out."""
 
-    needs: ClassVar[tuple[str, ...]] = WHOLE
+    needs: ClassVar[tuple[str, ...]] = ("f:books", "f:sales", "f:charges", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording, at the first disagreement."""
-        audit = Audit(recording)
-        if audit.missing:
-            return no_answer(recording, f"Some final reads did not succeed: {audit.missing}.")
-        if finding := most_severe([*_refused_in_stock(recording), *self._findings(audit)]):
-            return finding
-        orders = {number for book in audit.of("books") for number, *_ in book.result}
-        return passed("All parts agree on every order.", orders=len(orders), sold=len(audit.sold))
-
-    def _findings(self, audit: Audit) -> Iterator[CheckResult]:
-        placed_ns = {call.invoked.value["number"]: call.invoked.time for call in calls_of(audit.recording, "order")}
-
-        def pending(read: Call, number: int, why: str, evidence: Evidence) -> CheckResult:
-            return missing_from_read(audit.recording, read, placed_ns.get(number, 0), violated(why, evidence))
-
-        sold = {number: call for number, _item, call in audit.sold}
-        charged = dict(audit.charged)
-        books = audit.of("books")
-        for book in books:
-            node, statuses = book.last.node, {number: status for number, _item, status in book.result}
-            for number, status in statuses.items():
-                said = operation_evidence(book.last, f"{node} listed order {number} as {status}")
-                if status not in ("filled", "refused"):
-                    yield pending(book, number, f"At the end, order {number} is still {status}.", said)
-                for part, word in ((sold, "sold"), (charged, "charged")):
-                    if status == "filled" and number not in part:
-                        yield pending(book, number, f"Order {number} is filled, but was not {word}.", said)
-                    if status == "refused" and number in part:
-                        by = operation_evidence(part[number].last, f"{part[number].last.node} has {word} it")
-                        yield violated(f"Order {number} is refused, but was {word}.", said, by)
-            for other_book in books:
-                missed = {number for number, *_ in other_book.result} - statuses.keys()
-                if missed:
-                    number, other = min(missed), other_book.last.node
-                    said = operation_evidence(other_book.last, f"{other} listed order {number}")
-                    yield pending(book, number, f"{other} lists order {number}, but {node} does not.", said)
-        listed = {number for book in books for number, *_ in book.result}
-        for number in sorted((sold.keys() | charged.keys()) - listed):
-            read = sold.get(number) or charged[number]
-            said = operation_evidence(read.last, f"order {number} was sold or charged")
-            yield violated(f"Order {number} was sold or charged, but no storefront lists it.", said)
-
-
-def _refused_in_stock(recording: Recording) -> Iterator[CheckResult]:
-    """Yield each order that was refused before all stocks had sold the last unit."""
-    items = {call.invoked.value["number"]: call.invoked.value["item"] for call in calls_of(recording, "order")}
-    levels = levels_of(recording)
-    for refusal in events_of(recording, "settled"):
-        number = refusal.fields["order"]
-        if refusal.fields["status"] != "refused" or number not in items:
-            continue
-        for (stock, item), known in levels.items():
-            until_then = [level for level in known if level.begin_ns <= refusal.time]
-            if item == items[number] and until_then and all(level.left > 0 for level in until_then):
-                last = until_then[-1]
-                yield violated(
-                    f"Order {number} was refused, but {stock} had {count_text(last.left, 'unit')} of item {item}.",
-                    event_evidence(last.event, f"had {count_text(last.left, 'unit')}"),
-                    event_evidence(refusal, f"refused order {number}"),
-                )
+        if failed := _failed_final_reads(recording):
+            reads = ", ".join(f"{read.invoked.f} of {read.invoked.node}" for read in failed)
+            return no_answer(recording, f"Some final reads did not succeed: {reads}.")
+        state = _FinalState(recording)
+        finding = most_severe([*_refused_in_stock(recording), *state.disagreements()])
+        return finding or passed(
+            "All parts agree on every order.", orders=len(state.listed), sold=len(_sales(recording))
+        )
 
 
 class SoldOnce:
@@ -164,21 +79,16 @@ class SoldOnce:
     needs: ClassVar[tuple[str, ...]] = ("f:sales",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording, at the first that was."""
-        audit = Audit(recording)
-        tellers = [("sold", [(number, call) for number, _item, call in audit.sold]), ("charged", audit.charged)]
-        for word, told_by in tellers:
-            number, times = next(iter(Counter(number for number, _call in told_by).most_common(1)), (0, 0))
-            if times > 1:
-                evidence = (
-                    operation_evidence(call.last, f"{call.last.node} {word} order {n}")
-                    for n, call in told_by
-                    if n == number
-                )
-                return violated(f"Order {number} was {word} {times} times.", *evidence, times=times)
-        if not audit.sold:
+        sales = _sales(recording)
+        for verb, records in (("sold", sales), ("charged", _charges(recording))):
+            for number, times in Counter(record.order for record in records).most_common(1):
+                if times > 1:
+                    reads = (record.read for record in records if record.order == number)
+                    evidence = (operation_evidence(read, f"{read.node} {verb} order {number}") for read in reads)
+                    return violated(f"Order {number} was {verb} {times} times.", *evidence, times=times)
+        if not sales:
             return too_few(recording, "No item was sold.")
-        return passed("No order was sold or charged twice.", sold=len(audit.sold))
+        return passed("No order was sold or charged twice.", sold=len(sales))
 
 
 class NeverOversold:
@@ -188,26 +98,21 @@ class NeverOversold:
     needs: ClassVar[tuple[str, ...]] = ("f:sales",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording."""
-        units, audit = option(recording, "units"), Audit(recording)
+        units, sales = recording.declared.int_option("units"), _sales(recording)
         if units is None:
-            return not_applicable(audit.recording, "The number of units in stock is not declared.")
-        if not audit.sold:
-            return too_few(audit.recording, "No item was sold.")
-        for item, count in Counter(item for _number, item, _call in audit.sold).items():
+            return not_applicable(recording, "The number of units in stock is not declared.")
+        if not sales:
+            return too_few(recording, "No item was sold.")
+        for item, count in Counter(sale.item for sale in sales).items():
             if count > units:
-                sellers = Counter(call.last.node for _number, sold, call in audit.sold if sold == item)
+                sold = Counter(sale.read.node for sale in sales if sale.item == item)
+                reads = {sale.read.node: sale.read for sale in sales}
                 evidence = (
-                    operation_evidence(call.last, f"{call.last.node} sold {sellers[call.last.node]} of item {item}")
-                    for call in audit.of("sales")
-                    if sellers[call.last.node]
+                    operation_evidence(reads[node], f"{node} sold {sold[node]} of item {item}") for node in sold
                 )
-                return violated(
-                    f"{count} units of item {item} were sold, but only {units} existed.",
-                    *evidence,
-                    oversold=count - units,
-                )
-        return passed("No more units were sold than existed.", sold=len(audit.sold))
+                why = f"{count} units of item {item} were sold, but only {units} existed."
+                return violated(why, *evidence, oversold=count - units)
+        return passed("No more units were sold than existed.", sold=len(sales))
 
 
 class SoftStateBounded:
@@ -216,24 +121,117 @@ class SoftStateBounded:
     needs: ClassVar[tuple[str, ...]] = ("events:stocked", "ok:browse")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording, at the first answer that is too old, or never was true."""
-        expiry = recording.declared.options.get("expiry")
-        if not isinstance(expiry, int | float):
+        expiry_s = recording.declared.options.get("expiry")
+        if not isinstance(expiry_s, int | float):
             return not_applicable(recording, "The allowed age (expiry) is not declared.")
-        levels = levels_of(recording)
-        answers = answered(recording, "browse")
-        doubt = None
+        all_levels, answers = stock_levels(recording), answered(recording, "browse")
+        suspicion = None
         for call in answers:
-            since = call.invoked.time - round(expiry * SLACK * 1e9)
-            for stock, left in call.result["left"].items():
-                shown = levels.get((stock, call.result["item"]), [])
-                if not was_so(shown, left, since, call.last.time):
-                    text = f"{call.last.node} told a client that {stock} has {left} units of item {call.result['item']}"
-                    last = [event_evidence(level.event, "had fewer units") for level in shown if level.left < left][:1]
-                    why = f"{text}, but this was not true at any time in the last {expiry:g} s."
-                    finding = violated(why, operation_evidence(call.last, text), *last, answers=len(answers))
-                    margin_ns = lost_ns(recording, since, call.last.time)
-                    if not was_so(shown, left, since - margin_ns, call.last.time + margin_ns):
-                        return finding
-                    doubt = suspected(finding, busy_machine(recording))
-        return doubt or passed(f"No answer was older than {expiry:g} s.", answers=len(answers))
+            item = call.result["item"]
+            start_ns, end_ns = call.invoked.time - round(expiry_s * CLOCK_DRIFT_FACTOR * 1e9), call.last.time
+            for stock, units in call.result["left"].items():
+                levels = all_levels.get((stock, item), [])
+                if had_level(levels, units, start_ns, end_ns):
+                    continue
+                claim = f"{call.last.node} told a client that {stock} has {units} units of item {item}"
+                why = f"{claim}, but this was not true at any time in the last {expiry_s:g} s."
+                lower = [event_evidence(level.event, "had fewer units") for level in levels if level.event.left < units]
+                finding = violated(why, operation_evidence(call.last, claim), *lower[:1], answers=len(answers))
+                margin_ns = lost_ns(recording, start_ns, end_ns)
+                if not had_level(levels, units, start_ns - margin_ns, end_ns + margin_ns):
+                    return finding
+                suspicion = suspected(finding, busy_machine(recording))
+        return suspicion or passed(f"No answer was older than {expiry_s:g} s.", answers=len(answers))
+
+
+class _Record(NamedTuple):
+    """A sale or a charge, with the final read that lists it. Charges name no item."""
+
+    read: Operation
+    order: int
+    item: int | None = None
+
+
+def _sales(recording: Recording) -> list[_Record]:
+    reads = answered(recording, "sales", final=True)
+    return [_Record(read.last, order, item) for read in reads for order, item in read.result]
+
+
+def _charges(recording: Recording) -> list[_Record]:
+    return [_Record(read.last, order) for read in answered(recording, "charges", final=True) for order in read.result]
+
+
+def _statuses(book: Call) -> dict[int, str]:
+    return {number: status for number, _item, status in book.result}
+
+
+def _unlisted(orders: list[Call], books: list[Call]) -> list[Call]:
+    """Return the orders that are in none of these books."""
+    listed = {(number, item) for book in books for number, item, _status in book.result}
+    return [order for order in orders if (order.result["number"], order.result["item"]) not in listed]
+
+
+def _failed_final_reads(recording: Recording) -> list[Call]:
+    return [call for f in FINAL_READS for call in calls_of(recording, f) if call.invoked.final and call.outcome != "ok"]
+
+
+class _FinalState:
+    """The final reads of all parts, indexed by order number."""
+
+    def __init__(self, recording: Recording) -> None:
+        self.recording = recording
+        self.books = answered(recording, "books", final=True)
+        self.listed = {number for book in self.books for number in _statuses(book)}
+        self.sold = {sale.order: sale.read for sale in _sales(recording)}
+        self.charged = {charge.order: charge.read for charge in _charges(recording)}
+        self.placed_ns = {call.invoked.value["number"]: call.invoked.time for call in calls_of(recording, "order")}
+
+    def disagreements(self) -> Iterator[CheckResult]:
+        for book in self.books:
+            for number, status in _statuses(book).items():
+                yield from self._wrong_status(book, number, status)
+            yield from self._missing_orders(book)
+        for number, read in sorted((self.charged | self.sold).items()):
+            if number not in self.listed:
+                evidence = operation_evidence(read, f"order {number} was sold or charged")
+                yield violated(f"Order {number} was sold or charged, but no storefront lists it.", evidence)
+
+    def _wrong_status(self, book: Call, number: int, status: str) -> Iterator[CheckResult]:
+        listing = operation_evidence(book.last, f"{book.last.node} listed order {number} as {status}")
+        if status not in ("filled", "refused"):
+            yield self._pending(book, number, f"At the end, order {number} is still {status}.", listing)
+        for verb, reads in (("sold", self.sold), ("charged", self.charged)):
+            if status == "filled" and number not in reads:
+                yield self._pending(book, number, f"Order {number} is filled, but was not {verb}.", listing)
+            if status == "refused" and number in reads:
+                record = operation_evidence(reads[number], f"{reads[number].node} has {verb} it")
+                yield violated(f"Order {number} is refused, but was {verb}.", listing, record)
+
+    def _missing_orders(self, book: Call) -> Iterator[CheckResult]:
+        for other in self.books:
+            if missing := _statuses(other).keys() - _statuses(book).keys():
+                number = min(missing)
+                why = f"{other.last.node} lists order {number}, but {book.last.node} does not."
+                listing = operation_evidence(other.last, f"{other.last.node} listed order {number}")
+                yield self._pending(book, number, why, listing)
+
+    def _pending(self, book: Call, number: int, why: str, evidence: Evidence) -> CheckResult:
+        """Report a disagreement that more time could still resolve."""
+        return missing_from_read(self.recording, book, self.placed_ns.get(number, 0), violated(why, evidence))
+
+
+def _refused_in_stock(recording: Recording) -> Iterator[CheckResult]:
+    """Find orders that were refused while a stock still had the item."""
+    items = {call.invoked.value["number"]: call.invoked.value["item"] for call in calls_of(recording, "order")}
+    refusals = [event for event in events_of(recording, Settled) if event.status == "refused"]
+    for refusal, ((stock, item), levels) in product(refusals, stock_levels(recording).items()):
+        if item != items.get(refusal.order):
+            continue
+        earlier = [level.event for level in levels if level.event.time <= refusal.time]
+        if earlier and all(event.left > 0 for event in earlier):
+            units = count_text(earlier[-1].left, "unit")
+            yield violated(
+                f"Order {refusal.order} was refused, but {stock} had {units} of item {item}.",
+                event_evidence(earlier[-1], f"had {units}"),
+                event_evidence(refusal, f"refused order {refusal.order}"),
+            )

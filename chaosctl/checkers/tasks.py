@@ -1,21 +1,23 @@
-"""Leader and workers: no task is lost, none has two effects, nobody obeys a deposed leader, nobody promotes himself."""
+"""Checks for a leader that hands tasks to workers: each task counts exactly once, and failovers are orderly.
 
-from collections import Counter, defaultdict
+After a failover, a task may run more than once, but only one *run* counts. Each leader has a higher *epoch* than the
+one before. The final audit maps every completed task to its run.
+"""
+
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import ClassVar
+from operator import attrgetter
+from typing import ClassVar, NamedTuple
 
 from chaosctl.checkers.check import event_evidence, missing_from_read, operation_evidence
 from chaosctl.history.calls import Call, answered, calls_of
-from chaosctl.history.events import by_node, events_of, term_of
+from chaosctl.history.event_types.business import Obeyed, Promoted, Serving, TaskAccepted, TaskFinished, TaskStarted
+from chaosctl.history.events import by_node, events_of
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import Event
 from chaosctl.verdict.advice import no_answer, too_few
 from chaosctl.verdict.liveness import suspected
 from chaosctl.verdict.machine import busy_machine, lost_ns
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, violated
-
-MANUAL = "manual"
 
 
 class NoTaskLost:
@@ -25,35 +27,28 @@ class NoTaskLost:
     needs: ClassVar[tuple[str, ...]] = ("f:task", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording; of several audits each must have all."""
-        audits, done = answered(recording, "audit", final=True), set[str]()
+        audits = answered(recording, "audit", final=True)
         if not audits:
             return no_answer(recording, "No final audit was answered.")
-        taken_on: dict[str, Evidence] = {}
-        for event in events_of(recording, "accepted"):
-            if "task" in event.fields:
-                taken_on.setdefault(
-                    str(event.fields["task"]), event_evidence(event, f"accepted task {event.fields['task']}")
-                )
-        for call in answered(recording, "task"):
-            done.add(str(call.invoked.value))
-            taken_on[str(call.invoked.value)] = operation_evidence(call.last, f"task {call.invoked.value} was answered")
+        accepted: dict[str, TaskAccepted] = {}
+        for event in events_of(recording, TaskAccepted):
+            accepted.setdefault(str(event.task), event)
+        answers = {str(call.invoked.value): call.last for call in answered(recording, "task")}
+        tasks = list(accepted | answers)
         for audit in audits:
-            missing = [task for task in taken_on if task not in audit.result]
-            if not missing:
+            if not (missing := [task for task in tasks if task not in audit.result]):
                 continue
-            worst = next((task for task in missing if task in done), missing[0])
-            why = (
-                f"Task {worst} was {'answered' if worst in done else 'accepted'}, but the final audit does not list it."
-            )
-            listed = operation_evidence(
-                audit.last, f"the final audit through {audit.invoked.node} listed {len(audit.result)} tasks"
-            )
-            finding = violated(why, taken_on[worst], listed, lost=len(missing))
-            if worst in done:
-                return finding
-            return missing_from_read(recording, audit, taken_on[worst].time_ns or 0, finding)
-        return passed("At the end, every accepted task was done.", tasks=len(taken_on))
+            text = f"the final audit through {audit.invoked.node} listed {len(audit.result)} tasks"
+            listing = operation_evidence(audit.last, text)
+            task = next((task for task in missing if task in answers), missing[0])
+            if task in answers:
+                why = f"Task {task} was answered, but the final audit does not list it."
+                answer = operation_evidence(answers[task], f"task {task} was answered")
+                return violated(why, answer, listing, lost=len(missing))
+            why = f"Task {task} was accepted, but the final audit does not list it."
+            finding = violated(why, event_evidence(accepted[task], f"accepted task {task}"), listing, lost=len(missing))
+            return missing_from_read(recording, audit, accepted[task].time, finding)  # It may still be running.
+        return passed("At the end, every accepted task was done.", tasks=len(tasks))
 
 
 class OneEffectATask:
@@ -63,15 +58,15 @@ class OneEffectATask:
     needs: ClassVar[tuple[str, ...]] = ("f:task",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording."""
-        counted: dict[str, tuple[str, Evidence]] = {}
-        for task, run, evidence in _runs(recording):
-            first_run, first = counted.setdefault(task, (run, evidence))
-            if first_run != run:
-                return violated(f"Task {task} took effect twice: runs {first_run} and {run}.", first, evidence)
-        if not counted:
+        by_task: dict[str, _CountedRun] = {}
+        for counted in _counted_runs(recording):
+            first = by_task.setdefault(counted.task, counted)
+            if first.run != counted.run:
+                why = f"Task {counted.task} took effect twice: runs {first.run} and {counted.run}."
+                return violated(why, first.evidence, counted.evidence)
+        if not by_task:
             return too_few(recording, "No task was done.")
-        return passed("No task took effect twice.", tasks=len(counted), started=len(events_of(recording, "started")))
+        return passed("No task took effect twice.", tasks=len(by_task), started=len(events_of(recording, TaskStarted)))
 
 
 class Obedience:
@@ -80,21 +75,19 @@ class Obedience:
     needs: ClassVar[tuple[str, ...]] = ("events:started",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording."""
-        acts = events_of(recording, "obeyed", "started")
-        for node, emitted in by_node(acts).items():
-            highest = None
+        events = events_of(recording, Obeyed, TaskStarted)
+        for node, emitted in by_node(events).items():
+            highest = emitted[0]
             for event in emitted:
-                epoch = int(event.fields["epoch"])
-                if highest is not None and epoch < int(highest.fields["epoch"]) and event.event == "started":
-                    why = (
-                        f"{node} started a task of epoch {epoch} after it had followed epoch {highest.fields['epoch']}."
-                    )
-                    began = event_evidence(event, f"started task {event.fields['task']} of epoch {epoch}")
-                    return violated(why, event_evidence(highest, f"followed epoch {highest.fields['epoch']}"), began)
-                if highest is None or epoch > int(highest.fields["epoch"]):
+                if event.epoch > highest.epoch:
                     highest = event
-        return passed("No worker ran a task of an old leader.", acts=len(acts))
+                elif event.epoch < highest.epoch and isinstance(event, TaskStarted):
+                    return violated(
+                        f"{node} started a task of epoch {event.epoch} after it had followed epoch {highest.epoch}.",
+                        event_evidence(highest, f"followed epoch {highest.epoch}"),
+                        event_evidence(event, f"started task {event.task} of epoch {event.epoch}"),
+                    )
+        return passed("No worker ran a task of an old leader.", acts=len(events))
 
 
 class ManualMeansManual:
@@ -103,26 +96,17 @@ class ManualMeansManual:
     needs: ClassVar[tuple[str, ...]] = ("operations",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording."""
-        if recording.declared.options.get("switch") != MANUAL:
+        if recording.declared.options.get("switch") != "manual":
             return passed("Nodes may take over automatically in this experiment.")
-        orders = [
-            (row.time, node)
-            for row in recording.faults
-            if row.kind == "operator" and row.phase == "applied"
-            for node in row.targets
-        ]
-        promoted = events_of(recording, "promoted")
-        for event in promoted:
-            order = next((order for order in orders if order[1] == event.node and order[0] <= event.time), None)
-            if order is None:
-                epoch = event.fields["epoch"]
-                return violated(
-                    f"{event.node} became leader, but no operator had promoted it.",
-                    event_evidence(event, f"became leader of epoch {epoch}"),
-                )
-            orders.remove(order)
-        return passed("No node became leader unless an operator had promoted it.", promoted=len(promoted))
+        commands = [fault for fault in recording.faults if fault.kind == "operator" and fault.phase == "applied"]
+        promotions: Counter[str] = Counter()
+        for event in events_of(recording, Promoted):
+            promotions[event.node] += 1
+            allowed = sum(event.node in command.targets and command.time <= event.time for command in commands)
+            if promotions[event.node] > allowed:
+                why = f"{event.node} became leader, but no operator had promoted it."
+                return violated(why, event_evidence(event, f"became leader of epoch {event.epoch}"))
+        return passed("No node became leader unless an operator had promoted it.", promoted=promotions.total())
 
 
 class OneLeaderServes:
@@ -131,23 +115,24 @@ class OneLeaderServes:
     needs: ClassVar[tuple[str, ...]] = ("events:finished", "ok:task")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording, in the clients' order: that of events between nodes proves nothing."""
-        served = _served(recording)
-        handed_in = Counter(row.value for row in recording.operations if row.f == "task" and row.type == "invoke")
-        by_end = sorted(served, key=lambda each: each.call.last.time)
-        highest: Served | None = None
-        ended = 0
-        for each in sorted(served, key=lambda each: each.call.invoked.time):
-            while by_end[ended].call.last.time < each.call.invoked.time:
-                if highest is None or by_end[ended].epoch > highest.epoch:
-                    highest = by_end[ended]
-                ended += 1
-            is_new = handed_in[each.call.invoked.value] == 1  # Else it may have been done long ago.
-            if highest is not None and is_new and each.epoch < highest.epoch:
-                earlier = f"{highest.credit.node} had completed one of epoch {highest.epoch}"
-                why = f"{each.credit.node} completed a task of epoch {each.epoch} after {earlier}."
-                return violated(why, *highest.evidence(), *each.evidence())
-        return passed("No old leader completed a task.", served=len(served))
+        # "Later" follows the clients' history, because events of different nodes have no reliable order.
+        tasks = list(_served_tasks(recording))
+        submissions = Counter(call.invoked.value for call in calls_of(recording, "task"))
+        by_answer = deque(sorted(tasks, key=lambda task: task.call.last.time))
+        highest: _ServedTask | None = None
+        for task in sorted(tasks, key=lambda task: task.call.invoked.time):
+            while by_answer[0].call.last.time < task.call.invoked.time:
+                earlier = by_answer.popleft()
+                if highest is None or earlier.finish.epoch > highest.finish.epoch:
+                    highest = earlier
+            is_new = submissions[task.call.invoked.value] == 1  # A repeated task may have finished long ago.
+            if highest and is_new and task.finish.epoch < highest.finish.epoch:
+                why = (
+                    f"{task.finish.node} completed a task of epoch {task.finish.epoch} after"
+                    f" {highest.finish.node} had completed one of epoch {highest.finish.epoch}."
+                )
+                return violated(why, *highest.evidence(), *task.evidence())
+        return passed("No old leader completed a task.", served=len(tasks))
 
 
 class RecoveryPoint:
@@ -156,76 +141,67 @@ class RecoveryPoint:
     needs: ClassVar[tuple[str, ...]] = ("events:serving", "f:task")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Return the verdict on the recording; it counts, for a leader need not list what it has."""
-        answers = sorted((call.last for call in answered(recording, "task")), key=lambda row: row.time)
-        begun = events_of(recording, "serving")
-        for event in begun:
-            before = [row for row in answers if row.time < event.time]
-            done, told_of = int(event.fields["done"]), len({int(row.value["task"]) for row in before})
-            if done < told_of:
-                why = f"New leader {event.node} knew {done} completed tasks, but clients had answers for {told_of}."
-                serves = event_evidence(
-                    event, f"began to lead epoch {event.fields['epoch']} with {done} completed tasks"
-                )
-                newest = operation_evidence(
-                    before[-1], f"task {before[-1].value['task']} was answered, the newest of {told_of},"
-                )
-                finding = violated(why, newest, serves, lost=told_of - done)
-                # The runner may have read the event late, after answers that really came later.
-                first_ns = before[done].time
-                is_late = lost_ns(recording, first_ns, event.time) >= event.time - first_ns
-                return suspected(finding, busy_machine(recording)) if is_late else finding
-        return passed("Every new leader knew all answered tasks.", served=len(begun))
+        answers = sorted((call.last for call in answered(recording, "task")), key=attrgetter("time"))
+        leaders = events_of(recording, Serving)
+        for leader in leaders:
+            earlier = [answer for answer in answers if answer.time < leader.time]
+            count = len({int(answer.value["task"]) for answer in earlier})
+            if leader.done >= count:
+                continue
+            newest = earlier[-1]
+            finding = violated(
+                f"New leader {leader.node} knew {leader.done} completed tasks, but clients had answers for {count}.",
+                operation_evidence(newest, f"task {newest.value['task']} was answered, the newest of {count},"),
+                event_evidence(leader, f"began to lead epoch {leader.epoch} with {leader.done} completed tasks"),
+                lost=count - leader.done,
+            )
+            # On a busy machine, the runner may have read the event after answers that really came later.
+            first_unknown_ns = earlier[leader.done].time
+            may_be_late = lost_ns(recording, first_unknown_ns, leader.time) >= leader.time - first_unknown_ns
+            return suspected(finding, busy_machine(recording)) if may_be_late else finding
+        return passed("Every new leader knew all answered tasks.", served=len(leaders))
 
 
-@dataclass(frozen=True)
-class Served:
-    """A task that was answered, and the newest credit that the answer may rest on."""
+class _CountedRun(NamedTuple):
+    """The run of a task that counts, according to a leader, an answer or an audit."""
 
-    call: Call
-    credit: Event
-
-    @property
-    def epoch(self) -> int:
-        """Return the epoch in which it was credited."""
-        return term_of(self.credit)
-
-    def evidence(self) -> tuple[Evidence, Evidence, Evidence]:
-        """Return all of it as evidence."""
-        task = self.call.invoked.value
-        credited = event_evidence(self.credit, f"completed it in epoch {self.epoch}")
-        return (
-            operation_evidence(self.call.invoked, f"a client sent task {task}"),
-            credited,
-            operation_evidence(self.call.last, "it was answered"),
-        )
+    task: str
+    run: str
+    evidence: Evidence
 
 
-def _served(recording: Recording) -> list[Served]:
-    """Return what was answered after a credit; a leader says that first, so it was read first."""
-    credits_of: dict[str, list[Event]] = defaultdict(list)
-    for event in events_of(recording, "finished"):
-        credits_of[str(event.fields["task"])].append(event)
-    served = []
-    for call in calls_of(recording, "task"):
-        before = [event for event in credits_of[str(call.invoked.value)] if event.time <= call.last.time]
-        if call.outcome == "ok" and before:
-            served.append(Served(call, max(before, key=term_of)))
-    return served
-
-
-def _runs(recording: Recording) -> Iterator[tuple[str, str, Evidence]]:
-    """Yield every statement that a run of a task counts: (task, run, who says so)."""
-    for event in events_of(recording, "finished"):
-        task, run = str(event.fields["task"]), str(event.fields["run"])
-        yield task, run, event_evidence(event, f"counted run {run} of task {task}")
+def _counted_runs(recording: Recording) -> Iterator[_CountedRun]:
+    for event in events_of(recording, TaskFinished):
+        text = f"counted run {event.run} of task {event.task}"
+        yield _CountedRun(str(event.task), event.run, event_evidence(event, text))
     for call in answered(recording, "task"):
         task, run = str(call.invoked.value), str(call.result["run"])
-        yield task, run, operation_evidence(call.last, f"the client of task {task} received the result of run {run}")
-    for call in answered(recording, "audit", final=True):
-        for task, run in call.result.items():
-            yield (
-                task,
-                run,
-                operation_evidence(call.last, f"the final audit through {call.invoked.node} listed run {run}"),
-            )
+        text = f"the client of task {task} received the result of run {run}"
+        yield _CountedRun(task, run, operation_evidence(call.last, text))
+    for audit in answered(recording, "audit", final=True):
+        for task, run in audit.result.items():
+            text = f"the final audit through {audit.invoked.node} listed run {run}"
+            yield _CountedRun(task, run, operation_evidence(audit.last, text))
+
+
+class _ServedTask(NamedTuple):
+    """An answered task, with its completion of the highest epoch before the answer."""
+
+    call: Call
+    finish: TaskFinished
+
+    def evidence(self) -> list[Evidence]:
+        return [
+            operation_evidence(self.call.invoked, f"a client sent task {self.call.invoked.value}"),
+            event_evidence(self.finish, f"completed it in epoch {self.finish.epoch}"),
+            operation_evidence(self.call.last, "it was answered"),
+        ]
+
+
+def _served_tasks(recording: Recording) -> Iterator[_ServedTask]:
+    finishes: defaultdict[str, list[TaskFinished]] = defaultdict(list)
+    for event in events_of(recording, TaskFinished):
+        finishes[str(event.task)].append(event)
+    for call in answered(recording, "task"):
+        if earlier := [event for event in finishes[str(call.invoked.value)] if event.time <= call.last.time]:
+            yield _ServedTask(call, max(earlier, key=attrgetter("epoch")))

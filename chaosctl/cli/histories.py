@@ -31,11 +31,11 @@ from chaosctl.cli.history_models import BANK_CHECKS, CHECKS, FALLBACK_CHECKS, KI
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput
 from chaosctl.experiment.suggestions import unknown
+from chaosctl.history.balances import opening_balances
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.importing import Imported, import_history
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Operation
-from chaosctl.history.transactions import opened_with
 from chaosctl.reports.history_text import CheckedHistory, text_of
 from chaosctl.verdict.decide import judge_check
 from chaosctl.verdict.result import CheckResult, Verdict
@@ -156,7 +156,7 @@ def _prepare(path: Path, imported: Imported, options: HistoryOptions) -> _Histor
 
 def _default_checks(history: _History) -> tuple[str, ...]:
     transfers = any(_is_answered_transfer(call) for call in calls_of(history.recording))
-    if history.kind == "bank" and opened_with(history.recording) and transfers:
+    if history.kind == "bank" and opening_balances(history.recording) and transfers:
         return BANK_CHECKS
     return KINDS[history.kind].default_checks
 

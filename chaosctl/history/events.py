@@ -1,113 +1,95 @@
-"""What nodes emitted and what the runner saw of them, each fact once, and the fields that several protocols share.
+"""Reads the events of a recording as the types in `event_types`.
 
-Events stand in the order in which the runner read them: between nodes that order proves nothing. In one node the order
-of emission counts, which is in the events' ids: a durable event may be sent again, and late, after a restart.
+    for vote in events_of(recording, Voted):
+        print(vote.node, vote.term, vote.candidate)
+
+Events are in the order in which the runner read them, which says nothing about their real order on different nodes.
+A node may also send a durable event late, or again, after a restart. `events_of` drops such repeats, and `by_node`
+restores each node's own order.
 """
 
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
+from chaosctl.history.event_types import RecordedEvent
 from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import Event
 from chaosctl.node.messages import RUNNER
 
-Ballot = tuple[Any, ...]
+E = TypeVar("E", bound=RecordedEvent)
 
 
-def events_of(recording: Recording, *names: str) -> list[Event]:
-    """Return the nodes' own events of these names (of none: all), without doubles, in the runner's order."""
-    if len(names) == 1:
-        return list(_once_by_name(recording).get(names[0], ()))
-    return _without_doubles(
-        event for event in recording.events if event.role != RUNNER and (not names or event.event in names)
-    )
+def events_of(recording: Recording, *types: type[E]) -> list[E]:
+    """Return the events of these types, each event once. The types must read different event names.
+
+    Raises:
+        MalformedEventError: An event does not fit its type. To skip it could hide a violation.
+
+    """
+    index = _index(recording)
+    events: dict[int, E] = {}
+    for kind in types:
+        for position in index.get((str(kind.__struct_config__.tag), kind.from_runner), ()):
+            row = recording.events[position]
+            if not kind.marker or kind.marker in row.fields:
+                events[position] = kind.from_row(row)
+    return [events[position] for position in sorted(events)]
+
+
+def node_events(recording: Recording, *names: str) -> list[Event]:
+    """Return the rows that nodes emitted under these names, each once. Use `events_of` to read their fields."""
+    index = _index(recording)
+    positions = {position for name in names for position in index.get((name, False), ())}
+    return [recording.events[position] for position in sorted(positions)]
 
 
 def runner_events(recording: Recording, name: str) -> list[Event]:
-    """Return what the runner itself saw under this name, in order."""
-    return list(_by_name(recording).get((name, True), ()))
+    """Return the rows that the runner recorded under this name. Use `events_of` to read their fields."""
+    return [recording.events[position] for position in _index(recording).get((name, True), ())]
 
 
-@cached_per_recording
-def _once_by_name(recording: Recording) -> dict[str, list[Event]]:
-    """Return the nodes' own events of each name, without doubles."""
-    named = _by_name(recording).items()
-    return {name: _without_doubles(events) for (name, is_runners), events in named if not is_runners}
-
-
-def _without_doubles(events: Iterable[Event]) -> list[Event]:
-    seen: set[str] = set()
-    found = []
+def by_node(events: Iterable[E]) -> dict[str, list[E]]:
+    """Group events by node, in the order of emission. Without IDs such as "n1/0/17", a node's order stays as given."""
+    groups: defaultdict[str, list[E]] = defaultdict(list)
     for event in events:
-        if event.id:
-            if event.id in seen:
-                continue
-            seen.add(event.id)
-        found.append(event)
-    return found
+        groups[event.node].append(event)
+    return {node: _in_emission_order(group) for node, group in groups.items()}
 
 
-def by_node(events: Iterable[Event]) -> dict[str, list[Event]]:
-    """Return each node's events in the order in which it emitted them."""
-    nodes: dict[str, list[Event]] = defaultdict(list)
-    for event in events:
-        nodes[event.node].append(event)
-    return {node: _in_order_of_emission(emitted) for node, emitted in nodes.items()}
-
-
-def _in_order_of_emission(events: list[Event]) -> list[Event]:
-    """Return one node's events in its own order; ids of another form than ours leave that of reading."""
-    placed = [(place, number) for number, event in enumerate(events) if (place := _place(event)) is not None]
-    return [events[number] for _, number in sorted(placed)] if len(placed) == len(events) else events
-
-
-def _place(event: Event) -> tuple[int, int] | None:
-    """Return (incarnation, number) from an id like n1/0/17; None where the id has another form."""
-    parts = event.id.rsplit("/", 2)
-    if len(parts) == 3 and parts[0] == event.node and parts[1].isdecimal() and parts[2].isdecimal():
-        return int(parts[1]), int(parts[2])
-    return None
-
-
-def incarnation_of(event: Event) -> int:
-    """Return which incarnation of its node emitted an event, whichever sent it."""
-    place = _place(event)
-    return place[0] if place else event.incarnation
-
-
-def term_of(event: Event) -> int:
-    """Return the event's term, which some patterns call epoch."""
-    term = event.fields["term"] if "term" in event.fields else event.fields["epoch"]
-    return int(term)
-
-
-def ballot_of(event: Event) -> Ballot:
-    """Return the event's ballot, comparable: [round, proposer], or a bare number."""
-    return as_ballot(event.fields["ballot"])
-
-
-def as_ballot(written: Any) -> Ballot:
-    """Return a ballot as JSON has it in a comparable form."""
-    return tuple(written) if isinstance(written, list | tuple) else (written,)
-
-
-def slot_of(event: Event) -> Any:
-    """Return the event's slot; single-decree protocols may leave it out."""
-    return event.fields.get("slot", 0)
+def incarnation_of(event: RecordedEvent) -> int:
+    """Return the incarnation that emitted an event. A later one may have sent it."""
+    parsed = _parse_id(event)
+    return parsed[0] if parsed else event.incarnation
 
 
 def key_of(value: Any) -> bytes:
-    """Return what equal JSON values have in common and others have not: usable in sets and as a key."""
+    """Return a hash key for a JSON value. Unlike in Python, 1, 1.0 and true differ."""
     return msgspec.json.encode(value, order="deterministic")
 
 
 @cached_per_recording
-def _by_name(recording: Recording) -> dict[tuple[str, bool], list[Event]]:
-    """Return the events by their name and whether the runner saw them itself: dozens of checks and figures ask."""
-    found: dict[tuple[str, bool], list[Event]] = {}
-    for event in recording.events:
-        found.setdefault((event.event, event.role == RUNNER), []).append(event)
-    return found
+def _index(recording: Recording) -> dict[tuple[str, bool], list[int]]:
+    """Map (event name, whether the runner recorded it) to positions in `recording.events`, without repeats."""
+    index: dict[tuple[str, bool], list[int]] = {}
+    seen_ids: defaultdict[str, set[str]] = defaultdict(set)
+    for position, row in enumerate(recording.events):
+        if not row.id or row.id not in seen_ids[row.event]:
+            seen_ids[row.event].add(row.id)
+            index.setdefault((row.event, row.role == RUNNER), []).append(position)
+    return index
+
+
+def _in_emission_order(events: list[E]) -> list[E]:
+    order = sorted((parsed, position) for position, event in enumerate(events) if (parsed := _parse_id(event)))
+    return [events[position] for _, position in order] if len(order) == len(events) else events
+
+
+def _parse_id(event: RecordedEvent) -> tuple[int, int] | None:
+    """Return (incarnation, sequence number) from an ID such as "n1/0/17", or None for an ID of another form."""
+    match event.id.rsplit("/", 2):
+        case [event.node, incarnation, number] if incarnation.isdecimal() and number.isdecimal():
+            return int(incarnation), int(number)
+    return None

@@ -1,119 +1,139 @@
-"""Who led when, as the nodes themselves said and as far as they lived."""
+"""Which nodes considered themselves the leader, and when.
 
-from collections.abc import Iterable
+A node leads from its `RunInfo.leader_event` until it steps down or its process ends. These are the nodes' own beliefs,
+so several nodes may lead at once.
+"""
+
+from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import pairwise
+from operator import attrgetter
 
 import msgspec
 
 from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
-from chaosctl.history.downtimes import DEATHS
-from chaosctl.history.events import events_of
+from chaosctl.history.downtimes import NEVER
+from chaosctl.history.event_types import RecordedEvent
+from chaosctl.history.event_types.elections import LeaderClaim, LeaderSeen
+from chaosctl.history.event_types.runner import RunnerEvent
+from chaosctl.history.events import node_events
 from chaosctl.history.phases import end_of
 from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import Event
 from chaosctl.node.messages import RUNNER
 
 
-class Change(msgspec.Struct, frozen=True):
-    """From `time_ns` on these nodes led, by the events that made them leaders."""
-
-    time_ns: int
-    leading: dict[str, Event]
-
-
 @dataclass
 class LeaderTerm:
-    """A node's time as leader of a term; `is_over` where it ended before the run did."""
+    """One node's time as the leader of one term."""
 
     node: str
     term: int
     start_ns: int
     end_ns: int
     is_over: bool = False
+    """False if the node still led when the run ended."""
 
 
-@cached_per_recording
-def changes_of(recording: Recording) -> list[Change]:
-    """Return every change of who leads, in order; the first says that nobody does."""
-    return changes_by(recording, {recording.declared.leader_event})
+class LeaderChange(msgspec.Struct, frozen=True):
+    """The beliefs of all nodes from `time_ns` until the next change."""
 
+    time_ns: int
+    claims: dict[str, LeaderClaim | LeaderSeen]
+    """For each node that knows a leader, the event in which it said so."""
 
-def changes_by(recording: Recording, names: Iterable[str | None]) -> list[Change]:
-    """Return the same by the last event of one of these names that a node told, until it stepped down or died.
-
-    What a dead incarnation wrote before it died may be read after its death, and does not count.
-    """
-    names, stepped_down = frozenset(names), recording.declared.stepped_down_event
-    changes = [Change(-(10**18), {})]
-    dead: set[tuple[str, int]] = set()
-    for event in recording.events:
-        leading = changes[-1].leading
-        if event.role == RUNNER and event.event in DEATHS:
-            dead.add((event.node, int(event.fields.get("incarnation", 0))))
-        elif event.role != RUNNER and event.event in names and (event.node, event.incarnation) not in dead:
-            changes.append(Change(event.time, leading | {event.node: event}))
-            continue
-        elif event.role == RUNNER or event.event != stepped_down:
-            continue
-        if event.node in leading:
-            changes.append(Change(event.time, {node: made for node, made in leading.items() if node != event.node}))
-    return changes
-
-
-def leading_between(recording: Recording, start_ns: int, end_ns: int) -> list[dict[str, Event]]:
-    """Return the different sets of leaders that there were in a span of time, both ends included."""
-    changes = changes_of(recording)
-    before = [change for change in changes if change.time_ns <= start_ns][-1:]
-    within = [change for change in changes if start_ns < change.time_ns <= end_ns]
-    return [change.leading for change in before + within]
+    def leader_of(self, node: str) -> str | None:
+        """Return the leader according to this node, or None if it knows none."""
+        if (claim := self.claims.get(node)) is None:
+            return None
+        return claim.leader if isinstance(claim, LeaderSeen) else node
 
 
 @cached_per_recording
 def terms_of(recording: Recording) -> list[LeaderTerm]:
-    """Return who led from when to when, in the order they began; empty where the pattern has no leader.
-
-    A node's term ends when it steps down, leads another one, or dies.
-    """
+    """Return the terms of all leaders in order of their start; an empty list if the system has no leader."""
     end_ns = end_of(recording)
     terms: list[LeaderTerm] = []
     current: dict[str, LeaderTerm] = {}
-    for before, after in pairwise(changes_of(recording)):
-        for node in before.leading:
-            if after.leading.get(node) is not before.leading[node]:
+    for before, after in pairwise(leader_changes(recording)):
+        for node, claim in before.claims.items():
+            if after.claims.get(node) is not claim:
                 current[node].end_ns, current[node].is_over = after.time_ns, True
-        for node, event in after.leading.items():
-            if before.leading.get(node) is not event:
-                term = event.fields.get("term", event.fields.get("epoch"))
-                current[node] = LeaderTerm(node, term if isinstance(term, int) else 0, event.time, end_ns)
+        for node, claim in after.claims.items():
+            if before.claims.get(node) is not claim:
+                current[node] = LeaderTerm(node, claim.term, claim.time, end_ns)
                 terms.append(current[node])
     return terms
 
 
-def known_until_ns(recording: Recording, led: LeaderTerm) -> int:
-    """Return until when a node is known to have led: the term's end, or when it stopped answering for good.
+@cached_per_recording
+def leader_changes(recording: Recording) -> list[LeaderChange]:
+    """Return every change of the set of leaders, in order. The first entry has no leader."""
+    return _changes(recording, {recording.declared.leader_event: LeaderClaim})
 
-    chaosctl asks a real server who leads. One that does not answer may have stepped down long before it says so.
+
+def view_changes(recording: Recording) -> list[LeaderChange]:
+    """Like `leader_changes`, but also with the nodes that follow a leader."""
+    return _changes(recording, {recording.declared.leader_event: LeaderClaim, "leader_seen": LeaderSeen})
+
+
+def leading_between(recording: Recording, start_ns: int, end_ns: int) -> list[Mapping[str, RecordedEvent]]:
+    """Return the successive sets of leaders in a closed interval, each leader with the event that made it one."""
+    changes = leader_changes(recording)
+    at_start = [change for change in changes if change.time_ns <= start_ns][-1:]
+    within = [change for change in changes if start_ns < change.time_ns <= end_ns]
+    return [change.claims for change in at_start + within]
+
+
+def known_until_ns(recording: Recording, term: LeaderTerm) -> int:
+    """Return until when a node is known to have led: the end of its term, or when it stopped answering for good.
+
+    chaosctl polls a real server for its role. A server that does not answer may have stepped down long ago.
     """
-    until_ns = led.end_ns
-    for event in events_of(recording, LEADER_SILENT, LEADER_CONFIRMED):
-        if event.node == led.node and led.start_ns <= event.time < led.end_ns:
-            until_ns = event.time if event.event == LEADER_SILENT else led.end_ns
+    until_ns = term.end_ns
+    for row in node_events(recording, LEADER_SILENT, LEADER_CONFIRMED):
+        if row.node == term.node and term.start_ns <= row.time < term.end_ns:
+            until_ns = row.time if row.event == LEADER_SILENT else term.end_ns
     return until_ns
 
 
 def leader_at(terms: list[LeaderTerm], time_ns: int) -> LeaderTerm | None:
-    """Return who led at a time, its last instant included: the highest term, the latest of equals."""
-    there = [led for led in terms if led.start_ns <= time_ns <= led.end_ns]
-    return max(there, key=lambda led: (led.term, led.start_ns), default=None)
+    """Return the highest term that includes this time; of equal terms, the one that started last."""
+    active = [term for term in terms if term.start_ns <= time_ns <= term.end_ns]
+    return max(active, key=attrgetter("term", "start_ns"), default=None)
 
 
 def leaders_between(terms: list[LeaderTerm], start_ns: int, end_ns: int) -> list[tuple[int, int, int]]:
-    """Return the stretches of a time span as (begin, end, how many nodes believed to lead), in order."""
+    """Split an interval at every change of leaders. Return (start, end, number of leaders) for each part."""
     edges = {start_ns, end_ns}
-    for led in terms:
-        edges.update(time for time in (led.start_ns, led.end_ns) if start_ns < time < end_ns)
+    for term in terms:
+        edges.update(time for time in (term.start_ns, term.end_ns) if start_ns < time < end_ns)
     return [
-        (begin, end, len({led.node for led in terms if led.start_ns <= begin and end <= led.end_ns}))
-        for begin, end in pairwise(sorted(edges))
+        (start, end, len({term.node for term in terms if term.start_ns <= start and end <= term.end_ns}))
+        for start, end in pairwise(sorted(edges))
     ]
+
+
+def _changes(
+    recording: Recording, claim_types: Mapping[str | None, type[LeaderClaim | LeaderSeen]]
+) -> list[LeaderChange]:
+    """Track each node's last claim. `claim_types` maps the names of the events that count to their types."""
+    changes = [LeaderChange(-NEVER, {})]
+    ended: set[tuple[str, int]] = set()  # The runner may still read output of an incarnation that has ended.
+
+    def withdraw(row: Event) -> None:
+        claims = dict(changes[-1].claims)
+        if claims.pop(row.node, None):
+            changes.append(LeaderChange(row.time, claims))
+
+    for row in recording.events:
+        if row.role == RUNNER:
+            if row.event in ("killed", "exited"):
+                ended.add((row.node, RunnerEvent.from_row(row).incarnation))
+                withdraw(row)
+        elif row.event in claim_types and (row.node, row.incarnation) not in ended:
+            claim = claim_types[row.event].from_row(row)
+            changes.append(LeaderChange(row.time, changes[-1].claims | {row.node: claim}))
+        elif row.event == recording.declared.stepped_down_event:
+            withdraw(row)
+    return changes

@@ -78,6 +78,11 @@ class RunInfo(msgspec.Struct, frozen=True):
     promises: tuple[str, ...] = ()
     """The weaker promises of `expect.promise`."""
 
+    def int_option(self, name: str) -> int | None:
+        """Return a whole-number option of the pattern or else of the workload; None if neither has it."""
+        value = self.options.get(name, self.workload_options.get(name))
+        return value if isinstance(value, int) else None
+
     def held_at_first(self, key: Any) -> Any:
         """Return an object's value before the first operation, or None if it is unknown."""
         return self.initial_by_key.get(str(key), self.initial)

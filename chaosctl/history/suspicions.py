@@ -1,72 +1,76 @@
-"""Who watched whom, when monitor and watched lived, and when one suspected the other (`suspected`, `trusted`)."""
+"""When failure detectors suspected the nodes that they watch, and when those nodes were really down."""
 
 from collections import defaultdict
-from itertools import pairwise
+from collections.abc import Iterator
+from itertools import product, zip_longest
 
 import msgspec
 
 from chaosctl.history.downtimes import NEVER, downtimes_of
+from chaosctl.history.event_types.elections import Suspected, SuspicionChange, Trusted
+from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
-from chaosctl.node.messages import RUNNER
 
 Span = tuple[int, int]
-"""From the first nanosecond to the one after the last."""
+"""A half-open interval (start, end) in nanoseconds."""
 
 
-class Pair(msgspec.Struct, frozen=True):
-    """One monitor and one of those it watches: when the one watched, when the other lived and when it was dead."""
+class Watch(msgspec.Struct, frozen=True):
+    """A monitor and one node that it watches. While that node restarts, it is neither `running` nor `down`."""
 
     monitor: str
     watched: str
     watching: list[Span]
-    alive: list[Span]
-    dead: list[Span]
-    suspecting: list[Span] = msgspec.field(default_factory=list)
+    """When the monitor was running."""
+    suspecting: list[Span]
+    running: list[Span]
+    down: list[Span]
 
-    def both_alive(self, within: Span) -> list[Span]:
-        """Return when suspicion would be a mistake."""
-        return overlaps(overlaps(self.watching, self.alive), [within])
+    def both_running(self, within: Span) -> list[Span]:
+        """Return the parts of an interval in which a suspicion would be wrong."""
+        return overlaps(overlaps(self.watching, self.running), [within])
 
 
-def pairs_of(recording: Recording) -> list[Pair]:
-    """Return every pair that the placement of `monitor` and `watched` makes; none where a pattern has no such roles."""
+def watches_of(recording: Recording) -> list[Watch]:
+    """Pair each node with the role `monitor` with every other node that has the role `watched`."""
     placement = recording.declared.placement
-    lives = _lives(recording)
-    pairs = [
-        Pair(monitor, watched, lives[monitor][0], *lives[watched])
-        for monitor in placement.get("monitor", ())
-        for watched in placement.get("watched", ())
-        if monitor != watched
-    ]
-    changes: defaultdict[tuple[str, str], list[tuple[int, bool]]] = defaultdict(list)
-    for event in recording.events:
-        if event.role != RUNNER and event.event in ("suspected", "trusted"):
-            changes[event.node, str(event.fields.get("of"))].append((event.time, event.event == "suspected"))
-    for pair in pairs:
-        for life in pair.watching:  # A monitor that comes back trusts everybody, and says so to nobody.
-            pair.suspecting.extend(_suspecting(changes[pair.monitor, pair.watched], life))
-    return pairs
+    changes: defaultdict[tuple[str, str], list[SuspicionChange]] = defaultdict(list)
+    for change in events_of(recording, Suspected, Trusted):
+        changes[change.node, change.of].append(change)
+    watches = []
+    for monitor, watched in product(placement.get("monitor", ()), placement.get("watched", ())):
+        if monitor != watched:
+            watching = _running(recording, monitor)
+            suspecting = [span for uptime in watching for span in _suspecting(changes[monitor, watched], *uptime)]
+            running, down = _running(recording, watched), _down(recording, watched)
+            watches.append(Watch(monitor, watched, watching, suspecting, running, down))
+    return watches
 
 
-def overlaps(some: list[Span], others: list[Span]) -> list[Span]:
-    """Return when a span of each holds, in order; the spans of either are apart from each other."""
-    found = [(max(a[0], b[0]), min(a[1], b[1])) for a in some for b in others]
-    return sorted(span for span in found if span[0] < span[1])
+def overlaps(spans: list[Span], others: list[Span]) -> list[Span]:
+    """Return the sorted intersection of two lists of disjoint intervals."""
+    common = (
+        (max(start, other_start), min(end, other_end)) for start, end in spans for other_start, other_end in others
+    )
+    return sorted((start, end) for start, end in common if start < end)
 
 
-def _suspecting(changes: list[tuple[int, bool]], life: Span) -> list[Span]:
-    """Return when a monitor suspected in one of its lives."""
-    within = [(time_ns, is_suspected) for time_ns, is_suspected in changes if life[0] <= time_ns < life[1]]
-    edges = [*within, (life[1], False)]
-    return [(since[0], until[0]) for since, until in pairwise(edges) if since[1] and since[0] < until[0]]
+def _suspecting(changes: list[SuspicionChange], start_ns: int, end_ns: int) -> Iterator[Span]:
+    """Yield the suspicions of one incarnation. A monitor trusts all nodes when it starts, without an event."""
+    within = [change for change in changes if start_ns <= change.time < end_ns]
+    for change, following in zip_longest(within, within[1:]):
+        until_ns = following.time if following else end_ns
+        if isinstance(change, Suspected) and change.time < until_ns:
+            yield change.time, until_ns
 
 
-def _lives(recording: Recording) -> dict[str, tuple[list[Span], list[Span]]]:
-    """Return when each node lived and answered, and when it was dead; between the two it was coming back."""
-    run, lives = [(0, recording.declared.end_ns)], {}
-    for node in recording.declared.nodes:
-        times = downtimes_of(recording).get(node, [])
-        alive = zip([0, *(one.ready_ns for one in times)], [*(one.died_ns for one in times), NEVER], strict=True)
-        dead = [(one.died_ns, one.started_ns) for one in times]
-        lives[node] = overlaps(list(alive), run), overlaps(dead, run)
-    return lives
+def _running(recording: Recording, node: str) -> list[Span]:
+    downtimes = downtimes_of(recording).get(node, [])
+    starts = [0, *(down.ready_ns for down in downtimes)]
+    ends = [*(down.died_ns for down in downtimes), NEVER]
+    return overlaps(list(zip(starts, ends, strict=True)), [(0, recording.declared.end_ns)])
+
+
+def _down(recording: Recording, node: str) -> list[Span]:
+    spans = [(down.died_ns, down.started_ns) for down in downtimes_of(recording).get(node, [])]
+    return overlaps(spans, [(0, recording.declared.end_ns)])

@@ -16,11 +16,13 @@ from itertools import accumulate
 from typing import Any
 
 from chaosctl.history.calls import Call, answered, calls_of
+from chaosctl.history.downtimes import NEVER
+from chaosctl.history.event_types.business import TaskAccepted
+from chaosctl.history.event_types.storage import Replaced
 from chaosctl.history.events import events_of, key_of
 from chaosctl.history.phases import end_of, occurrences
 from chaosctl.history.recording import Recording, cached_per_recording
-from chaosctl.history.records import Event
-from chaosctl.history.registers import NEVER, discarded_values, final_values, is_pair, kept_values, siblings_of
+from chaosctl.history.registers import discarded_values, final_values, is_pair, kept_values, siblings_of
 
 
 @dataclass(eq=False, slots=True)
@@ -66,9 +68,9 @@ def visibility_of(recording: Recording) -> Visibility:
     """Return what reads missed and what is lost. It is empty for a workload that is not in `DATA_TYPES`."""
     if recording.declared.workload not in DATA_TYPES:
         return Visibility([], [], set())
-    found = DATA_TYPES[recording.declared.workload](recording)
-    found.is_exact &= recording.complete and not _unread_nodes(recording)
-    return found
+    result = DATA_TYPES[recording.declared.workload](recording)
+    result.is_exact &= recording.complete and not _unread_nodes(recording)
+    return result
 
 
 # Registers
@@ -82,30 +84,30 @@ def _key_value(recording: Recording) -> Visibility:
             writes.append(Write(call, str(key), _identity(value[1] if call.invoked.f == "cas" else value)))
         elif is_pair(call.result):
             reads.append(Read(call, str(call.result[0]), siblings_of(call.result[1])))
-    found = _registers(recording, writes, reads)
+    result = _registers(recording, writes, reads)
     final = final_values(recording)
     named = {
         write: (write.key, write.value if isinstance(write.value, bytes) else key_of(write.value))
         for write in writes
         if write.acknowledged < NEVER and write.key in final
     }
-    if replaced := events_of(recording, "replaced"):
+    if replaced := events_of(recording, Replaced):
         kept = kept_values(final, replaced)
         lost = {write for write, name in named.items() if name not in kept}
         _note_unmerged([write for write in named if write not in lost], reads, replaced)
         return Visibility(writes, reads, lost, is_exact=_missed_finally(reads) <= lost)
     if discarded := discarded_values(recording) - kept_values(final, []):
-        return Visibility(writes, reads, found.lost | {write for write, name in named.items() if name in discarded})
-    return found
+        return Visibility(writes, reads, result.lost | {write for write, name in named.items() if name in discarded})
+    return result
 
 
-def _note_unmerged(writes: list[Write], reads: list[Read], replaced: list[Event]) -> None:
+def _note_unmerged(writes: list[Write], reads: list[Read], replaced: list[Replaced]) -> None:
     """Note for each read the earlier writes from which none of its values descends. Sets of writes are bit masks."""
     for key, acknowledged in _acknowledged_by_key(writes).items():
         ancestors = defaultdict(int, {write.value: 1 << bit for bit, write in enumerate(acknowledged)})
-        for event in (event for event in replaced if str(event.fields.get("key")) == key):
-            for parent in _identities(_as_list(event.fields.get("values"))):
-                ancestors[_identity(event.fields.get("value"))] |= ancestors[parent]
+        for event in (event for event in replaced if str(event.key) == key):
+            for parent in _identities(event.values):
+                ancestors[_identity(event.value)] |= ancestors[parent]
         for read in (read for read in reads if read.key == key):
             read.oldest_hidden = None  # The ancestors of a value are known, so it hides nothing.
             absent = (1 << len(_acknowledged_between(acknowledged, -1, read.call.invoked.index))) - 1
@@ -144,17 +146,17 @@ def _growing_set(recording: Recording) -> Visibility:
     adds = [call for call in calls_of(recording) if call.invoked.f != "read"]
     writes = [Write(call, "", _identity(call.invoked.value)) for call in adds]
     reads = [Read(call, "", _as_list(call.result)) for call in answered(recording, "read")]
-    found = _collections(writes, reads)
+    result = _collections(writes, reads)
     unanswered = {write.value: write for write in writes if write.call.outcome == "info"}
     returned: set[Hashable] = set()
     for read in reads if unanswered else ():
         if read.call.invoked.final:
-            found.lost.update(unanswered[value] for value in returned - _identities(read.values))
+            result.lost.update(unanswered[value] for value in returned - _identities(read.values))
         else:
             returned |= unanswered.keys() & _identities(read.values)
     unread = _unread_nodes(recording)  # They may still have what they acknowledged.
-    found.lost = {write for write in found.lost if write.call.last.node not in unread}
-    return found
+    result.lost = {write for write in result.lost if write.call.last.node not in unread}
+    return result
 
 
 def _sets(recording: Recording) -> Visibility:
@@ -176,15 +178,15 @@ def _sets(recording: Recording) -> Visibility:
 
 def _list_transactions(recording: Recording) -> Visibility:
     """Retired keys have no final read. There an append is lost if the list went on without it."""
-    found = _collections(*_micro_operations(recording, _as_list))
-    begun = {(write.key, write.value): write.call.invoked.index for write in found.writes}
-    vanished = _vanished(found.reads)
+    result = _collections(*_micro_operations(recording, _as_list))
+    begun = {(write.key, write.value): write.call.invoked.index for write in result.writes}
+    vanished = _vanished(result.reads)
     for write, reads in vanished.items():
         if any(begun.get((write.key, value), -1) > write.acknowledged for value in _identities(reads[-1].values)):
-            found.lost.add(write)
-    found.lost |= _rolled_back(recording, vanished, found.reads)
-    found.is_exact = vanished.keys() <= found.lost
-    return found
+            result.lost.add(write)
+    result.lost |= _rolled_back(recording, vanished, result.reads)
+    result.is_exact = vanished.keys() <= result.lost
+    return result
 
 
 def _account(recording: Recording) -> Visibility:
@@ -192,13 +194,13 @@ def _account(recording: Recording) -> Visibility:
     entries = [call for call in calls_of(recording) if call.invoked.f in ("deposit", "withdraw")]
     writes = [Write(call, "", call.invoked.value["number"]) for call in entries]
     statements = [Read(call, "", [row[0] for row in call.result]) for call in answered(recording, "statement")]
-    found, acknowledged = _collections(writes, statements), _acknowledged_by_key(writes)[""]
+    result, acknowledged = _collections(writes, statements), _acknowledged_by_key(writes)[""]
     places = {write: write.call.result["place"] for write in acknowledged}
     for call in answered(recording, "balance"):
         place, earlier = call.result["place"], _acknowledged_between(acknowledged, -1, call.invoked.index)
-        found.reads.append(Read(call, "", [], [write for write in earlier if places[write] > place]))
-    found.reads.sort(key=lambda read: read.call.invoked.index)
-    return found
+        result.reads.append(Read(call, "", [], [write for write in earlier if places[write] > place]))
+    result.reads.sort(key=lambda read: read.call.invoked.index)
+    return result
 
 
 def _shop(recording: Recording) -> Visibility:
@@ -210,11 +212,11 @@ def _shop(recording: Recording) -> Visibility:
 def _tasks(recording: Recording) -> Visibility:
     """A task that a leader reports as `accepted` must be done too, even if its client stopped waiting."""
     writes = [Write(call, "", str(call.invoked.value)) for call in calls_of(recording, "task")]
-    found = _collections(writes, [Read(call, "", list(call.result)) for call in answered(recording, "audit")])
-    accepted = {str(event.fields.get("task")) for event in events_of(recording, "accepted")}
+    result = _collections(writes, [Read(call, "", list(call.result)) for call in answered(recording, "audit")])
+    accepted = {str(event.task) for event in events_of(recording, TaskAccepted)}
     for audit in answered(recording, "audit", final=True):
-        found.lost.update(write for write in writes if write.value in accepted and write.value not in audit.result)
-    return found
+        result.lost.update(write for write in writes if write.value in accepted and write.value not in audit.result)
+    return result
 
 
 def _collections(writes: list[Write], reads: list[Read]) -> Visibility:

@@ -70,13 +70,18 @@ def dimensions() -> dict[str, tuple[str, ...]]:
 
 def measure_all(recording: "Recording") -> dict[str, dict[str, Any]]:
     """Return every metric that the run has values of, in the form of metrics.json."""
+    from chaosctl.history.event_types import MalformedEventError  # noqa: PLC0415
     from chaosctl.metrics.metric import Observed  # noqa: PLC0415  # `validate` reads this module, and no rows.
 
     observed = Observed(recording)
     measured = {}
     for name in METRICS:
         metric = load(name)
-        if values := metric.measure(observed):
+        try:
+            values = metric.measure(observed)
+        except MalformedEventError:
+            continue  # A value from the remaining events could look better than the truth.
+        if values:
             rows = [{key: part for key, part in vars(value).items() if key != "extra" or part} for value in values]
             measured[name] = {"unit": metric.unit, "better": metric.better, "values": rows}
     return measured

@@ -4,6 +4,8 @@ from collections import Counter
 from typing import ClassVar
 
 from chaosctl.history.calls import answered, calls_of
+from chaosctl.history.event_types.business import TaskStarted
+from chaosctl.history.events import events_of
 from chaosctl.metrics.metric import Observed, Value, counts_by_phase
 
 
@@ -34,10 +36,9 @@ class Overdrawn:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return the amount; nothing if the opening balance is unknown. Unanswered deposits count as paid in."""
-        declared = observed.recording.declared
-        opening = declared.options.get("opening", declared.workload_options.get("opening"))
+        opening = observed.recording.declared.int_option("opening")
         deposits, withdrawals = (calls_of(observed.recording, f) for f in ("deposit", "withdraw"))
-        if not isinstance(opening, int) or not (deposits or withdrawals):
+        if opening is None or not (deposits or withdrawals):
             return []
         paid_in = sum(call.invoked.value["amount"] for call in deposits if call.outcome != "fail")
         paid_out = sum(call.invoked.value["amount"] for call in withdrawals if call.outcome == "ok")
@@ -54,9 +55,9 @@ class TasksRepeated:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return a count per phase; nothing if no task was started."""
-        runs = observed.events("started")
-        first = {str(run.fields.get("task")): run for run in reversed(runs)}
-        repeated = [run.time for run in runs if run is not first[str(run.fields.get("task"))]]
+        runs = events_of(observed.recording, TaskStarted)
+        first = {run.task: run for run in reversed(runs)}
+        repeated = [run.time for run in runs if run is not first[run.task]]
         return counts_by_phase(observed, repeated, len(runs))
 
 

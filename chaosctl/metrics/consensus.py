@@ -3,12 +3,18 @@
 from collections import defaultdict
 from typing import ClassVar
 
-from chaosctl.history.events import key_of, slot_of
-from chaosctl.history.records import Event
+from chaosctl.history.event_types.consensus import (
+    Accepted,
+    Ballot,
+    BallotRefused,
+    ChosenSeen,
+    Learned,
+    Promised,
+    ProposalEvent,
+    Proposed,
+)
+from chaosctl.history.events import events_of
 from chaosctl.metrics.metric import Observed, Value
-
-BALLOTS = ("promised", "proposed", "accepted", "refused")
-DECISIONS = ("chosen_seen", "learned")
 
 
 class PrematureBeliefs:
@@ -25,16 +31,17 @@ class PrematureBeliefs:
     def measure(self, observed: Observed) -> list[Value]:
         """Return the count; nothing without a quorum or a learned value."""
         quorum = observed.recording.declared.quorum
-        accepted: defaultdict[tuple[bytes, bytes], set[str]] = defaultdict(set)
-        believed = premature = 0
-        for event in observed.events("accepted", *DECISIONS):
-            key = (_slot(event), _ballot(event))
-            if event.event == "accepted":
-                accepted[key].add(event.node)
-            elif "ballot" in event.fields:  # Raft also learns values, but has no ballots.
-                believed += 1
-                premature += len(accepted[key]) < (quorum or 0)
-        return [Value(premature, believed)] if believed and quorum is not None else []
+        if quorum is None or not observed.events("learned", "chosen_seen"):
+            return []
+        acceptors: defaultdict[tuple[int, Ballot], set[str]] = defaultdict(set)
+        beliefs = premature = 0
+        for event in events_of(observed.recording, Accepted, Learned, ChosenSeen):
+            if isinstance(event, Accepted):
+                acceptors[event.slot, event.ballot].add(event.node)
+            elif isinstance(event, Learned) and event.ballot:
+                beliefs += 1
+                premature += len(acceptors[event.slot, event.ballot]) < quorum
+        return [Value(premature, beliefs)] if beliefs else []
 
 
 class BallotsWasted:
@@ -47,15 +54,13 @@ class BallotsWasted:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return the count; nothing if no decision names its ballot. Samples are decided slots."""
-        decisive = {(_slot(event), _ballot(event)) for event in observed.events(*DECISIONS) if "ballot" in event.fields}
+        recording = observed.recording
+        decisive = {(event.slot, event.ballot) for event in events_of(recording, Learned, ChosenSeen) if event.ballot}
+        if not decisive:
+            return []
         slots = {slot for slot, _ in decisive}
-        begun = {(_slot(event), _ballot(event)) for event in observed.events(*BALLOTS) if _slot(event) in slots}
-        return [Value(len(begun - decisive), len(slots))] if slots else []
-
-
-def _slot(event: Event) -> bytes:
-    return key_of(slot_of(event))
-
-
-def _ballot(event: Event) -> bytes:
-    return key_of(event.fields.get("ballot"))
+        steps: list[Promised | ProposalEvent | BallotRefused] = events_of(
+            recording, Promised, Proposed, Accepted, BallotRefused
+        )
+        begun = {(step.slot or 0, step.ballot) for step in steps}
+        return [Value(sum(slot in slots for slot, _ in begun - decisive), len(slots))]

@@ -8,13 +8,14 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import ClassVar
 
-from chaosctl.history.acknowledged import acknowledged_of, never_taken
 from chaosctl.history.calls import Call, answered
-from chaosctl.history.events import key_of
-from chaosctl.history.levels import levels_of, was_so
+from chaosctl.history.deliveries import acknowledged_messages, lost_messages
+from chaosctl.history.event_types.business import Settled
+from chaosctl.history.event_types.transactions import Damaged, Repaired
+from chaosctl.history.events import events_of
 from chaosctl.history.phases import ALL
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import Event
+from chaosctl.history.stock_levels import had_level, stock_levels
 from chaosctl.history.visibility import DATA_TYPES, visibility_of
 from chaosctl.metrics.metric import PHASES, Interval, Observed, Value, counts_by_phase, longest, shares_by_phase
 from chaosctl.metrics.transactions import transfers_of
@@ -39,8 +40,10 @@ class LostWrites:
     def measure(self, observed: Observed) -> list[Value]:
         """Return a count per phase; nothing if no final read was answered."""
         recording = observed.recording
-        if messages := acknowledged_of(recording):
-            return counts_by_phase(observed, [lost.event.time for lost in never_taken(recording)], len(messages))
+        if messages := acknowledged_messages(recording):
+            return counts_by_phase(
+                observed, [lost.acknowledgement.time for lost in lost_messages(recording)], len(messages)
+            )
         found = visibility_of(recording)
         if not found.lost and not any(read.call.invoked.final for read in found.reads):
             return []
@@ -129,10 +132,10 @@ def _reads(recording: Recording) -> Iterator[tuple[Call, bool]]:
     stale = {read.call.invoked.index for read in reads if read.missed}
     for index, call in {read.call.invoked.index: read.call for read in reads}.items():
         yield call, index in stale
-    levels = levels_of(recording)
+    levels = stock_levels(recording)
     for call in answered(recording, "browse") if levels else ():
         shown = [(levels.get((stock, call.result["item"]), []), left) for stock, left in call.result["left"].items()]
-        yield call, not all(was_so(history, left, call.invoked.time, call.ended_ns) for history, left in shown)
+        yield call, not all(had_level(history, left, call.invoked.time, call.ended_ns) for history, left in shown)
 
 
 def _unseen_writes(recording: Recording) -> list[Interval]:
@@ -172,14 +175,12 @@ def _partial_transfers(observed: Observed) -> list[Interval]:
 
 
 def _open_orders(observed: Observed) -> list[Interval]:
-    settled = {str(event.fields.get("order")): event.time for event in observed.events("settled")}
+    settled = {event.order: event.time for event in events_of(observed.recording, Settled)}
     orders = answered(observed.recording, "order") if observed.events("stocked", "settled") else []
-    return [observed.interval(call.invoked.time, settled.get(str(call.result["number"]))) for call in orders]
+    return [observed.interval(call.invoked.time, settled.get(call.result["number"])) for call in orders]
 
 
 def _discrepancies(observed: Observed) -> list[Interval]:
-    def name(event: Event) -> bytes:
-        return key_of([event.fields.get("gid"), event.fields.get("kind")])
-
-    repaired = {name(event): event.time for event in observed.events("repaired")}
-    return [observed.interval(event.time, repaired.get(name(event))) for event in observed.events("damaged")]
+    repaired_ns = {event.subject: event.time for event in events_of(observed.recording, Repaired)}
+    damage = events_of(observed.recording, Damaged)
+    return [observed.interval(event.time, repaired_ns.get(event.subject)) for event in damage]

@@ -3,6 +3,8 @@
 from dataclasses import replace
 from typing import Any, ClassVar
 
+from chaosctl.history.event_types.elections import WorkWritten
+from chaosctl.history.events import events_of
 from chaosctl.history.leadership import LeaderTerm, known_until_ns, leaders_between
 from chaosctl.history.phases import ALL
 from chaosctl.history.suspicions import overlaps
@@ -96,13 +98,12 @@ class DamagingWrites:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return per phase how many writes followed one with a higher fencing token."""
-        writes = sorted(observed.events("written"), key=lambda event: int(event.fields["position"]))
+        writes = sorted(events_of(observed.recording, WorkWritten), key=lambda event: event.position)
         highest, times = 0, []
         for write in writes:
-            token = int(write.fields["token"])
-            if token < highest:
+            if write.token < highest:
                 times.append(write.time)
-            highest = max(highest, token)
+            highest = max(highest, write.token)
         return counts_by_phase(observed, times, len(writes))
 
 
@@ -114,7 +115,7 @@ def _dual_ns(terms: list[LeaderTerm], run: tuple[int, int], spans: list[tuple[in
 def _convergence(observed: Observed, healed_ns: int) -> dict[str, Any]:
     """Return how long after a partition one leader remained, which one, and which nodes stepped down."""
     until_ns = observed.phases.end_ns
-    for fault in observed.phases.occurrences:  # What a later fault does to a single leader is not this one's doing.
+    for fault in observed.phases.occurrences:  # Do not charge this partition with the effects of a later fault.
         leading = sum(term.start_ns < fault.start_ns <= term.end_ns for term in observed.terms)
         if fault.start_ns > healed_ns and (fault.row.cuts or leading == 1):
             until_ns = min(until_ns, fault.start_ns)

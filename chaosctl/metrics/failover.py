@@ -7,10 +7,12 @@ Each change of leader is charged to one fault at most. The metrics of failure de
 from collections.abc import Iterator
 from typing import ClassVar, NamedTuple
 
+from chaosctl.history.event_types.elections import Suspected
+from chaosctl.history.events import events_of
 from chaosctl.history.leadership import LeaderTerm, leader_at
 from chaosctl.history.phases import Occurrence
 from chaosctl.history.records import FaultRow
-from chaosctl.history.suspicions import overlaps, pairs_of
+from chaosctl.history.suspicions import overlaps, watches_of
 from chaosctl.metrics.metric import PHASES, Interval, Observed, Value, longest
 
 
@@ -30,13 +32,12 @@ class DetectTime:
         """Return the longest time; nothing if there was nothing to detect."""
         if crashes := list(_crash_detections(observed)):
             return [longest(crashes, mean_s=sum(crash.seconds for crash in crashes) / len(crashes))]
-        events = observed.events("became_candidate", "election_started", "suspected")
+        elections_ns = [row.time for row in observed.events("became_candidate", "election_started")]
+        suspicions = events_of(observed.recording, Suspected)
         found = []
         for term, faults in _faults_by_term(observed):
             takeover = _takeover(observed, term, faults)
-            times = [
-                event.time for event in events if event.event != "suspected" or event.fields.get("of") == term.node
-            ]
+            times = sorted(elections_ns + [event.time for event in suspicions if event.of == term.node])
             # A fault that the leader survived can be detected only while it is the latest one and active.
             for fault in faults:
                 until_ns = min([fault.end_ns, *(later.start_ns for later in faults if later.start_ns > fault.start_ns)])
@@ -154,9 +155,9 @@ def _slowest(reactions: list[_Reaction]) -> list[Value]:
 
 def _crash_detections(observed: Observed) -> Iterator[Interval]:
     """Yield how long each monitor took for each crash, except where the node restarted first."""
-    for pair in pairs_of(observed.recording):
-        for down_ns, up_ns in (span for span in pair.dead if overlaps([span], pair.watching) == [span]):
-            since_ns = next((start for start, end in pair.suspecting if start < up_ns <= end), None)
+    for watch in watches_of(observed.recording):
+        for down_ns, up_ns in (span for span in watch.down if overlaps([span], watch.watching) == [span]):
+            since_ns = next((start for start, end in watch.suspecting if start < up_ns <= end), None)
             if since_ns is not None:
                 yield observed.interval(down_ns, since_ns)
             elif up_ns >= observed.phases.duration_ns:
@@ -173,13 +174,13 @@ class _Accuracy(NamedTuple):
 
 
 def _accuracies(observed: Observed) -> Iterator[_Accuracy]:
-    pairs = pairs_of(observed.recording)
+    watches = watches_of(observed.recording)
     for phase in PHASES:
         watched_ns = wrong_ns = mistakes = 0
-        for pair in pairs:
-            running = [part for span in observed.phases.spans(phase) for part in pair.both_alive(span)]
+        for watch in watches:
+            running = [part for span in observed.phases.spans(phase) for part in watch.both_running(span)]
             watched_ns += sum(end - start for start, end in running)
-            wrong_ns += sum(end - start for start, end in overlaps(pair.suspecting, running))
-            mistakes += sum(start <= since < end for since, _ in pair.suspecting for start, end in running)
+            wrong_ns += sum(end - start for start, end in overlaps(watch.suspecting, running))
+            mistakes += sum(start <= since < end for since, _ in watch.suspecting for start, end in running)
         if watched_ns:
             yield _Accuracy(phase, watched_ns, wrong_ns, mistakes)

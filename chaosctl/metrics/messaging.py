@@ -2,7 +2,9 @@
 
 from typing import ClassVar
 
-from chaosctl.history.transactions import dead_letters, last_of_messages
+from chaosctl.history.deliveries import dead_letters, final_message_states
+from chaosctl.history.event_types.transactions import DeadLettered, Parked
+from chaosctl.history.events import events_of
 from chaosctl.metrics.metric import Observed, Value, counts_by_phase
 
 
@@ -48,6 +50,6 @@ class DeadLetters:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return the count; nothing if no message was stored."""
-        stored = {message for _node, message in last_of_messages(observed.recording)}
-        ever = {str(event.fields["message"]) for event in observed.events("dead_lettered", "parked")}
+        stored = {event.message for event in final_message_states(observed.recording)}
+        ever = {event.message for event in events_of(observed.recording, DeadLettered, Parked)}
         return [Value(len(dead_letters(observed.recording)), len(stored), extra={"ever": len(ever)})] if stored else []

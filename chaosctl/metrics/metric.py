@@ -6,7 +6,7 @@ from functools import cached_property
 from typing import Any, ClassVar, NamedTuple, Protocol
 
 from chaosctl.history.calls import Call, load_of
-from chaosctl.history.events import events_of, runner_events
+from chaosctl.history.events import node_events, runner_events
 from chaosctl.history.leadership import LeaderTerm, terms_of
 from chaosctl.history.phases import AFTER, ALL, BEFORE, FAULTS, Phases
 from chaosctl.history.recording import Recording
@@ -48,8 +48,8 @@ class Observed:
         return runner_events(self.recording, name)
 
     def events(self, *names: str) -> list[Event]:
-        """Return what nodes emitted under these names, each event once."""
-        return events_of(self.recording, *names)
+        """Return the rows that nodes emitted under these names, to count them. `events_of` reads their fields."""
+        return node_events(self.recording, *names)
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterator
 from typing import ClassVar, NamedTuple
 
 from chaosctl.history.calls import Call, answered
-from chaosctl.history.records import Event
+from chaosctl.history.event_types.transactions import Committed, Decided, HeuristicDecision, Presumed, StepRefused
+from chaosctl.history.events import events_of
 from chaosctl.history.transactions import transactions_of
 from chaosctl.metrics.metric import PHASES, Interval, Observed, Value, longest, shares_by_phase
 
@@ -117,7 +118,7 @@ class DirtyReads:
 class Transfer(NamedTuple):
     """A transfer's commits, compensations included. It is `partial` from the first of them to the last."""
 
-    commits: list[Event]
+    commits: list[Committed]
     partial: Interval
     undone_ns: int | None
 
@@ -126,10 +127,10 @@ def transfers_of(observed: Observed) -> Iterator[Transfer]:
     """Yield each transfer that a node committed. The compensation of `g` is the transaction `g/back`."""
     transactions = transactions_of(observed.recording)
     for gid, transaction in transactions.items():
-        if "/" in gid or not (commits := list(transaction.all("committed"))):
+        if "/" in gid or not (commits := transaction.all(Committed)):
             continue
         back = transactions.get(f"{gid}/back")
-        undone = list(back.all("committed")) if back else []
+        undone = back.all(Committed) if back else []
         times = [event.time for event in commits + undone]
         is_complete = undone or transaction.participants <= {event.node for event in commits}
         partial = observed.interval(min(times), max(times) if is_complete else None)
@@ -145,14 +146,13 @@ class _Decision(NamedTuple):
 def _decisions(observed: Observed) -> list[_Decision]:
     """Return each transaction's first decision, or else its heuristic or presumed one. A refusal undoes a commit."""
     decisions: dict[str, _Decision] = {}
-    for event in [*observed.events("decided"), *observed.events("heuristic_decision", "presumed")]:
-        if "gid" in event.fields:  # Consensus decides too, on values.
-            cause = str(event.fields.get("cause", UNTOLD)) if event.fields.get("decision") == "abort" else ""
-            decisions.setdefault(str(event.fields["gid"]), _Decision(event.time, cause))
-    for event in observed.events("refused"):
-        gid = str(event.fields.get("gid"))
-        if gid in decisions and not decisions[gid].cause:
-            decisions[gid] = decisions[gid]._replace(cause=str(event.fields.get("cause", UNTOLD)))
+    recording = observed.recording
+    for event in (*events_of(recording, Decided), *events_of(recording, HeuristicDecision, Presumed)):
+        cause = (event.cause or UNTOLD) if event.decision == "abort" else ""
+        decisions.setdefault(event.gid, _Decision(event.time, cause))
+    for refusal in events_of(recording, StepRefused):
+        if (decision := decisions.get(refusal.gid)) and not decision.cause:
+            decisions[refusal.gid] = decision._replace(cause=refusal.cause or UNTOLD)
     return list(decisions.values())
 
 

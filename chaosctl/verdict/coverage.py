@@ -10,22 +10,34 @@ from math import ceil
 from chaosctl.checkers.check import at
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import down_at
-from chaosctl.history.events import events_of, runner_events
+from chaosctl.history.event_types.runner import (
+    CommandFailed,
+    Exited,
+    InboxFull,
+    LimitReached,
+    NeverAsked,
+    NoInitOk,
+    PastNetwork,
+    Problem,
+    Ready,
+    Started,
+)
+from chaosctl.history.events import events_of, node_events
 from chaosctl.history.leadership import leading_between
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import NOT_SENT, OWN_RULES, Event, FaultRow
+from chaosctl.history.records import NOT_SENT, OWN_RULES, FaultRow
 from chaosctl.verdict.advice import advice_on_failures, not_applicable, too_few
 from chaosctl.verdict.machine import busy_machine
 from chaosctl.verdict.result import CheckResult
 
 STEADY_NS = 500_000_000
-"""So long before the first fault the system must have been steady."""
+"""The system must be steady for this long before the first fault."""
 
 FROM_THE_START_NS = 20_000_000
 """A fault applied by then was there from the start: in real time nothing happens exactly at time 0."""
 
 STEADY_SHARE = 0.9
-"""So much of what ended in that time must have been ok."""
+"""Minimum share of the operations in that window that must have succeeded."""
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
@@ -34,18 +46,18 @@ MAX_ERROR_CHARS = 200
 
 REPLY_TO_REQUEST = "Set in_reply_to to the msg_id of the request."
 
-PROBLEMS = {
-    "inbox-full": ("its inbox overflowed, and messages were dropped that no fault had dropped", "Halve workload.rate."),
-    "no-init-ok": ("it did not answer init", "Answer with init_ok, and flush stdout."),
-    "limit-reached": ("the simulation reached its maximum number of steps", "Halve duration."),
+PROBLEMS: dict[type[Problem], tuple[str, str]] = {
+    InboxFull: ("its inbox overflowed, and messages were dropped that no fault had dropped", "Halve workload.rate."),
+    NoInitOk: ("it did not answer init", "Answer with init_ok, and flush stdout."),
+    LimitReached: ("the simulation reached its maximum number of steps", "Halve duration."),
 }
-"""What the runner saw, why nothing is proven then, and what to change."""
+"""The problems that make a run unknown, each with its explanation and its advice."""
 
 
 def reasons_for_unknown(recording: Recording) -> list[str]:
-    """Return why this run proves nothing, each in a sentence; empty where it may prove something.
+    """Return why this run proves nothing, each in a sentence; empty if it may prove something.
 
-    A verdict says the first: what the runner saw comes before what follows from it, a recording cut short.
+    The verdict shows the first one, so causes come before their consequences.
     """
     problems = [*_problems(recording)]
     idle = [*_nothing_finished(recording), *_idle_faults(recording), *_unsteady(recording)]
@@ -57,7 +69,7 @@ def reasons_for_unknown(recording: Recording) -> list[str]:
     return [
         *_own_bugs(recording),
         *_past_network(recording),
-        *dict.fromkeys(str(event.fields["why"]) for event in runner_events(recording, "command-failed")),
+        *dict.fromkeys(event.why for event in events_of(recording, CommandFailed)),
         *([busy] if busy else []),
         *problems,
         *_incomplete(recording),
@@ -84,8 +96,8 @@ def _incomplete(recording: Recording) -> Iterator[str]:
 
 def _not_started(recording: Recording) -> Iterator[str]:
     """Yield how many nodes had started when the run ended, where it was not all of them."""
-    started = {event.node for event in runner_events(recording, "started")}
-    ready = {event.node for event in runner_events(recording, "ready")}
+    started = {event.node for event in events_of(recording, Started)}
+    ready = {event.node for event in events_of(recording, Ready)}
     if not started <= ready:
         yield f"It ended when {len(started & ready)} of {len(started)} nodes had started."
 
@@ -102,13 +114,13 @@ def _nothing_finished(recording: Recording) -> Iterator[str]:
 
 
 def _answers_to_nothing(recording: Recording) -> str:
-    """Return how many answers named no request that there was, and the first; empty where all did."""
-    mistakes = runner_events(recording, "never-asked")
-    if not mistakes:
+    """Return how many answers matched no request, and quote the first; empty if there was none."""
+    unmatched = events_of(recording, NeverAsked)
+    if not unmatched:
         return ""
-    count = sum(row.why == "never-asked" for row in recording.messages()) or len(mistakes)
-    first = mistakes[0]
-    return f": {count} answers matched no request, first from {first.node}: {first.fields['line']}"
+    count = sum(row.why == "never-asked" for row in recording.messages()) or len(unmatched)
+    first = unmatched[0]
+    return f": {count} answers matched no request, first from {first.node}: {first.line}"
 
 
 def _idle_faults(recording: Recording) -> Iterator[str]:
@@ -232,16 +244,16 @@ def _never_worked(recording: Recording) -> Iterator[str]:
     if not any(row.type == "ok" for row in recording.operations):
         yield f"No operation succeeded in the whole run. {advice_on_failures(recording)}".strip()
     leader_event = recording.declared.leader_event
-    if leader_event is not None and not events_of(recording, leader_event):
+    if leader_event is not None and not node_events(recording, leader_event):
         yield "No node became leader in the whole run. Start the faults later."
 
 
 def _own_bugs(recording: Recording) -> Iterator[str]:
-    """Yield which exceptions of a built-in pattern ended nodes: bugs of ours, each told once."""
-    ended: dict[str, list[Event]] = defaultdict(list)
-    for event in runner_events(recording, "exited"):
-        if "bug" in event.fields:
-            ended[event.fields["bug"]].append(event)
+    """Yield which exceptions of a built-in pattern ended nodes: bugs in chaosctl, each reported once."""
+    ended: dict[str, list[Exited]] = defaultdict(list)
+    for event in events_of(recording, Exited):
+        if event.bug is not None:
+            ended[event.bug].append(event)
     for bug, (first, *further) in ended.items():
         often = f" and {len(further)} more times" if further else ""
         yield f"A bug in chaosctl ended {first.node} {at(first.time)}{often}: {bug}"
@@ -249,17 +261,17 @@ def _own_bugs(recording: Recording) -> Iterator[str]:
 
 def _past_network(recording: Recording) -> Iterator[str]:
     """Yield which nodes of a service had connections that no partition could separate."""
-    first = {event.node: event for event in reversed(runner_events(recording, "past-network"))}
-    yield from (str(event.fields["why"]) for _, event in sorted(first.items()))
+    first = {event.node: event for event in reversed(events_of(recording, PastNetwork))}
+    yield from (event.why for _, event in sorted(first.items()))
 
 
 def _problems(recording: Recording) -> Iterator[str]:
     for problem, (why, advice) in PROBLEMS.items():
-        first = {event.node: event for event in reversed(runner_events(recording, problem))}
+        first = {event.node: event for event in reversed(events_of(recording, problem))}
         for node, event in sorted(first.items()):
-            if problem == "no-init-ok" and event.fields.get("incarnation"):
+            if problem is NoInitOk and event.incarnation:
                 continue  # A restart may take until `recovery_timeout`. The check `progress` judges it.
-            detail = f" ({event.fields['why']})" if "why" in event.fields else ""
+            detail = f" ({event.why})" if event.why else ""
             yield f"{node}: {why}, first {at(event.time)}{detail}. {advice}"
 
 
@@ -277,7 +289,7 @@ _LACKS: dict[str, Callable[[Recording, str], str | bool]] = {
         not any(row.type == "ok" and row.f in name.split("|") for row in of.operations)
         and f"No {name.replace('|', ' or ')} succeeded{_answers_to_nothing(of)}."
     ),
-    "events": lambda of, name: not events_of(of, *name.split("|")) and f"No node reported the event {_quoted(name)}.",
+    "events": lambda of, name: not node_events(of, *name.split("|")) and f"No node reported the event {_quoted(name)}.",
     "messages": lambda of, _: next(of.messages(), None) is None and "The run kept no messages.",
     "quorum": lambda of, _: of.declared.quorum is None and "The pattern declares no quorum.",
     "complete": lambda of, _: not of.complete and "The recording is incomplete, so this check has no result.",

@@ -1,6 +1,6 @@
 """Decides the verdict on a run and its exit code, from its checks, its thresholds and its coverage.
 
-`fail` outranks `unknown`, and `unknown` outranks `pass`. A demonstration (`verdict = "fail"`) is as expected if every
+`fail` outranks `unknown`, and `unknown` outranks `pass`. An expected failure (`verdict = "fail"`) is as expected if every
 check that it names has failed.
 """
 
@@ -34,7 +34,7 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
     `metrics` has the form of metrics.json. Checks that `expect` names are judged whether `check_names` has them or not.
     """
     names = dict.fromkeys([*check_names, *expect.checks, *expect.violates])
-    with _nothing_collected():
+    with _gc_paused():
         checks = {name: _run_check(name, recording, must_fail=name in expect.violates) for name in names}
     checks = _with_common_advice(checks)
     thresholds = judge_thresholds(expect.thresholds, metrics, recording)
@@ -72,11 +72,11 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
 
 
 def judge_check(name: str, recording: Recording, model: Model | None = None) -> CheckResult:
-    """Return what one check says; unknown where the recording lacks what it needs, or the check itself breaks.
+    """Return the result of one check; unknown if the recording lacks what it needs, or if it raises an exception.
 
-    `model` is what the recording is of: OBJECT_CHECKS and QUEUE_CHECKS take it, and else go by the operations' names.
+    `model` is the data type, for OBJECT_CHECKS and QUEUE_CHECKS. By default they infer it from the operations.
     """
-    with _nothing_collected():
+    with _gc_paused():
         return _run_check(name, recording, model)
 
 
@@ -86,7 +86,7 @@ def _run_check(name: str, recording: Recording, model: Model | None = None, *, m
         return missing
     try:
         result = check.judge(recording)
-    except Exception as error:  # What nodes wrote may be anything; a check that it breaks has proven nothing.
+    except Exception as error:  # Output of nodes is untrusted. A check that cannot read it has no result.
         return not_applicable(
             recording, f"This check does not fit what was recorded ({type(error).__name__}: {error})."
         )
@@ -109,14 +109,14 @@ def _with_common_advice(checks: dict[str, CheckResult]) -> dict[str, CheckResult
 
 
 def _remark_on_machine(recording: Recording, reasons: Sequence[str]) -> str:
-    """Return what the machine did if it is among the reasons for a result. A rate that was not kept is always told."""
+    """Return what the machine did if it is among the reasons for a result. A rate that was not kept is always shown."""
     remarks = filter(None, (disturbance(recording), busy_machine(recording)))
     return rate_not_kept(recording) or next((remark for remark in remarks if any(remark in why for why in reasons)), "")
 
 
 @contextmanager
-def _nothing_collected() -> Iterator[None]:
-    """Have the garbage collector rest: of many calls, none in a cycle, looking for cycles takes half the time."""
+def _gc_paused() -> Iterator[None]:
+    """Pause the garbage collector. Checks create many objects and no cycles, and it would double their time."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:
@@ -129,7 +129,7 @@ def _nothing_collected() -> Iterator[None]:
 def _compare(
     expect: Expect, verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult]
 ) -> tuple[ExitCode, str]:
-    """Return the exit code, and what is to be said of an expectation that was not met."""
+    """Return the exit code, and a remark if the expectation was not met."""
     limits = Verdict.worst([Verdict(threshold.valid) for threshold in thresholds])
     failed = [name for name, result in checks.items() if result.valid is Verdict.FAIL]
     if (expected := Verdict(expect.verdict)) is not Verdict.FAIL:
@@ -158,7 +158,7 @@ def _code(verdict: Verdict, expected: Verdict) -> ExitCode:
 def _why(
     verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult], reasons: Sequence[str]
 ) -> str:
-    """Return the first thing that made the verdict what it is; `checks` are in the order in which to tell them."""
+    """Return the first reason for the verdict. `checks` must be in report order."""
     of_checks = [f"{name}: {result.why}" for name, result in checks.items() if result.valid is verdict]
     of_thresholds = [f"{limit.metric}: {limit.why}" for limit in thresholds if limit.valid == verdict.value]
     match verdict:

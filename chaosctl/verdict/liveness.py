@@ -11,7 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec.structs import replace
 
 from chaosctl.history.downtimes import down_at, downtimes_of
-from chaosctl.history.events import runner_events
+from chaosctl.history.event_types.runner import ServerExited, ServerKilled, ServerStarted
+from chaosctl.history.events import events_of
 from chaosctl.history.findings import Overdue
 from chaosctl.history.phases import occurrences
 from chaosctl.history.recording import Recording
@@ -74,7 +75,7 @@ def time_advice(more_time_s: Mapping[str, float]) -> str:
 
 
 def short_timeouts(recording: Recording) -> str:
-    """Return which timeouts are too short for this network and these disks, and what to do; empty where none is."""
+    """Return which timeouts are too short for this network and these disks, and what to do; empty if none is."""
     declared = recording.declared
     return declared.timeout_advice if declared.short_timeouts else ""
 
@@ -98,12 +99,11 @@ def _fault_ends_ns(recording: Recording, finding: Overdue, until_ns: int) -> Ite
         yield max(fault.end_ns, fault.start_ns + stalls.get(fault.row.occurrence, 0))
     for node in finding.waits_for:
         yield from (one.ready_ns for one in downtimes_of(recording).get(node, ()) if 0 < one.ready_ns <= until_ns)
-    yield from (event.time for event in runner_events(recording, "server_started") if 0 < event.time <= until_ns)
+    yield from (event.time for event in events_of(recording, ServerStarted) if 0 < event.time <= until_ns)
 
 
 def _servers_down(recording: Recording) -> set[str]:
     """Return the database servers and message brokers that were down at the end. Any node may wait for them."""
-    names = ("server_started", "server_killed", "server_exited")
-    events = sorted((event for name in names for event in runner_events(recording, name)), key=lambda one: one.time)
-    last = {str(one.fields.get("server")): one.event for one in events if one.time <= recording.declared.end_ns}
-    return {server for server, state in last.items() if state != "server_started"}
+    events = events_of(recording, ServerStarted, ServerKilled, ServerExited)
+    last = {event.server: event for event in events if event.time <= recording.declared.end_ns}
+    return {server for server, event in last.items() if not isinstance(event, ServerStarted)}

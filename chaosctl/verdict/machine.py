@@ -4,10 +4,10 @@ The runner records three events: `machine_busy` if a process waited for a proces
 `messages_late` if messages were late on average, and `rate_not_kept` if chaosctl sent operations late.
 """
 
-from chaosctl.history.events import runner_events
+from chaosctl.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
+from chaosctl.history.events import events_of
 from chaosctl.history.phases import Phases, merged
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import Event
 
 DELAY_COST = 3
 """A delay disturbs a system for this many times its length: queues must drain, and a leader may be elected."""
@@ -39,10 +39,11 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
     spans = Phases.of(recording).spans(phase)
     total_ns = sum(lost_ns(recording, *span) for span in spans)
     share = total_ns / max(1, sum(end - start for start, end in spans))
-    late_ns = MAX_SERIAL_MESSAGES * _measured(recording, "messages_late", "mean_ns")
-    if lag_ns := _measured(recording, "rate_not_kept", "lag_ns"):
-        lagged = _measured(recording, "rate_not_kept", "late") / _measured(recording, "rate_not_kept", "due")
-        share += lagged * min(1, DELAY_COST * lag_ns / (declared.timeout * 1e9))
+    late_ns = MAX_SERIAL_MESSAGES * max((event.mean_ns for event in events_of(recording, MessagesLate)), default=0)
+    lag_ns = 0.0
+    for lag in events_of(recording, RateNotKept):  # There is at most one.
+        lag_ns = lag.lag_ns
+        share += lag.late / lag.due * min(1, DELAY_COST * lag_ns / (declared.timeout * 1e9))
     # Late messages make the transactions of a pattern collide. Your own programs have far longer timeouts.
     served = MIN_SERVED_SHARE if late_ns and declared.pattern else 1
     collisions = 1 / served - 1 if better == "higher" else 1 - served
@@ -58,7 +59,7 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
             return value * (share / (1 - share) + collisions)
         case "1/s" | "row s" | "operations" if late_ns:
             return None
-    return None if lag_ns or _measured(recording, "machine_busy", "delay_ns") else 0
+    return None if lag_ns or events_of(recording, MachineBusy) else 0
 
 
 def is_disturbed(recording: Recording) -> bool:
@@ -69,21 +70,20 @@ def is_disturbed(recording: Recording) -> bool:
 
 
 def busy_machine(recording: Recording) -> str:
-    """Return how long the machine delayed whom, and what to do about it; empty where no timeout was in danger."""
-    for event in runner_events(recording, "machine_busy"):
-        said = event.fields
-        who = "chaosctl" if said["process"] == event.node else said["process"]
-        timeout, key = f"{said['timeout_ns'] / 1e6:g} ms", said.get("timeout_key")
+    """Return how long the machine delayed whom, and what to do about it; empty if no timeout was in danger."""
+    for event in events_of(recording, MachineBusy):
+        who = "chaosctl" if event.process == event.node else event.process
+        timeout, key = f"{event.timeout_ns / 1e6:g} ms", event.timeout_key
         is_assumed = key in (None, "", SCRIPT)
         compared = f"and {timeout} can change the result" if is_assumed else f"but {key} is {timeout}"
-        return _busy(recording, f"{who} waited {said['delay_ns'] / 1e6:.0f} ms, {compared}")
+        return _busy(recording, f"{who} waited {event.delay_ns / 1e6:.0f} ms, {compared}")
     return ""
 
 
 def rate_not_kept(recording: Recording) -> str:
     """Return that chaosctl itself sent operations late, and what to do about it; empty if it kept the rate."""
-    for event in runner_events(recording, "rate_not_kept"):
-        late, due, lag_ms = event.fields["late"], event.fields["due"], event.fields["lag_ns"] / 1e6
+    for event in events_of(recording, RateNotKept):
+        late, due, lag_ms = event.late, event.due, event.lag_ns / 1e6
         return (
             f"chaosctl could not keep the rate: {late} of {due} operations were late, by up to {lag_ms:.0f} ms. "
             "Reduce workload.rate, or stop other programs."
@@ -92,9 +92,9 @@ def rate_not_kept(recording: Recording) -> str:
 
 
 def late_messages(recording: Recording) -> str:
-    """Return by how much the machine delayed all messages, and what to do about it; empty where it hardly did."""
-    for event in runner_events(recording, "messages_late"):
-        return _busy(recording, f"it delayed each message by {event.fields['mean_ns'] / 1e6:.1f} ms on average")
+    """Return by how much the machine delayed all messages, and what to do about it; empty if it hardly did."""
+    for event in events_of(recording, MessagesLate):
+        return _busy(recording, f"it delayed each message by {event.mean_ns / 1e6:.1f} ms on average")
     return ""
 
 
@@ -104,33 +104,26 @@ def disturbance(recording: Recording) -> str:
 
 
 def slowdown_needed(recording: Recording) -> float:
-    """Return the factor at which this run outlasts the delays that it met; 0 where there were none, or none helps."""
-    return max((float(event.fields["slowdown_needed"]) for event in _delays(recording)), default=0)
+    """Return the factor at which this run outlasts the delays that it met; 0 if there were none, or none helps."""
+    delays: list[MessagesLate | MachineBusy] = events_of(recording, MessagesLate, MachineBusy)
+    return max((event.slowdown_needed for event in delays), default=0)
 
 
 def slowdown_advised(recording: Recording) -> float:
-    """Return the factor by which to repeat this run; 0 where that would not help, or take for ever."""
+    """Return the factor by which to repeat this run; 0 if that would not help, or take for ever."""
     needed = slowdown_needed(recording)
     return needed if needed <= MAX_ADVISED_SLOWDOWN else 0
 
 
 def _disturbed(recording: Recording, min_delay_ns: float = 0) -> list[tuple[int, int]]:
-    """Return the intervals that delays disturbed. `delays` lists the start and length of each one."""
+    """Return the intervals that delays disturbed."""
     return merged(
         (start_ns, start_ns + DELAY_COST * length_ns)
-        for event in runner_events(recording, "machine_busy")
-        if event.fields.get("timeout_key") != SCRIPT
-        for start_ns, length_ns in event.fields.get("delays", ())
+        for event in events_of(recording, MachineBusy)
+        if event.timeout_key != SCRIPT
+        for start_ns, length_ns in event.delays
         if length_ns >= min_delay_ns
     )
-
-
-def _measured(recording: Recording, event: str, field: str) -> float:
-    return max((float(each.fields[field]) for each in runner_events(recording, event)), default=0)
-
-
-def _delays(recording: Recording) -> list[Event]:
-    return [*runner_events(recording, "messages_late"), *runner_events(recording, "machine_busy")]
 
 
 def _busy(recording: Recording, what: str) -> str:

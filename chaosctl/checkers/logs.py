@@ -1,0 +1,148 @@
+"""Checks for replicated logs: Raft's State Machine Safety, Log Matching and Leader Completeness.
+
+D. Ongaro, "Consensus: Bridging Theory and Practice" (2014), figure 3.2.
+"""
+
+from collections import Counter, defaultdict
+from typing import ClassVar
+
+from chaosctl.checkers.check import event_evidence, value_text
+from chaosctl.history.event_types.consensus import (
+    CommandApplied,
+    EntryAppended,
+    EntryCommitted,
+    LeadsWith,
+    SnapshotInstalled,
+)
+from chaosctl.history.event_types.elections import BecameLeader
+from chaosctl.history.events import events_of, key_of
+from chaosctl.history.recording import Recording
+from chaosctl.verdict.result import CheckResult, Evidence, passed, violated
+
+
+class LogAgreement:
+    """All nodes apply the same command at each index of the log, without gaps."""
+
+    needs: ClassVar[tuple[str, ...]] = ("events:applied",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        by_index: dict[int, CommandApplied] = {}
+        last_applied: dict[tuple[str, int], int] = {}  # By node and incarnation: a restarted node replays its log.
+        events = events_of(recording, CommandApplied, SnapshotInstalled)
+        for event in events:
+            previous = last_applied.get((event.node, event.incarnation))
+            last_applied[event.node, event.incarnation] = event.index
+            if not isinstance(event, CommandApplied):
+                continue
+            first = by_index.setdefault(event.index, event)
+            if key_of(first.command) != key_of(event.command):
+                why = f"Nodes applied two different commands at index {event.index}."
+                return violated(why, _applied_evidence(first), _applied_evidence(event))
+            if previous is not None and event.index not in (previous, previous + 1):
+                why = f"{event.node} applied index {event.index} right after index {previous}."
+                return violated(why, _applied_evidence(event))
+        return passed("All nodes applied the same log.", indexes=len(by_index), applied=len(events))
+
+
+class LogMatching:
+    """If two logs have an entry with the same index and term, all earlier entries are equal."""
+
+    needs: ClassVar[tuple[str, ...]] = ("events:appended",)
+
+    def judge(self, recording: Recording) -> CheckResult:
+        entries: dict[tuple[int, int], EntryAppended] = {}
+        events = events_of(recording, EntryAppended)
+        for event in events:
+            first = entries.setdefault((event.index, event.term), event)
+            # By induction, it is enough to compare the term of the previous entry.
+            if key_of(first.command) != key_of(event.command) or first.before != event.before:
+                why = f"Two logs have entry {event.index} of term {event.term}, but their earlier entries differ."
+                return violated(why, _appended_evidence(first), _appended_evidence(event))
+        return passed("Logs with a common entry had equal earlier entries.", entries=len(entries), appended=len(events))
+
+
+class LeaderCompleteness:
+    """The log of a new leader contains everything that was committed in earlier terms.
+
+    Leaders report their log (`leads_with`), and nodes report committed entries. A leader may commit an entry only when
+    a majority has it on disk, and also an entry of the leader's own term. In an election without a log, the members in
+    `behind` lack a committed entry.
+    """
+
+    needs: ClassVar[tuple[str, ...]] = ("events:became_leader", "quorum")
+
+    def judge(self, recording: Recording) -> CheckResult:
+        declared = recording.declared
+        assert declared.quorum is not None, "guaranteed by `needs`"
+        behind = set(declared.options.get("behind", ())) & set(declared.nodes)
+        return (
+            _leader_without_entry(recording)
+            or _premature_commit(recording, declared.quorum)
+            or _leader_from_behind(recording, behind, declared.quorum)
+            or passed("Every new leader had all committed entries.", behind=len(behind))
+        )
+
+
+def _leader_without_entry(recording: Recording) -> CheckResult | None:
+    """Find a leader whose log lacks an entry that was committed in an earlier term."""
+    earliest: dict[tuple[int, int], EntryCommitted] = {}
+    for commit in events_of(recording, EntryCommitted):
+        entry = (commit.index, commit.term)
+        if entry not in earliest or commit.by < earliest[entry].by:
+            earliest[entry] = commit
+    for leader in events_of(recording, LeadsWith):
+        for (index, term), commit in earliest.items():
+            if commit.by < leader.term and leader.term_at(index) != term:
+                return violated(
+                    f"{leader.node} leads term {leader.term} without entry {index} of term {term}, "
+                    "which was committed.",
+                    event_evidence(commit, f"knew that entry {index} was committed"),
+                    event_evidence(leader, f"became leader with a log of {leader.last} entries, without this one"),
+                )
+    return None
+
+
+def _premature_commit(recording: Recording, quorum: int) -> CheckResult | None:
+    """Find an entry that was committed while a later leader could still lack it.
+
+    A node protects an entry once it has saved an entry of the leader's own term at that index or later. Until then it
+    may vote for a log without it (section 5.4.2 and figure 8 of the Raft paper).
+    """
+    if not recording.complete:
+        return None
+    last_saved: defaultdict[int, Counter[str]] = defaultdict(Counter)  # The highest index, by term and node.
+    commit_index = 0
+    for event in events_of(recording, EntryAppended, EntryCommitted):
+        match event:
+            case EntryAppended():
+                last_saved[event.term][event.node] = max(event.index, last_saved[event.term][event.node])
+            case EntryCommitted() if last_saved and event.index > commit_index:  # The first to commit is the leader.
+                commit_index = event.index
+                count = sum(index >= event.index for index in last_saved[event.by].values())
+                if count < quorum:
+                    saved = f"only {count} of {quorum} required nodes had saved an entry of that term there or later"
+                    return violated(
+                        f"{event.node} committed entry {event.index} too early: a later leader may lack it.",
+                        event_evidence(event, f"committed entry {event.index} in term {event.by}, but {saved}"),
+                    )
+    return None
+
+
+def _leader_from_behind(recording: Recording, behind: set[str], quorum: int) -> CheckResult | None:
+    """Find a leader that the experiment declares to be behind a quorum of the other nodes."""
+    ahead = len(recording.declared.nodes) - len(behind)
+    for leader in events_of(recording, BecameLeader):
+        if leader.node in behind and ahead >= quorum:
+            why = f"{leader.node} became leader without an entry that may be committed."
+            text = f"became leader of term {leader.term}, and its log lacks what {ahead} members have"
+            return violated(why, event_evidence(leader, text))
+    return None
+
+
+def _appended_evidence(event: EntryAppended) -> Evidence:
+    position = f"at index {event.index} in term {event.term} after term {event.before}"
+    return event_evidence(event, f"appended {value_text(event.command)} {position}")
+
+
+def _applied_evidence(event: CommandApplied) -> Evidence:
+    return event_evidence(event, f"applied {value_text(event.command)} at index {event.index}")

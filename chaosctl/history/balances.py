@@ -1,0 +1,177 @@
+"""The accounts of a bank or a shop: opening balances, the changes that clients requested and nodes committed, audits.
+
+An *audit* is a client's read of all balances on one node. Goods are kept in accounts too: a sale moves one unit from
+`stock/ITEM` to `sold/ITEM`.
+"""
+
+from collections import Counter, defaultdict
+from typing import Any, NamedTuple
+
+import msgspec
+
+from chaosctl.history.calls import Call, calls_of
+from chaosctl.history.downtimes import nodes_with_disk_loss
+from chaosctl.history.event_types.transactions import Committed, Effects, TransactionEvent
+from chaosctl.history.events import by_node, events_of
+from chaosctl.history.recording import Recording, cached_per_recording
+from chaosctl.history.transactions import branches_of, transactions_of
+
+Legs = tuple[tuple[str, int], ...]
+"""The (account, change) pairs of a transfer or an order, sorted by account."""
+
+
+class Commit(NamedTuple):
+    """A change of one node's balances."""
+
+    event: TransactionEvent
+    effects: Effects
+    is_known: bool = True
+    """False if the node never reported the effects."""
+
+
+class Audit(msgspec.Struct, frozen=True):
+    """A successful audit."""
+
+    node: str
+    call: Call
+    balances: dict[str, int]
+
+
+class Replay(msgspec.Struct, frozen=True):
+    """A final audit, compared with a replay of its node's commits."""
+
+    audit: Audit
+    commits: list[Commit]
+    included: list[Commit] | None
+    """The shortest prefix of `commits` that gives the audited balances; None if no prefix does."""
+    expected: dict[str, int]
+    """The balances after the commits that preceded the audit."""
+    is_certain: bool
+    """Whether all commits preceded the audit, so that it must equal `expected`."""
+
+
+@cached_per_recording
+def opening_balances(recording: Recording) -> dict[str, int]:
+    """Return the balances at the start, from the options or else from early reads; empty if they are unknown."""
+    option = recording.declared.int_option
+    accounts, balance = option("accounts"), option("balance")
+    if accounts is None or balance is None:
+        return by_account_name(recording.declared.initial_by_key) or _read_before_transfers(recording)
+    opening = {f"a{number}": balance for number in range(accounts)}
+    for number in range(option("items") or 0):
+        opening |= {f"stock/i{number}": option("units") or 0, f"sold/i{number}": 0, f"revenue/i{number}": 0}
+    return opening | {f"wallet/c{number}": balance for number in range(option("customers") or 0)}
+
+
+def final_audits(recording: Recording) -> list[Audit]:
+    """Return each node's last successful final audit."""
+    audits: dict[str, Audit] = {}
+    for call in calls_of(recording, "audit"):
+        if call.invoked.final and call.result is not None:
+            audits[call.last.node] = Audit(call.last.node, call, dict(call.result))
+    return list(audits.values())
+
+
+def balance_reads(recording: Recording) -> list[Call]:
+    """Return the reads that gave a map of whole-number balances, as in Jepsen's bank test."""
+    reads = [call for call in calls_of(recording, "read") if isinstance(call.result, dict) and call.result]
+    return [call for call in reads if all(type(balance) is int for balance in call.result.values())]
+
+
+@cached_per_recording
+def commits_by_node(recording: Recording) -> dict[str, list[Commit]]:
+    """Return each node's commits in order. If a node committed a transaction twice, only the first one counts."""
+    transactions = transactions_of(recording)
+    commits = {}
+    for node, events in by_node(events_of(recording, Committed)).items():
+        first: dict[str, Commit] = {}
+        for event in events:
+            effects = transactions[event.gid].branches[node].effects
+            first.setdefault(event.gid, Commit(event, effects or {}, is_known=effects is not None))
+        commits[node] = list(first.values())
+    return commits
+
+
+def can_replay(recording: Recording, node: str) -> bool:
+    """Return whether a node's balances follow from its commits: all effects are known, and its disk lost nothing."""
+    commits = commits_by_node(recording).get(node, [])
+    return node not in nodes_with_disk_loss(recording) and all(commit.is_known for commit in commits)
+
+
+@cached_per_recording
+def replays_of(recording: Recording) -> list[Replay]:
+    """Replay the commits before each final audit, for the nodes that allow it."""
+    if not opening_balances(recording) or not commits_by_node(recording):
+        return []
+    return [_replay(recording, audit) for audit in final_audits(recording) if can_replay(recording, audit.node)]
+
+
+def is_on_server(recording: Recording) -> bool:
+    """Return whether the accounts are in a database server. There, a commit is visible before its node reports it."""
+    return bool(recording.declared.options.get("backend", "embedded") != "embedded")
+
+
+def unreported_commits(recording: Recording, node: str) -> list[Commit]:
+    """Return the branches in doubt that a node's database server may have committed already."""
+    if not is_on_server(recording):
+        return []
+    in_doubt = (branch for branch in branches_of(recording) if branch.node == node and branch.is_in_doubt)
+    return [Commit(branch.last, branch.effects or {}) for branch in in_doubt]
+
+
+def transfer_calls(recording: Recording) -> list[Call]:
+    """Return the clients' transfers and orders."""
+    return calls_of(recording, "transfer") + calls_of(recording, "buy")
+
+
+def calls_by_legs(recording: Recording) -> defaultdict[Legs, list[Call]]:
+    """Group transfers and orders by their legs. The history has no `gid`, so equal requests cannot be told apart."""
+    calls: defaultdict[Legs, list[Call]] = defaultdict(list)
+    for call in transfer_calls(recording):
+        calls[legs_of(call)].append(call)
+    return calls
+
+
+def legs_of(call: Call) -> Legs:
+    """Return the changes that a transfer or an order asks for."""
+    value = call.invoked.value
+    if call.invoked.f == "transfer":
+        changes = {value["from"]: -value["amount"], value["to"]: value["amount"]}
+    else:
+        customer, item, price = value["customer"], value["item"], value["price"]
+        changes = {f"wallet/{customer}": -price, f"revenue/{item}": price, f"stock/{item}": -1, f"sold/{item}": 1}
+    return tuple(sorted(changes.items()))
+
+
+def unit_of(account: str) -> str:
+    """Return what an account counts: "goods" or "money". Each is conserved on its own."""
+    return "goods" if account.startswith(("stock/", "sold/")) else "money"
+
+
+def by_account_name(balances: dict[Any, int]) -> dict[str, int]:
+    """Convert the keys to text. Jepsen's bank test numbers its accounts."""
+    return {str(account): balance for account, balance in balances.items()}
+
+
+def _read_before_transfers(recording: Recording) -> dict[str, int]:
+    first_change = next((row.index for row in recording.operations if row.f not in ("audit", "read")), 0)
+    balances: dict[str, int] = {}
+    for call in (*calls_of(recording, "audit"), *calls_of(recording, "read")):
+        if isinstance(call.result, dict) and call.last.index < first_change:
+            balances |= by_account_name(call.result)
+    return balances
+
+
+def _replay(recording: Recording, audit: Audit) -> Replay:
+    opening, commits = opening_balances(recording), commits_by_node(recording).get(audit.node, [])
+    applied = sum(commit.event.time < audit.call.invoked.time for commit in commits)
+    is_certain = applied == len(commits) and not unreported_commits(recording, audit.node)
+    balances = Counter({account: opening.get(account, 0) for account in audit.balances})
+    for commit in commits[:applied]:
+        balances.update(commit.effects)
+    expected = dict(balances)
+    while dict(balances) != audit.balances and applied < len(commits):  # The audit may include concurrent commits.
+        balances.update(commits[applied].effects)
+        applied += 1
+    included = commits[:applied] if dict(balances) == audit.balances else None
+    return Replay(audit, commits, included, expected, is_certain)

@@ -1,0 +1,114 @@
+"""Events of Paxos and of replicated logs. Single-decree protocols may omit `slot`."""
+
+from typing import Any
+
+from chaosctl.history.event_types import RecordedEvent
+
+Ballot = tuple[int | str, ...]
+"""A proposal number, usually (round, proposer). Ballots compare as tuples."""
+
+
+def as_ballot(ballot: Any) -> Ballot:
+    """Convert a ballot from JSON, which is a list or a single number."""
+    return tuple(ballot) if isinstance(ballot, list | tuple) else (ballot,)
+
+
+class PaxosEvent(RecordedEvent):
+    """An event that may name a ballot."""
+
+    @staticmethod
+    def normalize(fields: dict[str, Any]) -> dict[str, Any]:
+        return fields | {"ballot": as_ballot(fields["ballot"])} if "ballot" in fields else fields
+
+
+class Promised(PaxosEvent):
+    """An acceptor promised to accept no lower ballot."""
+
+    ballot: Ballot
+    slot: int | None = None
+    """None if the promise covers every slot, as in Multi-Paxos."""
+
+
+class BallotRefused(PaxosEvent, tag="refused"):
+    """An acceptor refused a ballot, because it had promised a higher one."""
+
+    ballot: Ballot
+    slot: int = 0
+
+
+class ProposalEvent(PaxosEvent):
+    """A step of phase 2, which ties a value to a ballot."""
+
+    ballot: Ballot
+    value: Any
+    slot: int = 0
+
+
+class Proposed(ProposalEvent):
+    """A proposer asked the acceptors to accept a value."""
+
+
+class Accepted(ProposalEvent):
+    """An acceptor saved a proposal."""
+
+
+class Learned(PaxosEvent):
+    """A learner concluded that a value is chosen."""
+
+    value: Any
+    slot: int = 0
+    ballot: Ballot | None = None
+    """None in protocols without ballots, such as Raft."""
+
+
+class ChosenSeen(Learned):
+    """A proposer concluded that its value is chosen."""
+
+
+class LogEvent(RecordedEvent):
+    """Something happened at an index of a node's log. Indexes start at 1."""
+
+    index: int
+
+
+class EntryAppended(LogEvent, tag="appended"):
+    """A node saved an entry."""
+
+    term: int
+    before: int
+    """The term of the previous entry."""
+    command: Any
+
+
+class EntryCommitted(LogEvent, tag="committed"):
+    """A node found out that an entry is committed."""
+
+    term: int
+    by: int
+    """The term of the leader that committed it."""
+
+
+class CommandApplied(LogEvent, tag="applied"):
+    """A node applied an entry to its state machine."""
+
+    command: Any
+
+
+class SnapshotInstalled(LogEvent, tag="installed"):
+    """A snapshot replaced all entries up to `index`."""
+
+
+class LeadsWith(RecordedEvent):
+    """A new leader described its log."""
+
+    term: int
+    last: int
+    """The index of its last entry."""
+    terms: list[tuple[int, int]]
+    """(first index, term) for each run of entries with the same term, in order."""
+
+    def term_at(self, index: int) -> int | None:
+        """Return the term of an entry, or None if the log is too short."""
+        if index > self.last:
+            return None
+        return next((term for first, term in reversed(self.terms) if first <= index), 0)

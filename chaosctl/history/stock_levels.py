@@ -1,0 +1,37 @@
+"""The true stock levels of a shop over time, to compare with the levels that customers saw."""
+
+from collections import defaultdict
+from itertools import pairwise
+from operator import attrgetter
+from typing import NamedTuple
+
+from chaosctl.history.event_types.business import Sold, Stocked, StockEvent
+from chaosctl.history.events import events_of
+from chaosctl.history.recording import Recording
+
+
+class StockLevel(NamedTuple):
+    """A stock had `event.left` units of an item from `event.time` to `end_ns`."""
+
+    event: StockEvent
+    end_ns: int
+
+
+def stock_levels(recording: Recording) -> dict[tuple[str, int], list[StockLevel]]:
+    """Return the levels of each (node, item) in order of time."""
+    changes: defaultdict[tuple[str, int], list[StockEvent]] = defaultdict(list)
+    for event in sorted(events_of(recording, Stocked, Sold), key=attrgetter("time")):
+        changes[event.node, event.item].append(event)
+    return {key: _levels(events, recording.declared.end_ns) for key, events in changes.items()}
+
+
+def had_level(levels: list[StockLevel], units: int, start_ns: int, end_ns: int) -> bool:
+    """Return whether exactly this many units were left at some moment of a closed interval."""
+    return any(
+        level.event.left == units and level.event.time <= end_ns and level.end_ns >= start_ns for level in levels
+    )
+
+
+def _levels(events: list[StockEvent], run_end_ns: int) -> list[StockLevel]:
+    last = StockLevel(events[-1], max(run_end_ns, events[-1].time))
+    return [*(StockLevel(event, following.time) for event, following in pairwise(events)), last]
