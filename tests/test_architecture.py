@@ -124,12 +124,12 @@ def test_checks_and_metrics_read_only_events_that_are_reported() -> None:
     names = {
         item.value
         for call in calls
-        if getattr(call.func, "id", getattr(call.func, "attr", "")) in {"events_of", "events"}
+        if getattr(call.func, "id", getattr(call.func, "attr", "")) in {"node_events", "events"}
         for item in call.args
         if isinstance(item, ast.Constant)
     }
     reported = {name for item in SHIPPED_PATTERNS for name in event_names(load_pattern(item).all_role_classes())}
-    assert "voted" in names
+    assert "prepared" in names
     assert names <= reported | {tag_of(AnsweredEarly)}
 
 

@@ -135,8 +135,10 @@ def _judge_writes(recording: Recording) -> CheckResult:
     """Fencing tokens must not decrease in the resource's own order of writes."""
     # Events come first, so that the evidence has the time of the write and not that of its answer.
     writes = [_Write(event.position, event.token, event.holder, event) for event in events_of(recording, WorkWritten)]
-    for call in answered(recording, "work"):
-        writes.append(_Write(int(call.result["position"]), int(call.result["token"]), call.result["holder"], call.last))
+    writes += [
+        _Write(int(call.result["position"]), int(call.result["token"]), call.result["holder"], call.last)
+        for call in answered(recording, "work")
+    ]
     writes.sort(key=attrgetter("position"))
     highest = writes[0]
     for write in writes:

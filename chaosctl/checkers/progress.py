@@ -47,10 +47,8 @@ class Progress:
             return _judge_exits(failures)
         if not recording.complete or any(event.bug is not None for event in exits):
             return untested("The recording is incomplete, so this check has no result.")
-        if hang := _hung_restart(recording):
-            return hang
-        if outages := events_of(recording, NotRecovered):
-            return _judge_outage(recording, outages[0])
+        if finding := _hung_restart(recording) or _outage(recording):
+            return finding
         calls = calls_of(recording)
         if any(call.error == "net-timeout" for call in calls) and (silence := silence_in_simulation(recording)):
             return silence
@@ -98,7 +96,11 @@ def _hung_restart(recording: Recording) -> CheckResult | None:
     return None
 
 
-def _judge_outage(recording: Recording, outage: NotRecovered) -> CheckResult:
+def _outage(recording: Recording) -> CheckResult | None:
+    """Report the operations that still failed when the runner gave up waiting."""
+    if not (outages := events_of(recording, NotRecovered)):
+        return None
+    outage = outages[0]
     gaps = sorted(outage.unserved, key=lambda gap: not gap.is_required)
     worst = gaps[0]
     nodes = ", ".join(gap.node for gap in gaps if (gap.kind, gap.is_required) == (worst.kind, worst.is_required))

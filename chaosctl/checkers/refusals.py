@@ -29,7 +29,8 @@ class RefusalsJustified:
 
     def judge(self, recording: Recording) -> CheckResult:
         refusals = [event for event in events_of(recording, Decided) if event.cause == "business-refusal"]
-        if refusals and (nodes_with_disk_loss(recording) or events_of(recording, Damaged)):
+        damage = events_of(recording, Damaged)
+        if refusals and (damage or nodes_with_disk_loss(recording)):
             return passed("Disks lost data, so the refusals could not be checked.")
         calls = transfer_calls(recording)
         for refusal in refusals:

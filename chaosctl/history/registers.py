@@ -14,7 +14,7 @@ import msgspec
 
 from chaosctl.history.calls import calls_of
 from chaosctl.history.downtimes import NEVER
-from chaosctl.history.event_types.storage import Discarded, Replaced, Sequenced
+from chaosctl.history.event_types.storage import LogTruncated, Replaced, Sequenced
 from chaosctl.history.events import events_of, key_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
@@ -103,11 +103,11 @@ def discarded_values(recording: Recording) -> set[KeyValue]:
     """Return the writes that a primary put into its log and later discarded."""
     logs: defaultdict[str, dict[int, KeyValue]] = defaultdict(dict)
     discarded: set[KeyValue] = set()
-    for event in events_of(recording, Sequenced, Discarded):
+    for event in events_of(recording, Sequenced, LogTruncated):
         match event:
             case Sequenced():
                 logs[event.node][event.sequence] = (str(event.key), key_of(event.value))
-            case Discarded(base=int(base)):
+            case LogTruncated(base=base):
                 discarded.update(write for sequence, write in logs.pop(event.node, {}).items() if sequence > base)
     return discarded
 

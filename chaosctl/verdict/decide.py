@@ -1,7 +1,7 @@
 """Decides the verdict on a run and its exit code, from its checks, its thresholds and its coverage.
 
-`fail` outranks `unknown`, and `unknown` outranks `pass`. An expected failure (`verdict = "fail"`) is as expected if every
-check that it names has failed.
+`fail` outranks `unknown`, and `unknown` outranks `pass`. An expected failure (`verdict = "fail"`) is as expected if
+every check that it names has failed.
 """
 
 import gc

@@ -118,7 +118,7 @@ def slowdown_advised(recording: Recording) -> float:
 def _disturbed(recording: Recording, min_delay_ns: float = 0) -> list[tuple[int, int]]:
     """Return the intervals that delays disturbed."""
     return merged(
-        (start_ns, start_ns + DELAY_COST * length_ns)
+        (round(start_ns), round(start_ns + DELAY_COST * length_ns))
         for event in events_of(recording, MachineBusy)
         if event.timeout_key != SCRIPT
         for start_ns, length_ns in event.delays

@@ -1,4 +1,4 @@
-"""A replicated account, judged from what its clients were told."""
+"""Checks of a replicated account."""
 
 import pytest
 
@@ -44,11 +44,11 @@ KEPT = [
 
 
 @pytest.mark.parametrize(("bookings", "statements", "verdict"), KEPT)
-def test_acknowledged_bookings_are_kept_only_if_every_statement_lists_them(bookings, statements, verdict):
+def test_acknowledged_entries_are_in_every_statement(bookings, statements, verdict):
     assert judge_check("acknowledged-kept", told(bookings, *statements).recording()).valid == verdict
 
 
-def test_what_is_lost_is_named_with_who_acknowledged_and_who_discarded_it():
+def test_loss_evidence_names_the_nodes():
     events = "@300 n2 discarded term=7 numbers=[2]"
     judged = judge_check("acknowledged-kept", told("1:+20>1/120 2:-5>2/115", [[1, 20]], events=events).recording())
     assert judged.why == "1 acknowledged account entry is missing from the final statement."
@@ -73,7 +73,7 @@ COPIED = [
 
 
 @pytest.mark.parametrize(("nodes", "events", "rule", "verdict"), COPIED)
-def test_an_entry_is_acknowledged_only_after_enough_nodes_have_saved_it(nodes, events, rule, verdict):
+def test_acknowledgement_needs_enough_replicas(nodes, events, rule, verdict):
     deposit = {"number": 1, "amount": 20}
     story = Story(events, nodes, options={"rule": rule})
     story.call("deposit", 5, 100, value=deposit, result=deposit | {"place": 2, "balance": 120})
@@ -97,7 +97,7 @@ ORDERED = [
 
 
 @pytest.mark.parametrize(("bookings", "statements", "verdict"), ORDERED)
-def test_a_statement_orders_the_answers_only_if_it_explains_each_and_goes_with_time(bookings, statements, verdict):
+def test_statement_explains_every_answer(bookings, statements, verdict):
     assert judge_check("statement-order", told(bookings, *statements).recording()).valid == verdict
 
 
@@ -113,5 +113,5 @@ def test_a_statement_orders_the_answers_only_if_it_explains_each_and_goes_with_t
         ("1:+5>1/105", "unknown"),
     ],
 )
-def test_an_account_is_overdrawn_only_if_more_was_surely_paid_out_than_can_have_been_there(bookings, verdict):
+def test_overdraft_counts_only_certain_withdrawals(bookings, verdict):
     assert judge_check("never-overdrawn", told(bookings).recording()).valid == verdict

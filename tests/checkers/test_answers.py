@@ -82,7 +82,7 @@ def test_lines_that_are_no_json_are_named_as_the_cause_of_silence():
 
 
 def test_answers_to_nothing_are_named_as_the_cause_of_silence():
-    story = Asked().ask(0).events("@5 !n2 never-asked line={} why=nobody_asked")
+    story = Asked().ask(0).events("@5 !n2 never-asked line={...} why=nobody_asked")
     why = "n2 sent answers whose in_reply_to is not the msg_id of a request."
     judgement = judge_check("answers", story.recording())
     assert (judgement.valid, judgement.why) == ("fail", why)

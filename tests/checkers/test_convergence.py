@@ -1,3 +1,5 @@
+"""Replicas must converge."""
+
 import pytest
 
 from chaosctl.verdict.decide import judge_check
@@ -28,5 +30,5 @@ def read_in_the_end(**answers: list) -> Story:
         ({"n1": ("ok", 2), "n2": ("fail:net-timeout", None)}, "unknown"),
     ],
 )
-def test_copies_have_converged_only_if_all_that_answer_in_the_end_say_what_somebody_wrote(answers, verdict):
+def test_replicas_agree_on_a_written_value(answers, verdict):
     assert judge_check("convergence", read_in_the_end(**answers).recording()).valid == verdict

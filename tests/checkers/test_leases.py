@@ -1,4 +1,4 @@
-"""Leases: what one-effective-leader and leases-disjoint must pass and what they must convict."""
+"""Checks of leases and fencing tokens."""
 
 import pytest
 
@@ -27,15 +27,15 @@ def worked(*done: tuple[int, int]) -> Story:
         ([], UNKNOWN),
     ],
 )
-def test_work_is_done_in_the_order_of_the_tokens(done, verdict):
+def test_writes_follow_token_order(done, verdict):
     assert judge_check("one-effective-leader", worked(*done).recording()).valid == verdict
 
 
-def test_work_that_no_client_was_told_of_counts_by_what_the_resource_says():
+def test_unanswered_writes_count():
     story = worked((1, 5), (3, 9)).events("n6 written token=12 holder=n2 position=2")
-    judgement = judge_check("one-effective-leader", story.recording())
-    assert judgement.valid == FAIL
-    assert [one.text.partition(",")[0] for one in judgement.evidence] == [
+    finding = judge_check("one-effective-leader", story.recording())
+    assert finding.valid == FAIL
+    assert [one.text.partition(",")[0] for one in finding.evidence] == [
         "the resource accepted write 2 of n2 with token 12",
         "the resource accepted write 3 of n1 with token 9",
     ]
@@ -79,5 +79,5 @@ def test_work_that_no_client_was_told_of_counts_by_what_the_resource_says():
         ("@100 n1 stepped_down term=5", UNKNOWN),
     ],
 )
-def test_no_two_nodes_hold_the_lease_at_a_time(events, verdict):
+def test_leases_do_not_overlap(events, verdict):
     assert judge_check("leases-disjoint", Story(events).recording()).valid == verdict

@@ -1,4 +1,4 @@
-"""Consensus: what each check must pass and what it must convict, from events, answers and messages."""
+"""Checks of consensus and of the rules of Paxos."""
 
 import pytest
 
@@ -32,7 +32,7 @@ CHOSEN_1 = "n1 accepted ballot=1n1 value=1; n2 accepted ballot=1n1 value=1"
         ("n1 accepted ballot=1n1 value=1", UNKNOWN),
     ],
 )
-def test_one_value_is_chosen_learned_and_told(events, verdict):
+def test_one_value_is_chosen(events, verdict):
     assert judge_check("agreement", Story(events).recording()).valid == verdict
 
 
@@ -45,18 +45,18 @@ def test_one_value_is_chosen_learned_and_told(events, verdict):
         ([("learn", None, None)], UNKNOWN),
     ],
 )
-def test_clients_of_a_single_decree_are_told_one_value(answers, verdict):
+def test_clients_receive_one_value(answers, verdict):
     story = Story(workload="consensus")
     for number, (f, value, result) in enumerate(answers):
         story.call(f, number * 10, number * 10 + 5, value=value, result=result)
     assert judge_check("agreement", story.recording()).valid == verdict
 
 
-def test_disagreement_is_shown_by_the_two_learners_alone():
+def test_evidence_shows_both_learners():
     events = f"{CHOSEN_1}; n1 learned ballot=1n1 value=1; n2 learned ballot=1n1 value=1; n3 learned ballot=2n3 value=2"
-    judgement = judge_check("agreement", Story(events).recording())
-    assert judgement.why == "Two values were chosen for slot 0: 1 and 2."
-    assert [one.text for one in judgement.evidence] == [
+    finding = judge_check("agreement", Story(events).recording())
+    assert finding.why == "Two values were chosen for slot 0: 1 and 2."
+    assert [one.text for one in finding.evidence] == [
         "n1 learned 1 under ballot (1, n1) at 0.003 s",
         "n3 learned 2 under ballot (2, n3) at 0.005 s",
     ]
@@ -73,12 +73,12 @@ def test_disagreement_is_shown_by_the_two_learners_alone():
         ("n1 accepted ballot=1n1 value=3", UNKNOWN),
     ],
 )
-def test_only_what_a_client_proposed_is_chosen(events, verdict):
+def test_only_proposed_values_are_chosen(events, verdict):
     story = Story(events).call("propose", 0, 1, value=1, result=1).call("propose", 0, None, value=2)
     assert judge_check("validity", story.recording()).valid == verdict
 
 
-def test_validity_is_unknown_where_nobody_proposed():
+def test_unknown_without_proposals():
     assert judge_check("validity", Story("n1 learned value=1").recording()).valid == UNKNOWN
 
 
@@ -100,11 +100,11 @@ def test_validity_is_unknown_where_nobody_proposed():
         ("n1 promised ballot=3n1", UNKNOWN),
     ],
 )
-def test_nothing_is_accepted_below_a_promise(events, verdict):
+def test_promises_are_kept(events, verdict):
     assert judge_check("promise-kept", Story(events).recording()).valid == verdict
 
 
-def test_a_promise_that_is_sent_again_after_an_acceptance_was_made_before_it():
+def test_resent_promise_keeps_its_position():
     late = Story("n1/1 accepted ballot=3n1 value=1; n1 promised ballot=1n1; n1 accepted ballot=1n1 value=2")
     assert judge_check("promise-kept", late.recording()).valid == PASS
 
@@ -121,7 +121,7 @@ def test_a_promise_that_is_sent_again_after_an_acceptance_was_made_before_it():
         ("n1 accepted ballot=1n1 value=1", UNKNOWN),
     ],
 )
-def test_a_ballot_is_used_by_one_proposer_for_one_value(events, verdict):
+def test_ballots_are_unique(events, verdict):
     assert judge_check("one-value-a-ballot", Story(events).recording()).valid == verdict
 
 
@@ -137,11 +137,11 @@ def test_a_ballot_is_used_by_one_proposer_for_one_value(events, verdict):
         (CHOSEN_1, UNKNOWN),
     ],
 )
-def test_what_is_learned_was_accepted_by_a_quorum_under_one_ballot(events, verdict):
+def test_learned_value_needs_a_quorum(events, verdict):
     assert judge_check("learned-is-chosen", Story(events).recording()).valid == verdict
 
 
-def test_acceptances_of_others_than_acceptors_do_not_count():
+def test_only_acceptors_count():
     story = Story(f"{CHOSEN_1}; n3 learned value=1", placement={"acceptor": ("n1", "n3")})
     assert judge_check("learned-is-chosen", story.recording()).valid == FAIL
 
@@ -164,7 +164,7 @@ def test_acceptances_of_others_than_acceptors_do_not_count():
         ("n1 -, n1 1n1=1, n2 -", 1, PASS),  # answered twice: either answer may have been used
     ],
 )
-def test_a_proposal_carries_what_its_promises_demand(promises, value, verdict):
+def test_proposal_adopts_the_highest_value(promises, value, verdict):
     story = Story(placement={"acceptor": ("n1", "n2", "n3")})
     for promise in promises.split(", "):
         node, report, *rest = promise.split()
@@ -177,21 +177,21 @@ def test_a_proposal_carries_what_its_promises_demand(promises, value, verdict):
     assert judge_check("adoption", story.recording()).valid == verdict
 
 
-def test_a_promise_that_comes_after_the_proposal_did_not_allow_it():
+def test_late_promise_does_not_count():
     story = Story().message("n1", "n3", "promise", ballot=ballot("5n3"))
     story.message("n3", "n1", "accept", ballot=ballot("5n3"), value=7)
     story.message("n2", "n3", "promise", ballot=ballot("5n3"))
-    judgement = judge_check("adoption", story.recording())
-    assert judgement.valid == FAIL
-    assert judgement.why == "n3 proposed 7 under (5, n3) with 1 of 2 required promises."
+    finding = judge_check("adoption", story.recording())
+    assert finding.valid == FAIL
+    assert finding.why == "n3 proposed 7 under (5, n3) with 1 of 2 required promises."
 
 
-def test_adoption_is_unknown_without_messages_or_proposals():
+def test_adoption_is_unknown_without_messages():
     assert judge_check("adoption", Story("n1 proposed ballot=1n1 value=1").recording()).valid == UNKNOWN
     assert judge_check("adoption", Story().message("n1", "n2", "prepare").recording()).valid == UNKNOWN
 
 
-def test_a_check_that_breaks_says_unknown_with_the_error():
-    judgement = judge_check("promise-kept", Story("n1 promised ballot=1n1; n1 accepted value=1").recording())
-    assert judgement.valid == UNKNOWN
-    assert "KeyError" in judgement.why
+def test_malformed_event_gives_unknown():
+    finding = judge_check("promise-kept", Story("n1 promised ballot=1n1; n1 accepted value=1").recording())
+    assert finding.valid == UNKNOWN
+    assert "missing required field `ballot`" in finding.why

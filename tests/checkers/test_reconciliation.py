@@ -1,4 +1,4 @@
-"""Reconciliation: what the check must pass, and what it must convict."""
+"""A reconciler must report exactly the real discrepancies."""
 
 import pytest
 
@@ -29,5 +29,5 @@ DAMAGED, FOUND, REPAIRED = (f"n1 {event} gid=g kind=missing" for event in ("dama
         ("", UNKNOWN),
     ],
 )
-def test_a_reconciler_finds_what_was_injected_and_nothing_else(events, verdict):
+def test_reconciler_finds_exactly_the_damage(events, verdict):
     assert judge_check("reconciles-exactly", Story(f"{DONE}; {events}" if events else "").recording()).valid == verdict

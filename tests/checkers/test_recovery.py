@@ -33,7 +33,7 @@ def test_a_system_with_long_timeouts_gets_the_time_that_they_need(pattern, simul
     assert simulate(text, seed=1).verdict == "pass"
 
 
-def test_a_grace_period_that_is_too_short_convicts_nobody(simulate):
+def test_short_grace_period_does_not_fail(simulate):
     text = LEADER_DIES_LATE.format(duration="2s", at="1800ms", pattern="raft-election", options="")
     assert simulate(text, seed=1).verdict == "pass"
     run = simulate(text, seed=1, overrides=['grace="0s"'])

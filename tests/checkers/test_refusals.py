@@ -1,4 +1,4 @@
-"""Refusals of a bank: each needs an account that held too little, or too much, while the request was in progress."""
+"""A bank may refuse a request only if a balance requires that."""
 
 import pytest
 
@@ -32,11 +32,11 @@ def verdict(events: str, amount: int, value: dict | None = None, **options) -> s
         (f"!n2 started lost_syncs=1; {REFUSED}", 1, "pass"),  # Nobody knows what it held.
     ],
 )
-def test_a_refusal_needs_an_account_with_too_little_money(events, amount, expected):
+def test_low_balance_justifies_a_refusal(events, amount, expected):
     assert verdict(events, amount) == expected
 
 
-def test_a_commit_that_a_crash_kept_back_may_explain_an_earlier_refusal():
+def test_delayed_commit_may_justify_a_refusal():
     story = Story(f"{REFUSED}; @900 {MOVED}", options={"accounts": 3, "balance": 100})
     recording = story.call(
         "transfer", 400, 600, "fail:abort", value={"from": "a0", "to": "a1", "amount": 41}
@@ -47,17 +47,17 @@ def test_a_commit_that_a_crash_kept_back_may_explain_an_earlier_refusal():
 
 
 @pytest.mark.parametrize(("limit", "expected"), [(0, "fail"), (110, "fail"), (109, "pass")])
-def test_or_one_that_would_hold_more_than_it_may(limit, expected):
+def test_limit_justifies_a_refusal(limit, expected):
     assert verdict(REFUSED, 10, limit=limit) == expected
 
 
 @pytest.mark.parametrize(("taken", "expected"), [(60, "fail"), (95, "pass")])
-def test_or_a_guarantor_with_too_little(taken, expected):
+def test_poor_guarantor_justifies_a_refusal(taken, expected):
     events = f"@100 {MOVED.replace('a0', 'a2').replace('60', str(taken))}; {REFUSED}"
     assert verdict(events, 10, {"guarantor": "a2"}) == expected
 
 
-def test_a_refusal_without_a_request_proves_nothing():
+def test_refusal_without_a_request_is_ignored():
     story = Story(REFUSED, options={"accounts": 3, "balance": 100})
     story.call("transfer", 600, 700, "fail:abort", value={"from": "a0", "to": "a1", "amount": 1})
     assert judge_check("refusals-justified", story.recording()).valid == "pass"

@@ -1,4 +1,4 @@
-"""A shop judged by the books that its parts lay open in the end, and by what its customers were told."""
+"""Checks of a shop, from its final reads and its answers to customers."""
 
 import pytest
 
@@ -36,7 +36,7 @@ def verdict(check: str, orders: str = "1:0 2:0", **others) -> str:
 
 
 @pytest.mark.parametrize("check", ["orders-kept", "orders-settled", "sold-once", "never-oversold"])
-def test_books_that_agree_pass(check):
+def test_consistent_books_pass(check):
     assert verdict(check) == "pass"
 
 
@@ -51,7 +51,7 @@ def test_books_that_agree_pass(check):
         ("1:0? 2:0?", {"n1": BOOKS, "n2": BOOKS}, "unknown"),
     ],
 )
-def test_an_order_that_was_taken_must_be_in_all_books(orders, books, expected):
+def test_acknowledged_orders_are_in_all_books(orders, books, expected):
     assert verdict("orders-kept", orders, books=books) == expected
 
 
@@ -69,7 +69,7 @@ def test_an_order_that_was_taken_must_be_in_all_books(orders, books, expected):
         ({"books": {"n1": BOOKS, "n2": None}}, "unknown"),
     ],
 )
-def test_in_the_end_all_parts_must_agree_on_every_order(others, expected):
+def test_parts_agree_on_every_order(others, expected):
     assert verdict("orders-settled", **others) == expected
 
 
@@ -83,12 +83,12 @@ def test_in_the_end_all_parts_must_agree_on_every_order(others, expected):
         ({"sales": {"n2": [[2, 0]], "n3": [[1, 0]]}}, "pass"),  # Another check's affair.
     ],
 )
-def test_no_order_may_be_sold_or_charged_twice(others, expected):
+def test_no_order_is_sold_or_charged_twice(others, expected):
     assert verdict("sold-once", **others) == expected
 
 
 @pytest.mark.parametrize(("sold", "expected"), [(3, "pass"), (4, "fail")])
-def test_no_more_of_an_item_may_be_sold_than_there_was(sold, expected):
+def test_no_item_is_oversold(sold, expected):
     sales = {"n2": [[number, 0] for number in range(1, sold)], "n3": [[9, 0], [10, 1]]}
     assert verdict("never-oversold", sales=sales) == expected
 
@@ -108,7 +108,7 @@ LEVELS = "@1 n3 stocked item=0 left=3; @1000 n3 sold order=1 item=0 left=2; @200
         (1995, 1, "pass"),  # It came to be so while the customer waited.
     ],
 )
-def test_what_is_told_must_have_been_so_within_the_time_that_soft_state_lives(at, left, expected):
+def test_cached_levels_expire(at, left, expected):
     story = Story(LEVELS, placement=PARTS, options={"expiry": 0.3})
     story.call("browse", at, at + 10, value=0, result={"item": 0, "left": {"n3": left}})
     assert judge_check("soft-state-bounded", story.recording()).valid == expected
@@ -121,7 +121,7 @@ def test_what_is_told_must_have_been_so_within_the_time_that_soft_state_lives(at
         ("@1 n3 stocked item=0 left=2", "fail"),
     ],
 )
-def test_an_order_is_refused_only_when_all_stocks_are_empty(left, expected):
+def test_refusal_needs_empty_stocks(left, expected):
     story = told("1:0 2:0", **RIGHT).events(
         f"@1 n2 stocked item=0 left=0; {left}; @200 n1 settled order=2 status=refused"
     )

@@ -1,4 +1,4 @@
-"""States of transactions and messages: which may follow which on a node, and what is a step back."""
+"""Transactions and messages must follow the state table of their pattern."""
 
 import pytest
 
@@ -61,37 +61,37 @@ def verdict_on(pattern, events):
         ("single", "n1 decided gid=g decision=abort", UNKNOWN),  # which declares no states
     ],
 )
-def test_a_state_moves_along_the_order_that_its_pattern_declares(pattern, events, verdict):
+def test_states_follow_the_table(pattern, events, verdict):
     assert verdict_on(pattern, events) == verdict
 
 
-def test_the_order_of_emission_counts_and_not_that_of_reading():
+def test_emission_order_counts():
     story = Story("n2 prepared gid=g; n2 committed gid=g", states=dict(load_pattern("tcc").states))
     assert judge_check("monotone-states", story.again(-2).recording()).valid == PASS  # Told once more, after a restart.
 
 
-def test_a_disk_that_forgot_a_state_is_an_excuse_for_its_node_and_no_other():
+def test_disk_loss_affects_only_its_node():
     back = "n2 aborted gid=g; n2/1 committed gid=g"
     assert verdict_on("tcc", f"!n2 started lost_syncs=1; {back}") == UNKNOWN
     assert verdict_on("tcc", f"!n3 started lost_syncs=1; {back}") == FAIL
 
 
-def test_roles_of_one_node_have_their_histories_apart():
+def test_each_role_has_its_own_history():
     events = f"n1 began gid=g; n1 prepared gid=g; {DECIDED}; n1 committed gid=g; n1 ended gid=g"
     assert verdict_on("two-phase-commit", events) == PASS
 
 
-def test_a_step_back_is_shown_with_both_states():
+def test_evidence_shows_both_states():
     story = Story("@100 n2 aborted gid=g; @200 n2/1 committed gid=g", states=dict(load_pattern("tcc").states))
-    judgement = judge_check("monotone-states", story.recording())
-    assert judgement.why == "n2 reported g as aborted, and later as committed."
-    assert [one.text for one in judgement.evidence] == [
+    finding = judge_check("monotone-states", story.recording())
+    assert finding.why == "n2 reported g as aborted, and later as committed."
+    assert [one.text for one in finding.evidence] == [
         "n2 reported g as aborted at 0.100 s",
         "n2 (after restart 1) reported g as committed at 0.200 s",
     ]
 
 
 @pytest.mark.parametrize("name", PATTERNS)
-def test_what_may_follow_a_state_is_a_state_too(name):
+def test_tables_are_closed(name):
     states = load_pattern(name).states
     assert {later for after in states.values() for later in after} <= states.keys()

@@ -1,3 +1,5 @@
+"""Checks of a leader that hands tasks to workers."""
+
 import pytest
 
 from chaosctl.verdict.decide import judge_check
@@ -31,7 +33,7 @@ def told(events: str = "", answered: str = "", audits: str = "", **declared) -> 
         ("", "1:n3/1.1", "", "unknown"),  # No audit.
     ],
 )
-def test_no_task_is_lost_only_if_all_that_was_taken_on_is_done_in_the_end(events, answered, audits, verdict):
+def test_accepted_tasks_are_done(events, answered, audits, verdict):
     assert judge_check("no-task-lost", told(events, answered, audits).recording()).valid == verdict
 
 
@@ -51,7 +53,7 @@ def test_no_task_is_lost_only_if_all_that_was_taken_on_is_done_in_the_end(events
         ("", "1", "", "unknown"),
     ],
 )
-def test_a_task_has_one_effect_only_if_everybody_names_the_same_run(events, answered, audits, verdict):
+def test_one_run_counts_per_task(events, answered, audits, verdict):
     assert judge_check("one-effect-a-task", told(events, answered, audits).recording()).valid == verdict
 
 
@@ -60,12 +62,12 @@ def test_a_task_has_one_effect_only_if_everybody_names_the_same_run(events, answ
     [
         ("n3 started epoch=1 task=1; n3 obeyed epoch=2; n3 started epoch=2 task=2", "pass"),
         ("n3 obeyed epoch=2; n3 started epoch=1 task=1", "fail"),
-        ("n3 obeyed epoch=2; n3/1 started epoch=1 task=1", "fail"),  # A crash is no excuse.
+        ("n3 obeyed epoch=2; n3/1 started epoch=1 task=1", "fail"),  # Also after a crash.
         ("n3 obeyed epoch=2; n4 started epoch=1 task=1", "pass"),  # The other has not heard of it.
         ("n3 obeyed epoch=2", "unknown"),
     ],
 )
-def test_a_worker_is_obedient_only_if_it_begins_nothing_for_an_older_epoch(events, verdict):
+def test_workers_reject_old_epochs(events, verdict):
     assert judge_check("obedience", told(events, "1").recording()).valid == verdict
 
 
@@ -80,7 +82,7 @@ def test_a_worker_is_obedient_only_if_it_begins_nothing_for_an_older_epoch(event
         ("automatic", [], "@200 n2 promoted epoch=2", "pass"),
     ],
 )
-def test_manual_means_that_each_promotion_has_an_order_before_it(switch, orders, events, verdict):
+def test_manual_promotion_needs_a_command(switch, orders, events, verdict):
     story = told(events, "1", options={"switch": switch})
     for node, at in orders:
         story.fault(at, at, name="person", kind="operator", targets=[node])
@@ -99,37 +101,39 @@ def test_manual_means_that_each_promotion_has_an_order_before_it(switch, orders,
         ("", "1:n3/1.1", "unknown"),
     ],
 )
-def test_the_recovery_point_is_kept_only_if_a_new_leader_has_all_that_was_answered(events, answered, verdict):
+def test_new_leader_knows_answered_tasks(events, answered, verdict):
     assert judge_check("recovery-point", told(events, answered).recording()).valid == verdict
 
 
 @pytest.mark.parametrize(
     ("events", "answered", "verdict"),
     [
-        ("@140 n1 finished epoch=1 task=1; @240 n2 finished epoch=2 task=2", "1:a 2:b", "pass"),
-        ("@140 n2 finished epoch=2 task=1; @240 n1 finished epoch=1 task=2", "1:a 2:b", "fail"),
-        # The deposed leader's table came to the new one later: its answer is no better for that.
+        ("@140 n1 finished epoch=1 task=1 run=a; @240 n2 finished epoch=2 task=2 run=b", "1:a 2:b", "pass"),
+        ("@140 n2 finished epoch=2 task=1 run=a; @240 n1 finished epoch=1 task=2 run=b", "1:a 2:b", "fail"),
+        # The old leader's table came to the new one later: its answer is no better for that.
         (
-            "@140 n2 finished epoch=2 task=1; @240 n1 finished epoch=1 task=2; @900 n2 finished epoch=2 task=2",
+            "@140 n2 finished epoch=2 task=1 run=a; @240 n1 finished epoch=1 task=2 run=b; "
+            "@900 n2 finished epoch=2 task=2 run=b",
             "1:a 2:b",
             "fail",
         ),
         (
-            "@140 n1 finished epoch=1 task=1; @141 n2 finished epoch=2 task=1; @240 n2 finished epoch=2 task=2",
+            "@140 n1 finished epoch=1 task=1 run=a; @141 n2 finished epoch=2 task=1 run=a; "
+            "@240 n2 finished epoch=2 task=2 run=b",
             "1:a 2:b",
             "pass",
         ),
         # It was done before the other led, and is only told of again.
-        ("@90 n1 finished epoch=1 task=2; @140 n2 finished epoch=2 task=1", "1:a 2:b 2:b", "pass"),
-        ("@140 n2 finished epoch=2 task=1", "1:a", "pass"),
+        ("@90 n1 finished epoch=1 task=2 run=b; @140 n2 finished epoch=2 task=1 run=a", "1:a 2:b 2:b", "pass"),
+        ("@140 n2 finished epoch=2 task=1 run=a", "1:a", "pass"),
         ("", "1:a", "unknown"),
     ],
 )
-def test_one_leader_serves_only_if_no_deposed_one_does_a_task_handed_in_later(events, answered, verdict):
+def test_old_leader_completes_no_later_task(events, answered, verdict):
     assert judge_check("one-leader-serves", told(events, answered).recording()).valid == verdict
 
 
-def test_a_deposed_leader_may_end_what_was_handed_in_before_its_successor_served():
-    story = told("@140 n2 finished epoch=2 task=1; @145 n1 finished epoch=1 task=2", "1:a")
+def test_old_leader_may_finish_an_earlier_task():
+    story = told("@140 n2 finished epoch=2 task=1 run=a; @145 n1 finished epoch=1 task=2 run=b", "1:a")
     story.call("task", 120, 155, value=2, result={"task": 2, "run": "b"})
     assert judge_check("one-leader-serves", story.recording()).valid == "pass"

@@ -1,4 +1,4 @@
-"""Transactions: what each check must pass and what it must convict, from branches, transfers and audits."""
+"""Checks of atomic commit and of bank balances."""
 
 import pytest
 
@@ -49,20 +49,20 @@ def test_all_participants_commit_or_none(events, verdict):
     assert judge_check("atomic-commit", Story(events).recording()).valid == verdict
 
 
-def test_a_dead_node_hides_no_violation():
+def test_crashed_node_hides_no_violation():
     half = f"{BEGAN}; {PREPARED}; n2 committed gid=g; "
     other = "n1 prepared gid=h effects={}; n2 prepared gid=h effects={}; n2 committed gid=h; n1 aborted gid=h"
     story = Story(f"{half}; {other}; @9000 !n3 killed incarnation=0")
     assert judge_check("atomic-commit", story.recording()).why == "n2 committed h, but n1 aborted it."
 
 
-def test_a_half_commit_is_shown_with_who_did_what_when():
+def test_evidence_of_a_partial_commit():
     story = Story(
         "@100 n2 prepared gid=g effects={}; n2 committed gid=g; @200 n3 prepared gid=g effects={}; n3/1 aborted gid=g"
     )
-    judgement = judge_check("atomic-commit", story.recording())
-    assert judgement.why == "n2 committed g, but n3 aborted it."
-    assert [one.text for one in judgement.evidence] == [
+    finding = judge_check("atomic-commit", story.recording())
+    assert finding.why == "n2 committed g, but n3 aborted it."
+    assert [one.text for one in finding.evidence] == [
         "n2 committed g at 0.101 s",
         "n3 (after restart 1) aborted g at 0.201 s",
     ]
@@ -78,11 +78,11 @@ def test_a_half_commit_is_shown_with_who_did_what_when():
         (PREPARED, UNKNOWN),
     ],
 )
-def test_a_transaction_takes_effect_once_on_each_participant(events, verdict):
+def test_one_effect_per_participant(events, verdict):
     assert judge_check("single-effect", Story(events).recording()).valid == verdict
 
 
-def test_a_commit_that_is_told_again_after_a_restart_is_one_effect():
+def test_resent_commit_counts_once():
     story = Story(DONE)
     assert judge_check("single-effect", story.again(-1).recording()).valid == PASS
 
@@ -95,7 +95,7 @@ def test_a_commit_that_is_told_again_after_a_restart_is_one_effect():
         ({"n2": {"a0": 95}, "n3": {"a1": 100}}, FAIL),  # told, and not applied
     ],
 )
-def test_balances_are_what_the_commits_made_of_them(audited, verdict):
+def test_balances_follow_from_commits(audited, verdict):
     assert judge_check("single-effect", _audited(Story(DONE, options=OPTIONS), audited).recording()).valid == verdict
 
 
@@ -108,13 +108,13 @@ def test_balances_are_what_the_commits_made_of_them(audited, verdict):
         ("conservation", "mariadb", UNKNOWN),
     ],
 )
-def test_a_commit_that_a_server_may_have_done_untold_convicts_nobody(name, backend, verdict):
+def test_unreported_commit_is_no_violation(name, backend, verdict):
     story = Story(f'{DONE}; n2 prepared gid=h effects={{"a0":-7}}', options=OPTIONS | {"backend": backend})
     judged = judge_check(name, _audited(story, {"n2": {"a0": 88}, "n3": {"a1": 105}}).recording())
     assert judged.valid == verdict
 
 
-def test_a_commit_under_way_while_its_node_was_audited_may_be_in_it_or_not():
+def test_audit_may_include_a_concurrent_commit():
     for balance in (100, 95):
         story = Story(f"{BEGAN}; {PREPARED}; @10000 n2 committed gid=g", options=OPTIONS)
         assert judge_check("single-effect", _audited(story, {"n2": {"a0": balance}}).recording()).valid == PASS
@@ -134,7 +134,7 @@ def test_a_commit_under_way_while_its_node_was_audited_may_be_in_it_or_not():
         ("n2 voted_no gid=g", UNKNOWN),
     ],
 )
-def test_nobody_is_left_in_doubt_once_all_has_healed(events, verdict):
+def test_nothing_stays_in_doubt(events, verdict):
     assert judge_check("nothing-in-doubt", Story(events).recording()).valid == verdict
 
 
@@ -155,12 +155,12 @@ def test_nobody_is_left_in_doubt_once_all_has_healed(events, verdict):
         (DONE, {}, UNKNOWN),
     ],
 )
-def test_money_is_neither_made_nor_lost(events, audited, verdict):
+def test_money_is_conserved(events, audited, verdict):
     story = _audited(Story(events, options=OPTIONS), audited)
     assert judge_check("conservation", story.recording()).valid == verdict
 
 
-def test_conservation_is_unknown_where_nobody_said_what_there_was():
+def test_unknown_without_opening_balances():
     story = _audited(Story(DONE), {"n2": {"a0": 95}, "n3": {"a1": 105}})
     assert judge_check("conservation", story.recording()).valid == UNKNOWN
 
@@ -209,7 +209,7 @@ MOVE = {"from": "a0", "to": "a1", "amount": 5}
         (["ok"], "", UNKNOWN),
     ],
 )
-def test_clients_are_told_the_truth_about_their_transfers(outcomes, events, verdict):
+def test_answers_match_commits(outcomes, events, verdict):
     story = Story(events)
     for outcome in outcomes:
         story.call("transfer", 0, 20, outcome, value=MOVE, result=MOVE)
@@ -227,14 +227,14 @@ def test_clients_are_told_the_truth_about_their_transfers(outcomes, events, verd
         (["info:net-timeout"], {"a0": 100, "a1": 100}, UNKNOWN),
     ],
 )
-def test_final_balances_of_ones_own_bank_fit_what_clients_were_told(outcomes, final, verdict):
+def test_answers_match_final_balances(outcomes, final, verdict):
     story = Story(nodes=1).call("audit", 0, 5, node="n1", result={"a0": 100, "a1": 100})
     for outcome in outcomes:
         story.call("transfer", 10, 20, outcome, value=MOVE)
     assert judge_check("ack-truth", _audited(story, {"n1": final}).recording()).valid == verdict
 
 
-def test_a_transfer_without_an_answer_may_have_happened_or_not():
+def test_indeterminate_transfer_may_take_effect():
     for events in (DONE, f"{BEGAN}; {PREPARED}; n2 aborted gid=g; n3 aborted gid=g"):
         other = DONE.replace("=g", "=h").replace("5", "6")
         story = Story(f"{events}; {other}").call("transfer", 0, None, value=MOVE)
@@ -242,11 +242,11 @@ def test_a_transfer_without_an_answer_may_have_happened_or_not():
         assert judge_check("ack-truth", story.recording()).valid == PASS
 
 
-def test_effects_are_compared_with_the_transfer_of_the_same_accounts_and_amount():
+def test_transfers_are_matched_by_legs():
     story = Story(DONE).call("transfer", 0, 20, value={"from": "a1", "to": "a0", "amount": 5})
-    judgement = judge_check("ack-truth", story.recording())
-    assert judgement.valid == FAIL
-    assert judgement.why == "1 transfers of 5 from a1 to a0 were acknowledged, but only 0 took effect."
+    finding = judge_check("ack-truth", story.recording())
+    assert finding.valid == FAIL
+    assert finding.why == "1 transfers of 5 from a1 to a0 were acknowledged, but only 0 took effect."
 
 
 @pytest.mark.parametrize(
@@ -258,14 +258,14 @@ def test_effects_are_compared_with_the_transfer_of_the_same_accounts_and_amount(
         ({"n1": {"a0": 95, "a1": 105}, "n2": {"a0": 95, "a1": 100}}, FAIL),
     ],
 )
-def test_what_audits_found_before_the_first_transfer_must_be_there_in_the_end(final, verdict):
+def test_early_audits_give_the_opening_balances(final, verdict):
     story = Story(nodes=2).call("audit", 0, 5, node="n1", result={"a0": 100})
     story.call("audit", 0, 5, node="n2", result={"a1": 100}).call("transfer", 10, 20, value=MOVE)
     assert judge_check("conservation", _audited(story, final).recording()).valid == verdict
 
 
 @pytest.mark.parametrize("name", ["atomic-commit", "nothing-in-doubt", "ack-truth", "conservation"])
-def test_what_is_missing_in_an_incomplete_recording_convicts_nobody(name):
+def test_incomplete_recording_does_not_fail(name):
     story = Story(f"{BEGAN}; {PREPARED}; {DECIDED}; n2 committed gid=g", options=OPTIONS)
     story.call("transfer", 0, 20, value=MOVE)
     story.complete = False
@@ -290,7 +290,7 @@ def _audited(story: Story, audited: dict[str, dict[str, int]]) -> Story:
         ('n2 frozen accounts={"a0":5}; !n2 started lost_syncs=1', "unknown"),
     ],
 )
-def test_nothing_stays_reserved_that_no_transaction_is_for(events, verdict):
+def test_no_reservation_leaks(events, verdict):
     assert judge_check("nothing-reserved", Story(events).recording()).valid == verdict
 
 
@@ -314,5 +314,5 @@ TOLD = "n2 heuristic_mixed gid=g anticipated=abort decision=commit"
         (f"@9500 {WRONGLY}", PASS),  # no time to find out
     ],
 )
-def test_a_heuristic_decision_that_was_wrong_is_found_out_and_told(events, verdict):
+def test_wrong_heuristic_decision_is_reported(events, verdict):
     assert judge_check("heuristics-told", Story(events).recording()).valid == verdict

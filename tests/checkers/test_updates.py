@@ -1,3 +1,5 @@
+"""Replicas must keep acknowledged updates, and revive nothing."""
+
 import pytest
 
 from chaosctl.verdict.decide import judge_check
@@ -31,7 +33,7 @@ def verdict(check, *operations, **others):
         ([("add", 1, "ok")], {}, "unknown"),
     ],
 )
-def test_an_added_element_is_lost_only_where_nobody_may_have_removed_it(operations, final, expected):
+def test_added_element_stays_unless_removed(operations, final, expected):
     assert verdict("no-lost-update", *operations, final=final) == expected
 
 
@@ -47,9 +49,7 @@ def test_an_added_element_is_lost_only_where_nobody_may_have_removed_it(operatio
         ([("increment", 2, "ok"), ("increment", 3, "fail:x")], 5, "fail"),
     ],
 )
-def test_a_counter_is_right_only_if_it_is_the_sum_of_what_was_acknowledged_and_may_have_happened(
-    operations, final, expected
-):
+def test_counter_is_within_its_bounds(operations, final, expected):
     assert verdict("no-lost-update", *operations, final={"n1": final}) == expected
 
 
@@ -62,12 +62,12 @@ def test_a_counter_is_right_only_if_it_is_the_sum_of_what_was_acknowledged_and_m
         ("", 2, "unknown"),  # The store does not tell.
     ],
 )
-def test_a_write_is_lost_only_where_nobody_who_had_seen_it_replaced_it(told, final, expected):
+def test_write_stays_unless_replaced(told, final, expected):
     writes = [("write", 1, "ok"), ("write", 2, "ok")]
     assert verdict("no-lost-update", *writes, events=told, final={"n1": final}) == expected
 
 
-def test_what_a_node_that_is_down_in_the_end_may_have_is_not_called_lost():
+def test_update_on_a_crashed_node_is_not_lost():
     told = story(("add", 1, "ok"), final={"n1": []}, events="@500 !n2 killed")
     assert judge_check("no-lost-update", told.recording()).valid == "unknown"
 
@@ -82,7 +82,7 @@ def test_what_a_node_that_is_down_in_the_end_may_have_is_not_called_lost():
         ([("add", 1, "ok"), ("remove", 1, "info:net-timeout"), ("remove", 2, "ok")], [1], "unknown"),
     ],
 )
-def test_a_removed_element_is_resurrected_only_where_its_one_adding_was_surely_removed(operations, final, expected):
+def test_removed_element_stays_away(operations, final, expected):
     assert verdict("no-resurrection", *operations, final={"n1": final}) == expected
 
 
@@ -96,7 +96,7 @@ def test_a_removed_element_is_resurrected_only_where_its_one_adding_was_surely_r
         ("n1 stored key=1 version=7; n1 stored key=1 version=8; n1/1 stored key=1 version=7", "pass"),  # It forgot one.
     ],
 )
-def test_a_replica_never_returns_to_an_old_version(versions, expected):
+def test_old_version_stays_away(versions, expected):
     assert judge_check("discarded-for-good", Story(versions).call("read", 1, 2).recording()).valid == expected
 
 
@@ -109,7 +109,7 @@ def test_a_replica_never_returns_to_an_old_version(versions, expected):
         (900, 5, ["n2"], "pass"),  # It was carried out there.
     ],
 )
-def test_a_discarded_write_stays_away_unless_another_node_was_asked_too(at, value, others, expected):
+def test_discarded_write_stays_away(at, value, others, expected):
     story = Story('@500 n1 discarded term=1 writes=1 values=[["1",5]]')
     story.call("read", at, at + 1, value=[1, None], result=[1, value], node="n2")
     for node in ["n1", *others]:
@@ -127,13 +127,13 @@ def test_a_discarded_write_stays_away_unless_another_node_was_asked_too(at, valu
         (False, "", "pass"),  # It never said that it keeps the write.
     ],
 )
-def test_a_write_that_a_node_keeps_for_another_one_reaches_it(is_confirmed, events, expected):
+def test_hints_are_delivered(is_confirmed, events, expected):
     told = Story(events).message("n1", "n1", "hint", home="n3", key="key/0")
     if is_confirmed:
         told.message("n1", "n1", "hint_ok")
     assert judge_check("hints-delivered", told.recording()).valid == expected
 
 
-def test_a_write_that_a_node_would_deliver_after_the_run_is_not_called_lost():
+def test_hint_due_after_the_run_is_not_lost():
     told = Story(options={"handoff_retry": 10.0}).message("n1", "n1", "hint", home="n3", key="key/0")
     assert judge_check("hints-delivered", told.message("n1", "n1", "hint_ok").recording()).valid == "unknown"

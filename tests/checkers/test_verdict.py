@@ -27,7 +27,7 @@ def _story(events: str, **declared) -> Story:
         ("n1 voted term=1 candidate=n1", "pass", [], "unknown", 4),  # a check lacks what it needs
         (TWO, "fail", [SAFE], "fail", 0),
         (TWO, "fail", [SAFE, BACKED], "fail", 0),
-        (TWO, "fail", [SAFE, VOTE], "fail", 1),  # one of two was not convicted
+        (TWO, "fail", [SAFE, VOTE], "fail", 1),  # one of two did not fail
         (TWO, "fail", [VOTE], "fail", 1),
         (GOOD, "fail", [SAFE], "pass", 1),
         ("n1 voted term=1 candidate=n1", "fail", [SAFE], "unknown", 4),
@@ -41,7 +41,7 @@ def test_a_run_is_as_expected_or_the_exit_code_says_why_not(events, expected, vi
     assert (found.verdict, found.exit_code, found.as_expected) == (verdict, exit_code, exit_code == 0)
 
 
-def test_a_conviction_outranks_what_makes_a_run_prove_nothing():
+def test_fail_outranks_unknown():
     recording = Story(TWO).fault(1000, 2000, touched=0).recording()
     found = judge(recording, Expect(verdict="fail", violates=[SAFE]), [SAFE, "one-effective-leader"], {})
     assert (found.verdict, found.exit_code) == ("fail", 0)
@@ -82,7 +82,7 @@ TYPED = {
         *({"value": v, "samples": 1, "extra": {"type": t}} for v, t in ((0, "a"), (1, "b"))),
     ],
 }
-"""A figure of several types: of the whole, and of each."""
+"""A metric of several types: of the whole, and of each."""
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ def test_a_limit_is_held_against_the_one_value_of_its_slice(limits, measured, va
     assert (found.verdict, found.exit_code) == (valid, {"pass": 0, "fail": 1, "unknown": 4}[valid])
 
 
-def test_a_limit_on_a_figure_that_was_not_measured_proves_nothing():
+def test_threshold_without_a_value_is_unknown():
     expect = Expect(thresholds=[Threshold(metric="takeover-time", max=1.0)])
     assert judge(_story(GOOD).recording(), expect, [SAFE], {}).verdict == "unknown"
 
@@ -131,7 +131,7 @@ def test_a_limit_on_a_figure_that_was_not_measured_proves_nothing():
     ("limits", "valid"),
     [({"max": 1.0}, "fail"), ({"max": 3.0}, "unknown"), ({"min": 1.0}, "pass"), ({"min": 3.0}, "unknown")],
 )
-def test_a_figure_that_never_came_to_pass_is_no_less_than_what_was_seen(limits, valid):
+def test_unfinished_interval_is_a_lower_bound(limits, valid):
     metric = {"unit": "s", "values": [{"value": 2.0, "samples": 1, "extra": {"at_least": True}}]}
     expect = Expect(thresholds=[Threshold(metric="takeover-time", **limits)])
     found = judge(_story(GOOD).recording(), expect, [SAFE], {"takeover-time": metric})
@@ -197,7 +197,7 @@ def test_on_a_busy_machine_failures_count_that_no_delay_can_cause(events, check,
         (TWO, [SAFE, VOTE], "fail", 4),
     ],
 )
-def test_delays_of_a_script_excuse_a_variant_that_did_not_fail_but_no_failure(events, check, verdict, exit_code):
+def test_script_delays_explain_only_a_missing_failure(events, check, verdict, exit_code):
     story = _story(events, leader_event="became_leader", pattern="raft").events(
         "!runner machine_busy process=n2 delay_ns=9000000 timeout_ns=5000000 timeout_key=workload.script"
         " slowdown_needed=3"
@@ -213,7 +213,7 @@ WHY_LATE = "The machine was busy: it delayed each message by 0.7 ms on average. 
 
 
 @pytest.mark.parametrize(("metric", "valid"), [("latency-p95", "unknown"), ("availability", "fail")])
-def test_messages_that_are_a_bit_late_excuse_your_own_program_only_for_its_latency(metric, valid):
+def test_late_messages_affect_only_the_latency_of_programs(metric, valid):
     expect = Expect(thresholds=[Threshold(metric=metric, max=0.4)])
     measured = {metric: _metric(0.5) | {"unit": load(metric).unit, "better": load(metric).better}}
     found = judge(_story(GOOD, pattern="").events(LATE).recording(), expect, [SAFE], measured)
@@ -238,7 +238,7 @@ def test_late_messages_count_for_thresholds_that_ask_for_a_bad_metric_and_are_ha
     assert found.thresholds[0].valid == ("unknown" if is_hardly_met else "pass")
 
 
-def test_late_messages_excuse_no_failed_check():
+def test_late_messages_hide_no_failed_check():
     story = _story("n1 voted term=1 candidate=n1", leader_event="became_leader").events(LATE)
     assert judge(story.recording(), Expect(), ["leader-in-the-end"], {}).verdict == "fail"
 

@@ -142,7 +142,7 @@ def test_a_ballot_is_wasted_that_began_and_decided_nothing():
 def doubt(*events):
     written = Written()
     for at_ms, node, event, gid in events:
-        written.event(at_ms, node, event, role="resource-manager", gid=gid)
+        written.event(at_ms, node, event, role="resource-manager", gid=gid, effects={})
     return written
 
 
@@ -207,7 +207,7 @@ def test_every_figure_declares_what_it_is(name):
 def test_no_figure_has_values_in_dimensions_it_does_not_declare(name):
     written = led((1500, "n2", 2)).fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]])
     written.call(100, 5).call(1100, 5, "info:net-timeout").call(1200, 5, node="n2").message(5, "n1", "n2")
-    written.event(50, "n1", "prepared", gid="a").event(60, "n1", "decided", gid="a", decision="abort")
+    written.event(50, "n1", "prepared", gid="a", effects={}).event(60, "n1", "decided", gid="a", decision="abort")
     for row in measure_all(written.recording).get(name, {"values": []})["values"]:
         used = {key for key in ("side", "f", "node") if row[key]} | ({"phase"} if row["phase"] != "all" else set())
         assert used <= set(load(name).dimensions)

@@ -17,7 +17,7 @@ class MalformedEventError(ValueError):
     """A recorded event lacks a field, or a field has the wrong type."""
 
 
-class RecordedEvent(msgspec.Struct, frozen=True, gc=False, tag_field="event", tag=snake_case):
+class RecordedEvent(msgspec.Struct, gc=False, tag_field="event", tag=snake_case):
     """Base of all event types. A subclass reads the rows that have its name in snake case, or its `tag`."""
 
     from_runner: ClassVar[bool] = False

@@ -137,7 +137,7 @@ class MachineBusy(RunnerEvent):
     timeout_ns: float
     timeout_key: str | None = None
     """The key that sets this timeout, if it is known."""
-    delays: tuple[tuple[int, int], ...] = ()
+    delays: tuple[tuple[float, float], ...] = ()
     """Start and length of each delay."""
     slowdown_needed: float = 0
     """The `--slowdown` that makes these delays harmless; 0 if none does."""

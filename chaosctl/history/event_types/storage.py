@@ -25,7 +25,7 @@ class Stored(RecordedEvent):
 class Replaced(RecordedEvent):
     """A write of `value` superseded the `values` that its coordinator had seen."""
 
-    marker = "values"
+    marker = "key"
 
     key: int | str
     value: Any
@@ -47,6 +47,14 @@ class Sequenced(RecordedEvent):
     value: Any
 
 
+class LogTruncated(RecordedEvent, tag="discarded"):
+    """An old primary dropped all writes after the sequence number `base`."""
+
+    marker = "base"
+
+    base: int
+
+
 class EntriesSaved(PaxosEvent, tag="accepted"):
     """A replica of an account has the first `count` entries of a leader on disk."""
 
@@ -57,8 +65,6 @@ class EntriesSaved(PaxosEvent, tag="accepted"):
 class Discarded(RecordedEvent):
     """A replica adopted the state of another node and dropped writes of its own."""
 
-    base: int | None = None
-    """Key-value stores: the last sequence number that was kept."""
     values: tuple[tuple[int | str, Any], ...] = ()
     """Key-value stores: key and value of each dropped write."""
     numbers: tuple[int, ...] = ()

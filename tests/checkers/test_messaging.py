@@ -1,4 +1,4 @@
-"""Messages that a broker acknowledged: what the check must pass, what it must convict, and what it can't know."""
+"""A broker must deliver the messages that it acknowledged."""
 
 import pytest
 
@@ -43,11 +43,11 @@ TOOK_G, TOOK_H = "n2 committed gid=g", "n2 committed gid=h"
         (TOOK_G, UNKNOWN),  # nothing was acknowledged
     ],
 )
-def test_a_broker_delivers_what_it_acknowledged(events, verdict):
+def test_acknowledged_messages_are_delivered(events, verdict):
     assert judge_check("acknowledged-messages", Story(events).recording()).valid == verdict
 
 
-def test_a_broker_that_is_a_role_has_what_it_got_since_its_server_last_fell_and_passes_what_is_refused():
+def test_messages_kept_by_a_broker_are_not_lost():
     fell = "!runner server_killed server=message-broker"
     for events, verdict in (
         (f"{fell}; {BACK}; {G}; {H}; {TOOK_H}", UNKNOWN),
@@ -60,8 +60,8 @@ def test_a_broker_that_is_a_role_has_what_it_got_since_its_server_last_fell_and_
         assert judge_check("acknowledged-messages", recording).valid == verdict
 
 
-def test_the_verdict_says_which_broker_it_was_and_what_it_does_before_it_acknowledges():
+def test_reason_names_the_broker_and_its_durability():
     started = "!runner server_started server=message-broker kind=redis promise=snapshots"
-    judgement = judge_check("acknowledged-messages", Story(f"{started}; {G}; {H}; {TOOK_H}").recording())
-    assert judgement.why == "1 of 2 messages that redis (snapshots) acknowledged were lost."
-    assert judgement.counts == {"acknowledged": 2, "lost": 1, "undelivered": 1}
+    finding = judge_check("acknowledged-messages", Story(f"{started}; {G}; {H}; {TOOK_H}").recording())
+    assert finding.why == "1 of 2 messages that redis (snapshots) acknowledged were lost."
+    assert finding.counts == {"acknowledged": 2, "lost": 1, "undelivered": 1}

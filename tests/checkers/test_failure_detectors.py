@@ -1,4 +1,4 @@
-"""Completeness and accuracy of failure detectors: recordings that must pass beside those that must not."""
+"""Completeness and accuracy of failure detectors."""
 
 import pytest
 
@@ -37,7 +37,7 @@ SEEN_BY_N3 = ((2200, "n3", "suspected"), (6100, "n3", "trusted"))
         ("pass", [(2100, "n1", "killed"), (5500, "n1", "ready")]),
     ],
 )
-def test_what_stays_dead_for_the_grace_period_is_suspected_by_all_until_it_is_back(verdict, events):
+def test_crashed_node_is_suspected(verdict, events):
     dies = [(2000, "n2", "killed"), (6000, "n2", "started"), (6050, "n2", "ready")] if events else []
     run = written(*sorted([*events, *dies, *(SEEN_BY_N3 if events else ())]))
     assert load("strong-completeness").judge(run.recording).valid == verdict
@@ -54,10 +54,10 @@ def test_what_stays_dead_for_the_grace_period_is_suspected_by_all_until_it_is_ba
         ("pass", [(8000, "n1", "suspected"), (9100, "n1", "killed"), (9200, "n1", "ready")]),
     ],
 )
-def test_who_lives_in_the_end_is_not_suspected_in_the_end(verdict, events):
+def test_running_node_is_trusted_at_the_end(verdict, events):
     assert load("eventual-accuracy").judge(written(*events).recording).valid == verdict
 
 
 @pytest.mark.parametrize("check", ["strong-completeness", "eventual-accuracy"])
-def test_a_run_without_monitors_proves_nothing_of_failure_detectors(check):
+def test_unknown_without_monitors(check):
     assert load(check).judge(written(placement={"voter": ("n1",)}).recording).valid == "unknown"

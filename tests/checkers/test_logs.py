@@ -1,3 +1,5 @@
+"""Checks of replicated logs."""
+
 import pytest
 
 from chaosctl.verdict.decide import judge_check
@@ -19,7 +21,7 @@ A, B = '{"client":"c1","number":1}', '{"client":"c2","number":1}'
         ("n1 became_leader term=1", "unknown"),
     ],
 )
-def test_a_log_agrees_only_if_all_apply_the_same_commands_one_after_another(events, verdict):
+def test_nodes_apply_the_same_commands(events, verdict):
     assert judge_check("log-agreement", Story(events).recording()).valid == verdict
 
 
@@ -33,7 +35,7 @@ def test_a_log_agrees_only_if_all_apply_the_same_commands_one_after_another(even
         ("n1 became_leader term=1", "unknown"),
     ],
 )
-def test_logs_match_only_if_an_entry_in_common_has_the_same_before_it(events, verdict):
+def test_common_entry_implies_equal_prefix(events, verdict):
     assert judge_check("log-matching", Story(events).recording()).valid == verdict
 
 
@@ -47,7 +49,7 @@ def test_logs_match_only_if_an_entry_in_common_has_the_same_before_it(events, ve
         ("index=2 term=1 by=3", "last=1 terms=[[1,1]]", "pass"),  # Committed under this very term, later.
     ],
 )
-def test_a_leaders_log_has_all_that_was_committed_under_earlier_terms(committed, log, verdict):
+def test_leader_has_committed_entries(committed, log, verdict):
     story = Story(f"n1 committed {committed}; n2 became_leader term=3; n2 leads_with term=3 {log}")
     assert judge_check("leader-completeness", story.recording()).valid == verdict
 
@@ -55,14 +57,20 @@ def test_a_leaders_log_has_all_that_was_committed_under_earlier_terms(committed,
 @pytest.mark.parametrize(
     ("copies", "verdict"),
     [
-        ("n2 appended index=1 term=1 before=0; n2 appended index=2 term=3 before=1", "pass"),
-        ("n2 appended index=1 term=1 before=0", "fail"),  # Figure 8: a majority has it, but none of term 3.
-        ("n2 appended index=1 term=1 before=0; n1/1 appended index=2 term=3 before=1", "fail"),  # One node twice.
-        ("n2 appended index=1 term=1 before=0; n2 appended index=2 term=2 before=1", "fail"),
+        ("n2 appended index=1 term=1 before=0 command=x; n2 appended index=2 term=3 before=1 command=x", "pass"),
+        ("n2 appended index=1 term=1 before=0 command=x", "fail"),  # Figure 8: a majority has it, but none of term 3.
+        (
+            "n2 appended index=1 term=1 before=0 command=x; n1/1 appended index=2 term=3 before=1 command=x",
+            "fail",
+        ),  # One node twice.
+        ("n2 appended index=1 term=1 before=0 command=x; n2 appended index=2 term=2 before=1 command=x", "fail"),
     ],
 )
-def test_an_entry_is_committed_only_once_no_later_leader_can_lack_it(copies, verdict):
-    story = Story("n1 appended index=1 term=1 before=0; n1 became_leader term=3; n1 appended index=2 term=3 before=1")
+def test_premature_commit_fails(copies, verdict):
+    story = Story(
+        "n1 appended index=1 term=1 before=0 command=x; n1 became_leader term=3; "
+        "n1 appended index=2 term=3 before=1 command=x"
+    )
     story.events(f"{copies}; n1 committed index=1 term=1 by=3")
     story.events("n3 committed index=1 term=1 by=4")  # A follower knows from its leader, and need not count.
     assert judge_check("leader-completeness", story.recording()).valid == verdict

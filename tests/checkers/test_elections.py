@@ -1,4 +1,4 @@
-"""Elections: what each check must pass and what it must convict, from events and answers."""
+"""Checks of elections and leaders."""
 
 import pytest
 
@@ -12,26 +12,26 @@ PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
     ("events", "verdict"),
     [
         ("n1 became_leader term=1; n2 became_leader term=2", PASS),
-        ("n1 became_leader term=1; n1/1 became_leader term=1", PASS),  # forgot, and won again: others convict that
+        ("n1 became_leader term=1; n1/1 became_leader term=1", PASS),  # forgot, and won again: other checks find that
         ("n1 became_leader term=1; n2 became_leader term=1", FAIL),
         ("n1 became_leader term=1; n2 became_leader term=2; n3 became_leader term=1", FAIL),
         ("n1 voted term=1 candidate=n1", UNKNOWN),
     ],
 )
-def test_a_term_has_one_leader_at_most(events, verdict):
+def test_one_leader_per_term(events, verdict):
     assert judge_check("election-safety", Story(events).recording()).valid == verdict
 
 
-def test_two_leaders_of_a_term_are_shown_with_their_events_and_times():
-    judgement = judge_check(
+def test_evidence_shows_both_leaders():
+    finding = judge_check(
         "election-safety", Story("@5 n1 became_leader term=7; @9 n2 became_leader term=7").recording()
     )
-    assert judgement.why == "n1 and n2 both became leader of term 7."
-    assert [one.text for one in judgement.evidence] == [
+    assert finding.why == "n1 and n2 both became leader of term 7."
+    assert [one.text for one in finding.evidence] == [
         "n1 became leader of term 7 at 0.005 s",
         "n2 became leader of term 7 at 0.009 s",
     ]
-    assert [one.events for one in judgement.evidence] == [("n1/0/1",), ("n2/0/1",)]
+    assert [one.events for one in finding.evidence] == [("n1/0/1",), ("n2/0/1",)]
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_two_leaders_of_a_term_are_shown_with_their_events_and_times():
         ("n1 became_leader term=1", UNKNOWN),
     ],
 )
-def test_a_node_votes_for_one_candidate_a_term_over_all_its_incarnations(events, verdict):
+def test_one_vote_per_term(events, verdict):
     assert judge_check("one-vote-a-term", Story(events).recording()).valid == verdict
 
 
@@ -62,11 +62,11 @@ def test_a_node_votes_for_one_candidate_a_term_over_all_its_incarnations(events,
         ("n1 stepped_down term=1", UNKNOWN),
     ],
 )
-def test_terms_grow_on_each_node_over_restarts(events, verdict):
+def test_terms_grow_across_restarts(events, verdict):
     assert judge_check("terms-grow", Story(events).recording()).valid == verdict
 
 
-def test_an_old_vote_that_is_sent_again_after_a_restart_is_no_step_back():
+def test_resent_vote_is_no_decrease():
     story = Story("n1 voted term=1 candidate=n1; n1/1 voted term=2 candidate=n2").again(0)
     assert judge_check("terms-grow", story.recording()).valid == PASS
     late = Story("n1/1 voted term=2 candidate=n2; n1 voted term=1 candidate=n1")  # first read after the restart
@@ -90,22 +90,22 @@ def test_an_old_vote_that_is_sent_again_after_a_restart_is_no_step_back():
         ("n1 voted term=1 candidate=n1", UNKNOWN),
     ],
 )
-def test_a_leader_needs_the_votes_of_a_quorum_wherever_they_stand_in_the_events(events, verdict):
+def test_leader_needs_a_quorum(events, verdict):
     assert judge_check("quorum-backed", Story(events).recording()).valid == verdict
 
 
-def test_a_vote_that_is_told_twice_counts_once():
+def test_repeated_vote_counts_once():
     story = Story("n1 voted term=1 candidate=n1; n1/1 voted term=1 candidate=n1; n1 became_leader term=1")
     assert judge_check("quorum-backed", story.again(0).recording()).valid == FAIL
 
 
-def test_votes_of_nodes_that_are_no_members_do_not_count():
+def test_votes_of_non_members_do_not_count():
     events = "n1 voted term=1 candidate=n1; n4 voted term=1 candidate=n1; n1 became_leader term=1"
     story = Story(events, nodes=4, quorum=2, placement={"voter": ("n1", "n2", "n3")})
     assert judge_check("quorum-backed", story.recording()).valid == FAIL
 
 
-def test_a_leader_without_a_quorum_is_unknown_where_none_is_declared_or_votes_may_be_missing():
+def test_unknown_without_quorum_or_complete_votes():
     assert judge_check("quorum-backed", Story("n1 became_leader term=1", quorum=None).recording()).valid == UNKNOWN
     torn = Story("n1 became_leader term=1")
     torn.complete = False
@@ -123,11 +123,11 @@ def test_a_leader_without_a_quorum_is_unknown_where_none_is_declared_or_votes_ma
         ("0-10 n2/2, 11-20 n3/3, 30-40 n2/2", FAIL),
     ],
 )
-def test_clients_never_see_a_deposed_leader_confirmed(answers, verdict):
+def test_clients_never_see_an_old_leader(answers, verdict):
     assert judge_check("one-effective-leader", _asked(answers).recording()).valid == verdict
 
 
-def test_refused_questions_are_no_answers():
+def test_refusals_are_not_answers():
     story = Story().call("who-leads", 0, 10, "fail:temporarily-unavailable").call("who-leads", 20, None)
     assert judge_check("one-effective-leader", story.recording()).valid == UNKNOWN
 
@@ -152,11 +152,11 @@ LEADS = {"leader_event": "became_leader", "stepped_down_event": "stepped_down"}
         ("@100 !n1 ready", UNKNOWN),  # nodes that emit nothing
     ],
 )
-def test_in_the_end_one_node_leads(events, verdict):
+def test_one_leader_at_the_end(events, verdict):
     assert judge_check("leader-in-the-end", Story(events, **LEADS).recording()).valid == verdict
 
 
-def test_a_leader_in_the_end_is_unknown_where_nothing_makes_one():
+def test_unknown_without_leader_event():
     assert judge_check("leader-in-the-end", Story("n1 became_leader term=1").recording()).valid == UNKNOWN
 
 
@@ -200,7 +200,7 @@ def _asked(answers: str) -> Story:
         ("n3 became_leader term=2", UNKNOWN),
     ],
 )
-def test_in_the_end_all_live_members_name_one_leader_that_lives(events, verdict):
+def test_members_agree_on_a_running_leader(events, verdict):
     assert judge_check("leader-agreed", Story(events, **LEADS).recording()).valid == verdict
 
 
@@ -215,25 +215,25 @@ def test_in_the_end_all_live_members_name_one_leader_that_lives(events, verdict)
         ((1100, 1150, "n1"), [["n1"], ["n2"], ["n3"]], {}, FAIL),
     ],
 )
-def test_a_side_with_half_of_the_nodes_or_fewer_serves_nobody(asked, groups, options, verdict):
+def test_minority_does_not_serve(asked, groups, options, verdict):
     begin, end, node = asked
     story = Story(nodes=3, options=options).fault(1000, 2000, groups=groups).call("who-leads", begin, end, node=node)
     assert judge_check("minority-silent", story.recording()).valid == verdict
 
 
 @pytest.mark.parametrize(("node", "verdict"), [("n1", PASS), ("n3", FAIL)])
-def test_of_two_halves_only_the_one_with_the_tie_breaker_may_serve(node, verdict):
+def test_tie_breaker_decides_between_halves(node, verdict):
     story = Story(nodes=4, options={"tie_breaker": "n2"}).fault(1000, 2000, groups=[["n1", "n2"], ["n3", "n4"]])
     story.call("who-leads", 1100, 1150, node=node).call("who-leads", 1200, 1250, "fail:abort", node="n3")
     assert judge_check("minority-silent", story.recording()).valid == verdict
 
 
-def test_a_term_has_one_leader_by_the_word_of_its_followers_too():
+def test_followers_reveal_a_second_leader():
     story = Story("n1 became_leader term=1; n2 leader_seen term=1 leader=n3")
     assert judge_check("election-safety", story.recording()).valid == FAIL
 
 
-def test_a_grantor_never_grants_below_what_it_granted_before_a_restart():
+def test_grants_grow_across_restarts():
     story = Story("n1 granted term=9 candidate=n2; n1/1 granted term=5 candidate=n3")
     assert judge_check("terms-grow", story.recording()).valid == FAIL
 
@@ -242,11 +242,11 @@ def test_a_grantor_never_grants_below_what_it_granted_before_a_restart():
     ("leader", "behind", "verdict"),
     [("n1", [], PASS), ("n2", ["n1"], PASS), ("n1", ["n1"], FAIL), ("n1", ["n1", "n2"], PASS)],
 )
-def test_nobody_leads_without_what_a_quorum_has(leader, behind, verdict):
+def test_leader_has_committed_entries(leader, behind, verdict):
     story = Story(f"{leader} became_leader term=1", nodes=3, options={"behind": behind})
     assert judge_check("leader-completeness", story.recording()).valid == verdict
 
 
-def test_who_grants_others_newer_leases_may_still_lead_under_its_own():
+def test_each_role_has_its_own_terms():
     story = Story("n1 granted term=9 candidate=n2; n1 became_leader term=5")
     assert judge_check("terms-grow", story.recording()).valid == PASS

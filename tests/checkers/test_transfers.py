@@ -1,4 +1,4 @@
-"""Transfers that are complete in the end: what each check must pass, and what it must convict."""
+"""Transfers and messages must be finished at the end of a run."""
 
 import pytest
 
@@ -41,7 +41,7 @@ ACCEPTED = 'n1 accepted_transfer gid=g legs={"a0":-5,"a1":5}'
         ("n1 decided gid=g decision=abort participants=[]", UNKNOWN),  # nothing ever happened
     ],
 )
-def test_a_transfer_has_all_of_its_effects_in_the_end_or_none(events, verdict):
+def test_transfer_is_complete_or_undone(events, verdict):
     assert judge_check("eventual-atomicity", Story(events).recording()).valid == verdict
 
 
@@ -58,7 +58,7 @@ def test_a_transfer_has_all_of_its_effects_in_the_end_or_none(events, verdict):
         (f"{ACCEPTED}; @9000 !n2 killed incarnation=0", ["ok", "ok"], UNKNOWN),
     ],
 )
-def test_clients_are_told_what_was_accepted(events, outcomes, verdict):
+def test_answers_match_accepted_transfers(events, outcomes, verdict):
     story = Story(events)
     for number, outcome in enumerate(outcomes):
         story.call("transfer", 10 * number + 1, 10 * number + 5, outcome, value={"from": "a0", "to": "a1", "amount": 5})
@@ -80,7 +80,7 @@ def test_clients_are_told_what_was_accepted(events, outcomes, verdict):
         ("n1 message_done message=g", UNKNOWN),
     ],
 )
-def test_no_message_is_left_on_its_way_in_the_end(events, verdict):
+def test_no_message_is_left(events, verdict):
     assert judge_check("nothing-left", Story(events).recording()).valid == verdict
 
 
@@ -97,7 +97,7 @@ DEAD = f"{AGAIN}; n1 dead_lettered message=g gid=g tries=3"
         (f"{DEAD}; n1 message_stored message=g; {AGAIN}; n1 message_done message=g", PASS),  # counted anew
     ],
 )
-def test_a_message_is_delivered_no_more_often_than_is_declared(events, verdict):
+def test_deliveries_are_limited(events, verdict):
     story = Story(events, options={"max_deliveries": 3})
     assert judge_check("nothing-left", story.recording()).valid == verdict
 
@@ -109,17 +109,17 @@ def test_a_message_is_delivered_no_more_often_than_is_declared(events, verdict):
         ("@5000 n1 message_stored message=g; n1 message_done message=g", PASS),
         ("@5000 n1 message_stored message=g; n1 dead_lettered message=g gid=g", PASS),  # in vain once more
         ("@5000 !n1 killed incarnation=0; !n1 started; !n1 ready", PASS),  # before it had done as it was ordered, maybe
-        ("@5000 !n2 killed incarnation=0; !n2 started; !n2 ready", FAIL),  # another's start is no excuse
+        ("@5000 !n2 killed incarnation=0; !n2 started; !n2 ready", FAIL),  # another node restarted
         ("@9000 !n1 killed incarnation=0", UNKNOWN),
     ],
 )
-def test_a_dead_letter_is_there_when_an_operator_has_it_delivered_again(later, verdict):
+def test_operator_revives_dead_letters(later, verdict):
     story = Story(f"{DEAD}; {later}")
     story.fault_row("applied", 4500, kind="operator", targets=["n1"], details={"command": "redeliver"})
     assert judge_check("nothing-left", story.recording()).valid == verdict
 
 
-def test_what_is_a_dead_letter_only_after_the_order_stays_one():
+def test_later_dead_letter_may_stay():
     story = Story(f"@5000 {DEAD}").fault_row(
         "applied", 4500, kind="operator", targets=["n1"], details={"command": "redeliver"}
     )
@@ -127,7 +127,7 @@ def test_what_is_a_dead_letter_only_after_the_order_stays_one():
 
 
 @pytest.mark.parametrize(("stalled_ms", "verdict"), [(500, FAIL), (1500, FAIL), (2000, UNKNOWN)])
-def test_a_task_that_a_fault_held_up_into_the_grace_period_may_have_been_the_one_to_end_a_transfer(stalled_ms, verdict):
+def test_delayed_task_may_still_finish_a_transfer(stalled_ms, verdict):
     story = Story(TAKEN)
     story.fault_row("armed", name="stall", kind="stall", targets=["n3"], details={"stall_ns": stalled_ms * 1_000_000})
     story.fault_row("applied", 7000, name="stall", kind="stall", targets=["n3"], occurrence=0)

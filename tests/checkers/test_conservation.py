@@ -1,4 +1,4 @@
-"""Audits in the middle of a run: what a node may be found to hold, and what no commit explains."""
+"""Audits during a run must fit the commits of their node."""
 
 import pytest
 
@@ -40,11 +40,11 @@ def verdict_on(events, found, begin_ms, end_ms, **options):
         ("n2 committed gid=g", {"a0": 1, "a2": 1}, (150, 160), UNKNOWN),  # nobody said what that changed
     ],
 )
-def test_an_audit_finds_all_of_what_was_committed_before_it_and_nothing_else(events, found, times_ms, verdict):
+def test_audit_includes_exactly_the_earlier_commits(events, found, times_ms, verdict):
     assert verdict_on(events, found, *times_ms) == verdict
 
 
-def test_a_server_may_show_a_commit_before_its_node_has_heard_of_it():
+def test_server_may_show_a_commit_early():
     early = {"a0": 95, "a2": 105}
     assert verdict_on(MOVES, early, 50, 60) == FAIL
     assert verdict_on(MOVES, early, 50, 60, backend="postgresql") == PASS
@@ -53,29 +53,29 @@ def test_a_server_may_show_a_commit_before_its_node_has_heard_of_it():
     assert verdict_on(late, early, 10_005, 10_020, backend="postgresql") == PASS
 
 
-def test_a_server_may_have_committed_what_its_node_never_told():
+def test_server_may_have_unreported_commits():
     untold = {"a0": 65, "a2": 105}
     assert verdict_on(MOVES, untold, 150, 160) == FAIL
     assert verdict_on(MOVES, untold, 150, 160, backend="mariadb") == PASS
     assert verdict_on(MOVES, {"a0": 64, "a2": 105}, 150, 160, backend="mariadb") == FAIL
 
 
-def test_an_audit_with_too_many_commits_meanwhile_is_not_judged():
+def test_audit_with_many_concurrent_commits_is_skipped():
     many = "; ".join(f'n2 prepared gid=g{one} effects={{"a0":-1}}; n2 committed gid=g{one}' for one in range(11))
     assert verdict_on(many, {"a0": 7}, 0, 100) == UNKNOWN
     assert verdict_on(many, {"a0": 7}, 90, 100) == FAIL
 
 
-def test_every_audit_counts_and_not_the_last_alone():
+def test_every_audit_counts():
     story = Story(MOVES, options=OPTIONS)
     story.call("audit", 50, 60, node="n2", result={"a0": 95, "a2": 105})
     story.call("audit", 150, 160, node="n2", result={"a0": 95, "a2": 105}, final=True)
-    judgement = judge_check("local-conservation", story.recording())
-    assert judgement.why == "An audit of n2 found a0 -5, a2 +5, but the commits of n2 do not explain this."
-    assert [one.operations for one in judgement.evidence] == [(1,)]
+    finding = judge_check("local-conservation", story.recording())
+    assert finding.why == "An audit of n2 found a0 -5, a2 +5, but the commits of n2 do not explain this."
+    assert [one.operations for one in finding.evidence] == [(1,)]
 
 
-def test_without_audits_or_without_the_options_nothing_is_proven():
+def test_unknown_without_audits_or_options():
     assert judge_check("local-conservation", Story(MOVES, options=OPTIONS).recording()).valid == UNKNOWN
     story = Story(MOVES).call("audit", 150, 160, node="n2", result={"a0": 95, "a2": 105})
     assert judge_check("local-conservation", story.recording()).valid == UNKNOWN

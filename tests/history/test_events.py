@@ -1,0 +1,68 @@
+"""Events are read as types, and those types fit what the built-in patterns emit."""
+
+import importlib
+import pkgutil
+
+import msgspec
+import pytest
+
+from chaosctl.catalogue import load_pattern
+from chaosctl.events import Event
+from chaosctl.history import event_types
+from chaosctl.history.event_types import MalformedEventError, RecordedEvent
+from chaosctl.history.event_types.elections import BecameLeader, LeaderClaim, LeaseRenewed, Voted
+from chaosctl.history.event_types.transactions import Committed
+from chaosctl.history.events import events_of
+from chaosctl.metrics import measure_all
+from chaosctl.node.calls import AnsweredEarly
+from chaosctl.patterns import PATTERNS
+from tests.checkers.stories import Story
+
+
+def test_events_come_once_and_in_order():
+    recording = Story("n2 voted term=3 candidate=n1; n1 became_leader epoch=3 extra=1").again(0).recording()
+    events = events_of(recording, BecameLeader, Voted)
+    assert [(type(event), event.node, event.term) for event in events] == [(Voted, "n2", 3), (BecameLeader, "n1", 3)]
+
+
+def test_unrelated_events_of_the_same_name_are_skipped():
+    recording = Story("n1 committed index=1 term=1 by=1; n1 committed gid=g").recording()
+    assert [event.gid for event in events_of(recording, Committed)] == ["g"]
+
+
+def test_a_malformed_event_names_its_node_and_field():
+    with pytest.raises(MalformedEventError, match=r'"voted" of n2.*term'):
+        events_of(Story("n2 voted term=three candidate=n1").recording(), Voted)
+
+
+@pytest.mark.parametrize(("token", "is_measured"), [("1", True), ("one", False)])
+def test_a_metric_has_no_value_if_its_events_are_malformed(token, is_measured):
+    recording = Story(f"n1 written position=1 token=2; n1 written position=2 token={token}").recording()
+    assert ("damaging-writes" in measure_all(recording)) is is_measured
+
+
+def test_patterns_emit_every_field_that_is_read():
+    """Otherwise, renaming an event or a field in a pattern would silently disable a check."""
+    for name in PATTERNS:
+        load_pattern(name)
+    for module in pkgutil.iter_modules(event_types.__path__):
+        importlib.import_module(f"{event_types.__name__}.{module.name}")
+    emitted = {*_subclasses(Event), AnsweredEarly}
+    for reader in _subclasses(RecordedEvent):
+        if reader.from_runner or reader is LeaderClaim or not reader.__module__.startswith(event_types.__name__):
+            continue
+        if reader.__name__.endswith(("Event", "Change")) or reader.__name__ == "Decision":
+            continue  # Base classes.
+        writers = [kind for kind in emitted if kind.__struct_config__.tag == reader.__struct_config__.tag]
+        assert writers, reader
+        assert _fields(reader) - _fields(BecameLeader if reader is LeaseRenewed else RecordedEvent) <= set().union(
+            *map(_fields, writers)
+        ), reader
+
+
+def _subclasses(base):
+    return [kind for child in base.__subclasses__() for kind in (child, *_subclasses(child))]
+
+
+def _fields(kind):
+    return {field.encode_name for field in msgspec.structs.fields(kind)}
