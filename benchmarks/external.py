@@ -117,7 +117,7 @@ def broadcast(program: str) -> list[Row]:
         recording = finished.recording
         nodes = set(recording.declared.nodes)
         invoked = sum(row.type == "invoke" for row in recording.operations)
-        ends = {row.id: {row.process, row.dest} for row in recording.messages() if row.fate == "sent"}
+        ends = {row.id: {row.process, row.dest} for row in recording.messages() if row.status == "sent"}
         sent = sum(end <= nodes for end in ends.values())
     check = finished.verdict.checks["set-full"]
     what = f"broadcast, {program}"

@@ -111,10 +111,10 @@ def _delivered_requests(recording: Recording) -> list[_Request]:
     by_msg_id: dict[tuple[str, int | None], _Request] = {}
     delivered: list[_Request] = []
     for row in recording.messages():
-        if row.fate == "delivered" and row.id in in_transit:
+        if row.status == "delivered" and row.id in in_transit:
             delivered.append(in_transit.pop(row.id))
             delivered[-1].read_ns = row.time
-        elif row.fate != "sent" or (row.dest in nodes and row.process in nodes):
+        elif row.status != "sent" or (row.dest in nodes and row.process in nodes):
             continue
         elif row.dest in nodes and row.in_reply_to is None:
             by_msg_id[row.process, row.msg_id] = in_transit[row.id] = _Request(row.dest, row.type, row.time)

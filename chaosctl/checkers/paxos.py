@@ -148,11 +148,11 @@ def _proposals(recording: Recording) -> Iterator[_Proposal]:
     delivered: defaultdict[_Round, list[_Promise]] = defaultdict(list)
     seen: set[tuple[_Round, bytes]] = set()
     for row in recording.messages():
-        if row.fate == "sent" and row.type == "promise" and row.process in acceptors:
+        if row.status == "sent" and row.type == "promise" and row.process in acceptors:
             in_transit[row.id] = _Promise.from_row(row)
-        elif row.fate == "delivered" and (promise := in_transit.pop(row.id, None)):
+        elif row.status == "delivered" and (promise := in_transit.pop(row.id, None)):
             delivered[promise.round].append(promise._replace(delivered_ns=row.time))
-        elif row.fate == "sent" and row.type == "accept":
+        elif row.status == "sent" and row.type == "accept":
             body = msgspec.json.decode(row.body)
             round_, value = _Round(row.process, body.get("slot", 0), as_ballot(body["ballot"])), body.get("value")
             if (round_, key_of(value)) not in seen:

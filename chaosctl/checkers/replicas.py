@@ -221,9 +221,9 @@ def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:
     """Yield the `hint` messages that their receiver answered, and so must have on disk."""
     hints: dict[tuple[str, int | None], MessageRow] = {}
     for row in recording.messages():
-        if row.fate == "sent" and row.type == "hint":
+        if row.status == "sent" and row.type == "hint":
             hints[row.process, row.msg_id] = row
-        elif row.fate == "sent" and row.type == "hint_ok" and (row.dest, row.in_reply_to) in hints:
+        elif row.status == "sent" and row.type == "hint_ok" and (row.dest, row.in_reply_to) in hints:
             yield hints.pop((row.dest, row.in_reply_to))
 
 

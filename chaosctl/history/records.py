@@ -90,7 +90,7 @@ class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):  #
 
     time: int
     id: int
-    fate: str
+    status: str
     """One of sent, delivered and dropped."""
     process: str = ""
     """The process that wrote the message, whatever it put into `src`."""

@@ -73,7 +73,7 @@ def _traffic(recording: Recording) -> _Traffic | None:
     observed, nodes = Observed(recording), frozenset(recording.declared.nodes)
     traffic, row = _Traffic(Counter(), Counter()), None
     for row in recording.messages():
-        if row.fate == "sent" and row.process != row.dest and row.process in nodes and row.dest in nodes:
+        if row.status == "sent" and row.process != row.dest and row.process in nodes and row.dest in nodes:
             traffic.by_type[row.type] += 1
             for phase in observed.phases_at(row.time):
                 traffic.by_phase[phase] += 1

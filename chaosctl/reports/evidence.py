@@ -206,12 +206,12 @@ class _RowIndex:
         return Step(when, text.replace(f" at {when}", "", 1).rstrip(",") if when else text, rows)
 
     def _message_text(self, rows: list[MessageRow]) -> str:
-        sent = next((row for row in rows if row.fate == "sent"), None)
+        sent = next((row for row in rows if row.status == "sent"), None)
         route = ""
         if sent is not None:
             body = bytes(sent.body).decode("utf-8", "replace")
             route = printable(f" {sent.process} {self._symbols.arrow} {sent.dest} {body}", 160)
-        steps = [f"{row.fate} {time_text(row.time)}" + (f" ({row.why})" if row.why else "") for row in rows[:6]]
+        steps = [f"{row.status} {time_text(row.time)}" + (f" ({row.why})" if row.why else "") for row in rows[:6]]
         return printable(f"message {rows[0].id}:{route} {', '.join(steps)}")
 
 

@@ -35,10 +35,10 @@ def lost_messages(run: StoredRun) -> list[LostMessage]:
     lost = []
     try:
         for row in run.recording.messages():
-            if row.fate == "dropped" and row.faults and len(dropped) < MAX_DROPPED_MESSAGES:
+            if row.status == "dropped" and row.faults and len(dropped) < MAX_DROPPED_MESSAGES:
                 dropped[row.id] = row.faults[-1]
         for row in run.recording.messages() if dropped else ():
-            if row.fate == "sent" and row.id in dropped and row.process in nodes and row.dest in nodes:
+            if row.status == "sent" and row.id in dropped and row.process in nodes and row.dest in nodes:
                 body = msgspec.json.decode(row.body)
                 carried = {key: value for key, value in body.items() if key not in ENVELOPE}
                 lost.append(LostMessage(row, {*_scalars(carried)}, dropped[row.id]))

@@ -66,9 +66,9 @@ def _in_order(instant: Iterator[Row]) -> Iterator[Row]:
         if not isinstance(row, MessageRow):
             waiting[_actor(row)].append(row)
             continue
-        if row.fate == "sent":
+        if row.status == "sent":
             yield from waiting.pop(row.process, ())
-        elif row.fate == "dropped":
+        elif row.status == "dropped":
             yield from waiting.pop(_FAULT, ())
         yield row
     yield from sorted((row for rows in waiting.values() for row in rows), key=_rank)
@@ -102,13 +102,13 @@ class _Formatter:
     def line(self, row: Row) -> str:
         """Return the line for a row, or "" if it is omitted."""
         match row:
-            case MessageRow(fate="sent"):
+            case MessageRow(status="sent"):
                 parts = row.process, "sent", self._name_message(row) + _spaced(_body(row))
             case MessageRow():
                 name, dest = self._messages.get(row.id, (f"message {row.id}", ""))
-                if row.fate == "delivered" and dest in self._clients:
+                if row.status == "delivered" and dest in self._clients:
                     return ""
-                parts = dest, "lost" if row.fate == "dropped" else row.fate, name + self._cause(row)
+                parts = dest, "lost" if row.status == "dropped" else row.status, name + self._cause(row)
             case Operation(type="invoke"):
                 parts = row.client, "invoked", f"{row.f}{_value(row.value)} at {row.node}"
             case Operation():

@@ -171,7 +171,7 @@ class Router:
         row = MessageRow(
             time=now_ns - (self._journal.zero_ns or 0),
             id=message.id,
-            fate="sent",
+            status="sent",
             process=message.process,
             src=envelope.src,
             dest=envelope.dest,
@@ -216,7 +216,7 @@ class Router:
         elif self._is_logged:
             time_ns = now_ns - (self._journal.zero_ns or 0)
             self._journal.message(
-                MessageRow(time=time_ns, id=message.id, fate="delivered", faults=list(delivery.faults))
+                MessageRow(time=time_ns, id=message.id, status="delivered", faults=list(delivery.faults))
             )
 
     def _hand_over(self, message: Message, line: bytes) -> str:
@@ -270,7 +270,7 @@ class Router:
     def _drop(self, message: Message, why: str, faults: list[int]) -> None:
         if not self._is_logged:
             return
-        row = MessageRow(time=self._journal.now_ns(), id=message.id, fate="dropped", why=why, faults=faults)
+        row = MessageRow(time=self._journal.now_ns(), id=message.id, status="dropped", why=why, faults=faults)
         self._journal.message(row)
 
     def _is_client(self, name: str) -> bool:

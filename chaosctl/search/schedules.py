@@ -229,7 +229,7 @@ def _messages(rows: Iterator[MessageRow]) -> Iterator[tuple[int, Place]]:
     """Yield the messages sent from time 0 on. A node's messages to itself cross no link, and are skipped."""
     counts: Counter[tuple[str, str, str]] = Counter()
     for row in rows:
-        if row.fate == "sent" and row.time >= 0 and row.process != row.dest:
+        if row.status == "sent" and row.time >= 0 and row.process != row.dest:
             counts[row.process, row.dest, row.type] += 1
             nth = counts[row.process, row.dest, row.type]
             yield row.time, Place(row.process, row.type, row.dest, nth)

@@ -158,7 +158,7 @@ def _result(trial: Trial, run: RunResult, wall_s: float) -> Result:
         metrics=flat(run.metrics),
         sometimes=counts,
         hit=sum(1 for row in recording.faults if row.phase == "healed" and row.touched),
-        lost=sum(1 for row in recording.messages() if row.fate == "dropped"),
+        lost=sum(1 for row in recording.messages() if row.status == "dropped"),
         leaders=leaders,
         simulated_s=recording.declared.end_ns / 1e9,
         wall_s=wall_s,

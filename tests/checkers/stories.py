@@ -121,9 +121,12 @@ class Story:
         number = len(self._messages)
         raw = msgspec.Raw(msgspec.json.encode({"type": kind} | body))
         sent = MessageRow(
-            time=number * MS, id=number, fate="sent", process=process, src=process, dest=dest, type=kind, body=raw
+            time=number * MS, id=number, status="sent", process=process, src=process, dest=dest, type=kind, body=raw
         )
-        self._messages += [sent, *(MessageRow(time=number * MS, id=number, fate="delivered") for _ in range(delivered))]
+        self._messages += [
+            sent,
+            *(MessageRow(time=number * MS, id=number, status="delivered") for _ in range(delivered)),
+        ]
         return self
 
     def recording(self) -> Recording:

@@ -26,10 +26,10 @@ class Asked(Story):
                 self.log(begin_ms + answered_after_ms, process="n2", dest=client, type="write_ok", in_reply_to=1)
         return self
 
-    def log(self, at_ms: int, fate: str = "delivered", why: str = "", **sent) -> "Asked":
+    def log(self, at_ms: int, status: str = "delivered", why: str = "", **sent) -> "Asked":
         number = len(self._messages)
-        self._messages.append(MessageRow(time=at_ms * MS, id=number, fate="sent", **sent))
-        self._messages.append(MessageRow(time=at_ms * MS, id=number, fate=fate, why=why))
+        self._messages.append(MessageRow(time=at_ms * MS, id=number, status="sent", **sent))
+        self._messages.append(MessageRow(time=at_ms * MS, id=number, status=status, why=why))
         return self
 
     def verdict(self) -> str:

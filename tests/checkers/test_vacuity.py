@@ -184,7 +184,7 @@ def test_what_a_check_needs_is_named_where_it_is_missing(need, missing):
 def test_what_a_check_needs_is_found_where_it_is_there():
     story = Story("n1 learned value=1").call("propose", 0, 1, result=1)
     recording = story.recording()
-    recording.messages = lambda: iter([MessageRow(time=0, id=0, fate="sent")])
+    recording.messages = lambda: iter([MessageRow(time=0, id=0, status="sent")])
     needs = ("operations", "f:propose", "ok:propose", "events:learned", "messages", "quorum", "complete")
     assert missing_need(recording, needs) is None
 

@@ -20,7 +20,7 @@ def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", *
     for index in range(3):
         recorder.operation(Operation(index=index, time=index, process=index, type="invoke", f="read"))
     recorder.event(Event(time=1, node="n1", event="voted", id="n1/0/0"))
-    recorder.message(MessageRow(time=1, id=1, fate="dropped", why="cut"))
+    recorder.message(MessageRow(time=1, id=1, status="dropped", why="cut"))
     recorder.close()
     content = {"format": 1, "complete": True, "declared": msgspec.to_builtins(DECLARED)} | about
     folder.write_json(path / "run.json", content)

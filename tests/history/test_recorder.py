@@ -18,7 +18,9 @@ def operation(index=0, **row):
 
 def message(number=0, **row):
     body = msgspec.Raw(b'{"type":"vote"}')
-    return MessageRow(time=1, id=number, fate="sent", process="n1", src="n1", dest="n2", type="vote", body=body, **row)
+    return MessageRow(
+        time=1, id=number, status="sent", process="n1", src="n1", dest="n2", type="vote", body=body, **row
+    )
 
 
 def lines(path):
@@ -51,7 +53,7 @@ def test_batching_keeps_bytes_and_order(tmp_path):
     rows = [
         message(number, msg_id=number, faults=[number] if number % 3 else []) for number in range(ROWS_PER_BATCH + 1)
     ]
-    rows.append(MessageRow(time=5, id=1, fate="dropped", why="cut"))
+    rows.append(MessageRow(time=5, id=1, status="dropped", why="cut"))
     for row in rows:
         recorder.message(row)
     recorder.close()

@@ -68,7 +68,7 @@ class Written:
             self.recording.faults.append(FaultRow(time=round(to_ms * MS), phase="healed", **healed))
         return self
 
-    def message(self, at_ms: float, process: str, dest: str, fate: str = "sent", **row):
+    def message(self, at_ms: float, process: str, dest: str, status: str = "sent", **row):
         usual = {"id": len(self.messages), "process": process, "src": process, "dest": dest, "type": "vote"}
-        self.messages.append(MessageRow(time=round(at_ms * MS), fate=fate, **(usual | row)))
+        self.messages.append(MessageRow(time=round(at_ms * MS), status=status, **(usual | row)))
         return self

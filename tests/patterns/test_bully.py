@@ -34,7 +34,7 @@ duration = "{pause}"
 
 
 def counts(run, until_ns: int) -> list[int]:
-    sent = [row for row in run.finished.recording.messages() if row.fate == "sent" and row.time <= until_ns]
+    sent = [row for row in run.finished.recording.messages() if row.status == "sent" and row.time <= until_ns]
     return [sum(row.type == kind for row in sent) for kind in ("election", "answer", "coordinator")]
 
 

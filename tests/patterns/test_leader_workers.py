@@ -32,7 +32,7 @@ OF_A_TASK = {"submit", "accept", "assign", "done", "release", "append", "append_
 )
 def test_task_without_faults_costs_exactly_what_its_steps_say(standby, appends, released, simulate):
     run = simulate(ONE_TASK.replace("STANDBY", standby))
-    rows = [row for row in run.finished.recording.messages() if row.fate == "sent" and row.time < DURATION_NS]
+    rows = [row for row in run.finished.recording.messages() if row.status == "sent" and row.time < DURATION_NS]
     assert (
         Counter(row.type for row in rows if row.type in OF_A_TASK)
         == Counter(

@@ -139,7 +139,7 @@ def test_write_that_outlives_its_holder_is_refused_by_the_token_not_by_the_lease
     late = [
         row
         for row in run.finished.recording.messages()
-        if row.fate == "sent" and row.type == "error" and row.process == "n6"
+        if row.status == "sent" and row.type == "error" and row.process == "n6"
     ]
     assert late
     assert all(b"token" in bytes(row.body) for row in late)

@@ -21,7 +21,7 @@ def slow_commit(simulate):
 
 def sent(run, kind):
     """Return when messages of a type were sent, in nanoseconds."""
-    return [row.time for row in run.finished.recording.messages() if row.fate == "sent" and row.type == kind]
+    return [row.time for row in run.finished.recording.messages() if row.status == "sent" and row.type == kind]
 
 
 def test_message_is_delivered_once_however_long_the_disk_takes_for_its_commit(slow_commit):

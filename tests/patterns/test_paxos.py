@@ -182,7 +182,7 @@ async def test_learner_does_not_add_up_acceptances_of_different_ballots():
 def test_one_decision_with_roles_apart_takes_the_papers_messages(simulate):
     run = simulate(APART, seed=1)
     rows = run.finished.recording.messages()
-    types = [row.type for row in rows if row.fate == "sent" and row.time < DECIDED_NS]
+    types = [row.type for row in rows if row.status == "sent" and row.time < DECIDED_NS]
     counts = {name: types.count(name) for name in ("prepare", "promise", "accept", "accepted", "learn")}
     assert counts == {"prepare": 3, "promise": 3, "accept": 3, "accepted": 3, "learn": 6}
     assert run.outcomes("learn") == ["ok", "ok"]
@@ -204,7 +204,7 @@ def test_proposers_without_a_majority_wait_and_do_not_guess(simulate):
 
 def test_distinguished_learner_is_told_by_all_acceptors_and_tells_the_others(simulate):
     run = simulate(APART, seed=1, overrides=['system.options.learners="distinguished"'])
-    rows = [row for row in run.finished.recording.messages() if row.fate == "sent" and row.time < DECIDED_NS]
+    rows = [row for row in run.finished.recording.messages() if row.status == "sent" and row.time < DECIDED_NS]
     assert [row.dest for row in rows if row.type == "learn"] == ["l1"] * 3
     assert [(row.src, row.dest) for row in rows if row.type == "inform"] == [("l1", "l2")]
     assert run.outcomes("learn") == ["ok", "ok"]

@@ -245,7 +245,7 @@ async def test_deposed_leader_confirms_nothing():
 
 def test_election_of_five_with_one_dead_takes_four_requests_and_three_votes(simulate):
     run = simulate(ORDERED, seed=1)
-    types = [row.type for row in run.finished.recording.messages() if row.fate == "sent"]
+    types = [row.type for row in run.finished.recording.messages() if row.status == "sent"]
     assert (types.count("request_vote"), types.count("vote")) == (4, 3)
     assert run.outcomes("who-leads") == ["ok"]
 

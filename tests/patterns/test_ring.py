@@ -146,7 +146,7 @@ def test_candidates_are_ordered_by_their_numbers():
 )
 def test_election_that_all_begin_takes_as_many_tokens_as_the_paper_counts(nodes, tokens, simulate):
     run = simulate(ONE_ELECTION.format(nodes=nodes), seed=1)
-    sent = [row for row in run.finished.recording.messages() if row.fate == "sent" and row.time < ELECTED_NS]
+    sent = [row for row in run.finished.recording.messages() if row.status == "sent" and row.time < ELECTED_NS]
     assert sum(row.type == "token" for row in sent) == tokens
     words = [msgspec.json.decode(row.body)["circuit"] for row in sent if row.type == "elected"]
     assert words.count(1) == 5  # N for the word, which later goes round again as a heartbeat.
@@ -156,7 +156,7 @@ def test_mean_token_count_is_n_times_harmonic_n(simulate):
     counts = []
     for others in permutations(["n1", "n2", "n3"]):  # Rings that differ by a turn are one.
         run = simulate(ONE_ELECTION.format(nodes=str(["n4", *others]).replace("'", '"')), seed=1)
-        sent = [row for row in run.finished.recording.messages() if row.fate == "sent" and row.time < ELECTED_NS]
+        sent = [row for row in run.finished.recording.messages() if row.status == "sent" and row.time < ELECTED_NS]
         counts.append(sum(row.type == "token" for row in sent))
     harmonic = Fraction(1) + Fraction(1, 2) + Fraction(1, 3) + Fraction(1, 4)
     assert Fraction(sum(counts), len(counts)) == 4 * harmonic

@@ -31,7 +31,7 @@ def balances(run) -> dict[str, int]:
 
 def test_transfer_between_two_nodes_takes_four_messages_and_four_syncs(simulate):
     run = simulate(ONE % 10, seed=1)
-    rows = [row for row in run.finished.recording.messages() if row.fate == "sent"]
+    rows = [row for row in run.finished.recording.messages() if row.status == "sent"]
     inner = [row.type for row in rows if row.process != row.dest and not {row.process[0], row.dest[0]} & {"c"}]
     assert inner == ["execute", "done"] * 2
     assert len([row for row in run.finished.recording.events if row.event == "synced" and row.time > 0]) == 4

@@ -44,7 +44,7 @@ def balances(run) -> dict[str, int]:
 
 def test_transfer_between_two_nodes_takes_eight_messages_and_five_syncs(simulate):
     run = simulate(ONE % 10, seed=1)
-    rows = [row for row in run.finished.recording.messages() if row.fate == "sent"]
+    rows = [row for row in run.finished.recording.messages() if row.status == "sent"]
     inner = [row.type for row in rows if row.process != row.dest and not {row.process[0], row.dest[0]} & {"c"}]
     assert sorted(inner) == sorted(["prepare", "vote", "commit", "committed"] * 2)
     synced = [row for row in run.finished.recording.events if row.event == "synced" and row.time > 0]
@@ -57,7 +57,7 @@ GUARANTEED = ONE.replace("nodes = 3", "nodes = 4").replace("amount = %d", 'amoun
 
 def test_participant_that_only_read_writes_nothing_and_is_not_told_the_end(simulate):
     run = simulate(GUARANTEED % 10, seed=1)
-    rows = [row for row in run.finished.recording.messages() if row.fate == "sent"]
+    rows = [row for row in run.finished.recording.messages() if row.status == "sent"]
     inner = [row.type for row in rows if row.process != row.dest and not {row.process[0], row.dest[0]} & {"c"}]
     assert sorted(inner) == sorted(["prepare", "vote"] * 3 + ["commit", "committed"] * 2)
     synced = [row.node for row in run.finished.recording.events if row.event == "synced" and row.time > 0]

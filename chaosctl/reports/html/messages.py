@@ -191,7 +191,7 @@ def _context_messages(run: StoredRun, scale: Scale, named: _EvidenceRows, moment
     def distances() -> Iterator[tuple[int, int]]:
         nonlocal total
         for row in run.recording.messages():
-            inside = row.fate == "sent" and scale.start_ns <= row.time <= scale.end_ns
+            inside = row.status == "sent" and scale.start_ns <= row.time <= scale.end_ns
             if inside and row.id not in named.messages and row.process != row.dest and {row.process, row.dest} <= shown:
                 total += 1
                 yield min(abs(row.time - moment) for moment in moments[:MAX_EVIDENCE_ROWS]), row.id
@@ -205,7 +205,7 @@ def _message_rows(run: StoredRun, wanted: set[int]) -> dict[int, list[MessageRow
     for row in run.recording.messages() if wanted else ():
         if row.id in wanted:
             messages.setdefault(row.id, []).append(row)
-    return {number: rows for number, rows in messages.items() if rows[0].fate == "sent"}
+    return {number: rows for number, rows in messages.items() if rows[0].status == "sent"}
 
 
 def _lanes(
@@ -222,7 +222,7 @@ def _lanes(
 def _arrows(
     messages: dict[int, list[MessageRow]], lanes: dict[str, float], scale: Scale, named: _EvidenceRows
 ) -> Iterator[Arrow]:
-    delays = [row.time - rows[0].time for rows in messages.values() for row in rows if row.fate == "delivered"]
+    delays = [row.time - rows[0].time for rows in messages.values() for row in rows if row.status == "delivered"]
     late_ns = LATE_FACTOR * median(delays) if delays else 0
     for number, (sent, *rest) in messages.items():
         y1, y2 = lanes[sent.process], lanes[sent.dest]
@@ -232,7 +232,7 @@ def _arrows(
         for row in steps:
             if row is None:
                 x2, y, status, end = scale.end_ns, y2, "under-way", "not delivered before the run ended"
-            elif row.fate == "dropped":
+            elif row.status == "dropped":
                 x2, y, status = row.time, y2, "lost"
                 end = f"lost at {time_text(row.time)}: {row.why}"
             else:
