@@ -1,9 +1,7 @@
-"""What each message broker costs: its start and end, and acknowledged messages a second by when they are on disk.
+"""Redis as a message broker: start time, and acknowledged messages per second for each sync setting.
 
-One connection publishes one message after the other, as a relay does, then fetches and acknowledges each: so a rate is
-what one round trip with its write costs. The ratio is to the same broker as it comes, which syncs nothing before it
-answers. Started again is the broker over its data, killed with so many messages in its queue. One that is not installed
-is left out.
+One connection publishes one message at a time, as a relay does. Then Redis is killed and restarted, and the connection
+consumes the messages that survived. Ratios compare with the default setting, which answers without a sync.
 """
 
 import statistics
@@ -25,7 +23,7 @@ MESSAGES = 500
 PAYLOAD = b"x" * 200
 QUEUE = "n2"
 
-SYNCED_AT_MOST = 0.5
+MAX_SYNCED_RATIO = 0.5
 """A broker that syncs before it answers is at most half as fast as one that does not; else it does not sync."""
 
 
@@ -38,7 +36,7 @@ class Measured:
         self.seen: dict[str, list[float]] = {"start": [], "kill": [], "again": [], "consume": []}
 
     def publish(self) -> float:
-        """Return the messages a second that it acknowledged; measures the rest beside it."""
+        """Return the messages per second that it acknowledged; measures the rest beside it."""
         with tempfile.TemporaryDirectory() as place:
             folder = Path(place) / "data"
             broker = server("redis", folder, str(folder), sync=self.choice)
@@ -76,7 +74,7 @@ class Measured:
         process.wait()
         self.seen["kill"].append(time.perf_counter() - begun)
 
-    def _consume(self, client) -> None:
+    def _consume(self, client: RedisStreams) -> None:
         """Consume what is left; a broker that forgot it has nothing to show here."""
         raw = client.connect()
         client.open(raw, QUEUE)
@@ -91,7 +89,7 @@ class Measured:
 
 
 def main() -> None:
-    """Measure, print, and hold the bounds."""
+    """Measure, print, and check the bounds."""
     chosen = options(__doc__ or "", rounds=5)
     if missing := load_system("redis").missing():
         print(f"not measured: {missing}")
@@ -113,7 +111,7 @@ def main() -> None:
     for choice, rate in by_choice.items():
         if choice != "default":
             name = f"redis: acknowledged, {choice} / default"
-            at_most = SYNCED_AT_MOST if choice == "always" else None
+            at_most = MAX_SYNCED_RATIO if choice == "always" else None
             rows.append(Row(name, ratios(rate, by_choice["default"]), at_most=at_most))
     started = [1e3 * s for one in measured for s in one.seen["start"]]
     if started:

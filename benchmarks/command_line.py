@@ -14,7 +14,7 @@ from resource import RUSAGE_CHILDREN, getrusage
 
 from measuring import Row, conclude, interleave, median_row, options, ratios
 
-AT_MOST = {"--help": 10, "list": 20, "validate": 25, "report": 25, "run --simulate": 40}
+MAX_RATIOS = {"--help": 10, "list": 20, "validate": 25, "report": 25, "run --simulate": 40}
 """The bound of each command, in times of `python -c pass`."""
 
 SMALLEST = """
@@ -87,7 +87,7 @@ def milliseconds(command: Sequence[str]) -> float:
 
 
 def main() -> None:
-    """Measure, print, and hold the bounds."""
+    """Measure, print, and check the bounds."""
     chosen = options(__doc__ or "", rounds=15)
     with tempfile.TemporaryDirectory() as folder:
         results = ["--results", folder]
@@ -110,7 +110,7 @@ def main() -> None:
         Row("the smallest Typer program / python -c pass", ratios(smallest, python)),
     ]
     for name, values in zip(arguments, ours, strict=True):
-        rows.append(Row(f"chaosctl {name} / python -c pass", ratios(values, python), at_most=AT_MOST[name]))
+        rows.append(Row(f"chaosctl {name} / python -c pass", ratios(values, python), at_most=MAX_RATIOS[name]))
     conclude(rows, check=chosen.check)
 
 

@@ -21,6 +21,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -37,8 +38,8 @@ CLIENTS, ROWS, LOAD_S = 8, 600, 2.0
 IN_DOUBT = 20
 
 
-class Own:
-    """A server of our own."""
+class DatabaseServer:
+    """A database server that this benchmark starts."""
 
     def __init__(self, kind: str, folder: Path) -> None:
         self.folder, address = folder / "data", f"@:chaosctl-bench-{secrets.token_hex(6)}"
@@ -92,11 +93,11 @@ class Own:
 
 
 @contextmanager
-def two_servers(kind: str) -> Iterator[list[Own]]:
+def two_servers(kind: str) -> Iterator[list[DatabaseServer]]:
     """Yield two servers that run."""
     folder = Path(tempfile.mkdtemp(prefix="chaosctl-bench-"))
     folder.chmod(0o755)
-    owns = [Own(kind, folder / str(number)) for number in range(2)]
+    owns = [DatabaseServer(kind, folder / str(number)) for number in range(2)]
     try:
         for own in owns:
             own.start()
@@ -107,7 +108,7 @@ def two_servers(kind: str) -> Iterator[list[Own]]:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def plain_on_servers(owns: list[Own]) -> float:
+def plain_on_servers(owns: list[DatabaseServer]) -> float:
     """Return pairs of local transactions a second, by CLIENTS threads for LOAD_S seconds."""
     raw = owns[0].dialect.connect(), owns[1].dialect.connect()
     for own, connection in zip(owns, raw, strict=True):
@@ -173,7 +174,7 @@ def _by_clients(client: Callable[[int], int]) -> float:
 
 
 def transfers(pattern: str, backend: str) -> float:
-    """Return the transfers a second that a pattern acknowledges, in tests/experiments/transfers/servers.toml."""
+    """Return the transfers per second that a pattern acknowledges, in tests/experiments/transfers/servers.toml."""
     settings = [f"system.pattern={pattern}", f"system.options.backend={backend}", f"workload.clients={CLIENTS}"]
     with tempfile.TemporaryDirectory() as results:
         words = [word for setting in settings for word in ("--set", setting)]
@@ -209,7 +210,7 @@ def rates(backend: str, plain: Callable[[], float], rounds: int) -> list[Row]:
     return rows
 
 
-def lifecycle(kind: str, owns: list[Own], rounds: int) -> list[Row]:
+def lifecycle(kind: str, owns: list[DatabaseServer], rounds: int) -> list[Row]:
     """Return what a server costs: to make, to start, to kill, to recover with transactions in doubt."""
     kills, starts = [], []
     for _ in range(rounds):
@@ -234,7 +235,7 @@ def main() -> None:
     rows = rates("embedded", plain_on_sqlite, given.rounds)
     for kind in BACKENDS[1:]:
         with two_servers(kind) as owns:
-            rows += rates(kind, lambda owns=owns: plain_on_servers(owns), given.rounds)
+            rows += rates(kind, partial(plain_on_servers, owns), given.rounds)
             rows += lifecycle(kind, owns, given.rounds)
     conclude(rows, check=given.check)
 

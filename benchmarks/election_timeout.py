@@ -7,8 +7,7 @@ servers whose broadcast time (there and back, and a write to disk) is about 15 m
 leader crashes at a moment drawn from one heartbeat interval (half of the least timeout); two of the four that are left
 are behind in their logs and may not lead. Measured is from the crash to the first heartbeat of the next leader that
 anybody receives; the followers' timers run on from the last heartbeat of the old one. No pre-vote, no check-quorum.
-The picture is the figure: the share of trials that had a leader after so long, a line a range, and as dots what the
-paper's text says of one.
+The SVG shows the share of trials with a leader over time: one line per timeout range, and the paper's numbers as dots.
 """
 
 import argparse
@@ -24,7 +23,7 @@ from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import judge_in_simulation
 
 SETTLED_MS = 300
-"""From then on the first leader is in office, with the tightest timeouts too."""
+"""By this time the first leader is elected, with the tightest timeouts too."""
 
 
 @dataclass(frozen=True)
@@ -61,7 +60,7 @@ SHARES = (10, 25, 50, 75, 90, 99)
 def experiment(setting: Setting, disk: str = "6ms", latency: str = 'min = "2ms", max = "3ms"') -> str:
     """Return a trial as an experiment file: n1 to n3 may lead, and n1 is told to."""
     heartbeat_ms = setting.least_ms / 2
-    return f"""name = "figure-16"
+    return f"""name = "election-timeout"
 duration = "{SETTLED_MS + heartbeat_ms + setting.horizon_ms:g}ms"
 grace = "1ms"
 [system]

@@ -2,7 +2,7 @@
 
     python benchmarks/elections.py --seeds 20      # some minutes; the files are experiments/elections/*.toml
 
-In simulation, each pattern with its own timeouts as they come. A cell is the mean over the seeds; in brackets the
+In simulation, each pattern with its default timeouts. A cell is the mean over the seeds; in brackets the
 greatest. `chaosctl compare elections/leader-crash --vary system.pattern=bully,ring` shows two of them in full.
 """
 
@@ -26,9 +26,9 @@ TIMES = (
 OTHERS = ("elections/all", "messages-per-election/all", "availability/faults", "fenced-writes/all")
 
 
-def cell(figures: list[dict[str, float]], name: str) -> str:
-    """Return a figure's mean over the seeds that have it: times in ms with the greatest, shares in per cent."""
-    values = [found[name] for found in figures if name in found]
+def cell(runs: list[dict[str, float]], name: str) -> str:
+    """Return a metric's mean over the seeds that have it: times in ms with the greatest, shares in per cent."""
+    values = [metrics[name] for metrics in runs if name in metrics]
     if not values:
         return "-"
     if name in TIMES:
@@ -41,7 +41,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", type=int, default=20, help="for each row (default %(default)s)")
     arguments = parser.parse_args()
-    heads = [*(f"{name.partition('-time')[0]}, ms" for name in TIMES), *(name.partition("/")[0] for name in OTHERS)]
+    heads = [*(f"{name.partition('/')[0]}, ms" for name in TIMES), *(name.partition("/")[0] for name in OTHERS)]
     print(f"| fault | pattern | {' | '.join(heads)} |")
     print("|---|---|" + "---:|" * len([*TIMES, *OTHERS]))
     for path in [*ROOT.glob("experiments/elections/*.toml"), *ROOT.glob("tests/experiments/elections/*.toml")]:

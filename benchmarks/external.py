@@ -1,4 +1,4 @@
-"""Nodes of somebody else's: what the runner adds to examples/echo.js, how soon it begins, and a broadcast to 25 nodes.
+"""External node programs: the runner's overhead and start time with examples/echo.js, and a broadcast to 25 nodes.
 
 The peer of a round trip is the same program on bare pipes, one request after another. Broadcast is counted as Maelstrom
 counts it: messages between nodes for each operation invoked, reads included, and how long until no read lacks an
@@ -54,7 +54,7 @@ def echo_text(nodes: int, clients: int, duration: str = f"{LOAD_S}s", command: t
 
 
 def echo(nodes: int, clients: int) -> tuple[float, float]:
-    """Return messages a second (requests and answers), and the median round trip in microseconds."""
+    """Return messages per second (requests and answers), and the median round trip in microseconds."""
     with tempfile.TemporaryDirectory() as folder:
         answered = [call for call in calls_of(run(echo_text(nodes, clients), folder).recording) if call.outcome == "ok"]
     trips = [(call.last.time - call.invoked.time) / 1e3 for call in answered]
@@ -93,7 +93,7 @@ def first_operation() -> float:
 
 
 def broadcast(program: str) -> list[Row]:
-    """Return what Maelstrom would say of 25 nodes in a tree at 100 operations a second and 100 ms."""
+    """Return what Maelstrom would say of 25 nodes in a tree at 100 operations per second and 100 ms."""
     text = experiment_text(
         Options(
             workload="broadcast",
@@ -108,7 +108,9 @@ def broadcast(program: str) -> list[Row]:
             clients=25,
             availability=None,
             settle=2.0,
+            recovery_timeout=None,
             models=[],
+            without=[],
             workload_options={"topology": "tree4"},
         )
     )
@@ -123,11 +125,11 @@ def broadcast(program: str) -> list[Row]:
     what = f"broadcast, {program}"
     print(f"{what}: {check.valid}, {invoked} operations, {check.counts['lost']} lost")
     stable = [Row(f"{what}: stable, {part}", float(check.counts[f"stable_ms_{part}"]), "ms") for part in ("p50", "max")]
-    return [Row(f"{what}: messages an operation", sent / invoked), *stable]
+    return [Row(f"{what}: messages per operation", sent / invoked), *stable]
 
 
 def main() -> None:
-    """Measure, print, and hold the bound."""
+    """Measure, print, and check the bound."""
     chosen = options(__doc__ or "", rounds=3)
     if shutil.which("node") is None:
         print("skipped: examples/echo.js needs node")
@@ -143,8 +145,8 @@ def main() -> None:
             median_row("round trip: runner, 25 nodes", twenty_five, "us"),
             Row("runner / bare pipes, 5 nodes", ratios(five, pipes), at_most=6),
             Row("runner / bare pipes, 25 nodes", ratios(twenty_five, pipes), at_most=6),
-            median_row("messages a second, 5 nodes, 10 clients", rates[0], "/s"),
-            median_row("messages a second, 25 nodes, 50 clients", rates[1], "/s"),
+            median_row("messages per second, 5 nodes, 10 clients", rates[0], "/s"),
+            median_row("messages per second, 25 nodes, 50 clients", rates[1], "/s"),
             median_row("command to first operation, 5 nodes", first, "ms"),
             *broadcast("once.js"),
             *broadcast("retries.js"),

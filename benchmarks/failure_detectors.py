@@ -8,7 +8,7 @@ mean `DELAY`. As there, detectors are compared at one bound on the time to detec
 delta + period for a bound. A fixed timeout has none but the delay's own: it is set to the same sum. Phi accrual's
 threshold is what it is set by, so its rows stand at the detection time that came of it.
 
-Diagnostics are measured in one long run without a crash, detection in runs that end with one, at a time drawn from a
+Mistakes are measured in one long run without a crash, detection in runs that end with one, at a time drawn from a
 period. A recurrence of few mistakes is a rough number: how many there were stands beside it.
 """
 
@@ -110,14 +110,14 @@ at = {{ random = ["3s", "{3 + PERIOD:g}s"] }}
 
 @dataclass(frozen=True)
 class Measured:
-    """A figure of a whole run."""
+    """A metric of a whole run."""
 
     value: float
     extra: dict[str, int]
 
 
-def figures(text: str, seed: int) -> dict[str, Measured]:
-    """Return the figures of a whole run that the table is made of, by name."""
+def measure(text: str, seed: int) -> dict[str, Measured]:
+    """Return the metrics of a whole run that the table is made of, by name."""
     plan = make_plan(load(text, catalogue()), seed, load_pattern("failure-detector"), load_workload)
     measured = measure_all(judge_in_simulation(plan, messages_wanted=False)[0])
     rows = {name: measured[name]["values"][0] for name in NAMES if name in measured}
@@ -126,7 +126,7 @@ def figures(text: str, seed: int) -> dict[str, Measured]:
 
 def mistakes(setting: Setting, heartbeats: int) -> tuple[Quality, int]:
     """Return what one long run without a crash says, and on how many mistakes that rests."""
-    found = figures(experiment(setting, heartbeats * PERIOD), seed=1)
+    found = measure(experiment(setting, heartbeats * PERIOD), seed=1)
     rate, count = found["mistake-rate"].value, found["mistake-rate"].extra["mistakes"]
     duration = (1 - found["query-accuracy"].value) / rate if count else math.nan
     return Quality(1 / rate if rate else math.inf, duration, found["query-accuracy"].value), count
@@ -135,7 +135,7 @@ def mistakes(setting: Setting, heartbeats: int) -> tuple[Quality, int]:
 def detections(setting: Setting, trials: int) -> list[float]:
     """Return how long it took the monitor to suspect for good, for so many crashes."""
     text = experiment(setting, 3 + 10 * PERIOD + 1, CRASH)
-    return [figures(text, seed)["detect-time"].value for seed in range(trials)]
+    return [measure(text, seed)["detect-time"].value for seed in range(trials)]
 
 
 def main() -> None:

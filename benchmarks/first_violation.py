@@ -1,9 +1,8 @@
-"""Seconds to the first violation: every broken variant and every mutant, aimed and blind (`make violations`).
+"""CPU seconds to the first violation of every broken variant and mutant (`make violations`).
 
-Aimed is the schedule made for it; blind is the soak of its pattern (tests/soak), seed after seed under `--swarm`. The
-time is CPU time of one process. Blind is bounded by --seeds and --seconds for each; who was not found within that is
-called so, and what was spent on it counts. A soak has no limits on figures: what only a figure shows can't be found
-blind. There is no peer: the sum is what we improve.
+"Aimed" runs the schedule that was written for the bug. "Blind" runs the pattern's soak (tests/soak) under `--swarm`,
+seed after seed, until --seeds or --seconds is reached. Soaks have no thresholds, so a blind search cannot find a bug
+that only a metric shows.
 """
 
 import argparse
@@ -24,7 +23,7 @@ Row = tuple[Subject, Report]
 
 
 def main() -> None:
-    """Hunt, print, and with --check end with status 1 where an aimed schedule does not convict."""
+    """Hunt, print, and with --check end with status 1 where an aimed schedule misses its bug."""
     asked = _options()
     bound = Bound(asked.seeds, asked.seconds)
     wanted = [each for each in subjects() if asked.only in f"{each.pattern}.{each.name}"]
@@ -46,7 +45,7 @@ def _hunted(wanted: Sequence[Subject], bound: Bound, workers: int) -> Iterator[R
 
 
 def _print(rows: Sequence[Row], bound: Bound) -> None:
-    print(f"{'variant (v) or mutant (m)':<46} {'must be convicted by':<36} {'aimed: runs, s':>14}  blind: seeds, s, by")
+    print(f"{'variant (v) or mutant (m)':<46} {'must be detected by':<36} {'aimed: runs, s':>14}  blind: seeds, s, by")
     for subject, report in rows:
         name = f"{subject.kind[0]} {subject.pattern}.{subject.name}"
         aimed, blind = _cells(report.aimed, "runs"), _cells(report.blind, "seeds")
@@ -70,12 +69,12 @@ def _summary(rows: Sequence[Row], bound: Bound) -> Iterator[str]:
         blind = [report.blind for report in reports if report.blind is not None]
         if not aimed or not blind:
             continue
-        convicted = sum(1 for found in aimed if found.violated)
+        detected = sum(1 for found in aimed if found.violated)
         aimed_s, blind_s = (sum(found.cpu_s for found in of) for of in (aimed, blind))
         seen = [found for found in blind if found.violated]
-        yield f"{convicted} of {len(reports)} {kind}s convicted aimed, {aimed_s:.1f} s in all"
+        yield f"{detected} of {len(reports)} {kind}s detected aimed, {aimed_s:.1f} s in all"
         within = f"{bound.seeds} seeds and {bound.seconds:g} s each"
-        yield f"{len(seen)} of {len(blind)} {kind}s convicted blind within {within}, {blind_s:.0f} s in all"
+        yield f"{len(seen)} of {len(blind)} {kind}s detected blind within {within}, {blind_s:.0f} s in all"
         yield f"  {len(reports) - len(blind)} {kind}s had no soak"
         if seen:
             seeds, cpu_s = (
@@ -108,7 +107,7 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--only", default="", help="those whose name, PATTERN.NAME, has this in it")
     parser.add_argument("--workers", type=int, default=2, help="processes (default %(default)s)")
     parser.add_argument("--json", action="store_true", help="print JSON")
-    parser.add_argument("--check", action="store_true", help="exit 1 where an aimed schedule does not convict")
+    parser.add_argument("--check", action="store_true", help="exit 1 where an aimed schedule misses its bug")
     return parser.parse_args()
 
 

@@ -1,4 +1,4 @@
-"""Where a central leader ends the growth: tasks a second by workers, and what it buys to assign several at once.
+"""A central leader as the bottleneck: tasks per second, by the number of workers and of tasks per assignment.
 
     python benchmarks/leader_bottleneck.py      # some minutes; the file is experiments/leader-workers/bottleneck.toml
 
@@ -21,11 +21,11 @@ FILE = Path(__file__).parent.parent / "experiments" / "leader-workers" / "bottle
 WORKERS = (1, 2, 4, 8, 16, 32)
 BATCHES = (1, 2, 4, 8, 16)
 FROM, TO = 1.0, 3.0
-"""Seconds of the run in which is counted."""
+"""The measured part of the run, in seconds."""
 
 
-def served(*overrides: str) -> tuple[float, float]:
-    """Return tasks a second, and half of them took longer than so many ms."""
+def throughput_and_latency(*overrides: str) -> tuple[float, float]:
+    """Return tasks per second, and their median latency in ms."""
     loaded = load(FILE.read_text(encoding="utf-8"), catalogue(), overrides=["expect.thresholds=[]", *overrides])
     plan = make_plan(loaded, 1, load_pattern("leader-workers"), load_workload)
     recording = judge_in_simulation(plan, messages_wanted=False)[0]
@@ -42,14 +42,14 @@ def served(*overrides: str) -> tuple[float, float]:
 def main() -> None:
     """Print the table as Markdown: a row for each number of workers, a column for each size of assignment."""
     argparse.ArgumentParser(description=__doc__).parse_args()
-    alone, alone_ms = served("system.nodes=1", 'system.options.assign_cost="0ms"')
-    print(f"one process that does all itself: {alone:.0f} tasks a second, {alone_ms:.0f} ms\n")
+    alone, alone_ms = throughput_and_latency("system.nodes=1", 'system.options.assign_cost="0ms"')
+    print(f"one process that does all itself: {alone:.0f} tasks per second, {alone_ms:.0f} ms\n")
     print("| workers | " + " | ".join(f"batch {batch}" for batch in BATCHES) + " |")
     print("|---:|" + "---:|" * len(BATCHES))
     for workers in WORKERS:
         cells = []
         for batch in BATCHES:
-            rate, latency_ms = served(f"system.nodes={workers + 2}", f"system.options.batch={batch}")
+            rate, latency_ms = throughput_and_latency(f"system.nodes={workers + 2}", f"system.options.batch={batch}")
             cells.append(f"{rate:.0f}/s, {rate / alone:.1f} times, {latency_ms:.0f} ms")
         print(f"| {workers} | " + " | ".join(cells) + " |", flush=True)
 

@@ -1,17 +1,14 @@
-"""The linearizability checker on recorded histories, beside a plain search and beside Porcupine; and on large ones.
+"""Speed of the linearizability checker: on large generated histories, and against Porcupine on recorded ones.
 
-    python benchmarks/linearizable.py                                 # ../shared/histories, if they are there
-    python benchmarks/linearizable.py --porcupine ../porcupine        # a checkout of Porcupine, where Go is installed
+    python benchmarks/linearizable.py
+    git clone https://github.com/anishathalye/porcupine
+    python benchmarks/linearizable.py --histories porcupine/test_data --porcupine porcupine    # needs Go
 
-What is timed is the verdict on operations that are in memory, for ours and for the plain search as `Step`s of each key,
-for Porcupine as its `Event`s (its own test's parsers, CheckEvents, one thread); evidence and parsing are not in it.
-*Plain* is J. Wing, C. Gong (1993) with G. Lowe's memo of (linearized, state), in Python, as Porcupine is in Go: it
-takes any operation that is minimal, knows nothing of reads, blind writes or reads to come, and gives up at
-PLAIN_BUDGET. Ours gives up at its budget; neither did here but where the table says so.
+Only the search is timed, without parsing or evidence. Porcupine runs on one thread. The second peer, "plain", is
+Porcupine's algorithm in Python: J. Wing and C. Gong (1993) with G. Lowe's cache. It gives up after PLAIN_BUDGET states.
 
-The time of a small history is some 0.1 ms, so each is judged up to RUNS times or 0.3 s in a row, the three of a file
-one after the other in every round, and the least counts: what else the machine does only ever adds. In Python it is
-processor time, in Go what passes on the clock.
+A small history takes about 0.1 ms. So each is checked up to RUNS times or for 0.3 s, and the shortest time counts.
+Python is measured in CPU time, Go in elapsed time.
 """
 
 import argparse
@@ -40,7 +37,6 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
 from chaosctl.verdict.decide import judge_check
 
-HISTORIES = Path(__file__).resolve().parents[2] / "shared" / "histories" / "porcupine"
 PLAIN_BUDGET = 100_000
 RUNS = 100
 
@@ -70,7 +66,8 @@ def plain(steps: Sequence[Step], model: Model) -> bool | None:
     """Return whether a plain search finds an order; None where it gives up."""
     ends = sorted((step.returned, number) for number, step in enumerate(steps) if step.returned is not None)
     needed = sum(1 << number for _returned, number in ends)
-    stack, seen = [(0, model.initial)], set()
+    stack = [(0, model.initial)]
+    seen: set[tuple[int, object]] = set()
     while stack:
         done, state = stack.pop()
         if done & needed == needed:
@@ -140,9 +137,8 @@ def decided(objects: dict[Any, list[Step]], model: Model) -> bool:
     return first_without_order(dict(objects), dict.fromkeys(objects, model)) is None
 
 
-def compare(rounds: int, porcupine: Porcupine | None) -> list[Row]:
+def compare(files: Sequence[Path], rounds: int, porcupine: Porcupine | None) -> list[Row]:
     """Print a line for every recorded history; return the medians."""
-    files = sorted(path for path in HISTORIES.glob("*") if path.suffix in (".log", ".txt"))
     print(f"{'file':<14}{'operations':>11}{'ours ms':>10}{'plain ms':>11}{'porcupine ms':>14}{'ours/porcupine':>16}")
     of_plain, of_porcupine = {}, {}
     for path in files:
@@ -261,16 +257,23 @@ def main() -> None:
     parser.add_argument("--check", action="store_true", help="exit 1 where a bound does not hold")
     parser.add_argument("--rounds", type=int, default=3, help="interleaved rounds (default %(default)s)")
     parser.add_argument("--porcupine", type=Path, help="a checkout of github.com/anishathalye/porcupine, for Go")
+    parser.add_argument("--histories", type=Path, help="a folder of histories, such as Porcupine's test_data")
     arguments = parser.parse_args()
+    if arguments.porcupine is not None and arguments.histories is None:
+        parser.error("--porcupine needs --histories")
     if arguments.porcupine is not None and shutil.which("go") is None:
         sys.exit("--porcupine: there is no `go` in the PATH")
     rows: list[Row] = []
-    if HISTORIES.is_dir():
+    if arguments.histories is not None:
+        files = sorted(path for path in arguments.histories.rglob("*") if path.suffix in (".log", ".txt"))
+        files = [path for path in files if path.stat().st_size]
+        if not files:
+            parser.error(f"--histories: {arguments.histories} has no .log or .txt file")
         with tempfile.TemporaryDirectory() as folder:
             peer = Porcupine(arguments.porcupine, Path(folder)) if arguments.porcupine is not None else None
-            rows += compare(arguments.rounds, peer)
+            rows += compare(files, arguments.rounds, peer)
     else:
-        print(f"no recorded histories: {HISTORIES} is not there")
+        print("Recorded histories were not measured. Name their folder with --histories.")
     conclude([*rows, *large(arguments.rounds), *exhausted()], check=arguments.check)
 
 

@@ -1,6 +1,6 @@
-"""How every benchmark here measures: peers in one run, rounds interleaved, medians with their spread, stated bounds.
+"""Shared by the benchmarks: interleaved rounds, medians with their spread, and a table of results with bounds.
 
-A ratio compares two things that the same machine did in the same minute; the spread says how noisy that minute was.
+A ratio compares two measurements of the same round, so a busy machine affects both.
 """
 
 import argparse

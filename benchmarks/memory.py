@@ -72,7 +72,7 @@ def executed_node_mib() -> float:
 
 
 def main() -> None:
-    """Measure, print, and hold the bounds."""
+    """Measure, print, and check the bounds."""
     chosen = options(__doc__ or "", rounds=1)
     watch = Watch()
     with tempfile.TemporaryDirectory() as folder:

@@ -1,15 +1,16 @@
-"""Multi-Paxos and Raft by the number of nodes: operations a second on processes, and simulated seconds a second.
+"""Multi-Paxos and Raft by the number of nodes: operations per second on processes, and simulated seconds per second.
 
     python benchmarks/multi_paxos.py --rounds 3
 
 Eight clients in a closed loop over eight keys, no faults, no delay but the machine's own; on processes every accept is
 a SQLite sync. Operations are those that were ok, over the load's time. Raft beside it is the peer: the same store and
-clients in the same round. Simulated seconds are of this process's CPU, 50 operations a second.
+clients in the same round. Simulated seconds are of this process's CPU, 50 operations per second.
 """
 
 import statistics
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 
 from measuring import Row, conclude, interleave, median_row, options
@@ -43,8 +44,8 @@ def plan(pattern: str, nodes: int, rate: str = "") -> Plan:
     return make_plan(load(text, catalogue()), 1, load_pattern(pattern), load_workload)
 
 
-def operations_a_second(pattern: str, nodes: int) -> float:
-    """Return how many operations a second were ok on processes."""
+def operations_per_second(pattern: str, nodes: int) -> float:
+    """Return how many operations per second were ok on processes."""
     with tempfile.TemporaryDirectory() as folder:
         finished = run_on_processes(plan(pattern, nodes), Path(folder))
     assert finished.verdict.verdict == "pass", finished.verdict.why
@@ -52,7 +53,7 @@ def operations_a_second(pattern: str, nodes: int) -> float:
     return len(done) / SECONDS
 
 
-def simulated_seconds_a_second(nodes: int) -> float:
+def simulated_seconds_per_second(nodes: int) -> float:
     """Return how much virtual time a second of CPU makes, judging included."""
     made = plan("multi-paxos", nodes, "rate = 50")
     begun = time.process_time()
@@ -68,16 +69,16 @@ def main() -> None:
     for nodes in NODES:
         ours, peer, simulated = interleave(
             arguments.rounds,
-            lambda nodes=nodes: operations_a_second("multi-paxos", nodes),
-            lambda nodes=nodes: operations_a_second("raft", nodes),
-            lambda nodes=nodes: simulated_seconds_a_second(nodes),
+            partial(operations_per_second, "multi-paxos", nodes),
+            partial(operations_per_second, "raft", nodes),
+            partial(simulated_seconds_per_second, nodes),
         )
         medians[nodes] = (statistics.median(ours), statistics.median(simulated))
         rows.append(median_row(f"multi-paxos, {nodes} nodes, processes", ours, "op/s"))
         rows.append(median_row(f"raft, {nodes} nodes, processes", peer, "op/s"))
         rows.append(median_row(f"multi-paxos, {nodes} nodes, simulation", simulated, "s/s"))
-    rows.append(Row("operations a second, 7 nodes / 3 nodes", medians[7][0] / medians[3][0]))
-    rows.append(Row("simulated seconds a second, 7 nodes / 3 nodes", medians[7][1] / medians[3][1]))
+    rows.append(Row("operations per second, 7 nodes / 3 nodes", medians[7][0] / medians[3][0]))
+    rows.append(Row("simulated seconds per second, 7 nodes / 3 nodes", medians[7][1] / medians[3][1]))
     conclude(rows, check=arguments.check)
 
 

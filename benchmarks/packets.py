@@ -23,23 +23,22 @@ from chaosctl.systems.etcd import Etcd, EtcdOptions
 from chaosctl.systems.system import Node
 
 NODES = ["n1", "n2", "n3"]
-CLIENTS = 2
-"""Of each node."""
+CLIENTS_PER_NODE = 2
 
 LOAD_S, READY_S = 5.0, 60.0
 
-AT_LEAST = 0.5
+MIN_RATIO = 0.5
 
 
 def over_packets() -> float:
-    """Return writes a second, each node in a network of its own."""
+    """Return writes per second, each node in a network of its own."""
     links = Network(latency=Constant.model_construct(distribution="constant", mean=0.0))
     with Packets(NODES, Etcd.ports, links, seed=1) as network:
         return writes(network.places, network.namespaces)
 
 
 def over_loopback() -> float:
-    """Return writes a second, with nothing between the nodes."""
+    """Return writes per second, with nothing between the nodes."""
     ports = Ports()
     addresses = {(node, port): f"127.0.0.1:{ports.reserve()}" for node in NODES for port in Etcd.ports}
     try:
@@ -49,7 +48,7 @@ def over_loopback() -> float:
 
 
 def writes(places: dict[tuple[str, int], Place], namespaces: dict[str, list[str]]) -> float:
-    """Return the writes a second that an etcd at these places acknowledges."""
+    """Return the writes per second that an etcd at these places acknowledges."""
     addresses = {name: {port: places[name, port].outside for port in Etcd.ports} for name in NODES}
     with tempfile.TemporaryDirectory() as folder, ExitStack() as after:
         clients = []
@@ -65,7 +64,8 @@ def writes(places: dict[tuple[str, int], Place], namespaces: dict[str, list[str]
 
 def load(node: Node) -> int:
     """Write at one node for some seconds, from when it is ready; return how many writes it acknowledged."""
-    etcd, done = Etcd(node, EtcdOptions(), READY_S), []
+    etcd = Etcd(node, EtcdOptions(), READY_S)
+    done: list[int] = []
 
     def write(number: int) -> None:
         client, end = etcd.connect(), time.monotonic() + LOAD_S
@@ -79,7 +79,7 @@ def load(node: Node) -> int:
             if etcd.is_ready(etcd.connect()):
                 break
         time.sleep(0.05)
-    threads = [Thread(target=write, args=(number,)) for number in range(CLIENTS)]
+    threads = [Thread(target=write, args=(number,)) for number in range(CLIENTS_PER_NODE)]
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -94,7 +94,7 @@ def main() -> None:
     rows = [
         median_row("etcd, writes over packets", packets, "/s"),
         median_row("etcd, writes over loopback", loopback, "/s"),
-        Row("packets / loopback", ratios(packets, loopback), at_least=AT_LEAST),
+        Row("packets / loopback", ratios(packets, loopback), at_least=MIN_RATIO),
     ]
     conclude(rows, check=chosen.check)
 

@@ -1,12 +1,12 @@
-"""Raft under partial links: which of its options keeps a leader that can lead, reproduced in simulation.
+"""Raft under partial partitions: which of its options keep a leader that can reach a majority.
 
-    python benchmarks/partial_links.py --seeds 200      # a quarter of an hour; 5 seeds: a look
+    python benchmarks/partial_links.py --seeds 200      # a quarter of an hour; try 5 seeds first
 
-Six cuts, none of which splits the cluster in two, last 18 s; timeouts 150 to 300 ms, a heartbeat every 50 ms, 1 to 3 ms
-a way. For each cut and set of options: how many leaders were elected in that time, and the share of it in which
-one with links both ways to a majority was in office (in brackets: from when, where the first one could not lead).
-"No lease rule" is pre-vote as etcd's option PreVote alone has it: who hears a leader would vote all the same.
-"Ours" are means of this run; below them stand those of a prototype of the election alone (reference/consensus.md).
+Each of six simulated partitions lasts 18 s, and none splits the cluster in two. A cell has two means: the number of new
+leaders, and the share of the time with a leader that has two-way links to a majority. If the first leader had none, the
+time until such a leader was elected follows in brackets.
+
+"No lease rule" is etcd's option PreVote alone: a node grants a pre-vote even while it receives heartbeats.
 """
 
 import argparse
@@ -79,16 +79,6 @@ COLUMNS = (
     Column("pre-vote + check-quorum", pre_vote=True, check_quorum=True),
 )
 
-REFERENCE = {
-    "disruptors 1-2-3, 4-2, 5-3": ("31, 53 %", "0, 100 %", "0, 100 %", "0, 100 %", "0, 100 %"),
-    "star: all only to 1": ("1, 96.5 % (531 ms)", "never", "never", "1, 94.6 % (861 ms)", "1, 97.3 % (480 ms)"),
-    "star, the centre's log is short": ("never", "never", "never", "never", "never"),
-    "chain 1-2-3": ("71, 100 %", "70, 100 %", "0", "0", "0"),
-    "leader sends, hears nobody": ("never", "never", "never", "1, 97.5 % (430 ms)", "1, 97.6 %"),
-    "leader hears, sends nothing": ("1, 99.2 % (131 ms)", "1, 99.2 %", "1", "1", "1"),
-}
-"""The same cells of a prototype of the election, 200 seeds (reference/consensus.md, section 2)."""
-
 
 def experiment(cut: Cut, column: Column) -> str:
     """Return a run as an experiment file."""
@@ -147,16 +137,15 @@ def cell(cut: Cut, column: Column, seeds: int) -> str:
 
 
 def main() -> None:
-    """Print the table as Markdown, each cell with the reference's below."""
+    """Print the table as Markdown."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", type=int, default=200, help="for each cell (default %(default)s)")
     arguments = parser.parse_args()
-    print(f"| cut (first leader) | | {' | '.join(column.name for column in COLUMNS)} |")
-    print("|---|---|" + "---|" * len(COLUMNS))
+    print(f"| cut (first leader) | {' | '.join(column.name for column in COLUMNS)} |")
+    print("|---|" + "---|" * len(COLUMNS))
     for cut in CUTS:
-        ours = " | ".join(cell(cut, column, arguments.seeds) for column in COLUMNS)
-        print(f"| {cut.name} ({cut.leader}) | ours | {ours} |")
-        print(f"| | reference | {' | '.join(REFERENCE[cut.name])} |", flush=True)
+        cells = " | ".join(cell(cut, column, arguments.seeds) for column in COLUMNS)
+        print(f"| {cut.name} ({cut.leader}) | {cells} |", flush=True)
 
 
 if __name__ == "__main__":

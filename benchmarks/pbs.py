@@ -37,7 +37,7 @@ DELAYS = {
 
 MESSAGES = ("store", "store_ok", "fetch", "fetch_ok")
 
-PAPER = {
+PAPER: dict[str, dict[tuple[int, int], tuple[float, float, float]]] = {
     "LNKD-SSD": {
         (1, 1): (0.66, 0.66, 1.85),
         (1, 2): (0.66, 1.63, 1.79),
@@ -171,7 +171,8 @@ def measured(delays: str, r: int, w: int, reads: int) -> tuple[Row, int]:
     """Return what our store gave, and on how many samples of staleness that rests."""
     interval_ms = PAPER[delays][r, w][2] or PAPER[delays][1, 1][2]
     runs = max(1, reads // READS_A_RUN)
-    found, took = [], defaultdict(list)
+    found: list[tuple[int, bool]] = []
+    took = defaultdict(list)
     for recording in recordings(experiment(delays, r, w, interval_ms, min(reads, READS_A_RUN)), range(runs)):
         found += samples(recording)
         for call in load_of(recording):

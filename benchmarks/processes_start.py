@@ -58,7 +58,7 @@ class Forks:
             self.runtime = runtime
             self.ready: set[str] = set()
             self.changed = trio.Event()
-            runtime.on_line = self._hear
+            runtime.on_line = self._on_line
             runtime.on_exit = lambda node, incarnation, _status: self._start(node, incarnation + 1)
             await self._time_until(["warm"])  # The supervisor's own start, and the pattern's import.
             begun_ms = time.process_time() * 1e3 + processor_ms(supervisor.process.pid)
@@ -90,10 +90,10 @@ class Forks:
     def _directory(self, node: str) -> Path:
         return self.folder / str(self.round) / node / "data"
 
-    def _hear(self, node: str, line: bytes) -> None:
+    def _on_line(self, node: str, line: bytes) -> None:
         if b'"init_ok"' in line:
             self.ready.add(node)
-            self.nodes_ms += processor_ms(self.runtime._living[node].pid)
+            self.nodes_ms += processor_ms(self.runtime.roots()[node])
             self.changed.set()
 
 
@@ -111,7 +111,9 @@ def execute(count: int, processor: list[float]) -> float:
         waiting[process.stdout.fileno()] = process
     while waiting:
         for descriptor in select.select(list(waiting), [], [])[0]:
-            if b'"init_ok"' in waiting[descriptor].stdout.readline():
+            output = waiting[descriptor].stdout
+            assert output is not None
+            if b'"init_ok"' in output.readline():
                 nodes_ms += processor_ms(waiting.pop(descriptor).pid)
     processor.append(nodes_ms + (time.process_time() - begun_s) * 1e3)
     taken_ms = (time.perf_counter() - begun) * 1e3
@@ -130,7 +132,7 @@ def start_supervisor() -> float:
 
 
 def main() -> None:
-    """Measure, print, and hold the bounds."""
+    """Measure, print, and check the bounds."""
     chosen = options(__doc__ or "", rounds=7)
     with tempfile.TemporaryDirectory() as folder:
         forks = Forks(Path(folder))

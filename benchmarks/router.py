@@ -1,4 +1,4 @@
-"""Messages a second between two nodes through the runner: ours, with its network and message log, against plain trio.
+"""Messages per second between two nodes through the runner: ours, with its network and message log, against plain trio.
 
 The plain program decodes and encodes each line in both nodes and in the parent, and does nothing else: once with
 msgspec, the fastest there is, which we are held to, and once with the standard library's json. 64 messages are in
@@ -39,7 +39,7 @@ SERVE = {"type": "ball", "msg_id": 1, "number": 0}
 NODES = ("n1", "n2")
 
 CPU_US: list[float] = []
-"""Microseconds of the runner's own processor time a message, measurement after measurement: less noisy than rates."""
+"""Microseconds of the runner's own processor time per message, measurement after measurement: less noisy than rates."""
 
 
 async def count_in_time(count: Callable[[], int]) -> float:
@@ -60,7 +60,7 @@ class Plain:
         self.count = 0
 
     async def play(self) -> float:
-        """Return messages a second."""
+        """Return messages per second."""
         command = [*PLAYER, self.codec]
         players = [subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) for _ in NODES]  # noqa: ASYNC220
         streams = {}
@@ -97,11 +97,11 @@ class Plain:
 
 
 async def play_ours(kind: str, supervisor: Supervisor, folder: Path, profile: cProfile.Profile | None) -> float:
-    """Return messages a second through router, network and message log, between players of a kind."""
+    """Return messages per second through router, network and message log, between players of a kind."""
     recorder = Recorder.to_folder(folder)
     async with Processes(supervisor) as runtime:
         journal = Journal(runtime, recorder)
-        members = Members(NODES, blueprint(kind, folder, runtime.origin_ns), runtime, journal)
+        members = Members(NODES, launch_config(kind, folder, runtime.origin_ns), runtime, journal)
         network = Network(NetworkModel(latency=Constant.model_validate({"mean": "0s"})), {}, stream(1, "network"))
         router = Router(runtime, network, members, journal)
         runtime.on_line, runtime.on_exit, runtime.on_problem = router.node_wrote, members.exited, router.node_garbled
@@ -121,7 +121,7 @@ async def play_ours(kind: str, supervisor: Supervisor, folder: Path, profile: cP
     return rate
 
 
-def blueprint(kind: str, folder: Path, origin_ns: int) -> LaunchConfig:
+def launch_config(kind: str, folder: Path, origin_ns: int) -> LaunchConfig:
     """Return how a player is launched."""
     return LaunchConfig(
         command=(*PLAYER, kind),
@@ -135,13 +135,13 @@ def blueprint(kind: str, folder: Path, origin_ns: int) -> LaunchConfig:
 
 
 def ours(kind: str, profile: cProfile.Profile | None = None) -> float:
-    """Return our messages a second, in a folder that is thrown away."""
+    """Return our messages per second, in a folder that is thrown away."""
     with tempfile.TemporaryDirectory() as folder, Supervisor() as supervisor:
         return trio.run(play_ours, kind, supervisor, Path(folder), profile)
 
 
 def main() -> None:
-    """Measure, print, and hold the bound."""
+    """Measure, print, and check the bound."""
     chosen = options(__doc__ or "", rounds=5)
     if chosen.profile:
         profile = cProfile.Profile()
@@ -162,10 +162,10 @@ def main() -> None:
             median_row("plain trio program, the standard library's json", slow, "/s"),
             median_row("our runner between the plain nodes (msgspec)", bare, "/s"),
             median_row("our runner between nodes of ours", roles, "/s"),
-            median_row("processor time a message: plain parent, msgspec", fast_cpu, "us"),
-            median_row("processor time a message: plain parent, json", slow_cpu, "us"),
-            median_row("processor time a message: our runner, plain nodes", bare_cpu, "us"),
-            median_row("processor time a message: our runner, our nodes", roles_cpu, "us"),
+            median_row("processor time per message: plain parent, msgspec", fast_cpu, "us"),
+            median_row("processor time per message: plain parent, json", slow_cpu, "us"),
+            median_row("processor time per message: our runner, plain nodes", bare_cpu, "us"),
+            median_row("processor time per message: our runner, our nodes", roles_cpu, "us"),
             Row("our runner, our nodes / plain trio program, json", ratios(roles, slow)),
             Row("our runner, our nodes / plain trio program, msgspec", ratios(roles, fast)),
             Row("our runner, plain nodes / plain trio program, msgspec", ratios(bare, fast), at_least=0.5),

@@ -29,12 +29,12 @@ from chaosctl.runtimes.simulation import run_simulated
 from chaosctl.verdict.decide import judge
 
 MINUTES = (1, 5, 10)
-HELD_TO = "paxos under faults"
-KEEPS = "tests/experiments/two-phase-commit/no-fault.toml"
+CONSTANT_STATE = "paxos under faults"
+GROWING_STATE = "tests/experiments/two-phase-commit/no-fault.toml"
 
 
 @dataclass(frozen=True)
-class Seen:
+class MemoryUse:
     """What a run needed: MiB until each of MINUTES, and until its verdict; MiB that it wrote; its operations."""
 
     until: dict[int, float]
@@ -49,7 +49,7 @@ def peak_mib() -> float:
     return int(line.split()[1]) / 1024
 
 
-def seen_of(text: str) -> Seen:
+def measure(text: str) -> MemoryUse:
     """Run an experiment for as long as is measured, judge it, and return what that needed."""
     experiment = load(text, catalogue(), overrides=["duration='10m'"])
     assert experiment.system.pattern is not None
@@ -68,27 +68,27 @@ def seen_of(text: str) -> Seen:
 
         ran = run_simulated(1, main, lambda launch, host: Node(host, pattern, launch.settings))
         recorder.close()
-        recording = recorder.recording(plan.run_info(ran.load_end_ns, ran.ended_ns))
+        recording = recorder.recording(plan.run_info(ran.load_end_ns, ran.ended_ns, is_simulated=True))
         verdict = judge(recording, experiment.expect, plan.check_names, measure_all(recording))
         assert verdict.verdict != "fail", verdict.why
         written = sum(path.stat().st_size for path in Path(folder).iterdir()) / (1 << 20)
-    return Seen(until, peak_mib(), written, len(recording.operations) // 2)
+    return MemoryUse(until, peak_mib(), written, len(recording.operations) // 2)
 
 
 def main() -> None:
-    """Measure, print, and hold the bound."""
+    """Measure, print, and check the bound."""
     chosen = options(__doc__ or "", rounds=1)
-    texts = {HELD_TO: CHAOS, KEEPS: find(KEEPS).read_text(encoding="utf-8")}
+    texts = {CONSTANT_STATE: CHAOS, GROWING_STATE: find(GROWING_STATE).read_text(encoding="utf-8")}
     first, *_, last = MINUTES
     rows = []
     for name, text in texts.items():
         with multiprocessing.get_context("spawn").Pool(1) as fresh:
-            seen = fresh.apply(seen_of, (text,))
-        rows += [Row(f"{name}: until {minute} min", mib, "MiB") for minute, mib in seen.until.items()]
-        written = f"({seen.operations:,} operations, {seen.written:.0f} MiB written)"
-        rows.append(Row(f"{name}: until its verdict", seen.judged, "MiB", written))
-        growth = seen.until[last] / seen.until[first]
-        rows.append(Row(f"{name}: {last} min / {first} min", growth, at_most=1.1 if name == HELD_TO else None))
+            used = fresh.apply(measure, (text,))
+        rows += [Row(f"{name}: until {minute} min", mib, "MiB") for minute, mib in used.until.items()]
+        written = f"({used.operations:,} operations, {used.written:.0f} MiB written)"
+        rows.append(Row(f"{name}: until its verdict", used.judged, "MiB", written))
+        growth = used.until[last] / used.until[first]
+        rows.append(Row(f"{name}: {last} min / {first} min", growth, at_most=1.1 if name == CONSTANT_STATE else None))
     conclude(rows, check=chosen.check)
 
 

@@ -1,4 +1,4 @@
-"""How fast virtual time is: messages a second, an empty run, chaos on Paxos, and Raft on 100 nodes.
+"""How fast virtual time is: messages per second, an empty run, chaos on Paxos, and Raft on 100 nodes.
 
 Ping-pong goes the whole way of a message: node API, router, network, message log (kept in memory). The peer runs the
 same nodes and the same router over a runtime on `trio.testing.MockClock(autojump_threshold=0)`, where an event to come
@@ -11,7 +11,7 @@ import pstats
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import Any
+from typing import Any, cast
 
 import trio
 import trio.testing
@@ -23,7 +23,7 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.history.recorder import Recorder
 from chaosctl.network.network import Network
-from chaosctl.node.host import Settings
+from chaosctl.node.host import Host, Settings
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.seeds import stream
@@ -109,7 +109,8 @@ class MockRuntime:
 
     def start(self, launch: Launch) -> None:
         """Start a node."""
-        node = self._nodes[launch.node] = Node(MockHost(self, launch.node), PING_PONG, launch.settings)
+        host = cast("Host", MockHost(self, launch.node))  # It has only the methods that ping-pong calls.
+        node = self._nodes[launch.node] = Node(host, PING_PONG, launch.settings)
         self._nursery.start_soon(node.run)
 
     def deliver(self, node: str, line: bytes) -> bool:
@@ -155,8 +156,8 @@ async def play(runtime: Any) -> None:
     """Play until so many messages were sent; one ball, for 64 in flight would share what an instant costs."""
     journal = Journal(runtime, Recorder.in_memory())
     settings = Settings(events=True, pattern="ping-pong")
-    blueprint = LaunchConfig(None, settings, lambda _: "", {}, None, None, restarts_by_itself=False)
-    members = Members(NODES, blueprint, runtime, journal)
+    launch_config = LaunchConfig(None, settings, lambda _: "", {}, None, None, restarts_by_itself=False)
+    members = Members(NODES, launch_config, runtime, journal)
     network = Network(NetworkModel(), {}, stream(1, "network"))
     router = Router(runtime, network, members, journal)
     runtime.on_line, runtime.on_exit = router.node_wrote, members.exited
@@ -177,7 +178,7 @@ def begin(runtime: Any) -> None:
     runtime.deliver("n1", b'{"src":"n2","dest":"n1","body":{"type":"ball","msg_id":1,"number":1}}')
 
 
-def messages_a_second(run: Callable[[Callable[[Any], Awaitable[None]]], None]) -> float:
+def messages_per_second(run: Callable[[Callable[[Any], Awaitable[None]]], None]) -> float:
     """Return how many messages a second of CPU a runtime carries."""
     began = cpu_now()
     run(play)
@@ -220,6 +221,7 @@ def empty_run_ms() -> float:
 def conducted(text: str, seed: int, *, messages_wanted: bool) -> tuple[int, int]:
     """Run an experiment file; return how many nanoseconds it simulated, and how many messages it had."""
     experiment = load(text, catalogue())
+    assert experiment.system.pattern is not None
     pattern = load_pattern(experiment.system.pattern)
     plan = make_plan(experiment, seed, pattern, load_workload)
     recorder = Recorder.in_memory(messages_wanted=messages_wanted)
@@ -232,14 +234,14 @@ def conducted(text: str, seed: int, *, messages_wanted: bool) -> tuple[int, int]
     return run_simulated(seed, main, lambda launch, host: Node(host, pattern, launch.settings), plan.events_per_s)
 
 
-def simulated_seconds_a_second(*, messages_wanted: bool) -> float:
+def simulated_seconds_per_second(*, messages_wanted: bool) -> float:
     """Return how many seconds of Paxos on five nodes under crashes, cuts and loss a second of CPU simulates."""
     began = cpu_now()
     simulated_ns = sum(conducted(CHAOS, seed, messages_wanted=messages_wanted)[0] for seed in SEEDS)
     return simulated_ns / 1e9 / (time.process_time() - began)
 
 
-def microseconds_a_message(nodes: int) -> float:
+def microseconds_per_message(nodes: int) -> float:
     """Return the CPU time of one message between so many Raft nodes, and of all that it causes."""
     began = cpu_now()
     _, messages = conducted(CROWD.format(nodes=nodes), 1, messages_wanted=False)
@@ -247,23 +249,23 @@ def microseconds_a_message(nodes: int) -> float:
 
 
 def main() -> None:
-    """Measure, print, and hold the bounds."""
+    """Measure, print, and check the bounds."""
     chosen = options(__doc__ or "", rounds=5)
     if chosen.profile:
         profile = cProfile.Profile()
-        profile.runcall(messages_a_second, over_simulation)
+        profile.runcall(messages_per_second, over_simulation)
         pstats.Stats(profile).sort_stats("tottime").print_stats(30)
         return
     empty_run_ms()  # The first of a process imports.
     ours, mock, empty, logged, unlogged, few, many = interleave(
         chosen.rounds,
-        lambda: messages_a_second(over_simulation),
-        lambda: messages_a_second(over_mock_clock),
+        lambda: messages_per_second(over_simulation),
+        lambda: messages_per_second(over_mock_clock),
         empty_run_ms,
-        lambda: simulated_seconds_a_second(messages_wanted=True),
-        lambda: simulated_seconds_a_second(messages_wanted=False),
-        lambda: microseconds_a_message(5),
-        lambda: microseconds_a_message(100),
+        lambda: simulated_seconds_per_second(messages_wanted=True),
+        lambda: simulated_seconds_per_second(messages_wanted=False),
+        lambda: microseconds_per_message(5),
+        lambda: microseconds_per_message(100),
     )
     conclude(
         [

@@ -22,7 +22,7 @@ from chaosctl.systems.system import load_system
 
 LOAD_S = 5
 
-AT_MOST = 4
+MAX_MEMORY_GIB = 4
 """GiB. What a laptop with 8 GB has left beside a browser."""
 
 
@@ -54,7 +54,7 @@ def costs(system: str, experiment: str) -> Iterator[Row]:
             peak = peak_memory(process)
     after = getrusage(RUSAGE_CHILDREN)
     processor = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
-    yield Row(f"{system}: memory", peak, "GiB", at_most=AT_MOST)
+    yield Row(f"{system}: memory", peak, "GiB", at_most=MAX_MEMORY_GIB)
     yield Row(f"{system}: to start, to judge and to remove", time.monotonic() - began - LOAD_S, "s")
     yield Row(f"{system}: processor time", processor, "s")
 

@@ -1,11 +1,11 @@
-"""Five kinds of distributed transactions: what one costs, and how many a second there are by contention and clients.
+"""Five kinds of distributed transactions: what one costs, and how many per second there are by contention and clients.
 
     python benchmarks/transactions.py --check            # syncs and messages a transaction alone: seconds
     python benchmarks/transactions.py --seeds 5          # and the tables, minutes; the file is transfers/claim
 
 In simulation: a sync takes 1 ms, a message half a round trip, processors no time, so all that is measured is the
 protocol. Cold: 600 accounts; hot: two, on two nodes. A cell is the median of the seeds as a multiple of two-phase
-commit's in the same row, which is given in transfers a second; with the least and the greatest where seeds differ.
+commit's in the same row, which is given in transfers per second; with the least and the greatest where seeds differ.
 """
 
 import argparse
@@ -37,8 +37,8 @@ PASSED_ON = {"message-transaction": 1, "outbox": 1}
 """Messages more where clients talk to holders of accounts: half of the transfers begin at the other, who is asked."""
 
 
-def figures(pattern: str, seed: int, **settings: str) -> dict[str, float]:
-    """Return a run's figures; it must not fail, and may prove nothing where nobody was served."""
+def measure(pattern: str, seed: int, **settings: str) -> dict[str, float]:
+    """Return a run's metrics. The run must not fail, but is unknown if no transfer succeeded."""
     names = {"clients": "workload.clients", "hot": "workload.options.hot", "mean": "network.latency.mean"}
     overrides = [f"{names.get(name, name)}={value}" for name, value in settings.items()]
     text = dump(
@@ -51,11 +51,11 @@ def figures(pattern: str, seed: int, **settings: str) -> dict[str, float]:
 
 def costs() -> bool:
     """Print what a transfer costs where nothing else is going on; return whether each pattern is at its minimum."""
-    print("| pattern | messages a transfer | at least | syncs a transfer | at least |\n|---|---:|---:|---:|---:|")
+    print("| pattern | messages per transfer | at least | syncs per transfer | at least |\n|---|---:|---:|---:|---:|")
     holds = True
     for pattern in COSTED:
         alone = {"system.options.reconcile": "'1h'"} if pattern == "outbox" else {}
-        found = figures(pattern, 1, clients="1", hot="1", duration="'3s'", **alone)
+        found = measure(pattern, 1, clients="1", hot="1", duration="'3s'", **alone)
         messages, syncs = found["messages-per-operation/all"], found["syncs-per-operation/all"]
         fewest, syncs_fewest = MINIMUM[pattern][0] + PASSED_ON.get(pattern, 0), MINIMUM[pattern][1]
         print(f"| {pattern} | {messages:.2f} | {fewest} | {syncs:.2f} | {syncs_fewest} |", flush=True)
@@ -74,14 +74,14 @@ def cell(rates: list[float], peers: list[float]) -> str:
 
 def table(seeds: int) -> None:
     """Print throughput as multiples of two-phase commit's."""
-    print(f"\n| round trip | accounts | clients | 2PC a second | {' | '.join(PATTERNS[1:])} |")
+    print(f"\n| round trip | accounts | clients | 2PC per second | {' | '.join(PATTERNS[1:])} |")
     print(f"|---|---|---:|---:|{'---:|' * len(PATTERNS[1:])}")
     for (shown, mean), hot, clients in product(ROUND_TRIPS.items(), (0, 1), CLIENTS):
         if (mean, hot, clients) == ("0ms", 0, 64):
             continue  # Thousands of transfers: minutes, and nothing that 16 clients don't show.
         rates = {
             pattern: [
-                figures(pattern, seed, clients=str(clients), hot=str(hot), mean=f"'{mean}'").get("throughput/all", 0.0)
+                measure(pattern, seed, clients=str(clients), hot=str(hot), mean=f"'{mean}'").get("throughput/all", 0.0)
                 for seed in range(1, seeds + 1)
             ]
             for pattern in PATTERNS

@@ -13,6 +13,7 @@ import tempfile
 from pathlib import Path
 
 from rich.console import Console
+from rich.highlighter import NullHighlighter
 
 from chaosctl.cli.plans import load_plan
 from chaosctl.experiment import library
@@ -31,7 +32,7 @@ SAMPLE = Path(__file__).parents[1] / "results" / "sample.html"
 def draw() -> Console:
     """Return a console on which the report has been printed."""
     console = Console(file=io.StringIO(), width=COLUMNS, record=True, force_terminal=True, color_system="truecolor")
-    console.highlighter = None
+    console.highlighter = NullHighlighter()
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
         terminal.side_by_side([_simulate(path, Path(path.stem)) for path in EXPERIMENTS], console)
     return console

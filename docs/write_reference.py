@@ -22,7 +22,7 @@ from chaosctl.faults.link_faults import LinkFault
 from chaosctl.reports import document
 
 DOCS = Path(__file__).parent
-TABLES = {
+TABLES: dict[str, type[BaseModel]] = {
     "The main table": model.Experiment,
     "`[system]`": model.System,
     "`[system.service]`": model.Service,
@@ -78,7 +78,7 @@ def reference() -> str:
         parent = LinkFault if issubclass(kind, LinkFault) else model.FaultTable
         lines += [f"### {name}", "", *_prose(kind), "", *_own_keys(kind, parent)]
         lines += [""] if lines[-1] else []
-    for title, kind, columns in (
+    for title, topic, columns in (
         ("Patterns", "patterns", ("roles",)),
         ("Workloads", "workloads", ("operations",)),
         ("Checks", "checks", ()),
@@ -86,7 +86,7 @@ def reference() -> str:
     ):
         lines += [f"## {title}", "", f"| name | meaning |{''.join(f' {column} |' for column in columns)}"]
         lines.append("|---" * (2 + len(columns)) + "|")
-        for row in entries(kind):
+        for row in entries(topic):
             cells = (row["name"], row["text"].partition("\n")[0], *(_cell(row[column]) for column in columns))
             lines.append(f"| `{cells[0]}` | {' | '.join(cells[1:])} |")
         lines.append("")

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from benchmarks.leader_bottleneck import served
+from benchmarks.leader_bottleneck import throughput_and_latency
 
 DURATION_NS = 1_100_000_000  # The duration of ONE_TASK.
 ONE_TASK = """name = "one-task"
@@ -85,7 +85,7 @@ def test_only_a_cold_standby_takes_time_to_start_and_to_load_its_tasks(standby, 
 def test_batching_lifts_the_leaders_throughput_limit():
     eighteen, cheap = "system.nodes=18", 'system.options.work="80ms"'  # 16 workers: 200 tasks a second at most.
     slow = 'system.options.assign_cost="10ms"'  # 100 assignments a second.
-    alone, _ = served(eighteen, cheap, slow)
-    batched, _ = served(eighteen, cheap, slow, "system.options.batch=4")
+    alone, _ = throughput_and_latency(eighteen, cheap, slow)
+    batched, _ = throughput_and_latency(eighteen, cheap, slow, "system.options.batch=4")
     assert alone == pytest.approx(100, rel=0.05)
     assert batched == pytest.approx(200, rel=0.05)
