@@ -1,4 +1,4 @@
-"""A role's store in Redis Streams keeps what the embedded one promises, and forgets what Redis forgets."""
+"""A role's store in Redis Streams acts like the embedded store, except for writes that Redis loses."""
 
 from contextlib import asynccontextmanager
 from types import SimpleNamespace

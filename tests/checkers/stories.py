@@ -1,4 +1,4 @@
-"""Recordings told in words: `n2 voted term=3 candidate=n1; n1 became_leader term=3 votes=n1+n2`.
+"""Builds recordings from short texts: `n2 voted term=3 candidate=n1; n1 became_leader term=3 votes=n1+n2`.
 
 A clause is an event: `@500` sets its time in ms (else 1 ms after the last), `n1/1` its node and incarnation, `!` before
 the node makes it the runner's own, `1n2` is a ballot, `n1+n2` a list, `{...}` and the like are JSON.
@@ -30,7 +30,7 @@ ROLES = {
 
 def declare(nodes: int = 3, **others) -> RunInfo:
     names = tuple(f"n{i + 1}" for i in range(nodes))
-    usual = {
+    defaults = {
         "experiment": "told",
         "nodes": names,
         "pattern": "",
@@ -47,7 +47,7 @@ def declare(nodes: int = 3, **others) -> RunInfo:
         "load_end_ns": 8000 * MS,
         "end_ns": 10_000 * MS,
     }
-    return RunInfo(**(usual | others))
+    return RunInfo(**(defaults | others))
 
 
 class Story:
@@ -96,28 +96,31 @@ class Story:
     def call(self, f: str, begin_ms: float, end_ms: float | None, outcome: str = "ok", **row) -> "Story":
         """Add an operation: `outcome` may name an error ("fail:abort"); without an end it was never answered."""
         process, result = sum(row.type == "invoke" for row in self._rows), row.pop("result", None)
-        usual = {"process": process, "f": f, "node": "n1", "client": f"c{process}"} | row
-        self._rows.append(Operation(index=0, time=round(begin_ms * MS), type="invoke", **usual))
+        defaults = {"process": process, "f": f, "node": "n1", "client": f"c{process}"} | row
+        self._rows.append(Operation(index=0, time=round(begin_ms * MS), type="invoke", **defaults))
         if end_ms is not None:
             kind, _, error = outcome.partition(":")
-            ended = usual | {"value": result if kind == "ok" else row.get("value"), "error": [error] if error else None}
+            ended = defaults | {
+                "value": result if kind == "ok" else row.get("value"),
+                "error": [error] if error else None,
+            }
             self._rows.append(Operation(index=0, time=round(end_ms * MS), type=kind, **ended))
         return self
 
     def fault(self, from_ms: float, to_ms: float | None, touched: int = 1, **row) -> "Story":
-        usual = {"occurrence": len(self._faults), "name": "split", "kind": "partition"} | row
-        self._faults.append(FaultRow(time=round(from_ms * MS), phase="applied", **usual))
+        defaults = {"occurrence": len(self._faults), "name": "split", "kind": "partition"} | row
+        self._faults.append(FaultRow(time=round(from_ms * MS), phase="applied", **defaults))
         if to_ms is not None:
-            self._faults.append(FaultRow(time=round(to_ms * MS), phase="healed", touched=touched, **usual))
+            self._faults.append(FaultRow(time=round(to_ms * MS), phase="healed", touched=touched, **defaults))
         return self
 
     def fault_row(self, phase: str, at_ms: float = 0, **row) -> "Story":
-        usual = {"occurrence": len(self._faults), "name": "split", "kind": "partition"} | row
-        self._faults.append(FaultRow(time=round(at_ms * MS), phase=phase, **usual))
+        defaults = {"occurrence": len(self._faults), "name": "split", "kind": "partition"} | row
+        self._faults.append(FaultRow(time=round(at_ms * MS), phase=phase, **defaults))
         return self
 
     def message(self, process: str, dest: str, kind: str, delivered: int = 1, **body) -> "Story":
-        """Add a message that was sent and then delivered so many times."""
+        """Add a message that was sent once and arrived `delivered` times."""
         number = len(self._messages)
         raw = msgspec.Raw(msgspec.json.encode({"type": kind} | body))
         sent = MessageRow(

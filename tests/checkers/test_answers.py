@@ -1,4 +1,4 @@
-"""Nodes must answer: what silence and malformed answers prove, and what they do not."""
+"""Verdicts for nodes that give no answer or a malformed one."""
 
 import pytest
 
@@ -17,7 +17,7 @@ class Asked(Story):
         self.call("read", LAST_MS - 10, LAST_MS)
 
     def ask(self, from_ms: int, times: int = 3, *, answered_after_ms: int | None = None) -> "Asked":
-        """Hand n2 so many requests; `answered_after_ms` is None where it answers none."""
+        """Deliver requests to n2. It answers none if `answered_after_ms` is None."""
         for number in range(times):
             begin_ms = from_ms + number * 100
             client = f"c{len(self._messages)}"

@@ -146,7 +146,7 @@ LEADS = {"leader_event": "became_leader", "stepped_down_event": "stepped_down"}
         ("@100 n1 became_leader term=1; @5000 n1 stepped_down term=1", FAIL),
         ("@100 n1 voted term=1 candidate=n2", FAIL),
         ("@100 n1 became_leader term=1; @5000 !n1 killed incarnation=0; @5100 !n1 started; @5200 !n1 ready", FAIL),
-        # Read after its death, it makes no leader:
+        # An event that arrives after the node's crash does not make it leader:
         ("@100 !n1 killed incarnation=0; @101 n1 became_leader term=1; @200 !n1 started; @300 !n1 ready", FAIL),
         ("@100 n1 became_leader term=1; @5000 !n1 killed incarnation=0", UNKNOWN),  # n1 did not come back
         ("@100 !n1 ready", UNKNOWN),  # nodes that emit nothing

@@ -9,7 +9,7 @@ PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
 
 
 def worked(*done: tuple[int, int]) -> Story:
-    """Return a run in which clients were told of work: (position, token)."""
+    """Return a run with acknowledged work, given as (position, token)."""
     story = Story()
     for number, (position, token) in enumerate(done):
         result = {"holder": "n1", "token": token, "position": position}

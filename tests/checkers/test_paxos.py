@@ -17,7 +17,7 @@ CHOSEN_1 = "n1 accepted ballot=1n1 value=1; n2 accepted ballot=1n1 value=1"
         ("n1 learned slot=0 value=1; n2 learned slot=1 value=2", PASS),
         ("n1 learned value=1; n2 chosen_seen value=2", FAIL),
         (CHOSEN_1, PASS),
-        # Chosen twice, and nobody looked:
+        # Two values are chosen, although no learner notices:
         (f"{CHOSEN_1}; n2/1 accepted ballot=2n3 value=2; n3 accepted ballot=2n3 value=2", FAIL),
         # One value under two ballots is not chosen, so the other may be:
         (
@@ -25,7 +25,7 @@ CHOSEN_1 = "n1 accepted ballot=1n1 value=1; n2 accepted ballot=1n1 value=1"
             "n1 accepted ballot=4n2 value=2; n3 accepted ballot=4n2 value=2",
             PASS,
         ),
-        # An acceptance told twice is one acceptor's:
+        # A repeated event counts as one acceptance:
         (f"{CHOSEN_1}; n3 accepted ballot=2n3 value=2; n3/1 accepted ballot=2n3 value=2", PASS),
         (f"{CHOSEN_1}; n3 learned value=2", FAIL),
         ("n1 learned value=null; n2 learned value=0", FAIL),

@@ -29,7 +29,7 @@ def told(events: str = "", answered: str = "", audits: str = "", **declared) -> 
         ("n1 accepted epoch=1 task=1", "1", "-", "fail"),  # Accepted, never done.
         ("", "1", "-", "pass"),  # A task that no leader took on may come to nothing.
         ("n1 accepted epoch=1 task=1; @9000 !n1 killed", "1", "-", "unknown"),  # Who is down may have it.
-        ("@9000 !n1 killed", "1:n3/1.1", "-", "fail"),  # What was answered must outlive whoever is down.
+        ("@9000 !n1 killed", "1:n3/1.1", "-", "fail"),  # An acknowledged task must survive a crash.
         ("", "1:n3/1.1", "", "unknown"),  # No audit.
     ],
 )
@@ -123,7 +123,7 @@ def test_new_leader_knows_answered_tasks(events, answered, verdict):
             "1:a 2:b",
             "pass",
         ),
-        # It was done before the other led, and is only told of again.
+        # The task was done before the new leader took over. Only its event is repeated.
         ("@90 n1 finished epoch=1 task=2 run=b; @140 n2 finished epoch=2 task=1 run=a", "1:a 2:b 2:b", "pass"),
         ("@140 n2 finished epoch=2 task=1 run=a", "1:a", "pass"),
         ("", "1:a", "unknown"),

@@ -1,4 +1,4 @@
-"""Nothing passes vacuously: what makes a run prove nothing, and what does not."""
+"""Reasons to report a run as unknown although its checks passed."""
 
 import pytest
 

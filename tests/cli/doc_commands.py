@@ -34,7 +34,7 @@ NOT_RUN = {
     'chaosctl compare examples/unique-ids/uuid4-py.toml --command "python3 uuid4.py" --command "python3 counter.py" '
     "--seeds 1": "test_old_and_new.py runs it",
 }
-"""Commands that no test runs from the page, item with the reason."""
+"""Commands that no test runs from the page, each with the reason."""
 
 
 @dataclass(frozen=True)

@@ -88,7 +88,7 @@ def test_tables_match_their_commands(table):
 
 @pytest.fixture
 def scratch(tmp_path, monkeypatch):
-    """Return a folder with what a clone has, where commands write and nobody minds.
+    """Return a temporary folder with the files of a clone, in which commands may write.
 
     It has a finished run to report, because CI only checks the experiments of real services.
     """

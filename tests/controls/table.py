@@ -3,12 +3,12 @@
 from tests.mutants.mutant import Edit, Mutant
 
 RAFT_ELECTION = (
-    Mutant(  # The newer term's own heartbeats depose it all the same.
+    Mutant(  # Heartbeats of the newer term make it step down anyway.
         "raft-election",
         "deaf-to-answers",
         (Edit("Voter.on_heartbeat_ack", "await self.adopt_term(ack.term)", "pass"),),
     ),
-    Mutant(  # They time out, or are answered with the term of the next term.
+    Mutant(  # They time out, or are answered with the next term.
         "raft-election",
         "leaves-the-waiting-alone",
         (Edit("Voter.step_down", "self.spawn(self.leadership.refuse_all)", "pass"),),
@@ -24,7 +24,7 @@ RAFT_ELECTION = (
             ),
         ),
     ),
-    Mutant(  # What others are asked may leave before one's own vote is on disk, or after.
+    Mutant(  # A candidate may request votes before or after it syncs its own vote.
         "raft-election",
         "asks-after-its-own-vote",
         (
@@ -38,7 +38,7 @@ RAFT_ELECTION = (
             ),
         ),
     ),
-    Mutant(  # Rule 4.2.3 keeps leaders in office, and nothing safe.
+    Mutant(  # Rule 4.2.3 keeps leaders stable. Safety does not depend on it.
         "raft-election",
         "votes-though-led",
         (Edit("Voter.on_request_vote", "if self.options.check_quorum and self.hears_leader():", "if False:"),),
@@ -46,7 +46,7 @@ RAFT_ELECTION = (
 )
 
 PAXOS = (
-    Mutant(  # Its promise is older than what it promised since; it promises nothing by saying so again.
+    Mutant(  # Repeating an older promise does not weaken a newer one.
         "paxos",
         "answers-below-its-promise",
         (
@@ -73,7 +73,7 @@ PAXOS = (
             ),
         ),
     ),
-    Mutant(  # What is chosen again is the same value.
+    Mutant(  # A later ballot chooses the same value.
         "paxos",
         "learns-again",
         (
@@ -150,7 +150,7 @@ QUORUM_REGISTER = (
             ),
         ),
     ),
-    Mutant(  # An answer that comes twice is in a set.
+    Mutant(  # A set absorbs duplicate answers.
         "quorum-register",
         "asks-everybody-again",
         (Edit("Replica.send_phase", "if node not in round_.answers:", "if True:"),),
@@ -158,7 +158,7 @@ QUORUM_REGISTER = (
 )
 
 SINGLE = (
-    Mutant(  # The value is of after the sync, and is synced as well.
+    Mutant(  # The value is read after the sync, and is synced as well.
         "single",
         "syncs-before-and-after-reading",
         (
@@ -191,7 +191,7 @@ TWO_PHASE_COMMIT = (
             ),
         ),
     ),
-    Mutant(  # Back from a crash it tells once more what everybody knows.
+    Mutant(  # After a restart it only repeats a known decision.
         "two-phase-commit",
         "never-forgets",
         (Edit("TransactionManager.on_committed", 'self.store.delete(f"commit/{transaction.gid}")', "pass"),),

@@ -1,4 +1,4 @@
-"""A run by hand: a clock that is a heap, nodes that are names in a set, and the real network for effects."""
+"""A fake run for tests of faults: a manual clock, nodes that are only names, and the real network."""
 
 import heapq
 from collections.abc import Callable
@@ -76,7 +76,7 @@ class FakeControl:
         self.start(node)
 
     def start(self, node: str) -> None:
-        """Let a node start, by whatever reason."""
+        """Mark a node as started."""
         self.dead.discard(node)
         self.on_start(node)
 
@@ -129,7 +129,7 @@ class FakeRun:
         self.schedule.begin()
 
     def at(self, seconds: float) -> "FakeRun":
-        """Let the time come."""
+        """Advance the clock, and run the actions that are due."""
         self.control.advance_to(seconds)
         return self
 
@@ -146,7 +146,7 @@ class FakeRun:
         self.schedule.saw_event(Event(time=self.control.now_ns(), node=node, event=event))
 
     def end(self, seconds: float = 20.0) -> "FakeRun":
-        """Let the load end."""
+        """End the workload."""
         self.at(seconds).schedule.end_load()
         return self
 

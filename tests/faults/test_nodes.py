@@ -105,7 +105,7 @@ def test_of_two_faults_of_a_clock_offsets_add_up_and_rates_multiply() -> None:
     ]
 
 
-def test_node_that_starts_again_after_a_drift_is_told_how_wrong_that_has_left_the_clock() -> None:
+def test_restarted_node_keeps_the_offset_of_an_earlier_drift() -> None:
     run = FakeRun({**CLOCK, "drift": 0.5, "duration": "2s"}, {**CLOCK, "drift": -0.5, "at": "4s", "duration": "1s"})
     run.at(5.5).control.start("n2")
     assert run.calls[-1][3] == {"type": "clock", "offset": 0, "rate": 1, "drifted": 0.5}
@@ -162,7 +162,7 @@ FROZEN = {"kind": "pause", "name": "frozen", "target": "n3", "at": "1s", "durati
 FAILING = {"kind": "disk", "name": "failing", "target": "n3", "mode": "fsync-error", "at": "2s"}
 
 
-def test_paused_node_is_told_of_its_disk_when_it_continues() -> None:
+def test_disk_fault_reaches_a_paused_node_when_it_resumes() -> None:
     run = FakeRun(FROZEN, {**FAILING, "duration": "4s"}).end()
     assert done(run) == ["1 pause n3", "4 resume n3", "4 tell n3", "6 tell n3"]
     assert touched(run) == {"frozen": 1, "failing": 1}
@@ -182,7 +182,7 @@ def test_servers_disk_that_two_faults_fill_has_room_again_when_the_last_ends() -
     assert touched(run) == {"first": 1, "second": 1}
 
 
-def test_node_is_told_that_the_connections_to_its_server_are_gone_and_when_they_may_be_made_again() -> None:
+def test_node_is_notified_when_a_disconnect_starts_and_ends() -> None:
     run = FakeRun({"kind": "disconnect", "target": "n2-db", "duration": "2s"}, servers=("n2-db",)).end()
     assert [call[1:3] for call in run.calls] == [("tell", "n2"), ("tell", "n2")]
     assert [call[3] for call in run.calls] == [{"type": "disconnect"}, {"type": "disconnect", "heal": True}]

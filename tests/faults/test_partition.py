@@ -58,7 +58,7 @@ def test_minority_is_less_than_half(nodes: int, sizes: list[int]) -> None:
     assert [len(group) for group in run.row("applied").groups] == sizes
 
 
-def test_minority_of_two_nodes_is_nobody_so_nothing_ever_happened() -> None:
+def test_partition_never_starts_if_the_minority_is_empty() -> None:
     assert FakeRun(partition(groups=[["minority"], ["rest"]]), nodes=2).end().row("never").why == (
         "it had no link to block"
     )
@@ -106,17 +106,17 @@ def test_isolated_node_is_alone_and_the_others_are_whole() -> None:
     assert run.row("applied").groups == [["n2"], ["n1", "n3", "n4", "n5"]]
 
 
-def test_bridge_hears_both_halves_which_do_not_hear_each_other() -> None:
+def test_bridge_connects_two_separated_halves() -> None:
     lost = cut(FakeRun(partition(shape="bridge", target="n3")))
     assert len(lost) == 8
     assert not any("n3" in link for link in lost)
 
 
-def test_star_hears_all_and_nobody_else_hears_another() -> None:
+def test_star_keeps_only_the_links_of_its_centre() -> None:
     assert cut(FakeRun(partition(shape="star", target="n1"))) == both_ways(["23", "24", "25", "34", "35", "45"])
 
 
-def test_chain_begins_at_its_target_and_each_hears_its_neighbours() -> None:
+def test_chain_starts_at_its_target_and_links_neighbours() -> None:
     lost = cut(FakeRun(partition(shape="chain", target="n4")))
     heard = {node: [other for other in NODES if other != node and (other, node) not in lost] for node in NODES}
     assert len(heard["n4"]) == 1
@@ -124,7 +124,7 @@ def test_chain_begins_at_its_target_and_each_hears_its_neighbours() -> None:
 
 
 @given(some.integers(3, 9))
-def test_in_a_ring_everybody_hears_a_majority_and_no_two_the_same(total: int) -> None:
+def test_ring_gives_each_node_a_different_majority(total: int) -> None:
     ring = [f"n{number}" for number in range(total)]
     cuts = topology.majorities_ring(ring)
     heard = [frozenset(other for other in ring if (other, node) not in cuts) for node in ring]

@@ -60,7 +60,7 @@ def test_crash_of_the_first_node_at_a_point_happens_once() -> None:
     assert run.control.dead == {"n4"}
 
 
-def test_crash_of_one_node_at_the_point_of_another_is_told_not_armed() -> None:
+def test_point_only_reports_if_another_node_is_to_crash() -> None:
     run = FakeRun(crash("n2/voter.vote:pre", target="n1"))
     assert armed(run) == [("n2", POINT, 1, "tell", 0.0)]
     run.schedule.saw_point("n2", POINT, 1)

@@ -1,4 +1,4 @@
-"""The schedule: when faults begin and end, what sets them off, what follows what, what never happened and why."""
+"""The fault schedule: start and end times, triggers, sequences, and faults that never start."""
 
 from itertools import pairwise
 

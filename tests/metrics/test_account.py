@@ -1,4 +1,4 @@
-"""The damage of a split brain in figures, from a run written by hand."""
+"""Metrics of a split brain, from a run written by hand."""
 
 from chaosctl.metrics import measure_all
 from tests.metrics.written import Written
@@ -8,7 +8,7 @@ def booked(run: Written, at_ms: int, f: str, number: int, amount: int, place: in
     run.call(at_ms, 5, f=f, value={"number": number, "amount": amount, "place": place, "balance": 0})
 
 
-def test_conflicting_lost_and_overdrawn_are_counted_from_what_clients_were_told():
+def test_account_metrics_count_acknowledged_entries():
     run = Written(options={"opening": 100}, workload="account")
     booked(run, 100, "withdraw", 1, 60, place=1)
     booked(run, 200, "withdraw", 2, 30, place=2)
@@ -19,7 +19,7 @@ def test_conflicting_lost_and_overdrawn_are_counted_from_what_clients_were_told(
     assert values == {"conflicting-writes": 2, "lost-writes": 1, "overdrawn": 40}
 
 
-def test_a_run_without_an_account_has_no_such_figures():
+def test_a_run_without_an_account_has_no_such_metrics():
     run = Written()
     run.call(100, 5)
     assert not {"conflicting-writes", "lost-writes", "overdrawn"} & set(measure_all(run.recording))

@@ -1,4 +1,4 @@
-"""Figures of failure detectors: each test a few events with a number that can be worked out on paper."""
+"""Metrics of failure detectors, on recordings small enough to check by hand."""
 
 import pytest
 
@@ -32,7 +32,7 @@ def test_mistakes_are_counted_and_timed_by_the_phase_in_which_they_began():
     assert row(written, "query-accuracy")["value"] == pytest.approx(1 - 0.075)
 
 
-def test_to_suspect_the_dead_is_no_mistake_and_its_time_does_not_count():
+def test_suspecting_a_crashed_node_is_no_mistake():
     written = pair(
         (2000, "n2", "killed"),
         (2300, "n1", "suspected"),
@@ -45,7 +45,7 @@ def test_to_suspect_the_dead_is_no_mistake_and_its_time_does_not_count():
     assert row(written, "detect-time")["value"] == pytest.approx(0.3)
 
 
-def test_a_mistake_ends_with_the_death_that_makes_it_right_and_the_crash_is_detected_at_once():
+def test_crash_of_a_suspected_node_ends_the_mistake_and_is_detected_at_once():
     written = pair((1000, "n1", "suspected"), (1400, "n2", "killed"))
     assert row(written, "query-accuracy")["value"] == pytest.approx(1 - 0.4 / 1.4)
     assert row(written, "detect-time")["value"] == 0
@@ -67,6 +67,6 @@ def test_a_crash_is_detected_when_it_is_suspected_for_good(events, value, at_lea
     assert (found["value"], found["extra"].get("at_least", False)) == (pytest.approx(value), at_least)
 
 
-def test_a_death_that_was_over_before_anybody_noticed_is_no_sample():
+def test_unnoticed_crash_is_no_sample():
     written = pair((2000, "n2", "killed"), (2050, "n2", "started"), (2060, "n2", "ready"))
     assert "detect-time" not in measure_all(written.recording)

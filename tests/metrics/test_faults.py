@@ -1,4 +1,4 @@
-"""Figures of what faults did: leaders lost and found, service restored, decisions and doubts."""
+"""Metrics of failover, elections, consensus and transaction outcomes."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from tests.metrics.written import Written
 
 
 def only(written, name):
-    """Return the one value of a figure without slices, None where it has none."""
+    """Return the one value of a metric without slices, None where it has none."""
     rows = measure_all(written.recording).get(name, {"values": []})["values"]
     rows = [row for row in rows if row["phase"] == "all" and not row["node"] and "type" not in row.get("extra", {})]
     assert len(rows) <= 1
@@ -15,7 +15,7 @@ def only(written, name):
 
 
 def led(*terms, **declared):
-    """n1 leads term 1 from before time 0; then (at, node, term) as told."""
+    """n1 leads term 1 from before time 0. Later leaders are given as (time, node, term)."""
     written = Written(**declared).event(-50, "n1", "became_leader", term=1)
     for at_ms, node, term in terms:
         written.event(at_ms, node, "became_leader", term=term)
@@ -46,11 +46,11 @@ def test_a_takeover_that_never_came_lasts_at_least_to_the_end():
     assert (row["value"], row["extra"]["at_least"]) == (pytest.approx(9.0), True)
 
 
-def test_a_leader_that_survives_its_pause_in_office_is_no_takeover():
+def test_no_takeover_if_the_leader_outlasts_its_pause():
     assert only(led().fault(1000, 1050, "pause", targets=["n1"]), "takeover-time") is None
 
 
-def test_the_longest_takeover_counts_and_each_is_told():
+def test_longest_takeover_counts_and_all_are_listed():
     written = killed(killed(led((1200, "n2", 2), (5900, "n3", 3)), 1000, until_ms=1500), 5000, "n2", 6000)
     row = only(written, "takeover-time")
     assert (row["value"], row["samples"]) == (pytest.approx(0.9), 2)
@@ -90,7 +90,7 @@ def test_two_leaders_overlap_until_the_old_one_steps_down():
     assert dual == 1.0
 
 
-def test_a_death_ends_a_reign_and_what_the_dead_wrote_before_makes_none():
+def test_crash_ends_a_term_and_late_events_start_none():
     written = killed(led(), 1000).event(1000, "n1", "became_leader", term=5)
     assert only(written, "elections")["value"] == 0
 
@@ -106,7 +106,7 @@ def test_elections_are_counted_by_phase_and_none_is_a_count():
     assert {row["phase"]: row["value"] for row in rows} == {"all": 1, "before": 0, "faults": 1, "after": 0}
 
 
-def test_a_pattern_without_a_leader_has_no_figures_of_leaders():
+def test_a_pattern_without_a_leader_has_no_metrics_of_leaders():
     found = measure_all(led(leader_event=None).recording)
     assert not {"elections", "dual-leader-time", "takeover-time"} & set(found)
 
@@ -153,7 +153,7 @@ def test_a_participant_is_in_doubt_from_prepared_to_its_end():
     assert (row["value"], row["samples"], row["extra"]) == (0.5, 2, {"total": 0.53})
 
 
-def test_a_doubt_that_nobody_resolves_lasts_at_least_to_the_end():
+def test_unresolved_doubt_lasts_at_least_to_the_end():
     row = only(doubt((1000, "n1", "prepared", "a")), "in-doubt-time")
     assert (row["value"], row["extra"]["at_least"]) == (9.0, True)
 
@@ -182,7 +182,7 @@ def causes(written):
         ([("decided", "abort", None)], "untold"),
     ],
 )
-def test_an_abort_has_the_cause_of_whoever_decided_it_else_of_whoever_ended_it_first(told, cause):
+def test_abort_cause_comes_from_the_decision_or_else_the_first_abort(told, cause):
     written = Written().event(5, "n1", "decided", gid="other", decision="commit")
     for event, decision, why in told:
         written.event(10, "n1", event, gid="g", decision=decision, **({} if why is None else {"cause": why}))
@@ -195,16 +195,16 @@ def test_a_decision_on_a_value_is_no_transactions():
 
 
 @pytest.mark.parametrize("name", METRICS)
-def test_every_figure_declares_what_it_is(name):
-    figure = load(name)
-    assert figure.__doc__
-    assert figure.unit
-    assert figure.better in {"higher", "lower", ""}
+def test_every_metric_declares_what_it_is(name):
+    metric = load(name)
+    assert metric.__doc__
+    assert metric.unit
+    assert metric.better in {"higher", "lower", ""}
     assert set(dimensions()[name]) <= {"phase", "side", "f", "node"}
 
 
 @pytest.mark.parametrize("name", METRICS)
-def test_no_figure_has_values_in_dimensions_it_does_not_declare(name):
+def test_no_metric_has_values_in_dimensions_it_does_not_declare(name):
     written = led((1500, "n2", 2)).fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]])
     written.call(100, 5).call(1100, 5, "info:net-timeout").call(1200, 5, node="n2").message(5, "n1", "n2")
     written.event(50, "n1", "prepared", gid="a", effects={}).event(60, "n1", "decided", gid="a", decision="abort")
@@ -213,7 +213,7 @@ def test_no_figure_has_values_in_dimensions_it_does_not_declare(name):
         assert used <= set(load(name).dimensions)
 
 
-def test_messages_an_election_are_those_of_its_types_for_each_one_won():
+def test_messages_per_election_counts_the_declared_types():
     written = led((1200, "n2", 2), election_messages=("vote", "request_vote"))
     written.event(9000, "n3", "voted", term=3)
     for kind in ("vote", "vote", "request_vote", "heartbeat"):
@@ -225,7 +225,7 @@ def test_messages_an_election_are_those_of_its_types_for_each_one_won():
 
 
 @pytest.mark.parametrize("types", [(), ("vote",)])
-def test_messages_an_election_have_no_value_where_no_type_is_declared_or_nobody_was_elected(types):
+def test_messages_per_election_needs_message_types_and_a_winner(types):
     written = Written(election_messages=types).message(5, "n1", "n2", type="vote")
     assert only(written, "messages-per-election") is None
 
@@ -247,7 +247,7 @@ CUT = {"groups": [["n1"], ["n2", "n3"]], "cuts": [["n1", "n2"], ["n2", "n1"]]}
         ([], 8, None, []),  # two to the end
     ],
 )
-def test_a_reunion_lasts_from_the_heal_to_the_one_leader_that_stays(events, seconds, leader, stepped_down):
+def test_leader_convergence_lasts_from_the_heal_to_one_stable_leader(events, seconds, leader, stepped_down):
     written = led((1300, "n2", 2)).fault(1000, 2000, "partition", **CUT)
     for at_ms, node, event in events:
         written.event(at_ms, node, event, term=3)
@@ -257,7 +257,7 @@ def test_a_reunion_lasts_from_the_heal_to_the_one_leader_that_stays(events, seco
     assert ("at_least" in row["extra"]) == (leader is None)
 
 
-def test_without_a_cut_there_is_no_reunion():
+def test_leader_convergence_needs_a_partition():
     assert only(killed(led((1700, "n2", 2)), 1000), "leader-convergence-time") is None
 
 

@@ -21,7 +21,7 @@ def test_faults_that_overlap_are_one_span():
     assert found.spans("after") == [(5000 * MS, 10_000 * MS)]
 
 
-def test_a_fault_that_nobody_healed_held_to_the_end():
+def test_fault_without_an_end_lasts_to_the_end_of_the_run():
     assert phases(Written().fault(1000, None)).spans("faults") == [(1000 * MS, 10_000 * MS)]
 
 
@@ -43,7 +43,7 @@ def test_the_majority_is_the_side_with_more_than_half_of_the_nodes_while_the_par
     assert [found.side("n3", time * MS) for time in (999, 2000)] == [None, None]
 
 
-def test_nobody_is_the_majority_of_an_even_split():
+def test_even_split_has_no_majority():
     found = phases(Written(4).fault(0, 1000, "partition", groups=[["n1", "n2"], ["n3", "n4"]]))
     assert {found.side(f"n{i}", 500 * MS) for i in (1, 2, 3, 4)} == {"minority"}
 

@@ -1,4 +1,4 @@
-"""Figures of what replicated stores gave up: each test a hand-made history with a number that can be worked out."""
+"""Consistency metrics of replicated stores, on histories small enough to check by hand."""
 
 import pytest
 
@@ -58,7 +58,7 @@ def replaced(store, at_ms, value, *values):
     return store.event(at_ms, "n1", "replaced", role="replica", key=0, value=value, values=list(values))
 
 
-def test_a_write_is_lost_where_what_is_there_in_the_end_was_made_by_somebody_who_had_not_seen_it():
+def test_write_is_lost_if_the_final_writer_had_not_seen_it():
     store = Store().write(0, 1).write(20, 2).write(20, 3).read(9000, 3, final=True)
     replaced(replaced(replaced(store, 0, 1, None), 20, 2, 1), 20, 3, 1)
     assert value(store, "lost-writes") == 1  # 2; 3 was made by one that had seen 1.

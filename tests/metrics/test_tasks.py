@@ -1,4 +1,4 @@
-"""Figures of tasks: each test a few events with a number that can be worked out on paper."""
+"""Metrics of tasks, on recordings small enough to check by hand."""
 
 from chaosctl.metrics import measure_all
 from tests.metrics.written import Written
@@ -31,12 +31,12 @@ def test_a_task_is_lost_that_one_of_the_final_audits_does_not_list():
     assert value(written, "lost-writes") == 1
 
 
-def test_what_a_new_leader_had_from_the_workers_is_counted_where_somebody_was_promoted():
+def test_recovered_tasks_are_counted_after_a_promotion():
     written = Written().event(100, "n2", "recovered", epoch=2, task=1, run="")
     assert value(written, "tasks-recovered") is None
     written.event(110, "n2", "promoted", epoch=2)
     assert value(written, "tasks-recovered") == 1
 
 
-def test_a_run_without_tasks_has_no_such_figure():
+def test_a_run_without_tasks_has_no_such_metric():
     assert not [name for name in measure_all(Written().call(0, 1).recording) if name.startswith("tasks")]

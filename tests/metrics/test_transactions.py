@@ -1,4 +1,4 @@
-"""Figures of transactions: how long they were half done and who saw it, and what their messages went through."""
+"""Metrics of transactions: convergence time, fractured and dirty reads, and redeliveries."""
 
 import pytest
 
@@ -62,7 +62,7 @@ def test_messages_are_counted_as_sent_again_absorbed_and_parked():
 
 
 @pytest.mark.parametrize("name", ["redeliveries", "dead-letters"])
-def test_a_figure_of_messages_says_nothing_of_a_run_without_any(name):
+def test_a_metric_of_messages_says_nothing_of_a_run_without_any(name):
     assert value(name, committed(HALF)) is None
 
 

@@ -1,14 +1,15 @@
-"""Small recordings written by hand: times in milliseconds, three nodes unless told otherwise."""
+"""Builds small recordings by hand. Times are in milliseconds, and the default is three nodes."""
 
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 
 MS = 1_000_000
+GRACE_MS = 2000
 
 
 def declare(nodes: int = 3, *, end_ms: int = 10_000, timeout: float = 1.0, **others) -> RunInfo:
     names = tuple(f"n{i + 1}" for i in range(nodes))
-    usual = {
+    defaults = {
         "experiment": "by-hand",
         "nodes": names,
         "pattern": "raft-election",
@@ -19,10 +20,10 @@ def declare(nodes: int = 3, *, end_ms: int = 10_000, timeout: float = 1.0, **oth
         "quorum": nodes // 2 + 1,
         "leader_event": "became_leader",
         "stepped_down_event": "stepped_down",
-        "grace": 2.0,
-        "load_end_ns": (end_ms - 2000) * MS,
+        "grace": GRACE_MS / 1000,
+        "load_end_ns": (end_ms - GRACE_MS) * MS,
     }
-    return RunInfo(**(usual | {"timeout": timeout, "end_ns": end_ms * MS} | others))
+    return RunInfo(**(defaults | {"timeout": timeout, "end_ns": end_ms * MS} | others))
 
 
 class Written:
@@ -69,6 +70,6 @@ class Written:
         return self
 
     def message(self, at_ms: float, process: str, dest: str, status: str = "sent", **row):
-        usual = {"id": len(self.messages), "process": process, "src": process, "dest": dest, "type": "vote"}
-        self.messages.append(MessageRow(time=round(at_ms * MS), status=status, **(usual | row)))
+        defaults = {"id": len(self.messages), "process": process, "src": process, "dest": dest, "type": "vote"}
+        self.messages.append(MessageRow(time=round(at_ms * MS), status=status, **(defaults | row)))
         return self

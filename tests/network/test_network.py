@@ -81,7 +81,7 @@ def test_rule_fits_by_node_role_client_and_message(rule: dict[str, Any], ends: t
     assert (delay_ms(network(rule | {"latency": latency("7ms")}), *ends) == 7) is fits
 
 
-def test_node_hears_itself_at_once_and_only_a_rule_that_names_it_twice_changes_that() -> None:
+def test_message_to_self_is_instant_unless_a_rule_names_that_link() -> None:
     everywhere = {"latency": latency("7ms"), "loss": 1.0}
     assert delay_ms(network(everywhere, {"from": "acceptor", "to": "acceptor", "loss": 1.0}), "n2", "n2") == 0
     assert delay_ms(network({"from": "n2", "to": "n2", "latency": latency("7ms")}), "n2", "n2") == 7

@@ -1,4 +1,4 @@
-"""A runtime in memory for one node at a time: its lines are kept in a list, its disk survives its deaths."""
+"""A runtime in memory for one node at a time: its lines are kept in a list, its disk survives crashes."""
 
 import json
 from collections.abc import Awaitable, Callable, Mapping
@@ -56,7 +56,7 @@ class FakeDisk:
 
 
 class FakeHost:
-    """What a runtime gives; lines to the node itself are not carried, tests carry what they want carried."""
+    """A node's host in memory. It delivers no messages, not even from the node to itself."""
 
     def __init__(self, disk: FakeDisk | None = None, points: dict[str, int] | None = None) -> None:
         self.disk = disk or FakeDisk()
@@ -100,7 +100,7 @@ class FakeHost:
 
 
 class Bench:
-    """One node under test: start it, tell it things, read what it said, crash it, start it again over its disk."""
+    """One node under test: start it, send it messages, read its output, crash it, and restart it on the same disk."""
 
     def __init__(self, nursery: trio.Nursery, pattern: Pattern, nodes: tuple[str, ...] = ("n1",)) -> None:
         self.nursery, self.pattern, self.nodes = nursery, pattern, nodes
@@ -131,7 +131,7 @@ class Bench:
         self.node.receive(json.dumps({"src": src, "dest": "n1", "body": body}).encode())
 
     async def ask(self, src: str = "c1", **body: Any) -> dict[str, Any]:
-        """Tell it something, let it work, and return the body of its next line to that source."""
+        """Send a message, and return the body of the next line to its sender."""
         before = len(self.host.lines)
         self.tell(src, **body)
         await self.settle()
@@ -147,7 +147,7 @@ class Bench:
         self.host.end("killed")
 
     async def _run(self, host: FakeHost, node: Node) -> None:
-        """Be the node's process: a bug ends it, and its traceback is kept."""
+        """Run the node. If it raises an exception, keep the traceback."""
         try:
             with host.scope:
                 await node.run()

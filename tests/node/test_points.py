@@ -1,4 +1,4 @@
-"""Named points: told, stalled at and crashed at exactly, counted over all incarnations."""
+"""Named points: a node reports, stalls or crashes exactly there, and counts them across restarts."""
 
 import pytest
 import trio

@@ -231,17 +231,19 @@ def test_election_that_the_lowest_calls_takes_as_many_messages_as_the_paper_coun
     run = simulate(ordered(nodes), seed=1)
     elected_ns = min(row.time for row in run.finished.recording.events if row.event == "became_leader")
     n = nodes
-    assert counts(run, elected_ns) == [n * (n - 1) // 2, (n - 1) * (n - 2) // 2, n - 2]  # To the dead one included.
+    assert counts(run, elected_ns) == [n * (n - 1) // 2, (n - 1) * (n - 2) // 2, n - 2]  # Including those to node n.
 
 
 def test_election_that_all_call_at_once_is_over_with_the_first_announcement(simulate):
     late = 'network.links=[{from="n5", latency={distribution="constant", mean="2ms"}}]'
     run = simulate("bully/no-fault", seed=1, overrides=[late])  # A later question would start a new election.
     n = 5
-    asked = n * (n - 1) // 2  # Each asks all above it, and each is answered; the highest announces itself unasked,
-    assert counts(run, 2_000_000_000) == [asked, asked, 2 * (n - 1)]  # and once more to each who asks meanwhile.
+    asked = n * (n - 1) // 2  # Each node asks all higher nodes, and gets an answer from each.
+    announced = 2 * (n - 1)  # The highest node announces itself to all, and again to each node that asks.
+    assert counts(run, run.finished.recording.declared.load_end_ns) == [asked, asked, announced]
 
 
 def test_election_that_the_second_highest_calls_takes_n_minus_1_messages(simulate):
     run = simulate(ordered(5, caller=4, pause="600ms"), seed=1)
-    assert counts(run, 500_000_000) == [1, 0, 3]
+    during_pause_ns = 500_000_000
+    assert counts(run, during_pause_ns) == [1, 0, 3]

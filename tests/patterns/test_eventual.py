@@ -82,7 +82,7 @@ def test_add_wins_over_a_concurrent_remove():
     assert merged(removed, added_again).shown() == ["e"]
 
 
-def test_counter_counts_every_increment_once_however_often_it_is_told():
+def test_counter_counts_a_repeated_increment_once():
     one, other = Counter().increment("n1/a", 5), Counter().increment("n2/b", -2)
     together = merged(merged(one, other), one)
     assert together.shown() == 3

@@ -95,10 +95,11 @@ def test_closed_form_is_that_of_the_paper_where_it_can_be_worked_out_by_hand():
 
 
 def test_detection_time_is_within_its_bound(simulate):
-    nfd = simulate("failure-detector/crash", overrides=['system.options={detector="nfd-s", shift="30ms"}'])
-    assert nfd.metric("detect-time") <= 0.05
-    fixed = simulate("failure-detector/crash", overrides=['system.options={suspect="100ms"}'])
-    assert fixed.metric("detect-time") <= 0.102
+    heartbeat_ms, shift_ms, suspect_ms, round_trip_ms = 20, 30, 100, 2
+    nfd = simulate("failure-detector/crash", overrides=[f'system.options={{detector="nfd-s", shift="{shift_ms}ms"}}'])
+    assert nfd.metric("detect-time") <= (heartbeat_ms + shift_ms) / 1000
+    fixed = simulate("failure-detector/crash", overrides=[f'system.options={{suspect="{suspect_ms}ms"}}'])
+    assert fixed.metric("detect-time") <= (suspect_ms + round_trip_ms) / 1000
 
 
 @pytest.mark.thorough

@@ -1,4 +1,4 @@
-"""The broker of a message transaction: what it commits is on disk before anybody hears of it, and delivered once."""
+"""The broker of a message transaction syncs a commit before it announces it, and delivers the message once."""
 
 from itertools import pairwise
 
@@ -56,6 +56,8 @@ def test_redelivery_during_parking_gets_all_attempts(simulate):
     slow = '{ kind = "disk", mode = "slow", sync = "100ms", target = "n1", at = "700ms", duration = "200ms" }'
     order = '{ kind = "operator", command = "redeliver", target = "n1", at = "800ms" }'
     run = simulate("message-transaction/poison", overrides=[f"faults=[{slow}, {order}]", "expect.thresholds=[]"])
-    again = [row.time for row in run.finished.recording.events if row.event == "redelivered" and row.time > 752_000_000]
+    recording = run.finished.recording
+    ordered_ns = next(row.time for row in recording.faults if row.kind == "operator" and row.phase == "applied")
+    again = [row.time for row in recording.events if row.event == "redelivered" and row.time >= ordered_ns]
     assert len(run.events("dead_lettered")) == 2
     assert [round((later - earlier) / 1e6) for earlier, later in pairwise(again)] == [100, 100, 100]

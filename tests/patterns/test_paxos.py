@@ -188,7 +188,7 @@ def test_one_decision_with_roles_apart_takes_the_papers_messages(simulate):
     assert run.outcomes("learn") == ["ok", "ok"]
 
 
-def test_what_is_chosen_outlives_a_crash_of_everybody(simulate):
+def test_chosen_value_survives_a_crash_of_all_nodes(simulate):
     run = simulate("paxos/all-crash", seed=4)
     assert run.verdict == "pass"
     assert len({event["value"] for event in run.events("chosen_seen")}) == 1
@@ -202,7 +202,7 @@ def test_proposers_without_a_majority_wait_and_do_not_guess(simulate):
     assert run.metric("availability", phase="faults", side="majority") > 0.9
 
 
-def test_distinguished_learner_is_told_by_all_acceptors_and_tells_the_others(simulate):
+def test_distinguished_learner_collects_acceptances_and_informs_the_others(simulate):
     run = simulate(APART, seed=1, overrides=['system.options.learners="distinguished"'])
     rows = [row for row in run.finished.recording.messages() if row.status == "sent" and row.time < DECIDED_NS]
     assert [row.dest for row in rows if row.type == "learn"] == ["l1"] * 3

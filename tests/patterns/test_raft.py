@@ -124,7 +124,8 @@ def test_candidate_waits_for_its_own_vote_to_sync(simulate):
     stall = '[[faults]]\nkind = "stall"\nwhen = { point = "n1/voter.vote:pre" }\nduration = "300ms"\n'
     run = simulate(ORDERED + stall, seed=1)
     (elected,) = [row for row in run.finished.recording.events if row.event == "became_leader"]
-    assert elected.time >= 500_000_000
+    candidacy_ns, stall_ns = 200_000_000, 300_000_000
+    assert elected.time >= candidacy_ns + stall_ns
     assert elected.fields["votes"] == ["n1", "n2", "n3", "n4"]
 
 
@@ -268,7 +269,7 @@ def test_returning_follower_unseats_the_leader_unless_it_asks_first(simulate):
     assert simulate("raft-election/rejoin-plain", seed=2).metric("elections") > 1
 
 
-def test_leader_that_hears_nobody_serves_nobody_until_check_quorum_ends_it(simulate):
+def test_leader_that_receives_nothing_blocks_clients_until_check_quorum(simulate):
     unchecked = simulate("raft-election/deaf-leader-unchecked", seed=2)
     checked = simulate("raft-election/deaf-leader", seed=2)
     assert unchecked.metric("elections") == 1

@@ -1,4 +1,4 @@
-"""What a saga promises, one transfer at a time; and what it costs."""
+"""Guarantees and costs of a saga, one transfer at a time."""
 
 import pytest
 
@@ -38,7 +38,7 @@ def test_transfer_between_two_nodes_takes_four_messages_and_four_syncs(simulate)
     assert balances(run) == {"a0": 90, "a1": 110}
 
 
-def test_transfer_whose_last_step_is_refused_is_undone_and_the_client_told(simulate):
+def test_transfer_is_undone_and_fails_if_its_last_step_is_refused(simulate):
     run = simulate(ONE % 11, seed=1)
     assert run.outcomes("transfer") == ["fail"]
     assert [event["gid"] for event in run.events("committed")] == ["c1-1", "c1-1/back"]

@@ -48,14 +48,17 @@ def test_evidence_names_the_lost_writes(simulate):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("case", CASES[1:])
-def test_where_no_side_is_a_majority_nobody_serves(case, simulate):
+def test_no_side_works_without_a_majority(case, simulate):
     assert simulate(f"split-brain/{case}-refuses", seed=2).metric("availability", phase="faults") < 0.2
 
 
 @pytest.mark.thorough
 def test_with_a_tie_breaker_only_its_half_serves(simulate):
     run = simulate("split-brain/two-two-tie-breaker", seed=2)
-    rows = [row for row in run.finished.recording.operations if row.type == "ok" and 1.5e9 < row.time < 2.5e9]
+    recording = run.finished.recording
+    split_ns, healed_ns = (row.time for row in recording.faults if row.phase in ("applied", "healed"))
+    takeover_ns = 500_000_000  # Enough for the old leader to step down, and for an election.
+    rows = [row for row in recording.operations if row.type == "ok" and split_ns + takeover_ns < row.time < healed_ns]
     assert {row.node for row in rows} == {"n1", "n2"}
 
 

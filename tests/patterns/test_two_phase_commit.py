@@ -1,4 +1,4 @@
-"""What two-phase commit with presumed abort promises, one transfer at a time; and what it costs."""
+"""Guarantees and costs of two-phase commit with presumed abort, one transfer at a time."""
 
 import pytest
 
@@ -55,7 +55,7 @@ def test_transfer_between_two_nodes_takes_eight_messages_and_five_syncs(simulate
 GUARANTEED = ONE.replace("nodes = 3", "nodes = 4").replace("amount = %d", 'amount = %d, guarantor = "a2"')
 
 
-def test_participant_that_only_read_writes_nothing_and_is_not_told_the_end(simulate):
+def test_read_only_participant_writes_nothing_and_gets_no_decision(simulate):
     run = simulate(GUARANTEED % 10, seed=1)
     rows = [row for row in run.finished.recording.messages() if row.status == "sent"]
     inner = [row.type for row in rows if row.process != row.dest and not {row.process[0], row.dest[0]} & {"c"}]
@@ -152,7 +152,7 @@ def test_message_that_is_doubled_late_or_lost_leaves_the_transfer_whole(message,
     assert len({"committed" in how_it_ended for how_it_ended in ends(run).values()}) == 1
 
 
-def test_participant_that_is_told_twice_while_it_commits_commits_once(simulate):
+def test_duplicate_commit_message_commits_once(simulate):
     run = simulate(ONE % 10 + stall("n2/resource-manager.commit-prepared:pre", "300ms"), seed=1)
     assert not run.violated, run.why
     assert len([event for event in run.events("committed") if event["node"] == "n2"]) == 1
@@ -168,7 +168,7 @@ def test_prepare_that_comes_after_the_abort_is_undone_by_asking(simulate):
 
 
 @pytest.mark.parametrize(("order", "mixed"), [("abort", ["n2"]), ("commit", [])])
-def test_operator_who_decides_for_the_manager_is_told_when_that_was_wrong(order, mixed, simulate):
+def test_wrong_heuristic_decision_is_reported(order, mixed, simulate):
     operator = f'[[faults]]\nkind = "operator"\ncommand = "{order}"\ntarget = "n2"\nat = "400ms"\n'
     run = simulate(ONE % 10 + crash("n1/transaction-manager.decision:post", "400ms") + operator, seed=1)
     assert [event["node"] for event in run.events("heuristic_mixed")][:1] == mixed
@@ -181,7 +181,7 @@ def operator(order: str, at: str) -> str:
 
 @pytest.mark.parametrize(("order", "mixed"), [("commit", ["n2"]), ("abort", [])])
 @pytest.mark.parametrize("lost", [False, True])
-def test_operator_is_told_too_where_the_manager_had_decided_nothing(order, mixed, lost, simulate):
+def test_wrong_heuristic_decision_is_reported_under_presumed_abort(order, mixed, lost, simulate):
     faults = crash("n1/transaction-manager.decision:pre", "400ms") + operator(order, "300ms")
     if lost:  # n2 crashes before it has heard: what an operator ordered is on its disk.
         faults += '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "400ms"\nrestart_after = "100ms"\n'

@@ -33,16 +33,17 @@ SCRIPT = "workload.script=[{ at = '1ms', node = 'n1', f = 'who-leads' }]"
 
 
 def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
+    duration_ns, grace_ns, election_timeout_ns, sync_ns = 300e6, 100e6, 100e6, 20e6
     begun = time.monotonic()
     finished = on_processes(EXPERIMENT, overrides=["disk.sync=20ms"], slowdown=4).finished
     elapsed_ns = (time.monotonic() - begun) * 1e9
 
     events = finished.recording.events
-    assert elapsed_ns >= 4 * finished.recording.declared.end_ns >= 4 * 400e6
+    assert elapsed_ns >= 4 * finished.recording.declared.end_ns >= 4 * (duration_ns + grace_ns)
     started = {event.node: event.time for event in events if event.event == "started"}
     first = next(event for event in events if event.event == "election_started")
-    assert first.time - started[first.node] >= 100e6, "a node waits a whole election timeout, in the run's time"
-    assert min(event.fields["duration_ns"] for event in events if event.event == "synced") >= 20e6
+    assert first.time - started[first.node] >= election_timeout_ns
+    assert min(event.fields["duration_ns"] for event in events if event.event == "synced") >= sync_ns
     assert json.loads((finished.folder / "run.json").read_text())["slowdown"] == 4
 
 

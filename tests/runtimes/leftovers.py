@@ -1,4 +1,4 @@
-"""Finds every process that a test brought about, however far it ran from its parents: by a mark in its environment."""
+"""Finds every process that a test started, even an orphan, by a mark in its environment."""
 
 import os
 import time
@@ -23,7 +23,7 @@ def marked(mark: str) -> list[str]:
 
 
 def left_after(mark: str, timeout_s: float = HANGS) -> list[str]:
-    """Return which marked processes are left when so many seconds have passed, or none as soon as there is none."""
+    """Wait for the marked processes to end, and return those that outlast the timeout."""
     deadline = time.monotonic() + timeout_s
     while (left := marked(mark)) and time.monotonic() < deadline:
         time.sleep(0.005)

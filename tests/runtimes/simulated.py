@@ -55,7 +55,7 @@ class Echo:
 
 @dataclass
 class Seen:
-    """What a run told its conductor, in order."""
+    """The output and the exits of a run's nodes, in order."""
 
     lines: list[tuple[str, bytes]] = field(default_factory=list)
     exits: list[tuple[str, int, int]] = field(default_factory=list)
@@ -75,7 +75,7 @@ def simulate(
     program: Callable[[SimulatedHost], Program] = Echo,
     seed: int = 1,
 ) -> Seen:
-    """Run a conductor over programs of one kind; returns what it was told."""
+    """Run a conductor over programs of one kind, and return their output and exits."""
     seen = Seen()
 
     async def main(simulation: Simulation) -> None:

@@ -151,7 +151,7 @@ def test_node_that_cannot_start_says_why_and_exits_with_2(process, pattern, sett
     assert "Traceback" not in why
 
 
-def test_node_stands_still_while_nobody_reads_it_and_loses_no_line(process):
+def test_node_blocks_on_unread_output_and_loses_no_line(process):
     node = process()
     node.init()
     node.wait_for("init_ok")

@@ -40,7 +40,7 @@ def test_who_wrote_to_seq_kv_reads_that_and_who_only_reads_is_stale_by_a_bound(a
         assert read == ErrorCode.KEY_DOES_NOT_EXIST or value - KEPT_STATES < read <= value
 
 
-def test_seq_kv_shows_nobody_an_earlier_state_than_before(ask):
+def test_seq_kv_reads_are_monotonic(ask):
     seen = -1
     for value in range(100):
         ask("seq-kv", "write", key="x", value=value, src="n1")

@@ -1,4 +1,4 @@
-"""What the virtual clock promises: order, time that only moves when nobody can run, and stated ends."""
+"""The virtual clock keeps events in order, advances only when all tasks wait, and reports why a run ended."""
 
 import gc
 

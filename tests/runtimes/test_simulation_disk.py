@@ -72,13 +72,13 @@ def test_sync_takes_as_long_as_the_disk_is_said_to() -> None:
     assert found == {"a": b"1", "b": b"2"}
 
 
-def test_sync_that_a_crash_cuts_short_answers_nobody_and_is_all_or_nothing() -> None:
+def test_crash_during_a_sync_keeps_all_or_nothing_and_sends_no_answer() -> None:
     outcomes = {seed: commits(0.006, crash_ms=3, seed=seed) for seed in range(12)}
     assert all(seen.texts() == ["synced at 9"] for seen, _ in outcomes.values())
     assert {len(found) for _, found in outcomes.values()} == {0, 2}
 
 
-def test_sync_goes_on_while_its_node_is_paused_but_the_node_hears_of_it_afterwards() -> None:
+def test_sync_completes_during_a_pause_and_returns_after_it() -> None:
     async def write(host: SimulatedHost) -> None:
         if not host.disk.load(0):
             await host.disk.commit({"a": b"1"}, 0.006)

@@ -1,4 +1,4 @@
-"""What a node may not ask the machine for while it is simulated, and what the guard leaves alone."""
+"""The guard that keeps simulated nodes from using the real machine."""
 
 import os
 import random

@@ -57,7 +57,7 @@ class Tidy(Role):
 
 
 def play(role: type[Role], until_ms: int, kill_ms: int | None = None) -> list[bytes]:
-    """Run one node of that role, told to go; returns what it wrote."""
+    """Start one node with this role, trigger it, and return its output."""
     lines: list[bytes] = []
     pattern = Pattern("test", "For tests.", {"player": role}, (), ())
 
@@ -151,7 +151,7 @@ def test_role_that_never_waits_is_ended_by_the_watch(monkeypatch: pytest.MonkeyP
 
 
 class Deaf(Role):
-    """Computes for ever, while somebody presses Ctrl-C so many times."""
+    """Computes forever, and receives Ctrl-C meanwhile."""
 
     presses = 1
 

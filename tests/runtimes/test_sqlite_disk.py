@@ -1,4 +1,4 @@
-"""A node's disk in a process: what SQLite keeps, and what a lying disk forgets."""
+"""The SQLite disk of a node process, including faults that lose synced data."""
 
 import sqlite3
 

@@ -25,7 +25,7 @@ class Tight(Role):
 
 
 class OrdersASet(Tight):
-    """Asks a set of strings for its order, which PYTHONHASHSEED decides."""
+    """Depends on the order of a set of strings, which PYTHONHASHSEED decides."""
 
     violates = "nothing"
 
@@ -47,7 +47,7 @@ class DrawsFromASet(Tight):
 
 
 class KnowsItsAddress(Tight):
-    """Tells where an object of its own lies in memory."""
+    """Leaks the memory address of an object."""
 
     violates = "nothing"
 
@@ -56,7 +56,7 @@ class KnowsItsAddress(Tight):
 
 
 class CountsRuns(Tight):
-    """Remembers from one run of its process to the next."""
+    """Keeps state between runs in one process."""
 
     violates = "nothing"
 
@@ -80,6 +80,6 @@ LEAKY = Pattern(
 
 
 def traced_leaky(trial: Trial) -> bytes:
-    """Trace a run, in a process of the search's own, which alone knows the pattern: no test's catalogue may have it."""
+    """Trace a run, in a worker process. Only that process registers the pattern, so other tests never see it."""
     PATTERNS["leaky"] = "tests.search.leaky:LEAKY"
     return traced(trial)

@@ -229,4 +229,5 @@ restart_after = "100ms"
     assert [row.phase for row in recording.faults] == ["armed", "applied", "healed"]
     reached = [row for row in recording.events if row.event == "point_reached"]
     assert [row.node for row in reached] == ["n2"]
-    assert reached[0].time > 500_000_000
+    earliest_ns = 500_000_000  # The fault's `at`.
+    assert reached[0].time > earliest_ns

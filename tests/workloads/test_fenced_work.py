@@ -1,4 +1,4 @@
-"""The workload fenced-work: what it asks, and what it takes from the answer."""
+"""Requests and results of the workload fenced-work."""
 
 import pytest
 
