@@ -96,7 +96,7 @@ def experiment_text(options: Options) -> str:
     """Return the experiment as TOML. Raises BadInput for invalid options."""
     if options.workload not in WORKLOADS:
         raise BadInput(f"--workload: {unknown('workload of Maelstrom', options.workload, WORKLOADS)}")
-    run = {"name": f"test-{options.workload}", "duration": duration_text(options.time_limit)}
+    run: dict[str, object] = {"name": f"test-{options.workload}", "duration": duration_text(options.time_limit)}
     if options.workload == "broadcast":
         run["highlight"] = ["messages-per-operation"]
     run["grace"] = duration_text(0 if options.workload in WITH_FINAL_READS else _timeout(options) + 1)
