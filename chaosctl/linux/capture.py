@@ -12,8 +12,14 @@ from chaosctl.masking import mask_bytes
 INTERFACES = ("delivered", "dropped")
 
 ETHERNET, NANOSECONDS = 1, 9
-IF_NAME, IF_TSRESOL, COMMENT = 2, 9, 1
-SECTION, INTERFACE, PACKET = 0x0A0D0D0A, 1, 6
+END_OF_OPTIONS, COMMENT, IF_NAME, IF_TSRESOL = 0, 1, 2, 9  # Option codes.
+SECTION, INTERFACE, PACKET = 0x0A0D0D0A, 1, 6  # Block types.
+
+SECTION_HEADER = struct.pack("=IHHq", 0x1A2B3C4D, 1, 0, -1)
+"""The byte-order mark, version 1.0, and an unknown length."""
+
+BLOCK_OVERHEAD_BYTES = 12
+"""A block's type, and its size before and after the body."""
 
 MAX_BYTES = 1 << 30
 """Packets beyond this file size are not captured."""
@@ -25,29 +31,31 @@ class Capture:
     def __init__(self, path: Path) -> None:
         self._file = path.open("wb")
         self._size = 0
-        self._write(SECTION, struct.pack("=IHHq", 0x1A2B3C4D, 1, 0, -1))
+        self._write(SECTION, SECTION_HEADER)
         for name in INTERFACES:
-            options = _option(IF_NAME, name.encode()) + _option(IF_TSRESOL, bytes([NANOSECONDS])) + _option(0, b"")
+            options = _options({IF_NAME: name.encode(), IF_TSRESOL: bytes([NANOSECONDS])})
             self._write(INTERFACE, struct.pack("=HHI", ETHERNET, 0, 0) + options)
 
     def add(self, packet: bytes, dropped: str = "") -> None:
         """Append a packet. `dropped` is the reason if it was not delivered."""
         if self._size < MAX_BYTES:
-            now = divmod(time.time_ns(), 1 << 32)
-            head = struct.pack("=IIIII", bool(dropped), *now, len(packet), len(packet))
-            options = _option(COMMENT, dropped.encode()) + _option(0, b"") if dropped else b""
+            interface = INTERFACES.index("dropped" if dropped else "delivered")
+            time_high, time_low = divmod(time.time_ns(), 1 << 32)
+            head = struct.pack("=IIIII", interface, time_high, time_low, len(packet), len(packet))
+            options = _options({COMMENT: dropped.encode()}) if dropped else b""
             self._write(PACKET, head + _padded(mask_bytes(packet, keep_length=True)) + options)
 
     def close(self) -> None:
         self._file.close()
 
     def _write(self, kind: int, body: bytes) -> None:
-        size = struct.pack("=I", len(body) + 12)
+        size = struct.pack("=I", len(body) + BLOCK_OVERHEAD_BYTES)
         self._size += self._file.write(struct.pack("=I", kind) + size + body + size)
 
 
-def _option(code: int, value: bytes) -> bytes:
-    return struct.pack("=HH", code, len(value)) + _padded(value)
+def _options(values: dict[int, bytes]) -> bytes:
+    options = [*values.items(), (END_OF_OPTIONS, b"")]
+    return b"".join(struct.pack("=HH", code, len(value)) + _padded(value) for code, value in options)
 
 
 def _padded(data: bytes) -> bytes:

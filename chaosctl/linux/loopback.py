@@ -48,7 +48,8 @@ class Loopback:
         spare = self._spare.setdefault(request, [])
         if not spare:
             self._channel.send(request)
-            spare += socket.recv_fds(self._channel, 1, BATCH_SIZE)[1]
+            _data, descriptors, _flags, _address = socket.recv_fds(self._channel, 1, BATCH_SIZE)
+            spare.extend(descriptors)
         if not spare:
             raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
         return socket.socket(family, kind, protocol, spare.pop())
@@ -73,8 +74,10 @@ def private_loopback() -> Iterator[Loopback]:
         process = subprocess.Popen(
             [sys.executable, "-P", "-c", PROGRAM, *sys.path], stdin=theirs.fileno(), start_new_session=True
         )
-    with process, ours, closing(Loopback(process.pid, ours) if ours.recv(1) else Loopback()) as loopback:
-        yield loopback
+    with process, ours:
+        is_permitted = bool(ours.recv(1))  # The child sends one byte from inside its namespace, or exits.
+        with closing(Loopback(process.pid, ours) if is_permitted else Loopback()) as loopback:
+            yield loopback
 
 
 def main() -> None:

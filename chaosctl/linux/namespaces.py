@@ -38,6 +38,8 @@ SO_SNDBUFFORCE, SO_RCVBUFFORCE = 32, 33
 RTM_NEWLINK, RTM_SETLINK = 16, 19
 NLM_F_REQUEST, NLM_F_ACK, NLM_F_EXCL, NLM_F_CREATE = 0x1, 0x4, 0x200, 0x400
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_LINKINFO, IFLA_NET_NS_FD, IFLA_GSO_MAX_SEGS = 1, 3, 18, 28, 40
+IFLA_INFO_KIND, IFLA_INFO_DATA, VETH_INFO_PEER = 1, 2, 1
+NETLINK_HEADER_BYTES = 16
 ANY_DEVICE = bytes(16)
 """An empty struct ifinfomsg. The attributes that follow it name the device."""
 
@@ -76,10 +78,8 @@ class NodeInterface(NamedTuple):
 
     def limit_packets(self, segments: int) -> None:
         """Limit how many TCP segments Linux combines into one packet. This applies to open connections too."""
-        limit = _attribute(IFLA_IFNAME, DEVICE.encode() + b"\0") + _attribute(
-            IFLA_GSO_MAX_SEGS, struct.pack("=I", segments)
-        )
-        _netlink_request(self.control, RTM_SETLINK, 0, limit)
+        limit = _attribute(IFLA_GSO_MAX_SEGS, struct.pack("=I", segments))
+        _netlink_request(self.control, RTM_SETLINK, 0, _name_attribute(DEVICE) + limit)
 
 
 def make(addresses: Iterable[str]) -> list[NodeInterface]:
@@ -172,16 +172,9 @@ def _enter_user_namespace() -> None:
 
 def _create_veth_pair(name: str, peer: str, namespace: int) -> None:
     """Make a device here, and its other end in another namespace."""
-    kind, data, veth_peer = 1, 2, 1
-    other_end = _attribute(IFLA_IFNAME, peer.encode() + b"\0") + _attribute(
-        IFLA_NET_NS_FD, struct.pack("=i", namespace)
-    )
-    link_info = _attribute(kind, b"veth\0") + _attribute(data, _attribute(veth_peer, ANY_DEVICE + other_end))
-    device = (
-        _attribute(IFLA_IFNAME, name.encode() + b"\0")
-        + _attribute(IFLA_ADDRESS, HARDWARE_ADDRESS)
-        + _attribute(IFLA_LINKINFO, link_info)
-    )
+    other_end = ANY_DEVICE + _name_attribute(peer) + _attribute(IFLA_NET_NS_FD, struct.pack("=i", namespace))
+    veth = _attribute(IFLA_INFO_KIND, b"veth\0") + _attribute(IFLA_INFO_DATA, _attribute(VETH_INFO_PEER, other_end))
+    device = _name_attribute(name) + _attribute(IFLA_ADDRESS, HARDWARE_ADDRESS) + _attribute(IFLA_LINKINFO, veth)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as kernel:
         _netlink_request(kernel, RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, device)
 
@@ -189,10 +182,15 @@ def _create_veth_pair(name: str, peer: str, namespace: int) -> None:
 def _netlink_request(kernel: socket.socket, kind: int, flags: int, attributes: bytes) -> None:
     """Make or change a device, and wait until that is done (rtnetlink(7))."""
     body = ANY_DEVICE + attributes
-    kernel.send(struct.pack("=IHHII", 16 + len(body), kind, NLM_F_REQUEST | NLM_F_ACK | flags, 1, 0) + body)
-    number = -struct.unpack_from("=i", kernel.recv(4096), 16)[0]
+    header = struct.pack("=IHHII", NETLINK_HEADER_BYTES + len(body), kind, NLM_F_REQUEST | NLM_F_ACK | flags, 1, 0)
+    kernel.send(header + body)
+    number = -struct.unpack_from("=i", kernel.recv(4096), NETLINK_HEADER_BYTES)[0]  # The reply is a negated errno.
     if number:
         raise OSError(number, os.strerror(number))
+
+
+def _name_attribute(device: str) -> bytes:
+    return _attribute(IFLA_IFNAME, device.encode() + b"\0")
 
 
 def _attribute(kind: int, data: bytes) -> bytes:
@@ -203,8 +201,8 @@ def _configure(device: str, flags: int, address: str = "") -> None:
     """Set a device's address, if any, and its flags (netdevice(7))."""
     name = device.encode()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        for request, value in ((SIOCSIFADDR, address), (SIOCSIFNETMASK, address and MASK)):
-            if value:
+        if address:
+            for request, value in ((SIOCSIFADDR, address), (SIOCSIFNETMASK, MASK)):
                 packed = struct.pack("=16sH2x4s8x", name, socket.AF_INET, socket.inet_aton(value))
                 fcntl.ioctl(sock, request, packed)
         fcntl.ioctl(sock, SIOCSIFFLAGS, struct.pack("=16sH14x", name, flags))

@@ -17,7 +17,7 @@ from chaosctl.errors import RunError
 from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.linux.namespaces import address_of
 from chaosctl.linux.ports import Place
-from chaosctl.linux.switch import PROGRAM, Links, Setup
+from chaosctl.linux.switch import PROGRAM, AddEffect, CutPower, Links, RemoveEffect, Request, Setup
 from chaosctl.linux.tcp_proxy import Clock
 from chaosctl.network.network import OPAQUE, Effect, Network
 
@@ -92,18 +92,18 @@ class Packets:
         links = frozenset((a, b) for a in nodes for b in nodes if a != b and effect.concerns(a, b, OPAQUE))
         if links:
             picklable = replace(effect, concerns=Links(links), on_spent=None, change=None, max_queue_s=MAX_QUEUE_S)
-            self._handles[effect] = self._request(picklable)
+            self._handles[effect] = self._request(AddEffect(picklable))
         return bool(links)
 
     def remove_effect(self, effect: Effect) -> int:
         """Remove an effect, and return how many packets it affected."""
-        return self._request(self._handles.pop(effect)) if effect in self._handles else 0
+        return self._request(RemoveEffect(self._handles.pop(effect))) if effect in self._handles else 0
 
     def cut_power(self, node: str) -> None:
         """Drop the data left in a killed node's sockets, which Linux would otherwise still send."""
-        self._request(node)
+        self._request(CutPower(node))
 
-    def _request(self, request: Setup | Effect | int | str) -> Any:
+    def _request(self, request: Setup | Request) -> Any:
         """Send a request to the switch and block for its reply, because faults must take effect at once."""
         try:
             self._pipe.send(request)

@@ -76,15 +76,7 @@ def restore_power(folder: Path, timeout: float) -> None:
     if not _is_shut_down(folder):
         return
     os.chdir("/")
-    deadline = time.monotonic() + timeout
-    while True:
-        try:
-            call("umount2", os.fsencode(folder), 0)
-            break
-        except OSError as error:
-            if error.errno != errno.EBUSY or time.monotonic() > deadline:
-                raise
-        time.sleep(POLL_S)
+    _unmount(folder, timeout)
     _mount(folder)
     os.chdir(folder)
 
@@ -117,6 +109,19 @@ def _mount(folder: Path) -> None:
     _run("mount", "-t", "ext4", "-o", "loop,noinit_itable,barrier=0", str(folder.with_name(DISK)), str(folder))
 
 
+def _unmount(folder: Path, timeout: float) -> None:
+    """Unmount a disk as soon as the killed processes have closed their files."""
+    deadline = time.monotonic() + timeout
+    while True:
+        try:
+            call("umount2", os.fsencode(folder), 0)
+            return
+        except OSError as error:
+            if error.errno != errno.EBUSY or time.monotonic() > deadline:
+                raise
+        time.sleep(POLL_S)
+
+
 def _run(*command: str) -> None:
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     if result.returncode:
@@ -135,7 +140,7 @@ def _is_shut_down(folder: Path) -> bool:
 def _fuse_disk(folder: Path) -> Iterator[None]:
     """Mount a FUSE disk on the folder for the duration of the block."""
     commands = {"apt-get install fuse3": find_program("fusermount3"), "pip install mfusepy": find_spec("mfusepy")}
-    if missing := [command for command, found in commands.items() if not found]:
+    if missing := [command for command, installed in commands.items() if not installed]:
         raise Missing(f"a power cut needs root, or FUSE. Run: {' && '.join(missing)}")
     disk = folder.with_name(DISK)
     for copy in ("seen", "synced"):

@@ -24,9 +24,10 @@ def signal_tree(root: int, number: int) -> None:
 
 def descendants(root: int) -> list[int]:
     """Return the ids of all children of a process, of their children, and so on."""
-    children = _children if Path(f"/proc/{os.getpid()}/task/{os.getpid()}/children").exists() else _all_children().get
+    kernel_lists_children = Path(f"/proc/{os.getpid()}/task/{os.getpid()}/children").exists()
+    children = _children if kernel_lists_children else _all_children().get
     pids = [root]
-    for pid in pids:
+    for pid in pids:  # Breadth first: the list grows during the loop.
         pids += children(pid) or ()
     return pids[1:]
 
@@ -34,7 +35,8 @@ def descendants(root: int) -> list[int]:
 def is_waiting(root: int) -> bool:
     """Return whether no thread of a process or its descendants runs, wants to run, or waits for a disk."""
     stats = (text for pid in (root, *descendants(root)) for text in _read_thread_files(pid, "stat"))
-    return not any(text.rpartition(") ")[2][:1] in ("R", "D") for text in stats)
+    states = (text.rpartition(") ")[2][:1] for text in stats)  # "pid (name) state ...", see proc_pid_stat(5).
+    return not any(state in ("R", "D") for state in states)
 
 
 def parent_of(pid: int) -> int:

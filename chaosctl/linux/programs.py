@@ -9,4 +9,4 @@ SERVER_FOLDERS = ("usr/lib/postgresql/*/bin", "usr/share/zookeeper/bin", "usr/sb
 def find_program(name: str) -> str:
     """Return the path of a program, or "" if it is not installed. PATH comes first, then the newest version."""
     folders = [str(folder) for pattern in SERVER_FOLDERS for folder in sorted(Path("/").glob(pattern), reverse=True)]
-    return next(filter(None, (shutil.which(name, path=path) for path in (None, *folders))), "")
+    return shutil.which(name) or shutil.which(name, path=":".join(folders)) or ""

@@ -3,13 +3,25 @@
 import struct
 from socket import IPPROTO_TCP
 
-IP_START = 24
-"""Offset of the IP header: after 10 bytes of virtio_net_hdr and 14 of Ethernet."""
+VNET_HEADER_BYTES = 10
+"""Each frame starts with a virtio_net_hdr."""
+
+IP_START = VNET_HEADER_BYTES + 14
+"""Offset of the IP header, which follows Ethernet's."""
+
+MIN_HEADER_BYTES = 20
+"""Size of an IP or a TCP header without options."""
+
+# Offsets of fields within their headers.
+IP_FRAGMENT, IP_PROTOCOL, IP_CHECKSUM = 6, 9, 10
+TCP_FLAGS, TCP_CHECKSUM = 13, 16
 
 SOURCE_IP = slice(IP_START + 12, IP_START + 16)
 DEST_IP = slice(IP_START + 16, IP_START + 20)
 
 FIN, SYN, RST, ACK = 1, 2, 4, 16
+
+IP_VERSION_AND_LENGTH, TTL = 0x45, 64
 
 DATA_OFFSET = 5 << 4
 """The data offset byte of a TCP header without options."""
@@ -42,34 +54,40 @@ def resets_for(frame: bytes) -> tuple[bytes, bytes]:
         return b"", b""
     source, dest, sequence, acknowledged, offset, flags = struct.unpack_from("!HHIIBB", frame, start)
     source_ip, dest_ip = frame[SOURCE_IP], frame[DEST_IP]
+    forward, backward = source_ip + dest_ip, dest_ip + source_ip
     if flags & ACK:  # Each side accepts a reset only with the sequence number that it expects next.
-        to_sender = struct.pack("!HHIIBB6x", dest, source, acknowledged, 0, DATA_OFFSET, RST)
-        to_receiver = struct.pack("!HHIIBB6x", source, dest, sequence, 0, DATA_OFFSET, RST)
-        return _build_frame(frame, dest_ip + source_ip, to_sender), _build_frame(
-            frame, source_ip + dest_ip, to_receiver
-        )
-    length = len(frame) - start - (offset >> 4) * 4 + bool(flags & SYN) + bool(flags & FIN)
-    refusal = struct.pack("!HHIIBB6x", dest, source, 0, (sequence + length) % (1 << 32), DATA_OFFSET, RST | ACK)
-    return _build_frame(frame, dest_ip + source_ip, refusal), b""
+        to_sender = _tcp_header(dest, source, RST, sequence=acknowledged)
+        to_receiver = _tcp_header(source, dest, RST, sequence=sequence)
+        return _build_frame(frame, backward, to_sender), _build_frame(frame, forward, to_receiver)
+    data_bytes = len(frame) - start - (offset >> 4) * 4
+    length = data_bytes + (flags & (SYN | FIN)).bit_count()  # Each of these flags takes a sequence number.
+    refusal = _tcp_header(dest, source, RST | ACK, acknowledged=(sequence + length) % (1 << 32))
+    return _build_frame(frame, backward, refusal), b""
+
+
+def _tcp_header(source_port: int, dest_port: int, flags: int, *, sequence: int = 0, acknowledged: int = 0) -> bytes:
+    return struct.pack("!HHIIBB6x", source_port, dest_port, sequence, acknowledged, DATA_OFFSET, flags)
 
 
 def _build_frame(frame: bytes, addresses: bytes, tcp: bytes) -> bytes:
     """Wrap a TCP header in an IP header with these addresses, and in the Ethernet header of `frame`."""
-    tcp = _with_checksum(tcp, 16, addresses + struct.pack("!HH", IPPROTO_TCP, len(tcp)))
-    ip = struct.pack("!BBHHHBBH", 4 << 4 | 5, 0, 20 + len(tcp), 0, 0, 64, IPPROTO_TCP, 0) + addresses
-    return bytes(10) + frame[10:IP_START] + _with_checksum(ip, 10) + tcp
+    tcp = _with_checksum(tcp, TCP_CHECKSUM, addresses + struct.pack("!HH", IPPROTO_TCP, len(tcp)))
+    ip = struct.pack("!BxH4xBB2x", IP_VERSION_AND_LENGTH, MIN_HEADER_BYTES + len(tcp), TTL, IPPROTO_TCP) + addresses
+    ethernet = frame[VNET_HEADER_BYTES:IP_START]
+    return bytes(VNET_HEADER_BYTES) + ethernet + _with_checksum(ip, IP_CHECKSUM) + tcp
 
 
 def _flags(frame: bytes) -> int:
     start = _tcp_start(frame)
-    return frame[start + 13] if start else 0
+    return frame[start + TCP_FLAGS] if start else 0
 
 
 def _tcp_start(frame: bytes) -> int:
     """Return the offset of the TCP header, or 0 for another protocol or a later IP fragment."""
     start = IP_START + (frame[IP_START] & 15) * 4
-    is_first = not struct.unpack_from("!H", frame, IP_START + 6)[0] & 0x1FFF
-    return start if frame[IP_START + 9] == IPPROTO_TCP and is_first and len(frame) >= start + 20 else 0
+    fragment_offset = struct.unpack_from("!H", frame, IP_START + IP_FRAGMENT)[0] & 0x1FFF
+    is_tcp = frame[IP_START + IP_PROTOCOL] == IPPROTO_TCP
+    return start if is_tcp and fragment_offset == 0 and len(frame) >= start + MIN_HEADER_BYTES else 0
 
 
 def _with_checksum(header: bytes, offset: int, pseudo_header: bytes = b"") -> bytes:

@@ -48,15 +48,21 @@ class Owners:
         """Return the node that has each of these sockets. Sockets of other programs are left out."""
         wanted = {f"socket:[{inode}]": inode for inode in inodes}
         nodes: dict[int, str | None] = {}
-        for pid in self._candidates() if wanted else ():
-            for name in filter(wanted.__contains__, _open_files(pid)):
-                self._recent_pids = [pid, *(other for other in self._recent_pids if other != pid)][
-                    :MAX_REMEMBERED_PROCESSES
-                ]
+        if not wanted:
+            return nodes
+        for pid in self._candidates():
+            for name in _open_files(pid):
+                if name not in wanted:
+                    continue
+                self._remember(pid)
                 nodes[wanted.pop(name)] = self._node_of_process(pid)
                 if not wanted:
                     return nodes
         return nodes
+
+    def _remember(self, pid: int) -> None:
+        others = [other for other in self._recent_pids if other != pid]
+        self._recent_pids = [pid, *others][:MAX_REMEMBERED_PROCESSES]
 
     def _candidates(self) -> Iterator[int]:
         """Yield the processes of all nodes, starting with those that connected recently."""

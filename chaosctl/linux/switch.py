@@ -19,14 +19,12 @@ import msgspec
 from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.linux import namespaces
 from chaosctl.linux.capture import Capture
-from chaosctl.linux.resets import DEST_IP, connection_of, is_reset, is_syn, resets_for
+from chaosctl.linux.resets import DEST_IP, VNET_HEADER_BYTES, connection_of, is_reset, is_syn, resets_for
 from chaosctl.network.network import OPAQUE, RESET, Effect, Message, Network
 from chaosctl.node.seeds import stream
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.linux.switch import main; main()"
 """Uses the runner's import path. With `-m`, a module in the user's folder could shadow one of ours."""
-
-VNET_HEADER_BYTES = 10
 
 
 MAX_PACKET_BYTES = 1 << 17
@@ -45,6 +43,27 @@ class Setup(msgspec.Struct):
     addresses: dict[str, str]
     seed: int
     capture: str = ""
+
+
+class AddEffect(msgspec.Struct):
+    """Request: apply an effect to packets. The reply is a handle for `RemoveEffect`."""
+
+    effect: Effect
+
+
+class RemoveEffect(msgspec.Struct):
+    """Request: end an effect. The reply is the number of packets that it affected."""
+
+    handle: int
+
+
+class CutPower(msgspec.Struct):
+    """Request: drop what the open connections of a node still send. The reply is 0."""
+
+    node: str
+
+
+Request = AddEffect | RemoveEffect | CutPower
 
 
 @dataclass(frozen=True)
@@ -83,15 +102,13 @@ class Switch:
         self._nodes = {inet_aton(address): node for node, address in setup.addresses.items()}
         self._due: list[tuple[int, int, Message, bytes]] = []  # A heap, ordered by due time and then by `_count`.
         self._count = 0
-        self._last_ns: dict[tuple[str, str], int] = {}
+        self._last_due_ns: dict[tuple[str, str], int] = {}
         self._queued_bytes: dict[tuple[str, str], int] = {}
         self._effects: dict[int, Effect] = {}
         self._connections: dict[str, set[frozenset[bytes]]] = {}
         """For each node that lost power, the connections opened since then."""
-        network = setup.network
-        self._is_lossy = bool(
-            network.loss or network.duplicate or any(rule.loss or rule.duplicate for rule in network.links)
-        )
+        has_lossy_link = any(rule.loss or rule.duplicate for rule in setup.network.links)
+        self._is_lossy = bool(setup.network.loss or setup.network.duplicate or has_lossy_link)
         self._capture = Capture(Path(setup.capture)) if setup.capture else None
         self._limit_packets()
 
@@ -116,24 +133,20 @@ class Switch:
             self._deliver_due()
 
     def _handle_request(self) -> None:
-        """Serve one request from the runner.
-
-        A node name announces a power cut. An effect is added, and answered with a handle. A handle removes its effect,
-        and is answered with the number of affected packets.
-        """
-        request: Effect | int | str = self._runner.recv()
-        if isinstance(request, str):
-            self._connections[request] = set()
-            answer = 0
-        elif isinstance(request, Effect):
-            self._count += 1
-            self._effects[self._count] = request
-            self._network.add_effect(request)
-            answer = self._count
-        else:
-            effect = self._effects.pop(request)
-            self._network.remove_effect(effect, time.monotonic_ns())
-            answer = effect.touched
+        request: Request = self._runner.recv()
+        match request:
+            case AddEffect(effect):
+                self._count += 1
+                self._effects[self._count] = effect
+                self._network.add_effect(effect)
+                answer = self._count
+            case RemoveEffect(handle):
+                effect = self._effects.pop(handle)
+                self._network.remove_effect(effect, time.monotonic_ns())
+                answer = effect.touched
+            case CutPower(node):
+                self._connections[node] = set()
+                answer = 0
         self._limit_packets()
         self._runner.send(answer)
 
@@ -181,17 +194,21 @@ class Switch:
         )
         for due_ns in delivery.deliver_at:
             if not overtakes:
-                due_ns = self._last_ns[link] = max(due_ns, self._last_ns.get(link, 0))  # noqa: PLW2901
+                due_ns = self._last_due_ns[link] = max(due_ns, self._last_due_ns.get(link, 0))  # noqa: PLW2901
             if due_ns <= now_ns:
                 self._send(message.dest, packet)
-                continue
-            queued_bytes = self._queued_bytes.get(link, 0) + message.size + PACKET_OVERHEAD_BYTES
-            if queued_bytes <= MAX_QUEUE_BYTES:
-                self._queued_bytes[link] = queued_bytes
-                self._count += 1
-                heappush(self._due, (due_ns, self._count, message, packet))
             else:
-                self._drop(packet, "the queue of this link is full")
+                self._enqueue(message, packet, due_ns)
+
+    def _enqueue(self, message: Message, packet: bytes, due_ns: int) -> None:
+        link = (message.process, message.dest)
+        queued_bytes = self._queued_bytes.get(link, 0) + message.size + PACKET_OVERHEAD_BYTES
+        if queued_bytes > MAX_QUEUE_BYTES:
+            self._drop(packet, "the queue of this link is full")
+            return
+        self._queued_bytes[link] = queued_bytes
+        self._count += 1
+        heappush(self._due, (due_ns, self._count, message, packet))
 
     def _reset(self, message: Message, packet: bytes) -> None:
         """Break the connection to which a packet belongs."""

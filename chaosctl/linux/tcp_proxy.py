@@ -57,6 +57,7 @@ MAX_GUESSES = 10
 BYPASS_POLL_S = 0.3
 
 MAX_EXIT_S = 0.5
+"""How long the sockets of a killed process may stay open."""
 
 TCP_ESTABLISHED = 1
 
@@ -152,11 +153,11 @@ class TcpProxy:
     ) -> list[str]:
         """Return the node that has connected, or all that may have."""
         try:
-            ends = client.socket.getpeername(), client.socket.getsockname()
-            node = owners.node_of(*ends)  # Not in a thread: on a busy machine, clients would time out meanwhile.
+            addresses = client.socket.getpeername(), client.socket.getsockname()
+            node = owners.node_of(*addresses)  # Not in a thread: on a busy machine, clients would time out meanwhile.
             if node is None:  # A process that is being killed has no files any more, but its sockets are still open.
                 await trio.sleep(MAX_EXIT_S)
-                node = owners.node_of(*ends)
+                node = owners.node_of(*addresses)
         except (LookupError, OSError):  # It is closed or reset already.
             return [other for other in self.namespaces if other != port.node] or [port.node]
         if node is None:
@@ -167,6 +168,7 @@ class TcpProxy:
     async def _watch_for_bypass(self, owners: Owners, report: Callable[[str, str], None]) -> None:
         """Report connections between two nodes that go to the address where the program itself listens."""
         nodes = {f"{port.upstream:04X}".encode(): port.node for port in self._ports}
+        # A row of /proc/net/tcp: remote port in hex, state 01 (established), five other columns, inode.
         row = re.compile(rb":(%b) 01 \S+ \S+ \S+ +\d+ +\d+ (\d+) " % b"|".join(nodes))
         seen: set[tuple[bytes, bytes]] = set()
         while True:
@@ -237,7 +239,7 @@ class _Endpoint:
         try:
             return await self.stream.receive_some(MAX_SEGMENT_BYTES)
         except trio.BrokenResourceError as error:
-            self._note(error)
+            self._mark_gone(error)
             return b""
 
     async def send(self, segment: _Segment) -> None:
@@ -245,12 +247,12 @@ class _Endpoint:
         try:
             await (self.stream.send_all(segment) if isinstance(segment, bytes) else self.stream.send_eof())
         except trio.BrokenResourceError as error:
-            self._note(error)
+            self._mark_gone(error)
 
     async def flush(self) -> None:
         """Wait until all that was sent is acknowledged. A reset discards the rest."""
         with trio.move_on_after(MAX_FLUSH_S):
-            while not self.gone.is_set() and any(fcntl.ioctl(self.stream.socket, termios.TIOCOUTQ, bytes(4))):  # noqa: ASYNC110 - Linux has no event for it.
+            while not self.gone.is_set() and self._has_unacknowledged_data():  # noqa: ASYNC110 - Linux has no event for it.
                 await trio.sleep(0.005)
 
     def reset(self) -> None:
@@ -260,7 +262,11 @@ class _Endpoint:
     def is_open(self) -> bool:
         return self.stream.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == TCP_ESTABLISHED
 
-    def _note(self, error: trio.BrokenResourceError) -> None:
+    def _has_unacknowledged_data(self) -> bool:
+        zero = struct.pack("i", 0)
+        return fcntl.ioctl(self.stream.socket, termios.TIOCOUTQ, zero) != zero
+
+    def _mark_gone(self, error: trio.BrokenResourceError) -> None:
         # Linux reports a reset once. If `send` gets that, `receive` sees what looks like an orderly close.
         self.was_reset |= isinstance(error.__cause__, ConnectionResetError)
         self.gone.set()

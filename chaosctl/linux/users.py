@@ -49,7 +49,9 @@ def our_user() -> str:
 def copy_owned(template: Path, folder: Path) -> None:
     """Copy a folder, and preserve the owners and modes of its files."""
     shutil.copytree(template, folder)
-    for path in (template, *template.rglob("*")) if os.geteuid() == 0 else ():
+    if os.geteuid() != 0:
+        return
+    for path in (template, *template.rglob("*")):
         status = path.stat()
         os.chown(folder / path.relative_to(template), status.st_uid, status.st_gid)
 
