@@ -14,10 +14,9 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any, NoReturn
@@ -43,6 +42,9 @@ SET_CHILD_SUBREAPER = 36
 
 POLL_S = 0.05
 
+TCP_LISTEN = "0A"
+"""The state of a listening socket in /proc/net/tcp."""
+
 Body = dict[str, Any]
 
 _exit_lock = threading.Lock()
@@ -62,36 +64,44 @@ def main() -> None:
     if has_disk and incarnation:
         _restore_power(instructions.start_timeout)
     driver, stopping = SystemDriver(instructions, _abort), threading.Event()
-    programs: list[subprocess.Popen[bytes]] = []
-    if commands := driver.commands():
-        ports = [int(address.rpartition(":")[2]) for address in instructions.node.listening.values()]
-        _wait_for_ports(ports, instructions.start_timeout)
-        programs = [_start(command, driver.system) for command in commands]
-        for program in programs:
-            threading.Thread(target=_watch, args=(program, stopping), daemon=True).start()
-        steps = [driver.why_not_ready] if incarnation else [driver.try_setup, driver.why_not_ready]
-        _wait_until_ready(steps, instructions.start_timeout)
-        if has_disk and not incarnation:
-            sync_disk(Path.cwd())  # A power cut must not undo the initial setup.
+    programs = _start_service(driver, instructions, stopping, needs_setup=incarnation == 0)
+    if programs and has_disk and incarnation == 0:
+        sync_disk(Path.cwd())  # A power cut must not undo the initial setup.
+
     init = msgspec.json.decode(sys.stdin.buffer.readline())
-    node = init["body"]["node_id"]
-    send = partial(_send, threading.Lock(), node)
-    answer = partial(_answer, send)
-    answer(init, {"type": "init_ok"})
-    report = partial(_report, send, map(f"{node}/{incarnation}/{{}}".format, count(1)))
+    output = _Output(init["body"]["node_id"], incarnation)
+    output.answer(init, {"type": "init_ok"})
     if instructions.has_leader:
-        threading.Thread(target=driver.watch_leader, args=(report,), daemon=True).start()
+        threading.Thread(target=driver.watch_leader, args=(output.report,), daemon=True).start()
+
     threads = ThreadPoolExecutor(driver.system.max_clients)
     for message in map(msgspec.json.decode, sys.stdin.buffer):
         if message["src"] != RUNNER:
-            threads.submit(_perform, driver, message, answer, time.monotonic() + instructions.timeout)
+            threads.submit(_perform, driver, message, output.answer, time.monotonic() + instructions.timeout)
         elif message["body"]["type"] == "terminate":
             stopping.set()
-            threading.Thread(target=_terminate, args=(programs, report), daemon=True).start()
+            threading.Thread(target=_terminate, args=(programs, output.report), daemon=True).start()
         elif message["body"]["type"] == "exit":
             threads.shutdown()
             _exit("the service ended after SIGTERM", status=0)
     _exit("the runner has gone")
+
+
+def _start_service(
+    driver: SystemDriver, instructions: Instructions, stopping: threading.Event, *, needs_setup: bool
+) -> list[subprocess.Popen[bytes]]:
+    """Start the node's programs, and return them when it is ready. A service that already runs has none."""
+    commands = driver.commands()
+    if not commands:
+        return []
+    ports = [int(address.rpartition(":")[2]) for address in instructions.node.listening.values()]
+    _wait_for_ports(ports, instructions.start_timeout)
+    programs = [_start(command, driver.system) for command in commands]
+    for program in programs:
+        threading.Thread(target=_watch, args=(program, stopping), daemon=True).start()
+    steps = [driver.try_setup, driver.why_not_ready] if needs_setup else [driver.why_not_ready]
+    _wait_until_ready(steps, instructions.start_timeout)
+    return programs
 
 
 def _restore_power(timeout: float) -> None:
@@ -123,9 +133,11 @@ def _has_listener(ports: list[int]) -> bool:
     wanted = {f"{port:04X}" for port in ports}
     for table in ("tcp", "tcp6"):
         path = Path("/proc/net", table)
-        for row in path.read_text().splitlines()[1:] if path.exists() else ():
+        if not path.exists():
+            continue
+        for row in path.read_text().splitlines()[1:]:
             _number, local, _remote, state, *_ = row.split()
-            if state == "0A" and local.rpartition(":")[2] in wanted:
+            if state == TCP_LISTEN and local.rpartition(":")[2] in wanted:
                 return True
     return False
 
@@ -179,21 +191,29 @@ def _perform(driver: SystemDriver, message: Body, answer: Callable[[Body, Body],
             _abort(f"{name} of the system description returned a value that is not JSON: {error}")
 
 
-def _answer(send: Callable[[str, Body], None], message: Body, body: Body) -> None:
-    send(message["src"], body | {"in_reply_to": message["body"]["msg_id"]})
+class _Output:
+    """Writes the node's messages to stdout, from any thread."""
 
+    def __init__(self, node: str, incarnation: int) -> None:
+        self._node, self._incarnation = node, incarnation
+        self._event_numbers = count(1)
+        self._lock = threading.Lock()
 
-def _report(send: Callable[[str, Body], None], names: Iterator[str], event: str, term: int | None = None) -> None:
-    """Report an event of this node, as the nodes of built-in patterns do."""
-    fields = {} if term is None else {"term": term}
-    send(RUNNER, {"type": "event", "event": event, "role": "server", "id": next(names), "fields": fields})
+    def answer(self, request: Body, body: Body) -> None:
+        self._send(request["src"], body | {"in_reply_to": request["body"]["msg_id"]})
 
+    def report(self, event: str, term: int | None = None) -> None:
+        """Report an event of this node, as the nodes of built-in patterns do."""
+        event_id = f"{self._node}/{self._incarnation}/{next(self._event_numbers)}"
+        fields = {} if term is None else {"term": term}
+        self._send(RUNNER, {"type": "event", "event": event, "role": "server", "id": event_id, "fields": fields})
 
-def _send(lock: threading.Lock, node: str, dest: str, body: Body) -> None:
-    line = msgspec.json.encode({"src": node, "dest": dest, "body": body}, enc_hook=_to_builtin) + b"\n"
-    with lock:
-        while line:
-            line = line[os.write(1, line) :]
+    def _send(self, dest: str, body: Body) -> None:
+        line = msgspec.json.encode({"src": self._node, "dest": dest, "body": body}, enc_hook=_to_builtin) + b"\n"
+        with self._lock:
+            while line:
+                written = os.write(1, line)
+                line = line[written:]
 
 
 def _to_builtin(value: Any) -> Any:

@@ -59,7 +59,7 @@ class SystemDriver:
         self._clients: list[Any] = []
         self._probe_clients: list[Any] = []  # Apart, so that probes do not change what operations see.
         self._lock, self._abort = threading.Lock(), abort
-        self._own_file = inspect.getfile(system) if kind and kind.endswith(OWN_FILE) else None
+        self._user_file = inspect.getfile(system) if kind and kind.endswith(OWN_FILE) else None
         with self._calling(system.__init__, may_fail=False):
             self.system = system(node, options, instructions.timeout)
 
@@ -91,25 +91,27 @@ class SystemDriver:
             return self._call(self._clients, method, *arguments)
         except Refused as refused:
             # Only the author knows whether this means "held" or "no leader". A guess could blame a correct lock.
-            if self._own_file and refused.is_ambiguous and operation["type"] in ("cas", "acquire", "transfer"):
+            if self._user_file and refused.is_ambiguous and operation["type"] in ("cas", "acquire", "transfer"):
                 raise Refused(f"{refused}; if this is no outage, add ErrorCode.PRECONDITION_FAILED") from refused
             raise
 
     def watch_leader(self, report: Callable[[str, int], None]) -> NoReturn:
         """Report when this node begins or ceases to lead, with the term."""
-        led, was_silent = None, False
+        became_leader, stepped_down = LEADER_EVENTS
+        last_term, was_silent = None, False
         while True:
             try:
                 term, is_silent = self._term_led(), False
             except (Refused, Indeterminate):
-                term, is_silent = led, True
-            if led is not None and term == led and is_silent != was_silent:
-                report(LEADER_SILENT if is_silent else LEADER_CONFIRMED, led)
-            if led is not None and term != led:
-                report(LEADER_EVENTS[1], led)
-            if term is not None and term != led:
-                report(LEADER_EVENTS[0], term)
-            led, was_silent = term, is_silent
+                term, is_silent = last_term, True  # A leader that does not answer may still lead.
+            if term != last_term:
+                if last_term is not None:
+                    report(stepped_down, last_term)
+                if term is not None:
+                    report(became_leader, term)
+            elif term is not None and is_silent != was_silent:
+                report(LEADER_SILENT if is_silent else LEADER_CONFIRMED, term)
+            last_term, was_silent = term, is_silent
             time.sleep(LEADER_POLL_S)
 
     def _term_led(self) -> int | None:
@@ -151,21 +153,28 @@ class SystemDriver:
             raise Indeterminate(text) from error
 
     def _is_bug(self, error: Exception, method: Callable[..., Any]) -> bool:
-        if self._own_file is None:
+        """Return whether an exception shows a programming error in the user's file, and not a fault."""
+        if self._user_file is None:
             return False
         if method in (self.system.setup, self.system.is_ready) and isinstance(error, LookupError):
             return False  # A starting server may leave fields out.
         # A method with the wrong parameters fails in this file.
-        is_own = traceback.extract_tb(error.__traceback__)[-1].filename in (self._own_file, __file__)
+        is_own = traceback.extract_tb(error.__traceback__)[-1].filename in (self._user_file, __file__)
         return isinstance(error, BUGS) or (is_own and isinstance(error, BUGS_IN_OWN_CODE))
 
     def _describe(self, error: Exception, method: Callable[..., Any]) -> str:
         """Return an exception as one line, with its place in the user's file."""
         text = " ".join(f"{type(error).__name__}: {error}".split())
-        if self._own_file is None:
+        if self._user_file is None:
             return text
-        code = getattr(method, "__code__", None)
-        places = [(code, code.co_firstlineno)] if code else []
-        places += [(frame.f_code, line) for frame, line in traceback.walk_tb(error.__traceback__)]
-        lines = [f":{line}" for place, line in places if place.co_filename == self._own_file]
-        return f"{Path(self._own_file).name}{''.join(lines[-1:])}: {getattr(method, '__name__', 'it')} raised {text}"
+        return f"{_location(error, method, self._user_file)}: {getattr(method, '__name__', 'it')} raised {text}"
+
+
+def _location(error: Exception, method: Callable[..., Any], file: str) -> str:
+    """Return "name.py:line" for the innermost frame in `file`, or else for the definition of the method."""
+    name = Path(file).name
+    lines = [line for frame, line in traceback.walk_tb(error.__traceback__) if frame.f_code.co_filename == file]
+    if lines:
+        return f"{name}:{lines[-1]}"
+    code = getattr(method, "__code__", None)
+    return f"{name}:{code.co_firstlineno}" if code and code.co_filename == file else name

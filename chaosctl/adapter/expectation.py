@@ -1,4 +1,7 @@
-"""What the runner expects of an answer before the run. It travels with the request: only the adapter sees bodies."""
+"""The value that the preflight expects in an HTTP response.
+
+The runner sends it along with the operation. Only the adapter sees the whole body, and can suggest a better JSON path.
+"""
 
 from typing import Any, Literal
 

@@ -38,6 +38,10 @@ class Response(msgspec.Struct, frozen=True):
     body: bytes
     location: str | None
 
+    @property
+    def is_2xx(self) -> bool:
+        return 200 <= self.status < 300
+
 
 class HttpClient:
     """Sends requests from any thread, on the connection that was used last. It keeps cookies.
@@ -49,7 +53,7 @@ class HttpClient:
         self._timeout_s, self._ca_file, self._hostname = timeout_s, ca_file, hostname
         self._lock = threading.Lock()
         self._idle: dict[str, list[HTTPConnection]] = defaultdict(list)
-        self._starved: Counter[str] = Counter()
+        self._starved: Counter[str] = Counter()  # By origin: new connections that the server does not serve yet.
         self._cookies = CookieJar()
         self.cookie_values: tuple[str, ...] = ()
 
@@ -102,13 +106,13 @@ class HttpClient:
         parts = urlsplit(origin)
         try:
             host, port, timeout = parts.hostname or "", parts.port, self._timeout_s
-            connection = (
-                HTTPSConnection(
+            connection: HTTPConnection
+            if parts.scheme == "https":
+                connection = HTTPSConnection(
                     host, port or 443, timeout=timeout, ssl_context=self._tls, server_hostname=self._hostname
                 )
-                if parts.scheme == "https"
-                else HTTPConnection(host, port or 80, timeout=timeout)
-            )
+            else:
+                connection = HTTPConnection(host, port or 80, timeout=timeout)
             connection.connect()
         except ERRORS as error:
             hint = " (see `ca_file` and `tls_name`)" if isinstance(error, ssl.SSLCertVerificationError) else ""

@@ -14,6 +14,7 @@ import json
 import threading
 from collections.abc import Callable, Mapping
 from functools import partial
+from http import HTTPStatus
 from typing import Any, ClassVar
 from urllib.parse import quote, urljoin, urlsplit
 from uuid import uuid4
@@ -35,6 +36,9 @@ CONDITIONAL = {"cas": (400, 404, 422), "transfer": (400, 422), "release": (400, 
 """Operations that a healthy service may refuse, with the statuses of BAD_REQUEST that can mean this."""
 
 UNAUTHORIZED = (401, 403)
+
+REDIRECTS = (307, 308)
+"""The redirects that keep method and body."""
 
 MAX_REDIRECTS = 5
 MAX_KEYS = 10**6
@@ -102,9 +106,7 @@ class HttpService(System):
         command = []
         for word in self.options.start:
             if any(match["word"] == "peer" for match in placeholders(word)):
-                for peer in self.node.peers:
-                    values = self._values | {f"peer:{port}": self._member(peer, port) for port in self.node.listening}
-                    command += [fill_text(part, values) for part in word.split()]
+                command += self._repeat_for_peers(word)
             else:
                 command.append(fill_text(word, self._values))
         return [command] if command else []
@@ -119,7 +121,7 @@ class HttpService(System):
         if response.status in UNAUTHORIZED and self.options.login:
             response = client.send("GET", self._ready_url, self._headers({}, self._values | self._log_in(client)))
         client.close()  # A single-threaded server must be free for its peers, which may still be starting.
-        if response.status // 100 != 2:
+        if not response.is_2xx:
             raise Refused(f"GET {self._ready_url}: {self._describe(response)}")
         return True
 
@@ -130,7 +132,7 @@ class HttpService(System):
         values = self._values | self._log_in(client)
         response = self._send(client, request, values, max_redirects=0)  # A follower may redirect to the leader.
         document = parse(response.body)
-        if response.status // 100 != 2 or not _is_success(request, document, values):
+        if not response.is_2xx or not _is_success(request, document, values):
             return None
         term = find(document, request.answer) if request.answer else 0
         return term if isinstance(term, int) else None
@@ -142,31 +144,42 @@ class HttpService(System):
         return self._perform, [operation]
 
     def _perform(self, client: HttpClient, operation: dict[str, Any]) -> Any:
+        """Send an operation and return its value. Raises Refused or Indeterminate, as in the table above."""
         name, preflight = operation["type"], operation.get("preflight")
         request = self.options.operations[name]
-        values = self._values | self._log_in(client) | {"id": str(uuid4())} | operation
-        if (prefix := self.options.key_prefix) and (key := operation.get("key")) is not None:
-            values["key"] = prefix * MAX_KEYS + key if isinstance(key, int) else f"{key}-{prefix}"
+        values = self._operation_values(client, operation)
         response = self._send(client, request, values)
         summary = f"{request.method} {_path(request, values)}: {self._describe(response)}"
-        document, value = parse(response.body), None
-        is_missing = response.status == request.missing
-        if not is_missing:
-            if response.status == 401 and self.options.login and preflight is None:
-                raise Refused(summary)  # The login has expired.
+        document = parse(response.body)
+
+        if response.status == request.missing:
+            value, is_missing = None, True
+        elif response.status == HTTPStatus.UNAUTHORIZED and self.options.login and preflight is None:
+            raise Refused(summary)  # The login has expired.
+        else:
             _check_status(name, request, response.status, summary)
             _check_success(name, request, document, values, summary)
             value = find(document, request.answer) if name in VALUE_FIELDS else None
-            if is_missing := value is ABSENT and request.missing == "absent":
+            is_missing = value is ABSENT and request.missing == "absent"
+            if is_missing:
                 value = None
+
         if preflight:
             _check_preflight(request, document, value, summary, msgspec.convert(preflight, Expectation))
-        if is_missing and name != "dequeue":
+        if is_missing and name != "dequeue":  # An empty queue is no error.
             raise Refused(summary, ErrorCode.KEY_DOES_NOT_EXIST)
         if value is ABSENT:
             why = f'{summary} has no "{request.answer}"'
             raise Refused(why, ErrorCode.NOT_SUPPORTED) if name in READ_ONLY else Indeterminate(why)
         return value
+
+    def _operation_values(self, client: HttpClient, operation: dict[str, Any]) -> dict[str, Any]:
+        """Return the values of all placeholders in the request of an operation."""
+        values = self._values | self._log_in(client) | {"id": str(uuid4())} | operation
+        prefix, key = self.options.key_prefix, operation.get("key")
+        if prefix and key is not None:
+            values["key"] = prefix * MAX_KEYS + key if isinstance(key, int) else f"{key}-{prefix}"
+        return values
 
     def _log_in(self, client: HttpClient) -> dict[str, str]:
         """Return the value of `{token}`, after a login if there is no valid one. Raises Refused."""
@@ -201,17 +214,18 @@ class HttpService(System):
     def _send(
         self, client: HttpClient, request: Request, values: Mapping[str, Any], max_redirects: int = MAX_REDIRECTS
     ) -> Response:
+        """Fill in a request, send it and follow redirects. Forget the token if the service rejects it."""
         url, body = self._origin + _path(request, values), _body(request.body, values)
         headers = {} if body is None else {"Content-Type": "application/json"}
         headers |= self._headers(request.headers, values)
         for _ in range(max_redirects + 1):
             response = client.send(request.method, url, headers, body)
-            if response.status not in (307, 308) or response.location is None:
+            if response.status not in REDIRECTS or response.location is None:
                 break
             target = urlsplit(urljoin(url, response.location))
             # A direct connection to another node would bypass partitions.
             url = target._replace(netloc=self.options.proxies.get(target.netloc, target.netloc)).geturl()
-        if response.status == 401 and values.get("token") == self._token:
+        if response.status == HTTPStatus.UNAUTHORIZED and values.get("token") == self._token:
             self._token = None
         return response
 
@@ -232,6 +246,7 @@ class HttpService(System):
         return f"status {response.status}" + (f" {text[:MAX_SHOWN_CHARACTERS]!r}" if text else "")
 
     def _node_values(self) -> dict[str, Any]:
+        """Return the values of the placeholders that never change, such as `{data}` and `{listen:8080}`."""
         node = self.node
         values = {"data": node.folder, "name": node.name, "number": node.names.index(node.name) + 1}
         for port, address in node.listening.items():
@@ -243,6 +258,14 @@ class HttpService(System):
                 f"peers:{port}": ",".join(self._member(name, port) for name in node.peers),
             }
         return values
+
+    def _repeat_for_peers(self, template: str) -> list[str]:
+        """Expand a template such as "--join {peer:7000}" into arguments, once for each other node."""
+        arguments = []
+        for peer in self.node.peers:
+            values = self._values | {f"peer:{port}": self._member(peer, port) for port in self.node.listening}
+            arguments += [fill_text(word, values) for word in template.split()]
+        return arguments
 
     def _member(self, name: str, port: int) -> str:
         values = {"name": name, "number": self.node.names.index(name) + 1, "address": self.node.address(port, name)}
@@ -262,18 +285,18 @@ def _body(template: Any, values: Mapping[str, Any]) -> bytes | None:
 
 def _check_status(name: str, request: Request, status: int, summary: str) -> None:
     """Raise Refused or Indeterminate unless the status is 2xx."""
-    if status in (*request.refused, 307, 308, 429):
+    if status in (*request.refused, *REDIRECTS, HTTPStatus.TOO_MANY_REQUESTS):
         raise Refused(summary)
     if status in BAD_REQUEST and status not in CONDITIONAL.get(name, ()):
         raise Refused(summary, ErrorCode.NOT_SUPPORTED)
-    if status // 100 == 4 and status != 408:
+    if status // 100 == 4 and status != HTTPStatus.REQUEST_TIMEOUT:
         raise Refused(summary, ErrorCode.PRECONDITION_FAILED)
     if status // 100 != 2:
         raise Indeterminate(summary)
 
 
 def _check_success(name: str, request: Request, document: Any, values: Mapping[str, Any], summary: str) -> None:
-    """Raise Refused if the body says no, and Indeterminate if it is not a body that could say yes."""
+    """Raise Refused if the body does not match `success`, or Indeterminate if it is empty or of another shape."""
     if _is_success(request, document, values):
         return
     why = f"{summary} does not match `success`"
@@ -283,16 +306,17 @@ def _check_success(name: str, request: Request, document: Any, values: Mapping[s
 
 
 def _is_success(request: Request, document: Any, values: Mapping[str, Any]) -> bool:
+    """Return whether the body has equal values at all paths of `same`, and matches `success`."""
     same = [find(document, path) for path in request.same]
     if any(value is ABSENT or value != same[0] for value in same):
         return False
     return request.success is None or _matches(document, fill(request.success, values))
 
 
-def _matches(found: Any, wanted: Any) -> bool:
+def _matches(actual: Any, wanted: Any) -> bool:
     if isinstance(wanted, dict):
-        return all(_matches(find(found, path), value) for path, value in wanted.items())
-    return found is not ABSENT and as_text(found) == as_text(wanted)
+        return all(_matches(find(actual, path), value) for path, value in wanted.items())
+    return actual is not ABSENT and as_text(actual) == as_text(wanted)
 
 
 def _check_preflight(request: Request, document: Any, value: Any, summary: str, expected: Expectation) -> None:

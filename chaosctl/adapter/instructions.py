@@ -20,7 +20,7 @@ MAX_KEY_PREFIX = 10**9
 SERVER_PASSWORD = secrets.token_hex(16)
 
 
-def numbers_of(service: Service) -> list[int]:
+def port_numbers(service: Service) -> list[int]:
     """Return the numbers of a node's ports: those that the placeholders name, or the system's description."""
     if service.kind:
         return sorted(load_system(service.kind).ports)

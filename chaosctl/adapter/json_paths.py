@@ -28,8 +28,9 @@ def parse(body: bytes) -> Any:
 
 def find(document: Any, path: str) -> Any:
     """Return the value at a path, or ABSENT. The empty path is the whole document."""
-    steps, _, encoding = path.partition("|")
-    for step in steps.split(".") if steps else ():
+    dotted, _, encoding = path.partition("|")
+    steps = dotted.split(".") if dotted else []
+    for step in steps:
         try:
             document = document[int(step) if isinstance(document, list) else step]
         except (LookupError, TypeError, ValueError):
@@ -45,12 +46,8 @@ def find(document: Any, path: str) -> Any:
 def suggest(document: Any, written: str, fits: Callable[[Any], bool]) -> str:
     """Return a hint that names the path most like `written` whose value fits, or "" if none fits."""
     candidates = list(islice(_all_paths(document), MAX_CANDIDATES))
-    fitting = [
-        path
-        for suffix in ("", f"|{BASE64}")
-        for candidate in candidates
-        if fits(find(document, path := candidate + suffix))
-    ]
+    candidates += [f"{path}|{BASE64}" for path in candidates]
+    fitting = [path for path in candidates if fits(find(document, path))]
     if not fitting:
         return ""
     likely = max(fitting, key=lambda path: SequenceMatcher(None, written or "value", path).ratio())
@@ -60,5 +57,6 @@ def suggest(document: Any, written: str, fits: Callable[[Any], bool]) -> str:
 def _all_paths(document: Any, path: str = "") -> Iterator[str]:
     yield path
     if isinstance(document, dict | list):
-        for step, item in document.items() if isinstance(document, dict) else enumerate(document):
+        children = document.items() if isinstance(document, dict) else enumerate(document)
+        for step, item in children:
             yield from _all_paths(item, f"{path}.{step}" if path else str(step))

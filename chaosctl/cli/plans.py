@@ -79,7 +79,7 @@ def run_one(
     watcher = _watcher(verbose=verbose)
     if slowdown is not None:
         return run_on_processes(plan, results, watcher, slowdown)
-    return run_slow_enough(plan, results, watcher, tell=partial(typer.echo, err=True))
+    return run_slow_enough(plan, results, watcher, notify=partial(typer.echo, err=True))
 
 
 def _watcher(*, verbose: bool) -> Watcher | None:

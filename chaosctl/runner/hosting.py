@@ -87,8 +87,9 @@ def host_in_simulation(
 
     async def root_task(runtime: Simulation) -> None:
         conductor = assemble(plan, runtime, recorder)
-        for node in plan.nodes if points_told else ():
-            conductor.members.arm(node, ArmedPoint(EVERY_POINT, 0, "tell"))
+        if points_told:
+            for node in plan.nodes:
+                conductor.members.arm(node, ArmedPoint(EVERY_POINT, 0, "tell"))
         try:
             with interrupts.cancellable() if interrupts else nullcontext():
                 await _track_ending(main, conductor, ending)

@@ -38,18 +38,17 @@ def connect_service(plan: Plan, folder: RunFolder) -> Iterator["TcpProxy | Packe
     if service is None:
         yield None
         return
-    from chaosctl.adapter.instructions import numbers_of, write_instructions  # noqa: PLC0415 - only services need these.
+    from chaosctl.adapter.instructions import port_numbers, write_instructions  # noqa: PLC0415 - only services need these.
     from chaosctl.linux.packets import Packets  # noqa: PLC0415
     from chaosctl.linux.tcp_proxy import TcpProxy  # noqa: PLC0415
 
-    numbers = numbers_of(service)
+    numbers = port_numbers(service)
     if mechanism(plan.experiment) == "packets":
         capture = str((folder.path / "packets.pcapng").absolute()) if service.capture else ""
         carrier: TcpProxy | Packets = Packets(plan.nodes, numbers, plan.experiment.network, plan.seed, capture)
     else:
-        carrier = TcpProxy(
-            plan.nodes, numbers, is_private=bool(service.kind and plan.system_class and plan.system_class.is_private)
-        )
+        is_private = plan.system_class is not None and plan.system_class.is_private
+        carrier = TcpProxy(plan.nodes, numbers, is_private=is_private)
     with carrier:
         data = {node: Path(folder.data_directory(node)) for node in plan.nodes}
         write_instructions(service, plan.experiment.workload.timeout, carrier, data)

@@ -68,7 +68,7 @@ class SeqKv:
         random = self._random()
         state = lowest if random.random() < OLDEST_SHARE else random.randint(lowest, self._newest)
         reply, change = _apply(body, self._at(_key(body), state))
-        if change is not _Absent:
+        if change is not _Absent:  # Try again on the newest state, where a cas may fail.
             reply, change = _apply(body, self._at(_key(body), self._newest))
             state = self._newest
         if change is not _Absent:

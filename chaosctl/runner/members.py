@@ -27,8 +27,7 @@ from chaosctl.runtimes.runtime import Launch, Runtime
 INIT_CLIENT = "c0"
 """The sender of init. No client of the workload has this id."""
 
-GREETING_MSG_ID = 2
-"""The greeting follows init, whose msg_id is 1."""
+INIT_MSG_ID, GREETING_MSG_ID = 1, 2
 
 INIT_TIMEOUT_NS = 10_000_000_000
 """Maelstrom's timeout, in real time. Time that the node spent waiting for a CPU does not count."""
@@ -83,8 +82,8 @@ class LaunchConfig(msgspec.Struct, frozen=True):
     """Maps a node to a second request, such as `topology`, that it must answer before it is up."""
     start_timeout_ns: int = 0
     """Extra time for a service to become ready."""
-    leaves_group: bool = False
-    """True for services, whose child processes may leave the process group."""
+    is_service: bool = False
+    """Whether each node is an adapter with its service, whose child processes may leave the process group."""
 
 
 class Members:
@@ -137,9 +136,9 @@ class Members:
         )
         member.started_ns = self._runtime.now_ns()
         self._journal.event(name, "started", incarnation=member.incarnation, wiped=wipe, lost_syncs=lost)
-        command, leaves_group = self._launch.command, self._launch.leaves_group
-        self._runtime.start(Launch(name, member.incarnation, command, settings, wipe, leaves_group))
-        self._request(name, {"type": "init", "node_id": name, "node_ids": list(self.names)}, 1)
+        command, is_service = self._launch.command, self._launch.is_service
+        self._runtime.start(Launch(name, member.incarnation, command, settings, wipe, leaves_group=is_service))
+        self._request(name, {"type": "init", "node_id": name, "node_ids": list(self.names)}, INIT_MSG_ID)
         self.on_start(name)
         self._check_init(member, member.incarnation)
 
@@ -170,7 +169,7 @@ class Members:
     def is_listening(self, name: str) -> bool:
         """Return whether messages reach a node. While it starts, a pipe keeps them, but a service's port is closed."""
         state = self.members[name].state
-        return state == "up" or (state == "starting" and not self._launch.leaves_group)
+        return state == "up" or (state == "starting" and not self._launch.is_service)
 
     def is_any_gone(self) -> bool:
         """Return whether a node has exited on its own and will not be started again."""
@@ -209,7 +208,7 @@ class Members:
                 member.led_since_ns = event.time
         elif event.event == self._launch.stepped_down_event:
             self.members[event.node].led_term = None
-        elif event.event == TERMINATED and self._launch.leaves_group:
+        elif event.event == TERMINATED and self._launch.is_service:
             self.tell(event.node, {"type": "exit"})
             self._went_down(self.members[event.node])
 
@@ -293,13 +292,10 @@ class Members:
         if unread := self._runtime.inbox_left(name):
             self._journal.event(name, "unread", count=unread)
         was_starting = member.state == "starting"
-        cause: dict[str, Any] = (
-            {} if expected else {"was_starting": was_starting, "error": self._error_of(name), **self._bug_of(name)}
-        )
-        refusal = "" if expected else self._last_line(name, REFUSED)
-        self._journal.event(name, "exited", incarnation=incarnation, status=status, expected=expected, **cause)
-        if refusal:
-            raise RunError(f"{name} ended: {refusal}")
+        if expected:
+            self._journal.event(name, "exited", incarnation=incarnation, status=status, expected=True)
+        else:
+            self._record_unexpected_exit(member, status)
         self._went_down(member)
         member.is_exiting = False
         if member.next_launch is not None:
@@ -319,8 +315,18 @@ class Members:
         member.is_exiting = True
         self._runtime.kill(member.name)
 
+    def _record_unexpected_exit(self, member: Member, status: int) -> None:
+        """Record an exit with its likely cause. Raises RunError if the node refused to run."""
+        name = member.name
+        cause: dict[str, Any] = {"was_starting": member.state == "starting", "error": self._error_of(name)}
+        if bug := self._last_line(name, BUG):
+            cause["bug"] = bug
+        self._journal.event(name, "exited", incarnation=member.incarnation, status=status, expected=False, **cause)
+        if refusal := self._last_line(name, REFUSED):
+            raise RunError(f"{name} ended: {refusal}")
+
     def _exited_on_its_own(self, member: Member, status: int, *, was_starting: bool) -> None:
-        """Record an exit that no fault caused, and restart the node if `system.on_exit` says so."""
+        """Count an exit that no fault caused as a problem, and restart the node if `system.on_exit` says so."""
         self._has_lost_node = not self._launch.restarts_by_itself
         when = " before it answered init" if was_starting else ""
         why = f"ended{when} ({_status_text(status)}){self._stderr_summary(member.name)}"
@@ -373,27 +379,30 @@ class Members:
 
     def _error_of(self, name: str) -> str:
         """Return the line of a node's stderr that most likely says why it ended."""
-        return "".join(self._runtime.stderr_edges(name)[1:2] or self._runtime.stderr_edges(name))
-
-    def _bug_of(self, name: str) -> dict[str, str]:
-        """Return the event field that names the exception which ended a built-in node, if there was one."""
-        bug = self._last_line(name, BUG)
-        return {"bug": bug} if bug else {}
+        match self._runtime.stderr_edges(name):
+            case [_, cause, _] | [cause]:
+                return cause
+            case _:
+                return ""
 
     def _last_line(self, name: str, prefix: str) -> str:
         """Return the rest of a pattern's or adapter's last stderr line, if it starts with `prefix`."""
-        is_ours = not self.is_external or self._launch.leaves_group
-        last = "".join(self._runtime.stderr_edges(name)[-1:])
+        is_ours = not self.is_external or self._launch.is_service
+        edges = self._runtime.stderr_edges(name)
+        last = edges[-1] if edges else ""
         return last.removeprefix(prefix) if is_ours and last.startswith(prefix) else ""
 
     def _stderr_summary(self, name: str) -> str:
         """Return a clause that quotes the first and last stderr line, or "" if there is no output."""
-        if bug := self._bug_of(name):
-            return f" by a bug in chaosctl: {bug['bug']}"
-        edges = self._runtime.stderr_edges(name)
-        if not edges:
-            return ""
-        return f"; its stderr begins with {edges[0]!r}" + "".join(f" and ends with {line!r}" for line in edges[1:][-1:])
+        if bug := self._last_line(name, BUG):
+            return f" by a bug in chaosctl: {bug}"
+        match self._runtime.stderr_edges(name):
+            case [first, _, last]:
+                return f"; its stderr begins with {first!r} and ends with {last!r}"
+            case [first]:
+                return f"; its stderr begins with {first!r}"
+            case _:
+                return ""
 
 
 def _status_text(status: int) -> str:

@@ -84,7 +84,7 @@ class Plan:
         if self.experiment.settle is not None:
             return self.experiment.settle
         if self.pattern is not None:
-            return self.pattern.settle and self.pattern.settle + self.extra_recovery_s
+            return self.pattern.settle + self.extra_recovery_s if self.pattern.settle else 0.0
         return self.workload.settle
 
     @property
@@ -182,9 +182,9 @@ class Plan:
     def events_per_s(self) -> int:
         """The mean event rate above which a simulation counts as a runaway and is stopped."""
         workload = self.experiment.workload
-        requests = (
-            workload.rate if workload.rate is not None else workload.client_count(len(self.served)) / MIN_ANSWER_TIME_S
-        )
+        requests = workload.rate
+        if requests is None:
+            requests = workload.client_count(len(self.served)) / MIN_ANSWER_TIME_S
         nodes = len(self.nodes)
         return min(10**9, round(nodes * (nodes * MAX_EVENTS_PER_LINK + MAX_EVENTS_PER_REQUEST * requests)))
 
@@ -223,16 +223,17 @@ class Plan:
             disk_sync=self.experiment.disk.sync,
             broker=broker,
         )
+        leader_event, stepped_down_event = self.leader_events
         return LaunchConfig(
             command=self._command(),
             settings=settings,
             directory=directory,
             databases=databases,
-            leader_event=self.leader_events[0],
-            stepped_down_event=self.leader_events[1],
+            leader_event=leader_event,
+            stepped_down_event=stepped_down_event,
             restarts_by_itself=system.on_exit == "restart",
             start_timeout_ns=round(system.service.start_timeout * 1e9) if system.service else 0,
-            leaves_group=system.service is not None,
+            is_service=system.service is not None,
             greeting=self.workload.greeting,
         )
 
@@ -251,6 +252,7 @@ class Plan:
         pattern = self.pattern
         elect, decide = self._quorums()
         options = self._options
+        leader_event, stepped_down_event = self.leader_events
         return RunInfo(
             experiment=self.experiment.name,
             nodes=self.nodes,
@@ -260,8 +262,8 @@ class Plan:
             workload=workload.kind or (pattern.workloads[0] if pattern else ""),
             workload_options=asdict(self.workload.options),
             quorum=decide,
-            leader_event=self.leader_events[0],
-            stepped_down_event=self.leader_events[1],
+            leader_event=leader_event,
+            stepped_down_event=stepped_down_event,
             timeout=workload.timeout,
             grace=self.grace,
             settle_needed_ns=round((pattern.settle + self.extra_recovery_s) * 1e9) if pattern and pattern.settle else 0,
@@ -305,13 +307,12 @@ class Plan:
 def check_names(experiment: Experiment, pattern: Pattern | None) -> tuple[str, ...]:
     """Return the checks of a run without duplicates: the implicit ones, and those that the file names."""
     expect = experiment.expect
-    if pattern is None:
-        has_expectations = expect.checks or expect.violates or expect.thresholds
-        return tuple(
-            dict.fromkeys([*expect.checks, *expect.violates, *(["answers", "progress"] if has_expectations else [])])
-        )
-    always = (*pattern.checks, "durable-answers", "progress")
-    return tuple(dict.fromkeys([*always, *expect.checks, *expect.violates]))
+    names = [*expect.checks, *expect.violates]
+    if pattern is not None:
+        names = [*pattern.checks, "durable-answers", "progress", *names]
+    elif names or expect.thresholds:
+        names += ["answers", "progress"]
+    return tuple(dict.fromkeys(names))
 
 
 def make_plan(
@@ -330,10 +331,10 @@ def make_plan(
     served = placement[pattern.serving_role] if pattern and pattern.serving_role else tuple(nodes)
     kind = experiment.workload.kind or (pattern.workloads[0] if pattern else "")
     workload_class = workload(kind)
-    pattern_options = pattern.options(**experiment.system.options) if pattern else None
-    inherited = (
-        {name: getattr(pattern_options, name) for name in workload_class.Options.of_pattern} if pattern_options else {}
-    )
+    inherited = {}
+    if pattern is not None:
+        pattern_options = pattern.options(**experiment.system.options)
+        inherited = {name: getattr(pattern_options, name) for name in workload_class.Options.of_pattern}
     instance = workload_class(workload_class.Options(**(inherited | experiment.workload.options)), served, placement)
     _check_script(experiment, instance)
     return Plan(

@@ -4,7 +4,7 @@ Each operation must succeed once, and a value that was written must be read back
 history, at time 0: later reads may see what they wrote.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from random import Random
 from typing import Any, cast
 
@@ -34,6 +34,9 @@ MAX_READS, READ_RETRY_S = 20, 0.2
 """Attempts to read a written value, and the pause between them: replicas may need a moment."""
 
 OPERATIONS = "system.service.operations"
+
+WRITTEN_FIELDS = {"write": "value", "enqueue": "value", "cas": "to"}
+"""Operations that store a value, with the field of the request that holds it."""
 
 
 class Preflight:
@@ -70,8 +73,8 @@ class Preflight:
             if change in self._requests:
                 row = await self._send(self._workload.scripted(query, None))
                 if row is not None and row.type == "ok" and row.value:
-                    found = f"{query} returned {row.value} before the first {change}"
-                    raise RunError(f"{found}. Reset the service before each run.")
+                    problem = f"{query} returned {row.value} before the first {change}"
+                    raise RunError(f"{problem}. Reset the service before each run.")
 
     async def _try_register(self, random: Random) -> set[str]:
         """Write a key and read it back, then try `cas` on it. Return the operations that need no other try."""
@@ -91,13 +94,18 @@ class Preflight:
         if await self._read_back("write", self._follow_up("read", key)):
             tried.add("read")
         if "cas" in self._requests and options.cas and unused:
-            for old, new in zip((value, unused.value[1]), writes, strict=False):
-                await self._try_cas(key, old, new.value[1], should_succeed=old == value)
-                if old == value and not await self._becomes(key, new.value[1]):
-                    break  # A cas that never works is a finding for the checks, and no error in the file.
+            await self._try_both_cas_outcomes(key, value, unused.value[1], (later.value[1] for later in writes))
         other_key = (key + 1) % options.keys
         await self._send(self._follow_up("read", other_key))  # Shows how the service says "no such key".
         return tried
+
+    async def _try_both_cas_outcomes(self, key: Any, current: Any, wrong: Any, new_values: Iterator[Any]) -> None:
+        """Try a `cas` from the key's current value, then one from a value that it never had."""
+        for old, new in zip((current, wrong), new_values, strict=False):
+            should_succeed = old == current
+            await self._try_cas(key, old, new, should_succeed=should_succeed)
+            if should_succeed and not await self._becomes(key, new):
+                return  # A cas that never works is a finding for the checks, and no error in the file.
 
     async def _try_cas(self, key: Any, old: Any, new: Any, *, should_succeed: bool) -> None:
         """Raise RunError if a `cas` did the right thing, but its answer was understood as the opposite."""
@@ -148,11 +156,11 @@ class Preflight:
 
     async def _send(self, invocation: Invocation, after: str = "") -> Operation | None:
         """Return the outcome of one operation. `after` names an earlier operation whose value it must find."""
-        if field := {"write": "value", "enqueue": "value", "cas": "to"}.get(invocation.f):
+        if field := WRITTEN_FIELDS.get(invocation.f):
             self._written.append(self._workload.request(invocation)[field])
         if self._requests:
             shape = self._shape(invocation.f)
-            expected = msgspec.to_builtins(Expectation(shape, self._written, not after)) if shape else {}
+            expected = msgspec.to_builtins(Expectation(shape, self._written, may_be_missing=not after)) if shape else {}
             invocation = msgspec.structs.replace(invocation, extra={"preflight": expected})
         self.last = None
         self._clients.script(invocation)
@@ -177,7 +185,8 @@ class Preflight:
 
     def _explain(self, operation: str, error: str, after: str) -> str:
         """Prefix an adapter's error with the key of the experiment file to correct, and add advice."""
-        error += "" if error.endswith((".", "?")) else "."
+        if not error.endswith((".", "?")):
+            error += "."
         if self._service.kind:
             return f"system.service.kind: {error}"
         if error.startswith("login:"):

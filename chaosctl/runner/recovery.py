@@ -28,6 +28,9 @@ MAX_REFUSALS = 5
 MAX_DRAWS, MAX_MISSED_ROUNDS = 100, 10
 """The workload chooses operations at random. A kind that does not come up within these bounds is not probed."""
 
+OTHER_PROBE_SHARE = 0.25
+"""While an operation is refused, this share of its probes is of any kind, which may fulfil its precondition."""
+
 MIN_PAUSE_NS, MAX_PAUSE_NS = 10_000_000, 250_000_000
 
 NO_ANSWER_ERRORS = frozenset({"net-timeout", "connection-refused", "connection-broken"})
@@ -86,27 +89,16 @@ class Health:
     def saw_outcome(self, invocation: Invocation, node: str, sent_ns: int, row: Operation) -> None:
         """Note how an operation ended that a client first sent to this node."""
         kind = self._workload.kind_of(invocation)
-        state, is_answer = self.routes[Route(node, kind)], row.is_answer
-        if self._fault_ns is None and is_answer:
-            if state.answers and self._last_server[kind] != node:
-                self._shared.add(kind)
-            self._last_server[kind], state.served_before_faults = node, True
-        elif self._fault_ns is None:
-            state.failed_before_faults = True
-        state.has_served |= is_answer
+        route = Route(node, kind)
+        state = self.routes[route]
+        state.has_served |= row.is_answer
         state.is_loaded |= not row.final
-        if self._fault_ns is not None and sent_ns < self._fault_ns:
-            return
-        state.failure, state.missed_rounds = None if is_answer else row, 0
-        if is_answer:
-            state.answers += 1
-        elif not self.is_probing:  # A network that always loses messages must not keep the probes going.
-            state.answers = 0
-        if row.type == "ok" and row.f not in self._workload.exhaustible:
-            self._refusals[kind] = 0
-        elif row.refused and kind in self._refusals:
-            self._refusals[kind] += not self.is_probing  # Probes conflict with each other: one success is enough.
-            self._last_refusal[kind] = row
+        if self._fault_ns is None:
+            self._record_baseline(route, row)
+        elif sent_ns < self._fault_ns:
+            return  # It says nothing about the system after the fault.
+        self._count_answer(state, row)
+        self._count_refusal(kind, row)
 
     def unproven(self) -> list[Route]:
         """Return the routes that must serve and have not shown it."""
@@ -164,6 +156,33 @@ class Health:
         may_refuse = (row.refused and row.f in self._workload.exclusive) or (always_refused and not self._all_serve)
         error = ": ".join(str(part) for part in row.error or () if part)
         return Unserved(route.node, route.kind, error, row.final, is_required=self.must_serve(route) and not may_refuse)
+
+    def _record_baseline(self, route: Route, row: Operation) -> None:
+        """Learn from an outcome before the first fault which nodes serve its kind."""
+        state = self.routes[route]
+        if not row.is_answer:
+            state.failed_before_faults = True
+            return
+        if state.answers and self._last_server[route.kind] != route.node:
+            self._shared.add(route.kind)
+        self._last_server[route.kind] = route.node
+        state.served_before_faults = True
+
+    def _count_answer(self, state: RouteState, row: Operation) -> None:
+        state.missed_rounds = 0
+        state.failure = None if row.is_answer else row
+        if row.is_answer:
+            state.answers += 1
+        elif not self.is_probing:  # A network that always loses messages must not keep the probes going.
+            state.answers = 0
+
+    def _count_refusal(self, kind: str, row: Operation) -> None:
+        if row.type == "ok" and row.f not in self._workload.exhaustible:
+            self._refusals[kind] = 0
+        elif row.refused and kind in self._refusals:
+            self._last_refusal[kind] = row
+            if not self.is_probing:  # Probes conflict with each other: one success is enough.
+                self._refusals[kind] += 1
 
     def _other_leader(self, route: Route) -> str | None:
         """Return the one node that serves what this node refuses, unless several nodes used to serve it."""
@@ -243,13 +262,17 @@ class Recovery(msgspec.Struct, frozen=True):
     def _send_probe(self, route: Route, *, may_write: bool) -> None:
         """Send an operation on this route. One may depend on another: a release on an acquire, a cas on a read."""
         is_refused = self.health.is_only_refused(route.kind)
-        takes_any = may_write and is_refused and self.random.random() < 1 / 4
-        self.health.routes[route].missed_rounds += not takes_any
-        for draws_left in reversed(range(1 if takes_any else MAX_DRAWS)):
+        if may_write and is_refused and self.random.random() < OTHER_PROBE_SHARE:
+            draws = 1
+        else:
+            draws = MAX_DRAWS
+            self.health.routes[route].missed_rounds += 1  # An outcome on this route resets the count.
+        for draw in range(1, draws + 1):
             probe = self.workload.next(0, self.random)
             if probe is None:
                 return
-            if (probe.node or route.node, self.workload.kind_of(probe)) == route or (may_write and not draws_left):
+            is_on_route = Route(probe.node or route.node, self.workload.kind_of(probe)) == route
+            if is_on_route or (may_write and draw == draws):  # The last draw is sent whatever its kind.
                 self.clients.probe(probe, route.node)
                 return
             self.workload.ended(probe, Outcome("fail", error=[NOT_SENT]))

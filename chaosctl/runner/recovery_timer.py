@@ -28,9 +28,10 @@ class RecoveryTimer:
         """Call `wait`, and return whether the system recovered."""
         since_ns, timeout_ns = self._journal.now_ns(), self._timeout_ns
         self._has_given_up |= self._members.is_any_gone()
-        unserved = await wait(0 if self._has_given_up else timeout_ns)
         if self._has_given_up:
+            await wait(0)  # The final reads are still sent once.
             return False
+        unserved = await wait(timeout_ns)
         if unserved:
             self._has_given_up = True
             rows = msgspec.to_builtins(unserved)

@@ -30,7 +30,8 @@ MAX_QUOTED_BYTES = 200
 MAX_JSON_DEPTH = 100
 """Deeper nesting could overflow the stack of code that walks a message recursively."""
 
-_BRACKET = re.compile(rb'"(?:[^"\\]|\\.)*"|([\[{])|([\]}])')
+_BRACKET = re.compile(rb'"(?:[^"\\]|\\.)*"|(?P<open>[\[{])|(?P<close>[\]}])')
+"""Also matches whole strings, so that the brackets in them are skipped."""
 
 
 class Envelope(msgspec.Struct, gc=False):
@@ -107,18 +108,7 @@ class Router:
             return
         if envelope.src != node:
             self._report_wrong_source(node, envelope.src, line)
-        if envelope.dest in self._nodes or envelope.dest in self.services:
-            if self._members.is_external:
-                self._note_silence(node)
-            self._send(node, envelope, header, line)
-        elif envelope.dest == INIT_CLIENT:
-            self._members.answered(node, header.type, header.in_reply_to)
-            if self.clients is not None:
-                self.clients.node_is_back(node)
-        elif self._is_client(envelope.dest):
-            self._send(node, envelope, header, line)
-        else:
-            self._report(node, "unknown-destination", line, f"there is no node or client {envelope.dest!r}")
+        self._route(node, envelope, header, line)
 
     def node_garbled(self, node: str, why: str, line: bytes) -> None:
         """Record output that was not a complete line."""
@@ -141,6 +131,21 @@ class Router:
             return name
         client = self.clients.of(name) if self.clients else None
         return client.home if client else None
+
+    def _route(self, node: str, envelope: Envelope, header: Header, line: bytes) -> None:
+        """Pass a node's message to the network, or to `Members` if it answers init."""
+        if envelope.dest in self._nodes or envelope.dest in self.services:
+            if self._members.is_external:
+                self._note_silence(node)
+            self._send(node, envelope, header, line)
+        elif envelope.dest == INIT_CLIENT:
+            self._members.answered(node, header.type, header.in_reply_to)
+            if self.clients is not None:
+                self.clients.node_is_back(node)
+        elif self._is_client(envelope.dest):
+            self._send(node, envelope, header, line)
+        else:
+            self._report(node, "unknown-destination", line, f"there is no node or client {envelope.dest!r}")
 
     def _note_silence(self, node: str) -> None:
         now_ns = self._runtime.now_ns()
@@ -206,18 +211,18 @@ class Router:
         why = self._hand_over(message, line)
         if why:
             self._drop(message, why, list(delivery.faults))
-            if (
-                why == "dest-dead"
-                and self.clients
-                and self.clients.of(message.process)
-                and len(delivery.deliver_at) == 1
-            ):
-                self.clients.node_was_dead(message.process, _decode_header(_decode_envelope(line).body).msg_id)
+            if why == "dest-dead" and len(delivery.deliver_at) == 1:  # A duplicate might still reach the node.
+                self._refuse_connection(message.process, line)
         elif self._is_logged:
             time_ns = now_ns - (self._journal.zero_ns or 0)
             self._journal.message(
                 MessageRow(time=time_ns, id=message.id, status="delivered", faults=list(delivery.faults))
             )
+
+    def _refuse_connection(self, sender: str, line: bytes) -> None:
+        """If a client sent this line, let it know that its node is down."""
+        if self.clients and self.clients.of(sender):
+            self.clients.node_was_dead(sender, _decode_header(_decode_envelope(line).body).msg_id)
 
     def _hand_over(self, message: Message, line: bytes) -> str:
         """Deliver a line. Return the reason if it must be dropped, otherwise ""."""
@@ -299,7 +304,10 @@ def _is_too_deep(line: bytes) -> bool:
         return False
     depth = 0
     for bracket in _BRACKET.finditer(line):
-        depth += bool(bracket[1]) - bool(bracket[2])
+        if bracket["open"]:
+            depth += 1
+        elif bracket["close"]:
+            depth -= 1
         if depth > MAX_JSON_DEPTH:
             return True
     return False

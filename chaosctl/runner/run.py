@@ -129,28 +129,28 @@ def judge_in_simulation(
 
 
 def run_slow_enough(
-    plan: Plan, results: Path, watch: Watcher | None = None, tell: Callable[[str], object] = lambda _line: None
+    plan: Plan, results: Path, watch: Watcher | None = None, notify: Callable[[str], object] = lambda _line: None
 ) -> RunResult:
     """Run a plan on real processes, in slow motion if this machine's delays would change the outcome.
 
-    If the machine becomes busy later and the verdict is therefore unknown, repeat the run once, more slowly. `tell`
+    If the machine becomes busy later and the verdict is therefore unknown, repeat the run once, more slowly. `notify`
     receives notices for the user.
     """
     if not plan.can_run_slower:
         return run_on_processes(plan, results, watch)
     nodes = len(plan.nodes)
-    slowdown = choose_slowdown(plan.shortest_delay[0], plan.latency, nodes)
+    slowdown = choose_slowdown(plan.shortest_delay.seconds, plan.latency, nodes)
     if slowdown > 1:
         why = "This machine is busy" if nodes <= MANY_NODES else f"{nodes} nodes share this machine"
-        tell(f"{why}: running {slowdown:g} times slower.")
+        notify(f"{why}: running {slowdown:g} times slower.")
     first = run_on_processes(plan, results, watch, slowdown)
     needed = min(MAX_AUTO_SLOWDOWN, slowdown_needed(first.recording)) if first.exit_code == ExitCode.UNKNOWN else 0
     if needed <= slowdown:
         return first
-    tell(f"This machine became busy during the run: repeating it {needed:g} times slower.")
+    notify(f"This machine became busy during the run: repeating it {needed:g} times slower.")
     repeated = run_on_processes(plan, results, watch, needed)
     if first.verdict.has_suspected_check and repeated.verdict.verdict == "pass":
-        tell("The repetition passed, but it cannot clear what a check found in the first run.")
+        notify("The repetition passed, but it cannot clear what a check found in the first run.")
         return first
     return repeated
 

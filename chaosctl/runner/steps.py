@@ -71,8 +71,9 @@ class Steps(msgspec.Struct):
             self.plan.nodes, experiment.workload.timeout, experiment.expect.promises, experiment.duration
         )
         is_default = names == [fault["name"] for fault in default.faults]
-        for name, why in default.left_out.items() if is_default else ():
-            self._skip(name, why)
+        if is_default:
+            for name, why in default.left_out.items():
+                self._skip(name, why)
         planned_ns = 0  # Run time without the recoveries, which is what `at` refers to.
         for number, (name, fault) in enumerate(zip(names, experiment.faults, strict=True)):
             length = fault.length()
@@ -83,18 +84,23 @@ class Steps(msgspec.Struct):
             if is_default and is_late and fault.target != "all":
                 self._skip(name, "earlier recoveries took too long")
                 continue
-            changes = {"name": name, "at": None}
-            if getattr(fault, "disk", None) == POWER_CUT and (why := self.why_no_power_cut or self._why_no_data()):
-                self._skip(name, why)
-                changes |= {"name": "crash-again", "disk": "keep"}
+            step = self._prepare(name, fault)
             await self._calm(calm_ns)
-            if not number:
+            if number == 0:
                 await self._become_steady()
-            if not await self._step(fault.model_copy(update=changes)):
+            if not await self._step(step):
                 for later in names[number + 1 :]:
-                    self._skip(later, f"the system did not recover from {changes['name']}")
+                    self._skip(later, f"the system did not recover from {step.name}")
                 return
         await self._calm(round(experiment.duration * 1e9) - planned_ns)
+
+    def _prepare(self, name: str, fault: FaultTable) -> FaultTable:
+        """Return a copy of a fault that starts at once. A power cut that cannot work becomes a plain crash."""
+        changes = {"name": name, "at": None}
+        if getattr(fault, "disk", None) == POWER_CUT and (why := self.why_no_power_cut or self._why_no_data()):
+            self._skip(name, why)
+            changes |= {"name": "crash-again", "disk": "keep"}
+        return fault.model_copy(update=changes)
 
     async def _step(self, fault: FaultTable) -> bool:
         """Run one fault, and return whether the system recovered."""
@@ -118,6 +124,7 @@ class Steps(msgspec.Struct):
         return has_recovered
 
     async def _recover(self, timeout_ns: int) -> list[Unserved]:
+        """Wait for answers, read the data back, then wait until everything works. Return what still fails."""
         workload, now_ns = self.plan.workload, self.clock.now_ns
         recovery = replace(self.recovery, pause=self._finish_probes)
         await self._finish_earlier_operations()
@@ -128,14 +135,20 @@ class Steps(msgspec.Struct):
         if unserved := await recovery.wait_for_answers(timeout_ns):
             return unserved
         while True:  # More than once, because a request that was still on its way may have taken a lock again.
-            for operation, node in zip(workload.read_back(), cycle(recovery.health.serving() or workload.nodes)):
-                self._send([operation], [node])
-                await self.clock.wait_while(lambda: recovery.clients.probes >= RACERS and now_ns() < deadline_ns)
-            await self._finish_probes()
+            await self._read_back(deadline_ns)
             workload.is_holding = False
             unserved = await recovery.wait(READ_BACK_INTERVAL_NS)
             if not unserved or now_ns() >= deadline_ns:
                 return unserved
+
+    async def _read_back(self, deadline_ns: int) -> None:
+        """Send `Workload.read_back` to the nodes that serve: RACERS at a time, and all at once after the deadline."""
+        workload, clients = self.plan.workload, self.recovery.clients
+        nodes = self.recovery.health.serving() or workload.nodes
+        for operation, node in zip(workload.read_back(), cycle(nodes)):
+            clients.probe(operation, node)
+            await self.clock.wait_while(lambda: clients.probes >= RACERS and self.clock.now_ns() < deadline_ns)
+        await self._finish_probes()
 
     async def _calm(self, length_ns: int) -> None:
         """Spend the time between faults. Races go to one node or to several: a mutex prevents only the first kind."""
