@@ -107,8 +107,9 @@ class ServerLink:
     def cut(self, *, heal: bool) -> None:
         """Break all connections and refuse new ones or, with `heal`, allow new ones again."""
         self.is_cut = not heal
-        for connection in tuple(self._connections) if self.is_cut else ():
-            connection.abandon()
+        if self.is_cut:
+            for connection in tuple(self._connections):
+                connection.abandon()
 
     def add(self, connection: "Connection") -> None:
         self._connections.add(connection)

@@ -118,19 +118,8 @@ class MariaDb:
     @_translate_errors
     def open(self, session: Session) -> None:
         deadline = time.monotonic() + MAX_DETACH_S
-        while others := session.run(f"{PROCESSES} WHERE db = 'chaosctl' AND id <> connection_id()"):
-            for (thread_id,) in others:
-                with suppress(pymysql.err.OperationalError):  # It has ended by itself.
-                    session.run(f"KILL {int(thread_id)}")
-            if time.monotonic() > deadline:
-                raise ConnectionLost(f"{len(others)} connections of earlier incarnations do not end")
-            time.sleep(POLL_S)
-        while ending := _threads_with_prepared(session) - {int(thread_id) for (thread_id,) in session.run(PROCESSES)}:
-            if time.monotonic() > deadline:
-                raise ConnectionLost(
-                    f"InnoDB does not release the transactions of {len(ending)} connections that ended"
-                )
-            time.sleep(POLL_S)
+        _kill_other_connections(session, deadline)
+        _wait_until_detached(session, deadline)
         for statement in SET_UP:
             session.run(statement)
 
@@ -212,6 +201,24 @@ class MariaDb:
     @_translate_errors
     def check(self, session: Session) -> None:
         session.connection.ping(reconnect=False)
+
+
+def _kill_other_connections(session: Session, deadline: float) -> None:
+    while others := session.run(f"{PROCESSES} WHERE db = 'chaosctl' AND id <> connection_id()"):
+        for (thread_id,) in others:
+            with suppress(pymysql.err.OperationalError):  # It has ended by itself.
+                session.run(f"KILL {int(thread_id)}")
+        if time.monotonic() > deadline:
+            raise ConnectionLost(f"{len(others)} connections of earlier incarnations do not end")
+        time.sleep(POLL_S)
+
+
+def _wait_until_detached(session: Session, deadline: float) -> None:
+    """Wait until InnoDB ties no prepared transaction to a connection that has closed."""
+    while ending := _threads_with_prepared(session) - {int(thread_id) for (thread_id,) in session.run(PROCESSES)}:
+        if time.monotonic() > deadline:
+            raise ConnectionLost(f"InnoDB does not release the transactions of {len(ending)} connections that ended")
+        time.sleep(POLL_S)
 
 
 def _threads_with_prepared(session: Session) -> set[int]:

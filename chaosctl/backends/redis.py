@@ -113,6 +113,7 @@ class RedisStreams:
         """
         commands: list[tuple[Any, ...]] = [("MULTI",)]
         for stream, key, old_ids, value in changes:
+            # Always two commands, so that every second result is an id. No entry has the id 0-1.
             commands.append(("XDEL", stream, *(old_ids or [b"0-1"])))
             commands.append(("XADD", stream, "*", "key", key, "value", value) if value is not None else ("ECHO", ""))
         commands.append(("EXEC",))

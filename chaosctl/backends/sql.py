@@ -8,8 +8,8 @@ the node crashes in between:
 - The steps of two-phase commit cannot do that. Their events first go to an intent log in the node's own store.
 """
 
-from collections.abc import AsyncIterator, Callable, Container
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Container, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 from typing import Any, Literal, TypeVar
 
@@ -43,12 +43,8 @@ class SqlDatabase:
     def __init__(self, incarnation: Incarnation, role: str, lock_timeout: float, server: str, link: ServerLink) -> None:
         kind, _, address = server.partition(":")
         self.dialect: Dialect = load_dialect(kind)(address, f"chaosctl {role}")
-        self._store, self._points, self._events, self._clock = (
-            incarnation.store,
-            incarnation.points,
-            incarnation.events,
-            incarnation.clock,
-        )
+        self._store, self._events = incarnation.store, incarnation.events
+        self._points, self._clock = incarnation.points, incarnation.clock
         self._role, self._lock_timeout = role, lock_timeout
         self._intents = _IntentLog(incarnation.store, incarnation.events, f"{role}/db/held/")
         self._prepared: dict[str, None] = {}  # An ordered set of gids.
@@ -61,7 +57,8 @@ class SqlDatabase:
     async def open(self) -> None:
         """Wait for the server, load the in-doubt transactions, and send the events that a crash held back."""
         await self._finishers.call_until_answered(self.dialect.open)
-        self._prepared = dict.fromkeys((await self._finishers.call_until_answered(self.dialect.in_doubt))[0])
+        in_doubt, _ = await self._finishers.call_until_answered(self.dialect.in_doubt)
+        self._prepared = dict.fromkeys(in_doubt)
         sent_events, _ = await self._finishers.call_until_answered(self.dialect.scan, EVENT_PREFIX)
         self._events.send_held(sorted(sent_events.items()))
         await self._intents.recover(self._prepared)
@@ -100,30 +97,13 @@ class SqlDatabase:
         await self._points.reach(name.pre)
         if gid in self._prepared or gid in self._busy:
             raise RpcError(ErrorCode.TXN_CONFLICT, f"{gid} is already prepared here")
-        is_certain = False
-        done = self._busy[gid] = trio.Event()
-        try:
+        with self._marked_busy(gid):
             held = await self._intents.record("prepared", gid, then)
             await self.call(transaction, self.dialect.put, transaction.writes)
-            try:
-                await self.call(transaction, self.dialect.prepare, gid)
-                self._prepared[gid] = None
-                self._events.send_held(held)
-                is_certain = True
-            except RpcError as refusal:
-                is_certain = isinstance(refusal.__cause__, Refused)
-                raise
-            finally:
-                if not is_certain:
-                    self._prepared[gid] = None
-                    self._maybe_prepared.add(gid)
-                self._intents.forget("prepared", gid)
+            await self._send_prepare(transaction, gid, held)
             transaction.is_over = True
             self._workers.release(transaction.connection, is_usable=not self.dialect.ties_prepared_to_connection)
             await self._store.sync()
-        finally:
-            del self._busy[gid]
-            done.set()
         await self._points.reach(name.post)
 
     async def call(self, transaction: "SqlTransaction", function: Callable[..., T], *arguments: Any) -> T:
@@ -135,6 +115,33 @@ class SqlDatabase:
         except ConnectionLost as lost:
             transaction.connection.abandon()
             raise RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, f"the database is gone: {lost}") from lost
+
+    @contextmanager
+    def _marked_busy(self, gid: str) -> Iterator[None]:
+        """Make a commit or rollback of this gid wait until the block ends."""
+        done = self._busy[gid] = trio.Event()
+        try:
+            yield
+        finally:
+            del self._busy[gid]
+            done.set()
+
+    async def _send_prepare(self, transaction: "SqlTransaction", gid: str, held: list[HeldEvent]) -> None:
+        """Run PREPARE and send its events. Without an answer the gid counts as in doubt, so it is resolved later."""
+        is_certain = False
+        try:
+            await self.call(transaction, self.dialect.prepare, gid)
+            self._prepared[gid] = None
+            self._events.send_held(held)
+            is_certain = True
+        except RpcError as refusal:
+            is_certain = isinstance(refusal.__cause__, Refused)
+            raise
+        finally:
+            if not is_certain:
+                self._prepared[gid] = None
+                self._maybe_prepared.add(gid)
+            self._intents.forget("prepared", gid)
 
     async def _begin(self, gid: str | None) -> Connection:
         try:
@@ -148,9 +155,8 @@ class SqlDatabase:
         if not transaction.writes and not held:
             return
         self._sent_event_keys = []
-        await self.call(
-            transaction, self.dialect.put, {**transaction.writes, **dict(held), **dict.fromkeys(sent_events)}
-        )
+        deletions = dict.fromkeys(sent_events)
+        await self.call(transaction, self.dialect.put, {**transaction.writes, **dict(held), **deletions})
         transaction.is_over = True
         is_usable = False
         try:
@@ -170,7 +176,8 @@ class SqlDatabase:
     async def _has_committed(self, event: str) -> bool:
         """Resolve a commit whose answer was lost: kill its connection, then look for one of its event rows."""
         await self._finishers.call_until_answered(self.dialect.open)
-        return event in (await self._finishers.call_until_answered(self.dialect.scan, EVENT_PREFIX))[0]
+        stored_events, _ = await self._finishers.call_until_answered(self.dialect.scan, EVENT_PREFIX)
+        return event in stored_events
 
     async def _roll_back(self, transaction: "SqlTransaction") -> None:
         transaction.is_over = is_done = True
@@ -188,12 +195,8 @@ class SqlDatabase:
             await self._busy[gid].wait()
         is_known = gid in self._prepared
         if is_known:
-            done = self._busy[gid] = trio.Event()
-            try:
+            with self._marked_busy(gid):
                 await self._apply_decision(gid, then, commits=commits)
-            finally:
-                del self._busy[gid]
-                done.set()
         await self._points.reach(name.post)
         return is_known
 

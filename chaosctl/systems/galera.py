@@ -65,7 +65,9 @@ class Galera(MariaDb):
             "--wsrep-sst-method=rsync",
             f"--wsrep-sync-wait={self.options.wsrep_sync_wait}",
         ]
-        return [[*command, f"--wsrep-start-position={_recover_position(command)}"] if is_restart else command]
+        if is_restart:
+            command.append(f"--wsrep-start-position={_recover_position(command)}")
+        return [command]
 
     def is_ready(self, client: "Connection[Any]") -> bool:
         """Return whether this node has all data and belongs to a majority."""

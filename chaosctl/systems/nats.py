@@ -43,7 +43,7 @@ class Nats(System):
     def start(self) -> list[list[str]]:
         """Return the command of a server. All servers know each other from the start."""
         node = self.node
-        routes = [f"nats://{node.address(PEER_PORT, name)}" for name in node.names if name != node.name]
+        routes = [f"nats://{node.address(PEER_PORT, name)}" for name in node.peers]
         settings: dict[str, Any] = {
             "server_name": node.name,
             "listen": node.listen(CLIENT_PORT),
@@ -79,6 +79,7 @@ class Nats(System):
             return 1
         if cluster.leader != self.node.name:
             return None
+        # The stream info has no term. Raft's "term and vote" file starts with it.
         (state,) = Path(self.node.folder).glob("jetstream/jetstream/$SYS/_js_/S-*/tav.idx")
         return int.from_bytes(state.read_bytes()[:8], "little")
 
@@ -98,8 +99,7 @@ class _Client:
         import nats  # noqa: PLC0415 - an optional dependency.
 
         self._runner, self._timeout = asyncio.Runner(), timeout
-        self._connection: Connection | None = None
-        self._connection = self.run(
+        self._connection: Connection = self.run(
             nats.connect(f"nats://{address}", allow_reconnect=False, connect_timeout=timeout, error_cb=_ignore)
         )
         self.stream = self._connection.jetstream(timeout=timeout)
@@ -123,9 +123,9 @@ async def _ignore(_error: Exception) -> None:
 
 async def _all_messages(stream: Any) -> list[int]:
     arrived: asyncio.Queue[Any] = asyncio.Queue()
-    messages = await stream.subscribe(STREAM, ordered_consumer=True, cb=arrived.put)
-    state = await messages.consumer_info()
+    subscription = await stream.subscribe(STREAM, ordered_consumer=True, cb=arrived.put)
+    state = await subscription.consumer_info()
     count = state.delivered.consumer_seq + state.num_pending  # The server pushes all of these.
     elements = [json.loads((await arrived.get()).data) for _ in range(count)]
-    await messages.unsubscribe()
+    await subscription.unsubscribe()
     return elements

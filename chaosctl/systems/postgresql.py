@@ -93,10 +93,7 @@ class PostgreSql(SqlSystem):
         data = home / "data"
         make_folder(home, "postgres")
         if self.node.name == self.node.names[0] and not data.exists():
-            initdb(data)
-            single_user = [find_program("postgres"), "--single", "-D", str(data), "postgres"]
-            make_data(home, "postgres", single_user, "\n".join(SET_UP))
-            (data / "pg_hba.conf").write_text(PG_HBA_CONF)
+            _create_database(data)
         host, _, port = self.node.listen(PORT).partition(":")
         settings = SETTINGS | {
             "listen_addresses": host,
@@ -107,11 +104,15 @@ class PostgreSql(SqlSystem):
         }
         server = server_command(data, settings)
         if len(self.node.names) > 1:
-            servers = {name: _conninfo(self._address(name)) for name in self.node.names}
-            programs = str(Path(find_program("initdb")).resolve().parent)
-            member = Member(self.node.name, servers, self._primary_conninfo(), str(data), server, programs)
-            server = [sys.executable, "-P", postgresql_failover.__file__, json.dumps(member._asdict())]
+            server = self._with_failover(server, data)
         return [[*run_as("postgres"), *server]]
+
+    def _with_failover(self, server: list[str], data: Path) -> list[str]:
+        """Return the command of a failover agent that runs the command `server`."""
+        servers = {name: _conninfo(self._address(name)) for name in self.node.names}
+        programs = str(Path(find_program("initdb")).resolve().parent)
+        member = Member(self.node.name, servers, self._primary_conninfo(), str(data), server, programs)
+        return [sys.executable, "-P", postgresql_failover.__file__, json.dumps(member._asdict())]
 
     def _address(self, name: str) -> str:
         return self.node.listen(PORT) if name == self.node.name else self.node.address(PORT, name)
@@ -160,10 +161,18 @@ def initdb(data: Path) -> None:
 
 def server_command(data: Path, settings: dict[str, str]) -> list[str]:
     """Return the command that starts a server with these settings."""
-    arguments = [
-        argument for name, value in (COMMON_SETTINGS | settings).items() for argument in ("-c", f"{name}={value}")
-    ]
-    return [find_program("postgres"), "-D", str(data), *arguments]
+    command = [find_program("postgres"), "-D", str(data)]
+    for name, value in (COMMON_SETTINGS | settings).items():
+        command += ["-c", f"{name}={value}"]
+    return command
+
+
+def _create_database(data: Path) -> None:
+    """Create the data directory of the first primary, with the clients' user and tables."""
+    initdb(data)
+    single_user = [find_program("postgres"), "--single", "-D", str(data), "postgres"]
+    make_data(data.parent, "postgres", single_user, "\n".join(SET_UP))
+    (data / "pg_hba.conf").write_text(PG_HBA_CONF)
 
 
 def _conninfo(*addresses: str) -> str:

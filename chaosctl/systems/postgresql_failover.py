@@ -30,6 +30,7 @@ STATE_QUERY = """SELECT NOT pg_is_in_recovery(), CASE
 WHEN pg_is_in_recovery() THEN
     coalesce((SELECT received_tli FROM pg_stat_wal_receiver WHERE status = 'streaming'), 0)
 ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END"""
+"""Selects a `State`. A primary's timeline is the first eight hex digits of the name of its WAL file."""
 
 THREADS = ThreadPoolExecutor()
 
@@ -82,14 +83,24 @@ class Member(NamedTuple):
             own, newest = states[self.name], max(state.timeline for state in states.values())
             polls_behind = polls_behind + 1 if own.timeline < newest else 0
             if polls_behind and (own.is_primary or polls_behind > MAX_POLLS_BEHIND):
-                server.send_signal(signal.SIGQUIT)  # A clean shutdown would expose unreplicated commits.
-                server.wait()
-                Path(self.data).rename(f"{self.data}-{time.time_ns()}")  # Deleting it can take seconds.
-                self._copy_primary()
-                server = subprocess.Popen(self.command)
-            elif newest == 0 and len(states) > len(self.servers) // 2 and self.name in list(self.servers)[:2]:
+                server = self._rebuild(server)
+            elif self._should_promote(states):
                 subprocess.run([f"{self.programs}/pg_ctl", "promote", "-D", self.data], check=False)
         return server.returncode
+
+    def _rebuild(self, server: subprocess.Popen[bytes]) -> subprocess.Popen[bytes]:
+        """Replace the server by a new standby of the current primary, and return its process."""
+        server.send_signal(signal.SIGQUIT)  # A clean shutdown would expose unreplicated commits.
+        server.wait()
+        Path(self.data).rename(f"{self.data}-{time.time_ns()}")  # Deleting it can take seconds.
+        self._copy_primary()
+        return subprocess.Popen(self.command)
+
+    def _should_promote(self, states: dict[str, State]) -> bool:
+        is_candidate = self.name in list(self.servers)[:2]
+        reaches_majority = len(states) > len(self.servers) // 2
+        has_primary = any(state.timeline for state in states.values())
+        return is_candidate and reaches_majority and not has_primary
 
     def _states(self) -> dict[str, State]:
         """Return the states of all servers that answer."""

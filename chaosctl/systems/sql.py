@@ -44,8 +44,7 @@ class SqlSystem(System):
             return [f, key, value]
         cursor.execute("SELECT content FROM objects WHERE name = %s", (key,))
         row = cursor.fetchone()
-        first, *others = row[0].split(",") if row else [""]
-        return [f, key, [int(item) for item in others] or (int(first) if first else None)]
+        return [f, key, _parse_content(row[0]) if row else None]
 
     def _transact(self, client: Any, work: Callable[[Any], T]) -> T:
         """Call `work` with a cursor and commit. Raises Refused if the transaction certainly did not commit."""
@@ -64,6 +63,12 @@ class SqlSystem(System):
                 raise Refused(str(error), is_broken=True) from error
             raise Refused(str(error), ErrorCode.TXN_CONFLICT) from error
         return answer
+
+
+def _parse_content(content: str) -> list[int] | int | None:
+    if "," in content:
+        return [int(item) for item in content.split(",")[1:]]
+    return int(content) if content else None
 
 
 def _elements(cursor: Any) -> list[int]:

@@ -19,6 +19,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
+from types import ModuleType
 from typing import Any, ClassVar
 
 import msgspec
@@ -186,7 +187,9 @@ class System:
     @classmethod
     def version(cls) -> str:
         """Return the version of the installed server, or "" if unknown."""
-        command = [*map(find_program, tuple(cls.programs)[:1]), cls.asks_version]
+        if not cls.programs:
+            return ""
+        command = [find_program(next(iter(cls.programs))), cls.asks_version]
         with suppress(OSError, subprocess.TimeoutExpired):
             result = subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=10)
             if match := VERSION.search(result.stdout.decode(errors="replace")):
@@ -200,6 +203,10 @@ def load_system(kind: str) -> type[System]:
     if not kind.endswith(OWN_FILE):
         return load(SYSTEMS[kind])  # type: ignore[no-any-return]
     path = Path(kind)
+    return _system_in(_import_file(path), path)
+
+
+def _import_file(path: Path) -> ModuleType:
     spec = importlib.util.spec_from_file_location(f"system of {path.stem}", path)
     assert spec is not None, "the path ends in .py"
     assert spec.loader is not None, "a file has a loader"
@@ -208,17 +215,24 @@ def load_system(kind: str) -> type[System]:
         spec.loader.exec_module(module)
     except Exception as error:
         raise BadInput(f"{path}: cannot load this system description: {type(error).__name__}: {error}") from error
+    return module
+
+
+def _system_in(module: ModuleType, path: Path) -> type[System]:
+    """Return the one subclass of System that the user's module defines. Raises BadInput if it is incomplete."""
     classes = [
         value
         for value in vars(module).values()
-        if isinstance(value, type) and issubclass(value, System) and value.__module__ == spec.name
+        if isinstance(value, type) and issubclass(value, System) and value.__module__ == module.__name__
     ]
     if len(classes) != 1:
         raise BadInput(f"{path}: must have one class that derives from System, not {len(classes)}.")
+    (system,) = classes
     for name, example in (("ports", "(6379,)"), ("workloads", '("key-value",)')):
-        if not isinstance(getattr(classes[0], name, None) or None, tuple):
-            raise BadInput(f"{path}: {classes[0].__name__} needs `{name}`, a tuple such as {example}.")
-    return classes[0]
+        declared = getattr(system, name, None)
+        if not declared or not isinstance(declared, tuple):
+            raise BadInput(f"{path}: {system.__name__} needs `{name}`, a tuple such as {example}.")
+    return system
 
 
 def _parse_version(version: str) -> list[int]:
