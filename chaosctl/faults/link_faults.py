@@ -57,8 +57,9 @@ class LinkFault(Fault):
 
     @model_validator(mode="after")
     def _check_one_selector(self) -> Self:
-        ends = self.source is not None or self.dest is not None
-        if (self.target is not None) + ends + (self.match is not None) > 1:
+        has_ends = self.source is not None or self.dest is not None
+        selectors = [self.target is not None, has_ends, self.match is not None]
+        if selectors.count(True) > 1:
             raise ValueError("choose messages either by `target`, by `from` and `to`, or by `match`.")
         if self.match is not None and self.message is not None:
             raise ValueError("write the message type inside `match`: match = { message = ... }.")

@@ -93,8 +93,12 @@ class Crash(NodeFault):
             nodes.restart(node, occurrence)
 
     def details(self) -> dict[str, Any]:
-        signal = {"signal": self.signal} if self.signal == "TERM" else {}
-        return {"disk": self.disk, **signal} | ({"lost": self.lost} if self.disk == "lose-tail" else {})
+        details: dict[str, Any] = {"disk": self.disk}
+        if self.signal == "TERM":
+            details["signal"] = self.signal
+        if self.disk == "lose-tail":
+            details["lost"] = self.lost
+        return details
 
 
 class Pause(NodeFault):
@@ -182,11 +186,11 @@ class Clock(NodeFault):
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
-            nodes.tell(node, occurrence, {"type": "clock", "offset": self.offset, "rate": 1.0 + self.drift})
+            nodes.add_order(node, occurrence, {"type": "clock", "offset": self.offset, "rate": 1.0 + self.drift})
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
-            nodes.untell(node, occurrence, {"type": "clock", "offset": 0.0, "rate": 1.0})
+            nodes.remove_order(node, occurrence, {"type": "clock", "offset": 0.0, "rate": 1.0})
 
     def details(self) -> dict[str, Any]:
         return {"offset": self.offset, "drift": self.drift}
@@ -232,7 +236,7 @@ class Disk(NodeFault):
             if node in nodes.control.servers:
                 nodes.fill(node, occurrence)
             else:
-                nodes.tell(node, occurrence, {"type": "disk", **fields})
+                nodes.add_order(node, occurrence, {"type": "disk", **fields})
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         """Repair the disks, and start the nodes that exited because of them."""
@@ -240,7 +244,7 @@ class Disk(NodeFault):
             if node in nodes.control.servers:
                 nodes.free(node, occurrence)
             else:
-                nodes.untell(node, occurrence, {"type": "disk", "heal": True})
+                nodes.remove_order(node, occurrence, {"type": "disk", "heal": True})
                 nodes.revive(node)
 
     def details(self) -> dict[str, Any]:
@@ -260,11 +264,11 @@ class Disconnect(NodeFault):
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for server in occurrence.targets:
-            nodes.tell(node_of(server), occurrence, {"type": "disconnect"})
+            nodes.add_order(node_of(server), occurrence, {"type": "disconnect"})
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for server in occurrence.targets:
-            nodes.untell(node_of(server), occurrence, {"type": "disconnect", "heal": True})
+            nodes.remove_order(node_of(server), occurrence, {"type": "disconnect", "heal": True})
 
 
 class Operator(NodeFault):

@@ -91,8 +91,8 @@ class Nodes:
         if not self._release(server, occurrence, self._full):
             self.control.free(server)
 
-    def tell(self, node: str, occurrence: Occurrence, body: dict[str, Any]) -> None:
-        """Send a node an order that stays in force until `untell`. Clock orders combine; otherwise the latest wins."""
+    def add_order(self, node: str, occurrence: Occurrence, body: dict[str, Any]) -> None:
+        """Send a node an order that holds until `remove_order`. Clock orders combine; otherwise the latest wins."""
         orders = self._orders[node, body["type"]]
         orders.append(_Order(occurrence, body))
         if body["type"] == "clock":
@@ -101,7 +101,7 @@ class Nodes:
             occurrence.affected.add(node)
             self.control.tell(node, body)
 
-    def untell(self, node: str, occurrence: Occurrence, normal: dict[str, Any]) -> None:
+    def remove_order(self, node: str, occurrence: Occurrence, normal: dict[str, Any]) -> None:
         """Withdraw an order: send `normal`, then the latest remaining order of the same type."""
         orders = self._orders[node, normal["type"]]
         orders[:] = [order for order in orders if order.occurrence is not occurrence]

@@ -54,8 +54,8 @@ class Partition(Fault):
     def _check_one_shape(self) -> Self:
         if (self.groups is None) == (self.shape is None):
             raise ValueError('a partition needs either `groups` or a `shape`, such as "isolate".')
-        ends = self.source is not None or self.dest is not None
-        if ends != (self.shape == "one-way"):
+        has_ends = self.source is not None or self.dest is not None
+        if has_ends != (self.shape == "one-way"):
             raise ValueError('shape = "one-way" needs `from`, `to` or both. Other partitions have neither.')
         if self.target is not None and (self.groups is not None or self.shape in ("one-way", "ring")):
             form = f'shape = "{self.shape}"' if self.shape else "`groups`"
@@ -77,18 +77,9 @@ class Partition(Fault):
             occurrence.cuts = _rows(majorities_ring(_shuffled(list(control.nodes), control)))
         else:
             self._shape_around_target(occurrence, control)
-        cuts = frozenset((source, dest) for source, dest in occurrence.cuts)
-        without_services = _cut_off_from_services(occurrence)
-        home = control.home
-
-        def concerns(source: str, dest: str, _message_type: str) -> bool:
-            return (home(source) or source, home(dest) or dest) in cuts or (
-                source in without_services and dest in SERVICES
-            )
-
         occurrence.details = {"shape": self.shape or "groups"}
-        occurrence.effect = Effect(concerns, cut=True)
-        return "" if cuts else "it had no link to block"
+        occurrence.effect = _blocking_effect(occurrence, control)
+        return "" if occurrence.cuts else "it had no link to block"
 
     def _split(self, occurrence: Occurrence, groups: list[list[str]], control: Control) -> None:
         occurrence.groups, occurrence.cuts = _sides(groups, control), _rows(between(groups))
@@ -97,7 +88,9 @@ class Partition(Fault):
         """Block one direction. A missing `from` or `to` means all other nodes."""
         sources = resolve(self.source, control) if self.source is not None else None
         dests = resolve(self.dest if self.dest is not None else "rest", control, sources or ())
-        occurrence.targets = sources = resolve("rest", control, dests) if sources is None else sources
+        if sources is None:
+            sources = resolve("rest", control, dests)
+        occurrence.targets = sources
         occurrence.cuts = _rows(one_way(sources, dests))
 
     def _shape_around_target(self, occurrence: Occurrence, control: Control) -> None:
@@ -153,6 +146,19 @@ def star(centre: str, others: Sequence[str]) -> list[Cut]:
 def chain(nodes: Sequence[str]) -> list[Cut]:
     """Block all links except those between neighbours."""
     return between(list(pairwise(nodes)))
+
+
+def _blocking_effect(occurrence: Occurrence, control: Control) -> Effect:
+    """Return the effect that blocks the links of a partition. A client is on the side of its home node."""
+    cuts = frozenset((source, dest) for source, dest in occurrence.cuts)
+    without_services = _cut_off_from_services(occurrence)
+    home = control.home
+
+    def concerns(source: str, dest: str, _message_type: str) -> bool:
+        link = (home(source) or source, home(dest) or dest)
+        return link in cuts or (source in without_services and dest in SERVICES)
+
+    return Effect(concerns, cut=True)
 
 
 def _sides(groups: list[list[str]], control: Control) -> list[list[str]]:

@@ -65,19 +65,20 @@ class Window(msgspec.Struct, frozen=True):
 
 
 def _plan(fault: Fault, name: str, random: Random, load_ns: int) -> PlannedFault:
-    delay_ns = _nanoseconds(fault.at, random) or 0
+    delay_ns = _draw_ns(fault.at, random) or 0
     start_ns = 0 if fault.when is not None else delay_ns
     windows = [_window(fault, start_ns, random)]
-    count = min(fault.count or (MAX_OCCURRENCES if fault.every is not None else 1), MAX_OCCURRENCES)
+    default_count = 1 if fault.every is None else MAX_OCCURRENCES
+    count = min(fault.count or default_count, MAX_OCCURRENCES)
     while len(windows) < count and start_ns < load_ns:
-        start_ns += _nanoseconds(fault.every, random) or 0
+        start_ns += _draw_ns(fault.every, random) or 0
         windows.append(_window(fault, start_ns, random))
     return PlannedFault(fault, name, delay_ns, windows)
 
 
 def _window(fault: Fault, start_ns: int, random: Random) -> Window:
-    return Window(start_ns, _nanoseconds(fault.duration, random), _nanoseconds(fault.ends_after(), random))
+    return Window(start_ns, _draw_ns(fault.duration, random), _draw_ns(fault.ends_after(), random))
 
 
-def _nanoseconds(moment: Range | None, random: Random) -> int | None:
+def _draw_ns(moment: Range | None, random: Random) -> int | None:
     return None if moment is None else round(moment.draw(random) * 1e9)

@@ -51,7 +51,9 @@ def resolve_ends(target: Target, control: Control) -> frozenset[str]:
 
 def words_of(target: Target | None) -> list[str]:
     """Return the target's names and words as a list."""
-    return [] if target is None else [target] if isinstance(target, str) else list(target)
+    if target is None:
+        return []
+    return [target] if isinstance(target, str) else list(target)
 
 
 def is_among(name: str, ends: frozenset[str]) -> bool:

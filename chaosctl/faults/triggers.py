@@ -52,18 +52,27 @@ class Trigger:
     def __str__(self) -> str:
         """Explain why the trigger has not fired, for the report."""
         when = self.when
-        wanted = f'"{when.message}" message' if when.message else f'event "{when.event}"' if when.event else "point"
-        wanted += f' "{when.point}"' if when.point else ""
-        wanted += f" number {when.nth}" if when.nth > 1 else ""
+        if when.message:
+            wanted = f'"{when.message}" message'
+        elif when.event:
+            wanted = f'event "{when.event}"'
+        else:
+            wanted = "point"
+        if when.point:
+            wanted += f' "{when.point}"'
+        if when.nth > 1:
+            wanted += f" number {when.nth}"
         places = (("from", when.source), ("to", when.dest), ("on", when.node))
         wanted += "".join(f" {word} {place}" for word, place in places if place)
-        return f"it waits for {wanted}, but {f'only {self.seen}' if self.seen else 'none'} matched"
+        matches = f"only {self.seen}" if self.seen else "none"
+        return f"it waits for {wanted}, but {matches} matched"
 
     def _count_match(self) -> bool:
         """Count a match with the trigger's probability, and return whether it was counted."""
-        counts = self.when.probability >= 1 or self._random.random() < self.when.probability
-        self.seen += counts
-        return counts
+        if self.when.probability < 1 and self._random.random() >= self.when.probability:
+            return False
+        self.seen += 1
+        return True
 
 
 class Point:

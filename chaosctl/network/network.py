@@ -89,7 +89,9 @@ class Network:
         factor = self._ranks.get(ends)
         if factor is None:
             factor = self._ranks[ends] = self._random.getrandbits(64)
-        return ((2 * due_ns + 1) * factor % (1 << 64) >> 44) - (1 << 19)
+        hashed = (2 * due_ns + 1) * factor % 2**64
+        top_20_bits = hashed >> 44
+        return top_20_bits - 2**19
 
     def is_cut(self, message: Message, now_ns: int) -> int | None:  # noqa: ARG002 - only current cuts matter.
         """Return the occurrence that blocks an arriving message, or None. All that block it count it as affected."""

@@ -38,9 +38,8 @@ class RoleCalls:
         self.options = node.options
         self._backend_store = node.backends.store(node, role)
         self.store: Store = self._backend_store
-        self.database = node.backends.database(
-            node, role, getattr(node.options, "lock_timeout", DEFAULT_LOCK_TIMEOUT_S)
-        )
+        lock_timeout = getattr(node.options, "lock_timeout", DEFAULT_LOCK_TIMEOUT_S)
+        self.database = node.backends.database(node, role, lock_timeout)
         self.broker: MessageBroker = node.backends.broker(node, role) or DirectBroker(self.send)
 
     @property

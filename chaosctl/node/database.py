@@ -161,32 +161,36 @@ class LocalTransaction:
         raise NotImplementedError
 
     async def get(self, key: str, kind: Any, default: Any = None) -> Any:
-        await self._require_active().lock(key)
+        self._require_active()
+        await self.lock(key)
         value = self.writes[key] if key in self.writes else self.locked_row(key)
         return default if value is None else value_decoder(kind)(value)
 
     async def put(self, key: str, value: object) -> None:
         encoded = encode(value)
-        await self._require_active().lock(key)
+        self._require_active()
+        await self.lock(key)
         self.writes[key] = encoded
 
     async def delete(self, key: str) -> None:
-        await self._require_active().lock(key)
+        self._require_active()
+        await self.lock(key)
         self.writes[key] = None
 
     async def scan(self, prefix: str, kind: Any) -> dict[str, Any]:
-        rows: Writes = {**await self._require_active().committed_rows(prefix)}
+        self._require_active()
+        rows: Writes = {**await self.committed_rows(prefix)}
         rows |= {key: value for key, value in self.writes.items() if key.startswith(prefix)}
         decode = value_decoder(kind)
         return {key: decode(value) for key, value in sorted(rows.items()) if value is not None}
 
     async def prepare(self, point: str = "prepare", then: Then | None = None) -> None:
-        await self._require_active()._database.prepare(self, point, then)
+        self._require_active()
+        await self._database.prepare(self, point, then)
 
-    def _require_active(self) -> Self:
+    def _require_active(self) -> None:
         if self.is_over:
             raise RuntimeError("this transaction is prepared or over: begin another")
-        return self
 
 
 class EmbeddedTransaction(LocalTransaction):

@@ -16,6 +16,9 @@ from chaosctl.node.wire import tag_of
 EVERY_POINT = "*"
 """Matches any point. Its passes are counted from the moment it is armed."""
 
+EVERY_PASS = 0
+"""The `nth` of a point that acts each time it is passed."""
+
 
 class Point(NamedTuple):
     """The names of the points before and after one call."""
@@ -64,7 +67,8 @@ class Points:
     def arm(self, armed: ArmedPoint) -> None:
         """Arm a point. Its earlier passes count towards `nth`, except for `EVERY_POINT`."""
         if armed.name == EVERY_POINT:
-            self._wildcards.append((armed.nth and self._total_passes + armed.nth, armed))
+            due_at = EVERY_PASS if armed.nth == EVERY_PASS else self._total_passes + armed.nth
+            self._wildcards.append((due_at, armed))
             return
         self._earlier_counts[armed.name] = max(armed.seen, self._earlier_counts.get(armed.name, 0))
         self._armed.setdefault(armed.name, []).append(armed)
@@ -79,11 +83,17 @@ class Points:
         nth = self._earlier_counts.get(name, 0) + count
         self._host.record_point(name, nth)  # Save first, or the node would crash here after every restart.
         self._total_passes += 1
-        due = [armed for armed in self._armed.get(name, ()) if armed.nth in (nth, 0)]
-        for armed in [*due, *(armed for count, armed in self._wildcards if count in (self._total_passes, 0))]:
-            report = {"type": "point_reached", "point": name, "nth": nth, "action": armed.action}
-            self._report(report | ({"armed": armed.nth} if armed.name == EVERY_POINT and armed.nth else {}))
-            if armed.action == "crash":
-                await self._crash(f"crash at {name}#{nth}")
-            elif armed.action == "stall":
-                await self._host.sleep(armed.stall)
+        due = [armed for armed in self._armed.get(name, ()) if armed.nth in (nth, EVERY_PASS)]
+        due += [armed for due_at, armed in self._wildcards if due_at in (self._total_passes, EVERY_PASS)]
+        for armed in due:
+            await self._act(armed, name, nth)
+
+    async def _act(self, armed: ArmedPoint, name: str, nth: int) -> None:
+        report = {"type": "point_reached", "point": name, "nth": nth, "action": armed.action}
+        if armed.name == EVERY_POINT and armed.nth != EVERY_PASS:
+            report["armed"] = armed.nth
+        self._report(report)
+        if armed.action == "crash":
+            await self._crash(f"crash at {name}#{nth}")
+        elif armed.action == "stall":
+            await self._host.sleep(armed.stall)

@@ -71,20 +71,17 @@ def _calls(roles: tuple[type[Role], ...]) -> Iterator[ast.Call]:
 def _calls_of(module: str) -> dict[str, list[ast.Call]]:
     """Return the calls in each class and function of a module."""
     body = ast.parse(inspect.getsource(sys.modules[module])).body
-    definitions = [
-        definition
-        for definition in body
-        if isinstance(definition, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)
-    ]
     return {
         definition.name: [node for node in ast.walk(definition) if isinstance(node, ast.Call)]
-        for definition in definitions
+        for definition in body
+        if isinstance(definition, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef)
     }
 
 
 def _strings(value: ast.expr) -> Iterator[str]:
     """Yield the value of a string literal, or both values of `"a" if x else "b"`."""
-    for branch in (value.body, value.orelse) if isinstance(value, ast.IfExp) else (value,):
+    branches = [value.body, value.orelse] if isinstance(value, ast.IfExp) else [value]
+    for branch in branches:
         if isinstance(branch, ast.Constant) and isinstance(branch.value, str):
             yield branch.value
 
@@ -109,7 +106,7 @@ def _references(item: Any) -> Iterator[Any]:
     if isinstance(item, type):
         yield from item.__mro__[1:]
         for member in vars(item).values():
-            yield getattr(member, "fget", getattr(member, "__func__", member))
+            yield getattr(member, "fget", getattr(member, "__func__", member))  # Unwraps properties and class methods.
     elif isinstance(item, FunctionType):
         names = set(_names_in(item.__code__))
         for value in (item.__globals__.get(name) for name in names):

@@ -22,8 +22,9 @@ class CountsVisible(Member):
 
     def is_enough(self, members: set[str]) -> bool:
         """Return whether these are a majority of the members that answered a recent heartbeat."""
-        in_sight = self.rounds.backers(self.rounds.last - round(self.options.suspect / self.options.heartbeat))
-        return 2 * len(members) > len(in_sight)
+        recent_rounds = round(self.options.suspect / self.options.heartbeat)
+        reachable = self.rounds.backers(self.rounds.last - recent_rounds)
+        return 2 * len(members) > len(reachable)
 
 
 BROKEN: dict[str, type[Role]] = {"tie-serves": TieServes, "counts-visible": CountsVisible, "no-fence": NoFence}

@@ -93,16 +93,15 @@ def choose_slowdown(shortest_timeout: float, latency: float, nodes: int) -> floa
     takes more than `MAX_AUTO_SLOWDOWN`. A large cluster also needs enough CPU time for an election.
     """
     stalls = probe()
-    for_timeouts, for_latency = slowdown_for(stalls.longest, shortest_timeout), slowdown_for(stalls.mean, latency)
-    slowdown = min(
-        MAX_AUTO_SLOWDOWN, for_timeouts if for_latency > MAX_AUTO_SLOWDOWN else max(for_timeouts, for_latency)
-    )
+    for_timeouts = slowdown_for(stalls.longest, shortest_timeout)
+    for_latency = slowdown_for(stalls.mean, latency)
+    needed = for_timeouts if for_latency > MAX_AUTO_SLOWDOWN else max(for_timeouts, for_latency)
+    slowdown = min(MAX_AUTO_SLOWDOWN, needed)
     if nodes <= MANY_NODES:
         return slowdown
     election_s = nodes**2 * ROUND_TRIP_CPU_S / ((os.cpu_count() or 1) * stalls.share)
-    return max(
-        slowdown, min(MAX_MANY_NODES_SLOWDOWN, slowdown_for(election_s, TIMEOUTS_PER_ELECTION * shortest_timeout))
-    )
+    for_election = slowdown_for(election_s, TIMEOUTS_PER_ELECTION * shortest_timeout)
+    return max(slowdown, min(MAX_MANY_NODES_SLOWDOWN, for_election))
 
 
 def slowdown_for(delay: float, limit: float) -> float:

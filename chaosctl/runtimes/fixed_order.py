@@ -80,7 +80,7 @@ def _check_order() -> None:
         async with trio.open_nursery() as nursery:
             for number in range(SELF_TEST_TASKS):
                 nursery.start_soon(note, number)
-            seen.append(len(run_queue()))
+            seen.append(len(run_queue()))  # No task has run yet, so this comes first.
             _thread_random.shuffle = Random(1).shuffle
 
     with suppress(AttributeError, BaseExceptionGroup):

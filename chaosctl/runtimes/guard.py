@@ -95,7 +95,8 @@ def watched(clock: VirtualClock, is_unwanted: Callable[[], bool]) -> Iterator[No
     def on_alarm(_signal: int, _frame: FrameType | None) -> None:
         nonlocal last_progress, stuck_s
         progress = (clock.now_ns, clock.steps)
-        last_progress, stuck_s = progress, stuck_s + every_s if progress == last_progress else 0.0
+        stuck_s = stuck_s + every_s if progress == last_progress else 0.0
+        last_progress = progress
         if stuck_s >= (every_s if is_unwanted() else busy_s) and inside_node.get():
             clock.end_by_limit(f"{inside_node.get()} computed for {stuck_s:g} s of CPU time and never waited")
             raise BusyLoop

@@ -29,6 +29,8 @@ MAX_QUEUE_BYTES = 64 << 20
 MAX_LOG_BYTES = 10 << 20
 """Bounds a node's stderr log, over all its incarnations."""
 
+LOG_FULL_NOTICE = b"\nchaosctl: the log is full: what this node wrote after this was dropped\n"
+
 
 class Outbox:
     """A queue of at most `limit` lines, which one task writes to a pipe or socket."""
@@ -120,15 +122,15 @@ async def copy_to_log(descriptor: int, path: Path) -> None:
 
         def write(data: bytes) -> None:
             nonlocal room
-            if room > 0:
-                room -= len(data)
-                notice = (
-                    b"\nchaosctl: the log is full: what this node wrote after this was dropped\n" if room <= 0 else b""
-                )
-                try:
-                    log.write(data[: len(data) + min(0, room)] + notice)
-                except OSError:
-                    room = 0
+            if room <= 0:
+                return
+            if len(data) >= room:
+                data = data[:room] + LOG_FULL_NOTICE
+            room -= len(data)
+            try:
+                log.write(data)
+            except OSError:
+                room = 0
 
         mask = LogMask()
         try:

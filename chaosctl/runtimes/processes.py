@@ -68,7 +68,7 @@ class Processes:
         self.sleep_until = self._timers.sleep_until
         self._running: dict[str, _Process] = {}
         self._unread_lines: dict[str, int] = {}
-        self._logs: dict[str, tuple[Path, int]] = {}
+        self._logs: dict[str, tuple[Path, int]] = {}  # Each stderr log, and where its last incarnation begins.
         self._orders = Outbox(MAX_PENDING_ORDERS)
         self._input_allowed = trio.Event()
         self._input_allowed.set()
@@ -153,11 +153,8 @@ class Processes:
         process = self._running.get(node)
         if process is None:
             return 0
-        return (
-            (process.input_since_ns or self.now_ns())
-            - process.requested_ns
-            + round(waited_ns(process.pid) / self.slowdown)
-        )
+        startup_ns = (process.input_since_ns or self.now_ns()) - process.requested_ns
+        return startup_ns + round(waited_ns(process.pid) / self.slowdown)
 
     def inbox_left(self, node: str) -> int:
         return self._unread_lines.get(node, 0)
@@ -181,19 +178,8 @@ class Processes:
         reports, lines = msgspec.json.Decoder(Report), LineSplitter()
         descriptors: deque[int] = deque()
         while True:
-            await trio.lowlevel.wait_readable(self._socket)
-            try:
-                data, received, flags, _ = socket.recv_fds(self._socket, 1 << 16, 64)
-            except ConnectionResetError:
-                data = b""
-            if not data:
-                raise RunError("the process that starts the nodes ended unexpectedly. See stderr for its error.")
-            if flags & socket.MSG_CTRUNC:  # The kernel dropped descriptors that exceed our limit of open files.
-                raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
-            for descriptor in received:
-                os.set_inheritable(descriptor, False)  # noqa: FBT003
-                os.set_blocking(descriptor, False)
-                descriptors.append(descriptor)
+            data, received = await self._receive()
+            descriptors.extend(received)
             for line in lines.feed(data):
                 report = reports.decode(line)
                 if isinstance(report, Started):
@@ -202,6 +188,22 @@ class Processes:
                     self._on_exited(report)
                 else:
                     raise RunError(report.why)
+
+    async def _receive(self) -> tuple[bytes, list[int]]:
+        """Return the next bytes from the supervisor, and the attached descriptors in non-blocking mode."""
+        await trio.lowlevel.wait_readable(self._socket)
+        try:
+            data, descriptors, flags, _ = socket.recv_fds(self._socket, 1 << 16, 64)
+        except ConnectionResetError:
+            data = b""
+        if not data:
+            raise RunError("the process that starts the nodes ended unexpectedly. See stderr for its error.")
+        if flags & socket.MSG_CTRUNC:  # The kernel dropped descriptors that exceed our limit of open files.
+            raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+        for descriptor in descriptors:
+            os.set_inheritable(descriptor, False)  # noqa: FBT003
+            os.set_blocking(descriptor, False)
+        return data, descriptors
 
     def _on_started(self, report: Started, descriptors: list[int]) -> None:
         incarnation = self._running[report.node]
@@ -263,11 +265,8 @@ class Processes:
             idle_polls = 0
             while idle_polls < 2:  # Twice in a row, because a program may also block briefly during startup.
                 await trio.sleep(STARTUP_POLL_S)
-                idle_polls = (
-                    idle_polls + 1
-                    if all(process.pid and is_waiting(process.pid) for process in self._starting())
-                    else 0
-                )
+                are_idle = all(process.pid and is_waiting(process.pid) for process in self._starting())
+                idle_polls = idle_polls + 1 if are_idle else 0
         self._input_allowed.set()
 
     def _starting(self) -> list[_Process]:

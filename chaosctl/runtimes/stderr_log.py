@@ -24,13 +24,7 @@ def edge_lines(text: str) -> list[str]:
     The likely cause is the node's last line that looks like an error, or else simply its last line.
     """
     lines = [line for line in text.splitlines() if line.strip()]
-    node_lines = [line for line in lines if not line.startswith(SERVICE_ENDED)] or lines
-    errors = [
-        line for line in node_lines if ERROR_LINE.search(line) and not line[0].isspace()
-    ]  # Stack frames are indented.
-    if node_lines and node_lines[-1].startswith("chaosctl"):  # A built-in node states the cause last.
-        errors = node_lines
-    edges = lines if len(lines) < 2 else [lines[0], (errors or node_lines)[-1], lines[-1]]
+    edges = lines if len(lines) < 2 else [lines[0], _likely_cause(lines), lines[-1]]
     return [line.strip()[:MAX_LINE_CHARS] for line in edges]
 
 
@@ -44,3 +38,14 @@ def edges_of_log(path: Path, offset: int) -> list[str]:
             return edge_lines((head + log.read()).decode("utf-8", "replace"))
     except OSError:
         return []
+
+
+def _likely_cause(lines: list[str]) -> str:
+    node_lines = [line for line in lines if not line.startswith(SERVICE_ENDED)] or lines
+    if node_lines[-1].startswith("chaosctl"):  # A built-in node states the cause last.
+        return node_lines[-1]
+    for line in reversed(node_lines):
+        is_stack_frame = line[0].isspace()
+        if ERROR_LINE.search(line) and not is_stack_frame:
+            return line
+    return node_lines[-1]
