@@ -20,7 +20,13 @@ START_S, CALM_S = 1.5, 0.4
 FAILOVER_S = 2.5
 """Most systems replace a silent node within this time. A shorter fault would not show what they do without it."""
 
-RESET_S, RESTART_S, MAX_DELAY_S = 0.5, 0.2, 5.0
+RESET_S = 0.5
+"""How long connections are reset."""
+
+RESTART_S = 0.2
+"""Downtime of a crash that tests recovery and not failover."""
+
+MAX_DELAY_S = 5.0
 MAX_PARTITIONS = 3
 
 
@@ -33,6 +39,8 @@ class DefaultPlan(NamedTuple):
 
 
 class _Step(NamedTuple):
+    """A fault before it has a start time. `keys` are the other keys of its table."""
+
     name: str
     priority: int
     """If not all faults fit into `duration`, those with the lowest numbers are kept."""
@@ -44,14 +52,13 @@ def default_plan(
     nodes: Sequence[str], timeout_s: float, promises: Collection[str], duration_s: float | None = None
 ) -> DefaultPlan:
     """Return the plan for these nodes. A long `duration_s` stretches it, and a short one leaves faults out."""
-    late_s = min(timeout_s + 0.5, MAX_DELAY_S)
-    pause = _Step(f"pause-{nodes[0]}", 4, max(FAILOVER_S, late_s), {"kind": "pause", "target": nodes[0]})
-    steps = [*(_network_faults(list(nodes), late_s) if nodes[1:] else ()), pause, *_crashes(nodes, promises)]
-    left_out = {} if nodes[1:] else dict.fromkeys(("reset", "delay", "partition"), "there is only one node")
-    if "no-durability" in promises:
-        left_out |= dict.fromkeys(("crash", "power-cut"), 'the file says promise = "no-durability"')
-    elif "no-fsync" in promises:
-        left_out["power-cut"] = 'the file says promise = "no-fsync"'
+    late_s = min(timeout_s + 0.5, MAX_DELAY_S)  # Long enough for clients to time out.
+    steps: list[_Step] = []
+    if len(nodes) > 1:
+        steps += _network_faults(list(nodes), late_s)
+    steps.append(_Step(f"pause-{nodes[0]}", 4, max(FAILOVER_S, late_s), {"kind": "pause", "target": nodes[0]}))
+    steps += _crashes(nodes, promises)
+    left_out = _inapplicable_faults(nodes, promises)
 
     needed_s = START_S
     for step in sorted(steps, key=lambda step: step.priority):
@@ -61,12 +68,31 @@ def default_plan(
             steps.remove(step)
             left_out[step.name] = "`duration` is too short. Remove it to run the whole plan"
 
-    faults, at_s, stretch = [], START_S, (duration_s or needed_s) / needed_s
+    faults = _schedule(steps, stretch=(duration_s or needed_s) / needed_s)
+    return DefaultPlan(faults, duration_s or round(needed_s, 3), left_out)
+
+
+def _inapplicable_faults(nodes: Sequence[str], promises: Collection[str]) -> dict[str, str]:
+    """Return the faults that make no sense for this service, each with the reason."""
+    reasons: dict[str, str] = {}
+    if len(nodes) == 1:
+        reasons |= dict.fromkeys(("reset", "delay", "partition"), "there is only one node")
+    if "no-durability" in promises:
+        reasons |= dict.fromkeys(("crash", "power-cut"), 'the file says promise = "no-durability"')
+    elif "no-fsync" in promises:
+        reasons["power-cut"] = 'the file says promise = "no-fsync"'
+    return reasons
+
+
+def _schedule(steps: Sequence[_Step], stretch: float) -> list[dict[str, Any]]:
+    """Return the steps as consecutive fault tables, with all times multiplied by `stretch`."""
+    faults = []
+    at_s = START_S
     for step in steps:
         times = {"at": _rounded_duration(stretch * at_s), "duration": _rounded_duration(stretch * step.length_s)}
         faults.append({"name": step.name, **step.keys, **times})
         at_s += step.length_s + CALM_S
-    return DefaultPlan(faults, duration_s or round(needed_s, 3), left_out)
+    return faults
 
 
 def _network_faults(nodes: list[str], late_s: float) -> Iterator[_Step]:
@@ -79,7 +105,7 @@ def _network_faults(nodes: list[str], late_s: float) -> Iterator[_Step]:
             f"delay-from-{name}", priority, late_s, {"kind": "delay", "amount": _rounded_duration(late_s), **ends}
         )
     # Every node is on the smaller side once, and so the leader is too.
-    for number in range(MAX_PARTITIONS if others[1:] else 1):
+    for number in range(MAX_PARTITIONS if len(nodes) > 2 else 1):
         group = nodes[number::MAX_PARTITIONS]
         keys = {"kind": "partition", "groups": [group, ["rest"]]}
         priority, length_s = (5, FAILOVER_S) if number else (1, FAILOVER_S + 1)
@@ -90,7 +116,7 @@ def _crashes(nodes: Sequence[str], promises: Collection[str]) -> Iterator[_Step]
     if "no-durability" in promises:
         return
     yield _Step(f"crash-{nodes[0]}", 3, FAILOVER_S / 2, {"kind": "crash", "target": nodes[0]})
-    if nodes[1:]:
+    if len(nodes) > 1:
         yield _Step(f"crash-{nodes[-1]}", 6, RESTART_S, {"kind": "crash", "target": nodes[-1]})
     everything = {"kind": "crash", "target": "all"}
     yield _Step("crash-all", 0, RESTART_S, everything)

@@ -91,13 +91,13 @@ def _bar(fault: FaultTable, begin: Range | None, end: float, glyphs: Glyphs, tra
         return glyphs.waiting * track
     cells = [" "] * track
     for start, stop in _occurrences(fault, begin, end):
-        certain_until = max(start.high, min(stop.low, end))
-        for column in range(_column(start.low, end, track), _column(min(stop.high, end), end, track, up=True)):
+        for column in _columns(start.low, min(stop.high, end), end, track):
             if cells[column] != glyphs.active:
                 cells[column] = glyphs.maybe_active
-        certain = range(_column(start.high, end, track), _column(certain_until, end, track, up=True))
-        for column in certain if certain_until > start.high else ():
-            cells[column] = glyphs.active
+        earliest_stop = min(stop.low, end)
+        if start.high < earliest_stop:
+            for column in _columns(start.high, earliest_stop, end, track):
+                cells[column] = glyphs.active
         if stop == start:
             cells[_column(start.low, end, track)] = glyphs.instant
     return "".join(cells)
@@ -117,10 +117,13 @@ def _occurrences(fault: FaultTable, begin: Range, end: float) -> list[tuple[Rang
     return occurrences
 
 
-def _column(time: float, end: float, track: int, *, up: bool = False) -> int:
-    """Return the column of a time. With `up`, round up to get the exclusive end of a range."""
-    position = time / end * track
-    return min(track, ceil(position)) if up else min(track - 1, int(position))
+def _columns(start: float, stop: float, end: float, track: int) -> range:
+    """Return the columns that the time from `start` to `stop` touches."""
+    return range(_column(start, end, track), min(track, ceil(stop / end * track)))
+
+
+def _column(time: float, end: float, track: int) -> int:
+    return min(track - 1, int(time / end * track))
 
 
 def _settings_text(fault: FaultTable) -> str:

@@ -74,9 +74,11 @@ def check_when(scope: Scope, when: When, path: KeyPath) -> None:
 
 def start_times(faults: list[FaultTable]) -> list[Range | None]:
     """Return the earliest and latest first start of each fault in seconds, or None if it cannot be predicted."""
+    # Reversed, so that the first of two faults with the same name counts.
     numbers = {fault.name: number for number, fault in reversed(list(enumerate(faults))) if fault.name is not None}
     starts: dict[int, Range | None] = {}
     for number in range(len(faults)):
+        # Follow `after` back to a fault whose start is known, then compute the starts forwards.
         chain: list[int] = []
         current: int | None = number
         while current is not None and current not in starts:
@@ -85,16 +87,20 @@ def start_times(faults: list[FaultTable]) -> list[Range | None]:
             current = numbers.get(faults[current].after or "")
         for link in reversed(chain):
             before = numbers.get(faults[link].after or "")
-            follows = (faults[before], starts[before]) if before is not None else (None, None)
-            starts[link] = _start_time(faults[link], *follows)
+            if before is None:
+                starts[link] = _start_time(faults[link], before=None, start=None)
+            else:
+                starts[link] = _start_time(faults[link], faults[before], starts[before])
     return [starts[number] for number in range(len(faults))]
 
 
 def _start_time(fault: FaultTable, before: FaultTable | None, start: Range | None) -> Range | None:
     """Return when `fault` starts, given its predecessor `before` and the predecessor's `start`."""
     at = fault.at or Range(0.0, 0.0)
-    if fault.when is not None or fault.after is None:
-        return at if fault.when is None else None
+    if fault.when is not None:
+        return None
+    if fault.after is None:
+        return at
     lasts = before.lasts() if before is not None else None
     if start is None or lasts is None:
         return None
@@ -123,13 +129,10 @@ def _check_target(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     if not fault.may_affect():
         scope.diagnostics.add((*path, "target"), f"a {fault.kind} fault has no target. Remove this key.", at_key=True)
         return
-    if isinstance(fault.target, str):
-        _check_target_word(scope, fault, fault.target, (*path, "target"))
-        return
-    if not fault.target:
+    if fault.target == []:
         scope.diagnostics.add((*path, "target"), "must name at least one node or role.")
-    for number, word in enumerate(fault.target):
-        _check_target_word(scope, fault, word, (*path, "target", number))
+    for word, word_path in _with_paths(fault.target, (*path, "target")):
+        _check_target_word(scope, fault, word, word_path)
 
 
 def _check_target_word(scope: Scope, fault: FaultTable, word: str, path: KeyPath) -> None:
@@ -147,8 +150,7 @@ def _check_direction(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     for name in ("source", "dest"):
         words = getattr(fault, name, None)
         key_path = (*path, fields[name].alias or name) if name in fields else path
-        for number, word in enumerate(words if isinstance(words, list) else [words] if words is not None else []):
-            word_path = (*key_path, number) if isinstance(words, list) else key_path
+        for word, word_path in _with_paths(words, key_path):
             if "message" in fields and means_clients(word):
                 scope.check_endpoint(word, word_path, may_be_leader=False)
             else:
@@ -202,14 +204,13 @@ def _check_point(scope: Scope, when: When, path: KeyPath) -> None:
             hint = 'Add ":pre" for before it, or ":post" for after it.'
         scope.diagnostics.add(key_path, f'"{when.point}" is not a point. {hint}')
         return
-    if scope.roles and match["role"] is None:
-        pass  # Any point.
-    elif scope.roles and match["role"] not in scope.roles:
-        scope.diagnostics.add(key_path, unknown("role", match["role"], scope.roles))
-    elif scope.roles:
-        scope.check_point(match["role"], match["call"], key_path)
-    elif scope.roles == ():
+    if scope.roles == ():
         scope.diagnostics.add(key_path, "your own nodes have no points. Wait for a message instead.")
+    elif scope.roles and (role := match["role"]):  # The point `*` has no role.
+        if role in scope.roles:
+            scope.check_point(role, match["call"], key_path)
+        else:
+            scope.diagnostics.add(key_path, unknown("role", role, scope.roles))
     if match["node"] is not None:
         scope.check_node(match["node"], key_path)
         if when.node is not None:
@@ -239,31 +240,28 @@ def _check_repetition(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 def _check_order(scope: Scope) -> None:
     """Check that names are unique, and that each `after` refers to a fault that ends, without cycles."""
     faults, diagnostics = scope.experiment.faults, scope.diagnostics
-    names = [fault.name for fault in faults if fault.name is not None]
     for number, fault in enumerate(faults):
-        path: KeyPath = ("faults", number)
-        if fault.name is not None and fault.name in [other.name for other in faults[:number]]:
-            diagnostics.add((*path, "name"), f'two faults have the name "{fault.name}".')
-        if fault.after is None:
-            continue
-        if fault.after not in names:
-            others = [name for name in names if name != fault.name]
-            diagnostics.add(
-                (*path, "after"), unknown("fault", fault.after, others) if others else _no_named_faults(fault.after)
-            )
-        elif (cycle := _find_cycle(faults, number)) is not None:
-            diagnostics.add(
-                (*path, "after"), f"these faults wait for each other and never start: {' after '.join(cycle)}."
-            )
-        elif next(other for other in faults if other.name == fault.after).lasts() is None:
-            problem = (
-                f'"{fault.after}" never ends, so this fault would never start. Set the duration of "{fault.after}".'
-            )
-            diagnostics.add((*path, "after"), problem)
+        if fault.name is not None and any(other.name == fault.name for other in faults[:number]):
+            diagnostics.add(("faults", number, "name"), f'two faults have the name "{fault.name}".')
+        if problem := _after_error(faults, number):
+            diagnostics.add(("faults", number, "after"), problem)
 
 
-def _no_named_faults(after: str) -> str:
-    return f'unknown fault "{after}". `after` needs the `name` of another fault, and no other fault has one.'
+def _after_error(faults: list[FaultTable], number: int) -> str:
+    """Return why this fault's `after` would keep it from starting, or "" if it is valid."""
+    name, after = faults[number].name, faults[number].after
+    if after is None:
+        return ""
+    predecessor = next((fault for fault in faults if fault.name == after), None)
+    if predecessor is None:
+        if other_names := [fault.name for fault in faults if fault.name is not None and fault.name != name]:
+            return unknown("fault", after, other_names)
+        return f'unknown fault "{after}". `after` needs the `name` of another fault, and no other fault has one.'
+    if cycle := _find_cycle(faults, number):
+        return f"these faults wait for each other and never start: {' after '.join(cycle)}."
+    if predecessor.lasts() is None:
+        return f'"{after}" never ends, so this fault would never start. Set the duration of "{after}".'
+    return ""
 
 
 def _find_cycle(faults: list[FaultTable], number: int) -> list[str] | None:
@@ -285,10 +283,19 @@ def _check_start(scope: Scope, number: int, begin: Range) -> None:
     if begin.high < end:
         return
     fault = scope.experiment.faults[number]
-    verb = "starts" if begin.low >= end else "may start as late as"
+    verb = "starts at" if begin.low >= end else "may start as late as"
     path: KeyPath = ("faults", number, "at" if fault.at is not None else "after")
-    late = f"{verb} {'at ' if begin.low >= end else ''}{duration_text(begin.high)}"
+    late = f"{verb} {duration_text(begin.high)}"
     scope.diagnostics.add(path, f"{late}, but the workload and all faults end at {duration_text(end)}.")
+
+
+def _with_paths(words: str | list[str] | None, path: KeyPath) -> Iterator[tuple[str, KeyPath]]:
+    """Yield each name with its path, for a key that takes one name or a list."""
+    if isinstance(words, list):
+        for number, word in enumerate(words):
+            yield word, (*path, number)
+    elif words is not None:
+        yield words, path
 
 
 def _nested_tables(table: Table, path: KeyPath) -> Iterator[tuple[Table, KeyPath]]:

@@ -56,13 +56,21 @@ def is_start(name: str) -> bool:
 def _hint(path: Path, wanted: str, known: list[str]) -> str:
     if starts := [name for name in known if name.startswith(f"{wanted}/") and is_start(name)]:
         return f"Start with {starts[0]}."
-    beside = [str(file) for file in path.parent.glob("*.toml")] if path.parent.is_dir() else []
-    closest = nearest(str(path), beside) if path.suffix == ".toml" else None
-    closest = closest or (None if path.is_absolute() else nearest(wanted, known))
-    if closest is None and not path.is_absolute():
-        stem = nearest(_stem(wanted), [_stem(name) for name in known])
-        closest = next((name for name in known if _stem(name) == stem), None)
+    closest = _closest_name(path, wanted, known)
     return f"Did you mean {closest}?" if closest else "To list experiments, run `chaosctl list experiments`."
+
+
+def _closest_name(path: Path, wanted: str, known: list[str]) -> str | None:
+    """Return a similar file in the same folder, or else a built-in experiment with a similar name or stem."""
+    siblings = [str(file) for file in path.parent.glob("*.toml")] if path.parent.is_dir() else []
+    if path.suffix == ".toml" and (sibling := nearest(str(path), siblings)):
+        return sibling
+    if path.is_absolute():
+        return None
+    if built_in := nearest(wanted, known):
+        return built_in
+    stem = nearest(_stem(wanted), [_stem(name) for name in known])
+    return next((name for name in known if _stem(name) == stem), None)
 
 
 def _example(path: Path) -> str:

@@ -69,20 +69,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = "<text>", overr
     }
     _check_sizes(experiment, selection, checked, diagnostics)
 
-    scope = Scope.of(experiment, catalogue, diagnostics, selection)
-    for check in (
-        check_top_level,
-        check_system,
-        check_network,
-        check_workload,
-        check_service,
-        check_faults,
-        check_expect,
-    ):
-        check(scope)
-    for number, step in enumerate(experiment.workload.script):
-        if step.when is not None:
-            check_when(scope, step.when, ("workload", "script", number, "when"))
+    _check_semantics(Scope.of(experiment, catalogue, diagnostics, selection))
     diagnostics.raise_if_any()
     _check_swarm_values(experiment, text, catalogue, overrides, diagnostics)
     diagnostics.raise_if_any()
@@ -91,6 +78,20 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = "<text>", overr
     _check_ranges(experiment, selection, diagnostics)
     diagnostics.raise_if_any()
     return experiment.model_copy(update={"workload": experiment.workload.for_network(timeout_factor(experiment))})
+
+
+def _check_semantics(scope: Scope) -> None:
+    """Check the tables against each other. Order matters: later checks skip keys that already have an error."""
+    check_top_level(scope)
+    check_system(scope)
+    check_network(scope)
+    check_workload(scope)
+    check_service(scope)
+    check_faults(scope)
+    check_expect(scope)
+    for number, step in enumerate(scope.experiment.workload.script):
+        if step.when is not None:
+            check_when(scope, step.when, ("workload", "script", number, "when"))
 
 
 def _check_swarm_keys(data: dict[str, Any], diagnostics: Diagnostics) -> None:

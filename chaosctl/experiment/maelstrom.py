@@ -96,35 +96,21 @@ def experiment_text(options: Options) -> str:
     """Return the experiment as TOML. Raises BadInput for invalid options."""
     if options.workload not in WORKLOADS:
         raise BadInput(f"--workload: {unknown('workload of Maelstrom', options.workload, WORKLOADS)}")
-    run: dict[str, object] = {"name": f"test-{options.workload}", "duration": duration_text(options.time_limit)}
-    if options.workload == "broadcast":
-        run["highlight"] = ["messages-per-operation"]
-    run["grace"] = duration_text(0 if options.workload in WITH_FINAL_READS else _timeout(options) + 1)
-    if options.settle is not None:
-        run["settle"] = duration_text(options.settle)
-    if options.recovery_timeout is not None:
-        run["recovery_timeout"] = duration_text(options.recovery_timeout)
     parts: list[tuple[str, TomlTable]] = [
-        ("", run),
+        ("", _top_level(options)),
         ("[system]", {"command": options.command, "nodes": options.nodes}),
         ("[network]", {"latency": _latency(options)}),
         ("[[network.links]]", {"from": "clients", "latency": {"distribution": "constant", "mean": "0s"}}),
         ("[[network.links]]", {"to": "clients", "latency": {"distribution": "constant", "mean": "0s"}}),
         ("[workload]", _workload(options)),
     ]
-    workload_options = options.workload_options | (
-        {"in_a_row": _burst(options)} if options.workload == "lin-kv" else {}
-    )
-    for operation in options.without:
-        workload_options |= _options_without(options.workload, operation)
-    if workload_options:
+    if workload_options := _workload_options(options):
         parts.append(("[workload.options]", workload_options))
     parts += [("[[faults]]", fault) for fault in _faults(options)]
     parts.append(("[expect]", {"verdict": "pass", "checks": _checks(options)}))
     if options.availability is not None:
-        parts.append(
-            ("[[expect.thresholds]]", {"metric": "availability", "min": _parse_availability(options.availability)})
-        )
+        threshold = {"metric": "availability", "min": _parse_availability(options.availability)}
+        parts.append(("[[expect.thresholds]]", threshold))
     return "\n".join(_table(header, table) for header, table in parts)
 
 
@@ -139,6 +125,18 @@ def seconds(option: str, text: str, unit: str) -> float:
 def _table(header: str, table: TomlTable) -> str:
     lines = [f"{toml_key(key)} = {toml_text(value)}" for key, value in table.items()]
     return "\n".join(([header] if header else []) + lines) + "\n"
+
+
+def _top_level(options: Options) -> TomlTable:
+    table: TomlTable = {"name": f"test-{options.workload}", "duration": duration_text(options.time_limit)}
+    if options.workload == "broadcast":
+        table["highlight"] = ["messages-per-operation"]
+    table["grace"] = duration_text(0 if options.workload in WITH_FINAL_READS else _timeout(options) + 1)
+    if options.settle is not None:
+        table["settle"] = duration_text(options.settle)
+    if options.recovery_timeout is not None:
+        table["recovery_timeout"] = duration_text(options.recovery_timeout)
+    return table
 
 
 def _latency(options: Options) -> TomlTable:
@@ -161,7 +159,18 @@ def _workload(options: Options) -> TomlTable:
     table = {"kind": _kind(options), "clients": options.clients, "rate": _rate(options), "burst": _burst(options)}
     table["max_clients"] = options.clients  # Programs for Maelstrom rely on its --concurrency.
     table["timeout"] = duration_text(_timeout(options))
-    return table | ({"hang_up": True} if "kill" in options.nemeses else {})
+    if "kill" in options.nemeses:
+        table["hang_up"] = True
+    return table
+
+
+def _workload_options(options: Options) -> TomlTable:
+    table = dict(options.workload_options)
+    if options.workload == "lin-kv":
+        table["in_a_row"] = _burst(options)  # A whole burst goes to one key, so that its operations conflict.
+    for operation in options.without:
+        table |= _options_without(options.workload, operation)
+    return table
 
 
 def _options_without(workload: str, operation: str) -> TomlTable:
@@ -273,15 +282,17 @@ def _random_range(low: float, high: float) -> TomlTable:
 def _nemesis_faults(nemesis: str, nodes: int) -> list[TomlTable]:
     """Return the faults of a nemesis. "kill" also kills all nodes, so that no node's recovery goes untested."""
     if nemesis == "kill":
-        every: TomlTable = {"name": "all-killed", "kind": "crash", "target": "all"}
-        return [every, {"name": "one-killed", "kind": "crash", "target": "random"}]
+        return [
+            {"name": "all-killed", "kind": "crash", "target": "all"},
+            {"name": "one-killed", "kind": "crash", "target": "random"},
+        ]
     if nemesis == "pause":
         return [{"name": "pause", "kind": "pause", "target": "random"}]
-    one = {"name": "one-alone", "kind": "partition", "shape": "isolate", "target": "random"}
+    isolation = {"name": "one-alone", "kind": "partition", "shape": "isolate", "target": "random"}
     if nodes < MIN_NODES_FOR_GROUPS:
-        return [one]
+        return [isolation]
     halves: TomlTable = {"name": "halves", "kind": "partition", "groups": [["minority"], ["rest"]]}
-    return [halves, {"name": "majorities-ring", "kind": "partition", "shape": "ring"}, one]
+    return [halves, {"name": "majorities-ring", "kind": "partition", "shape": "ring"}, isolation]
 
 
 def _parse_availability(text: str) -> float:

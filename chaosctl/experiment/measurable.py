@@ -98,9 +98,11 @@ def _side_error(scope: Scope, threshold: Threshold, dimensions: Collection[str])
         return ""
     if (dimension := "side" if side in SIDES else "node") not in dimensions:
         return f"{threshold.metric} has no values per {dimension}. Remove this key."
-    if side not in SIDES and scope.nodes is not None and side not in scope.nodes:
+    if dimension == "node":
+        if scope.nodes is None or side in scope.nodes:
+            return ""
         return unknown("side or node", side, (*SIDES, *scope.nodes))
-    if side not in SIDES or scope.diagnostics.has_error_at("faults") or any(map(_has_sides, scope.experiment.faults)):
+    if scope.diagnostics.has_error_at("faults") or any(map(_has_sides, scope.experiment.faults)):
         return ""
     if _is_met(scope, "partition"):
         return 'only partitions with `groups` or shape = "isolate" have sides. Name a node instead.'

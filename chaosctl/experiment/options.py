@@ -74,7 +74,7 @@ def _convert(annotation: Any, value: Any, path: KeyPath, diagnostics: Diagnostic
     try:
         msgspec.convert(value, annotation)
     except msgspec.ValidationError:
-        is_zero = value != written
+        is_zero = value != written  # Only durations were converted, and one that parses can only fail by being 0.
         diagnostics.add(path, "must be more than 0." if is_zero else wrong_type(annotation, (), value))
     else:
         if isinstance(value, int | float) and value < 0:
@@ -97,7 +97,5 @@ def _check_struct(struct: type[Any], valid: dict[str, Any], path: KeyPath, diagn
 
 
 def _holds_duration(annotation: Any) -> bool:
-    item_type = [element(member, 0) for member in members(annotation)]
-    return is_duration(annotation) or any(
-        is_duration(item) for item in (*members(annotation), *item_type) if item is not None
-    )
+    """Return whether the type, or a member of its union, is a duration or a list of durations."""
+    return any(is_duration(member) or is_duration(element(member, 0)) for member in members(annotation))

@@ -12,7 +12,8 @@ import tomli
 from chaosctl.errors import Diagnostic
 from chaosctl.experiment.toml_positions import KeyPath, path_text
 
-_PART = re.compile(r'(?:^|\.)(?:([A-Za-z0-9_-]+)|"([^"]+)")|\[([0-9]+)\]')
+_PART = re.compile(r'(?:^|\.)(?:(?P<bare>[A-Za-z0-9_-]+)|"(?P<quoted>[^"]+)")|\[(?P<index>[0-9]+)\]')
+"""One step of a key path: `.key`, `."a key"` or `[0]`."""
 
 
 def apply_overrides(data: dict[str, Any], overrides: Sequence[str]) -> tuple[dict[KeyPath, str], list[Diagnostic]]:
@@ -40,7 +41,7 @@ def _parse_path(text: str) -> KeyPath | None:
         match = _PART.match(text, offset)
         if match is None:
             return None
-        parts.append(int(match[3]) if match[3] else match[1] or match[2])
+        parts.append(int(match["index"]) if match["index"] else match["bare"] or match["quoted"])
         offset = match.end()
     return tuple(parts) if parts and isinstance(parts[0], str) else None
 
@@ -63,7 +64,8 @@ def _assign(data: dict[str, Any], path: KeyPath, value: Any) -> str:
         if isinstance(step, int) and step >= len(container):
             return f"{parent} has {len(container)} entries, so [{step}] does not exist. The first one is [0]."
         if isinstance(step, str) and not isinstance(container, dict):
-            rest = path_text(path[depth + step.isdecimal() :])  # `faults.0.at` means `faults[0].at`.
+            rest_start = depth + 1 if step.isdecimal() else depth  # `faults.0.at` means `faults[0].at`.
+            rest = path_text(path[rest_start:])
             hint = f" Choose an entry, such as {parent}[0].{rest}." if isinstance(container, list) and rest else ""
             return f"{parent} is not a table, so it has no key {step}.{hint}"
         if depth == len(path) - 1:

@@ -59,7 +59,7 @@ def as_literal(text: str) -> str:
 
 def stands_alone(template: str, values: Mapping[str, Any]) -> bool:
     """Return whether a text is one placeholder without an encoding, and nothing else."""
-    return template[:1] + template[-1:] == "{}" and template[1:-1] in values
+    return template.startswith("{") and template.endswith("}") and template[1:-1] in values
 
 
 def as_text(value: Any) -> str:

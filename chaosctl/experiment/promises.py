@@ -25,7 +25,7 @@ PROMISES = {
 
 def promises_for(workload: str) -> list[str]:
     """Return the names of the promises that fit a workload."""
-    return [name for name, promise in PROMISES.items() if workload in (promise.workloads or (workload,))]
+    return [name for name, promise in PROMISES.items() if not promise.workloads or workload in promise.workloads]
 
 
 def promised_checks(workload: str, promises: Collection[str]) -> tuple[str, ...]:

@@ -54,22 +54,12 @@ def schema(catalogue: Catalogue) -> dict[str, Any]:
     definitions[name_of[Latency]] = _one_of([name_of[model] for model in DISTRIBUTIONS.values()])
     definitions[name_of[Latency]]["oneOf"].append(TypeAdapter(Duration).json_schema())
 
-    # The model accepts any string for these names. Editors should offer the valid ones.
-    for table, key, names in (
-        (System, "pattern", catalogue.patterns),
-        (Workload, "kind", catalogue.workloads),
-        (Threshold, "metric", tuple(catalogue.metrics())),
-    ):
-        definitions[name_of[table]]["properties"][key] = {"enum": list(names)}
-    for key in ("min", "max"):
-        definitions[name_of[Threshold]]["properties"][key] = {"type": ["number", "string"]}
-    for key in ("checks", "violates"):
-        checks = {"anyOf": [{"enum": list(catalogue.checks)}, {"type": "string"}]}
-        definitions[name_of[Expect]]["properties"][key] = {"type": "array", "items": checks}
+    _add_valid_values({model: definitions[name_of[model]]["properties"] for model in TABLES}, catalogue)
+    for table, name in name_of.items():
+        if properties := definitions[name].get("properties"):  # Unions have none.
+            for key, text in meanings(table).items():
+                properties[key]["description"] = text
 
-    for described, name in name_of.items():
-        for key, text in meanings(described).items() if "properties" in definitions[name] else ():
-            definitions[name]["properties"][key]["description"] = text
     experiment = definitions.pop(name_of[Experiment])
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
@@ -77,6 +67,18 @@ def schema(catalogue: Catalogue) -> dict[str, Any]:
         **{key: value for key, value in experiment.items() if key != "title"},
         "$defs": dict(sorted(definitions.items())),
     }
+
+
+def _add_valid_values(properties: dict[type[BaseModel], dict[str, Any]], catalogue: Catalogue) -> None:
+    """Let editors offer the catalogue's names where the model accepts any string, and allow units in thresholds."""
+    properties[System]["pattern"] = {"enum": list(catalogue.patterns)}
+    properties[Workload]["kind"] = {"enum": list(catalogue.workloads)}
+    properties[Threshold]["metric"] = {"enum": list(catalogue.metrics())}
+    for key in ("min", "max"):
+        properties[Threshold][key] = {"type": ["number", "string"]}
+    for key in ("checks", "violates"):
+        check = {"anyOf": [{"enum": list(catalogue.checks)}, {"type": "string"}]}
+        properties[Expect][key] = {"type": "array", "items": check}
 
 
 def _require_tag(table: dict[str, Any], key: str, value: str) -> None:

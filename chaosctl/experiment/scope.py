@@ -86,7 +86,7 @@ class Scope(msgspec.Struct, frozen=True):
             diagnostics=diagnostics,
             pattern=pattern,
             nodes=None if nodes_invalid else tuple(dict.fromkeys(name for name in system.node_names() if name)),
-            roles=tuple(pattern.roles) if pattern else () if system.is_yours else None,
+            roles=_roles(pattern, experiment),
             messages=_messages(pattern, system.service),
             workload=kind,
             operations=catalogue.workload_operations(kind) if kind else None,
@@ -126,7 +126,7 @@ class Scope(msgspec.Struct, frozen=True):
             return
         if word in CHOICES or (may_be_rest and word == "rest"):
             return
-        if word in LEADERS and not (self.roles and word in self.roles):
+        if self._means_leader(word):
             self._check_leader(word, path)
         elif word == "rest":
             self.diagnostics.add(path, '"rest" is only valid in `groups`.')
@@ -144,9 +144,10 @@ class Scope(msgspec.Struct, frozen=True):
 
     def check_endpoint(self, word: str, path: KeyPath, *, may_be_leader: bool = True) -> None:
         """Accept a sender or receiver of messages: a node, client, role or service, and optionally the leader."""
-        if word in SERVICES or (word == "all" if may_be_leader else word == "clients"):
+        wildcard = "all" if may_be_leader else "clients"
+        if word in SERVICES or word == wildcard:
             return
-        if word in LEADERS and may_be_leader and not (self.roles and word in self.roles):
+        if may_be_leader and self._means_leader(word):
             self._check_leader(word, path)
         elif is_client(word):
             self._check_client(word, path)
@@ -170,10 +171,11 @@ class Scope(msgspec.Struct, frozen=True):
         """Accept one of the role's disk writes, or the sending of a message."""
         if self.pattern is None:
             return
-        variants = [
-            variant for variant in self.pattern.all_role_classes() if issubclass(variant, self.pattern.roles[role])
-        ]
-        names = (*disk_points(*variants), *(["acknowledge"] if self.pattern.broker_role else []))
+        role_class = self.pattern.roles[role]
+        variants = [variant for variant in self.pattern.all_role_classes() if issubclass(variant, role_class)]
+        names = list(disk_points(*variants))
+        if self.pattern.broker_role:
+            names.append("acknowledge")
         method, _, message = call.partition(".")
         if method in {"send", "reply", "rpc"} and message:
             self.check_message(message, path)
@@ -184,6 +186,10 @@ class Scope(msgspec.Struct, frozen=True):
         """Accept an operation of the workload."""
         if self.operations is not None and word not in self.operations:
             self.diagnostics.add(path, unknown("operation", word, self.operations))
+
+    def _means_leader(self, word: str) -> bool:
+        """Return whether a word means the elected leader. A role of the same name takes precedence."""
+        return word in LEADERS and word not in (self.roles or ())
 
     def _check_declared(self, word: str, path: KeyPath, noun: str, names: Sequence[str]) -> None:
         if names and word not in names:
@@ -209,12 +215,15 @@ class Scope(msgspec.Struct, frozen=True):
         if not 1 <= int(word[1:]) <= clients and not self.diagnostics.has_error_at("workload", "clients"):
             self.diagnostics.add(path, f"unknown client {word}. Valid: c1 to c{clients}.")
 
-    def _check_among(self, word: str, path: KeyPath, noun: str, more: Sequence[str]) -> None:
+    def _check_among(self, word: str, path: KeyPath, noun: str, keywords: Sequence[str]) -> None:
+        """Accept a node or a role. The caller's other valid `keywords` only appear in the suggestion."""
         if self.nodes is None or self.roles is None:
             return
         if word not in self.nodes and word not in self.roles:
-            more = (*more, *SERVICES) if nearest(word, SERVICES) else more
-            self.diagnostics.add(path, unknown(noun, word, (*self.nodes, *self.roles, *more)))
+            candidates = [*self.nodes, *self.roles, *keywords]
+            if nearest(word, SERVICES):
+                candidates += SERVICES
+            self.diagnostics.add(path, unknown(noun, word, candidates))
 
 
 def is_own_file(kind: Any) -> bool:
@@ -226,6 +235,13 @@ def find_system(kind: Any, catalogue: Catalogue) -> Any:
     """Return the `System` subclass for `system.service.kind`, or None if there is none."""
     exists = Path(kind).is_file() if is_own_file(kind) else kind in catalogue.systems
     return catalogue.system(kind) if exists else None
+
+
+def _roles(pattern: Pattern | None, experiment: Experiment) -> tuple[str, ...] | None:
+    """Return the pattern's roles, () for the user's own nodes, or None if the system is invalid."""
+    if pattern is not None:
+        return tuple(pattern.roles)
+    return () if experiment.system.is_yours else None
 
 
 def _messages(pattern: Pattern | None, service: Service | None) -> tuple[str, ...] | None:

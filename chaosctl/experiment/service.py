@@ -76,5 +76,11 @@ def affects_clients(fault: FaultTable) -> bool:
     """Return whether a message fault selects client traffic, by naming clients or a message type."""
     if getattr(fault, "message", None) is not None or getattr(fault, "match", None) is not None:
         return True
-    ends = [end for end in (getattr(fault, "source", None), getattr(fault, "dest", None)) if end is not None]
-    return any(all(means_clients(word) for word in ([end] if isinstance(end, str) else end)) for end in ends)
+    return _are_clients(getattr(fault, "source", None)) or _are_clients(getattr(fault, "dest", None))
+
+
+def _are_clients(names: str | list[str] | None) -> bool:
+    """Return whether a fault's `from` or `to` is set and names only clients."""
+    if isinstance(names, str):
+        return means_clients(names)
+    return names is not None and all(map(means_clients, names))

@@ -36,28 +36,23 @@ def add_defaults(data: dict[str, Any], catalogue: Catalogue, diagnostics: Diagno
     workload, expect = data.setdefault("workload", {}), data.setdefault("expect", {})
     if not isinstance(workload, dict) or not isinstance(expect, dict) or isinstance(workload.get("kind"), list | dict):
         return
-    if not isinstance(service, dict):
+    if isinstance(service, dict):
+        _add_service_defaults(data, catalogue, diagnostics)
+    else:
         expect.setdefault("checks", list(CHECKS.get(str(workload.get("kind")), ())))
-        return
+
+
+def _add_service_defaults(data: dict[str, Any], catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+    """Add the nodes, then the workload with its checks, and last the faults and times, which depend on both."""
+    system, workload, expect = data["system"], data["workload"], data["expect"]
+    service = system["service"]
     workload.setdefault("hang_up", True)
-    endpoints = service.get("endpoints")
-    if isinstance(endpoints, list) and endpoints:
-        system.setdefault("nodes", len(endpoints))
-        data.setdefault("faults", [])  # chaosctl cannot isolate programs that it did not start.
-    if is_own_file(service.get("kind")):
-        beside = Path(diagnostics.file).parent / service["kind"]
-        service["kind"] = str((beside if beside.is_file() else Path(service["kind"])).absolute())
-    system_class, operations = find_system(service.get("kind"), catalogue), service.get("operations")
-    if system_class:
-        service |= system_class.defaults | service
-        if not system_class.is_cluster:
-            system.setdefault("nodes", 1)
-    default_kind = (
-        system_class.workloads[0]
-        if system_class
-        else _infer_workload(operations if isinstance(operations, dict) else {})
-    )
-    kind = workload.get("kind") or default_kind
+    _locate_system_file(service, Path(diagnostics.file).parent)
+    system_class = find_system(service.get("kind"), catalogue)
+    operations = service.get("operations")
+    _add_system_defaults(data, system_class)
+
+    kind = workload.get("kind") or (system_class.workloads[0] if system_class else _infer_workload(operations))
     promise = expect.get("promise", [])
     promises = [str(name) for name in (promise if isinstance(promise, list) else [promise])]
     needs_plan = "faults" not in data and "script" not in workload and not {"command", "pattern"} & set(system)
@@ -68,11 +63,35 @@ def add_defaults(data: dict[str, Any], catalogue: Catalogue, diagnostics: Diagno
         expect.setdefault("checks", [*checks, *_isolation_level(kind, service, system_class)])
         if isinstance(operations, dict):
             _add_shares(workload, operations, is_stepwise=bool(data.get("stepwise", needs_plan)))
+
     if "eventual" in promises:
         data.setdefault("settle", "10s")
     if needs_plan:
         _add_default_plan(data, promises, diagnostics)
     data.setdefault("duration", "30s")
+
+
+def _locate_system_file(service: dict[str, Any], folder: Path) -> None:
+    """Make a `kind` such as "mine.py" absolute. The experiment's `folder` comes before the working directory."""
+    if is_own_file(service.get("kind")):
+        in_folder = folder / service["kind"]
+        file = in_folder if in_folder.is_file() else Path(service["kind"])
+        service["kind"] = str(file.absolute())
+
+
+def _add_system_defaults(data: dict[str, Any], system_class: Any) -> None:
+    """Add the keys that follow from the service's `endpoints`, or from the class that its `kind` names."""
+    system = data["system"]
+    service = system["service"]
+    endpoints = service.get("endpoints")
+    if isinstance(endpoints, list) and endpoints:
+        system.setdefault("nodes", len(endpoints))
+        data.setdefault("faults", [])  # chaosctl cannot isolate programs that it did not start.
+    if system_class:
+        for key, value in system_class.defaults.items():
+            service.setdefault(key, value)
+        if not system_class.is_cluster:
+            system.setdefault("nodes", 1)
 
 
 def _isolation_level(workload: str, service: Mapping[str, Any], system: Any) -> Iterator[str]:
@@ -83,10 +102,12 @@ def _isolation_level(workload: str, service: Mapping[str, Any], system: Any) -> 
                 yield level
 
 
-def _infer_workload(operations: Mapping[str, Any]) -> str | None:
+def _infer_workload(operations: object) -> str | None:
     """Return the first workload that knows all of these operations and requires no others."""
+    given = set(operations) if isinstance(operations, dict) else set()
     for kind, use in USES.items():
-        if set(operations) <= set(use.fields) and set(use.fields) - set(use.optional) <= set(operations):
+        required = set(use.fields) - set(use.optional)
+        if required <= given <= set(use.fields):
             return kind
     return None
 

@@ -44,6 +44,13 @@ def check_service(scope: Scope) -> None:
         _check_templates(scope, service, path)
         _check_endpoints(scope, service, path)
         _check_operations(scope, service.operations, (*path, "operations"))
+    _check_network(scope, service)
+    for number, fault in enumerate(scope.experiment.faults):
+        _check_fault(scope, fault, ("faults", number))
+
+
+def _check_network(scope: Scope, service: Service) -> None:
+    """Report settings that need packets where there are none, and links that would duplicate client requests."""
     for setting in needing_packets(scope.experiment):
         if service.endpoints and setting[0] != "faults":
             scope.diagnostics.add(
@@ -54,24 +61,25 @@ def check_service(scope: Scope) -> None:
     for number, rule in enumerate(scope.experiment.network.links):
         if rule.duplicate and rule.is_of_clients:
             scope.diagnostics.add(("network", "links", number, "duplicate"), _NO_DUPLICATES, at_key=True)
-    for number, fault in enumerate(scope.experiment.faults):
-        _check_fault(scope, fault, ("faults", number))
 
 
 def _check_plan(scope: Scope) -> None:
     """Check that promises fit the workload, and that `stepwise` faults can run one at a time."""
     experiment, diagnostics = scope.experiment, scope.diagnostics
     if experiment.system.service is None:
-        for path, value in ((("stepwise",), experiment.stepwise), (("expect", "promise"), experiment.expect.promise)):
-            if value:
-                diagnostics.add(path, "needs [system.service].", at_key=True)
+        if experiment.stepwise:
+            diagnostics.add(("stepwise",), "needs [system.service].", at_key=True)
+        if experiment.expect.promise:
+            diagnostics.add(("expect", "promise"), "needs [system.service].", at_key=True)
         return
     valid = promises_for(experiment.workload.kind or "")
     for name in experiment.expect.promises:
         if name not in valid:
             unfit = f'"{name}" does not fit these operations. Valid: {listing(valid)}.'
             diagnostics.add(("expect", "promise"), unfit if name in PROMISES else unknown("promise", name, valid))
-    for number, fault in enumerate(experiment.faults if experiment.stepwise else ()):
+    if not experiment.stepwise:
+        return
+    for number, fault in enumerate(experiment.faults):
         if fault.when or fault.every or fault.after or not (fault.at and fault.duration):
             problem = "with `stepwise`, a fault needs `at` and `duration`, and cannot have `when`, `every` or `after`."
             diagnostics.add(("faults", number), problem, at_key=True)

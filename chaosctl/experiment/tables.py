@@ -66,6 +66,7 @@ class TableBuilder:
         self.diagnostics = diagnostics
         self.options = options
         self.misplaced: set[str] = set()
+        """Top-level keys that were found inside a table. They are not reported as missing too."""
 
     def build(self, model: type[T], raw: dict[str, Any], path: KeyPath = ()) -> T:
         """Build a table and report its errors. Invalid fields get their default, or None if they have none."""
@@ -215,22 +216,27 @@ class TableBuilder:
         key = str(error["loc"][0])
         field = fields[key]
         if error["type"] == "missing":
-            if key not in raw and not (not path and key in self.misplaced):
+            is_reported = key in raw or (not path and key in self.misplaced)
+            if not is_reported:
                 self.diagnostics.add((*path, key), "is missing." if path else _MISSING_MESSAGES[key], at_key=True)
             return key
-        error_path, annotation, value = (*path, key), field.annotation, raw[key]
+        self._report_invalid_value(error, field, raw[key], (*path, key))
+        return key
+
+    def _report_invalid_value(self, error: Mapping[str, Any], field: FieldInfo, value: Any, path: KeyPath) -> None:
+        """Report an error in a field's value, at the innermost item of a list or table that it concerns."""
+        error_path, annotation = path, field.annotation
         for step in error["loc"][1:]:
             item_type = element(annotation, step)
             if item_type is None or not isinstance(value, dict if isinstance(step, str) else list):
                 continue  # pydantic inserts the name of a union's member into the path.
             error_path, annotation, value = (*error_path, step), item_type, value[step]
         if self.diagnostics.has_error_at(*error_path) and error["type"] != "value_error":
-            return key  # Already reported for another member of the union.
-        message = explain(error, annotation, field.metadata if len(error_path) == len(path) + 1 else ())
+            return  # Already reported for another member of the union.
+        message = explain(error, annotation, field.metadata if error_path == path else ())
         if len(members(annotation)) > 1 and error["type"] != "value_error":
             message = wrong_type(annotation, field.metadata, value)
         self.diagnostics.add(error_path, message)
-        return key
 
 
 def _fields(model: type[Table]) -> dict[str, FieldInfo]:
@@ -243,9 +249,7 @@ def _partial(model: type[Table], values: dict[str, Any]) -> Any:
     fields: dict[str, Any] = {}
     for name, field in model.model_fields.items():
         key = field.alias or name
-        fields[name] = _fallback(field)
-        if key in values:
-            fields[name] = _validated(field, values[key])
+        fields[name] = _validated(field, values[key]) if key in values else _fallback(field)
     return model.model_construct(**fields)
 
 

@@ -16,7 +16,9 @@ def convert_thresholds(data: dict[str, Any], catalogue: Catalogue, diagnostics: 
     """Convert the bounds in the raw TOML in place. Report and remove those that do not fit their metric."""
     expect = data.get("expect")
     thresholds = expect.get("thresholds") if isinstance(expect, dict) else None
-    for number, threshold in enumerate(thresholds if isinstance(thresholds, list) else []):
+    if not isinstance(thresholds, list):
+        return
+    for number, threshold in enumerate(thresholds):
         if not isinstance(threshold, dict) or not isinstance(threshold.get("metric"), str):
             continue
         metric = threshold["metric"]

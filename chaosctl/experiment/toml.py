@@ -22,7 +22,7 @@ MAX_FILE_BYTES = 1_000_000
 MAX_DEPTH = 32
 """Maximum nesting of tables and lists. The model needs six levels."""
 
-_POSITION = re.compile(r" \(at (?:line (\d+), column (\d+)|end of document)\)$")
+_POSITION = re.compile(r" \(at (?:line (?P<line>\d+), column (?P<column>\d+)|end of document)\)$")
 
 _TUPLE = re.compile(r"\('(.*?)',?\)")
 """How tomli names a table: ('faults',) or ('system', 'roles')."""
@@ -110,12 +110,21 @@ def _report_syntax_error(error: str, diagnostics: Diagnostics) -> None:
         diagnostics.add((), "has a number with thousands of digits.")
         return
     problem = _TUPLE.sub(lambda key: f"[{key[1].replace(_QUOTED_DOT, '.')}]", error[: match.start()])
-    last = max((number for number, line in enumerate(diagnostics.lines, 1) if line.strip()), default=1)
-    line, column = (int(match[1]), int(match[2])) if match[1] else (last, len(diagnostics.lines[last - 1]) + 1)
-    if line > 1 and column == 1 and not diagnostics.lines[line - 1].strip():
-        line, column = line - 1, len(diagnostics.lines[line - 2]) + 1
+    line, column = _error_position(match, diagnostics.lines)
     advice = _advice(problem, line, column, diagnostics.lines)
     diagnostics.add_at(Span(line, column, 1), f"is not TOML: {problem[:1].lower()}{problem[1:]}.{advice}")
+
+
+def _error_position(position: re.Match[str], lines: list[str]) -> tuple[int, int]:
+    """Return the line and column to show. An error on a blank line moves to the end of the line above."""
+    if position["line"]:
+        line, column = int(position["line"]), int(position["column"])
+    else:  # At the end of the document.
+        line = max((number for number, text in enumerate(lines, 1) if text.strip()), default=1)
+        column = len(lines[line - 1]) + 1
+    if line > 1 and column == 1 and not lines[line - 1].strip():
+        return line - 1, len(lines[line - 2]) + 1
+    return line, column
 
 
 def _advice(problem: str, line: int, column: int, lines: list[str]) -> str:

@@ -59,9 +59,8 @@ def path_text(path: KeyPath) -> str:
         if isinstance(part, int):
             text += f"[{part}]"
         else:
-            text += ("." if text else "") + toml_key(
-                part if len(part) <= MAX_KEY_CHARS else part[:MAX_KEY_CHARS] + "..."
-            )
+            key = toml_key(part if len(part) <= MAX_KEY_CHARS else part[:MAX_KEY_CHARS] + "...")
+            text += f".{key}" if text else key
     return text
 
 

@@ -7,7 +7,7 @@ import types
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
-from chaosctl.experiment.suggestions import suggestion
+from chaosctl.experiment.suggestions import nearest, suggestion
 from chaosctl.experiment.values import parse_duration, parse_range, toml_value
 
 _SINGULAR = {int: "a whole number", float: "a number", str: "text in quotes", bool: "true or false", dict: "a table"}
@@ -30,17 +30,17 @@ def members(annotation: Any) -> list[Any]:
 
 def describe(annotation: Any, constraints: Sequence[Any] = ()) -> str:
     """Describe the valid values of a type, such as "a whole number from 1"."""
-    return " or ".join(dict.fromkeys(_describe_member(member) for member in members(annotation))) + _describe_bounds(
-        constraints
-    )
+    alternatives = dict.fromkeys(_describe_member(member) for member in members(annotation))
+    return " or ".join(alternatives) + _describe_bounds(constraints)
 
 
 def wrong_type(annotation: Any, constraints: Sequence[Any], value: Any) -> str:
     """Return the message for a value of the wrong type. For a Literal, suggest the closest choice."""
     choices = [choice for member in members(annotation) if get_origin(member) is Literal for choice in get_args(member)]
     sentence = f"must be {describe(annotation, constraints)}, not {toml_value(value)}."
-    hint = suggestion(value, choices) if choices and isinstance(value, str) else ""
-    return sentence + (hint if "Did you mean" in hint else "")
+    if isinstance(value, str) and nearest(value, choices) is not None:
+        return sentence + suggestion(value, choices)
+    return sentence
 
 
 def explain(error: Mapping[str, Any], annotation: Any, constraints: Sequence[Any]) -> str:
@@ -71,10 +71,14 @@ def element(annotation: Any, step: str | int) -> Any:
 
 def is_duration(annotation: Any) -> bool:
     """Return whether the file writes values of this type with a unit of time."""
-    return get_origin(annotation) is Annotated and any(
-        getattr(mark, "func", None) in {parse_duration, parse_range} or (getattr(mark, "extra", None) or {}).get("unit")
-        for mark in annotation.__metadata__
-    )
+    return get_origin(annotation) is Annotated and any(map(_marks_duration, annotation.__metadata__))
+
+
+def _marks_duration(metadata: object) -> bool:
+    """Recognize the pydantic validator of a table's duration, and the `msgspec.Meta` of an option's."""
+    validator = getattr(metadata, "func", None)
+    extra = getattr(metadata, "extra", None) or {}
+    return validator in {parse_duration, parse_range} or bool(extra.get("unit"))
 
 
 def _describe_member(member: Any) -> str:
@@ -94,12 +98,11 @@ def _describe_member(member: Any) -> str:
 
 def _describe_bounds(constraints: Sequence[Any]) -> str:
     """Describe the numeric bounds in annotated-types or msgspec metadata, such as " from 0 to 1"."""
-    low, high = _bound(constraints, "ge"), _bound(constraints, "le")
-    above, below = _bound(constraints, "gt"), _bound(constraints, "lt")
-    words = f" from {low}" if low is not None else ""
-    words += f" above {above}" if above is not None else ""
-    words += f" to {high}" if high is not None else ""
-    return words + (f" below {below}" if below is not None else "")
+    text = ""
+    for name, preposition in (("ge", "from"), ("gt", "above"), ("le", "to"), ("lt", "below")):
+        if (bound := _bound(constraints, name)) is not None:
+            text += f" {preposition} {bound}"
+    return text
 
 
 def _bound(constraints: Sequence[Any], name: str) -> Any:

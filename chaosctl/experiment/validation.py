@@ -76,12 +76,8 @@ def check_network(scope: Scope) -> None:
                 scope.check_endpoint(word, (*path, key), may_be_leader=False)
         if rule.message is not None:
             scope.check_message(rule.message, (*path, "message"))
-        if (
-            rule.latency is None
-            and rule.loss is None
-            and rule.duplicate is None
-            and not scope.diagnostics.has_error_at(*path)
-        ):
+        has_effect = any(setting is not None for setting in (rule.latency, rule.loss, rule.duplicate))
+        if not has_effect and not scope.diagnostics.has_error_at(*path):
             scope.diagnostics.add(path, "has no effect. Set latency, loss or duplicate.", at_key=True)
 
 
@@ -97,7 +93,12 @@ def check_workload(scope: Scope) -> None:
     elif pattern is not None and workload.kind not in pattern.workloads:
         supported = listing(pattern.workloads)
         diagnostics.add(("workload", "kind"), f'{pattern.name} does not support "{workload.kind}". Valid: {supported}.')
-    for number, step in enumerate(workload.script):
+    _check_script(scope)
+
+
+def _check_script(scope: Scope) -> None:
+    diagnostics = scope.diagnostics
+    for number, step in enumerate(scope.experiment.workload.script):
         path: KeyPath = ("workload", "script", number)
         if (step.at is None) == (step.when is None) and not diagnostics.has_error_at(*path):
             diagnostics.add(path, "needs either `at` or `when`.", at_key=True)

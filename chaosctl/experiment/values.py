@@ -114,9 +114,8 @@ def toml_text(value: Any) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):
-        return _INVISIBLE.sub(
-            _escaped, json.dumps(value, ensure_ascii=False)
-        )  # TOML's escapes are JSON's, and some more.
+        quoted = json.dumps(value, ensure_ascii=False)  # TOML accepts these escapes of JSON.
+        return _INVISIBLE.sub(_escaped, quoted)
     if isinstance(value, list | tuple):
         return "[" + ", ".join(toml_text(item) for item in value) + "]"
     if isinstance(value, dict):
