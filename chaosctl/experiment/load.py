@@ -15,10 +15,7 @@ from chaosctl.experiment.credentials import hide_secrets
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.fault_validation import check_faults, check_when
 from chaosctl.experiment.latency import timeout_factor
-from chaosctl.experiment.model import (
-    Configured,
-    Experiment,
-)
+from chaosctl.experiment.model import Configured, Experiment
 from chaosctl.experiment.options import check_options, durations
 from chaosctl.experiment.overrides import apply_overrides
 from chaosctl.experiment.scope import Scope, Selection

@@ -99,14 +99,18 @@ def _side_error(scope: Scope, threshold: Threshold, dimensions: Collection[str])
     if (dimension := "side" if side in SIDES else "node") not in dimensions:
         return f"{threshold.metric} has no values per {dimension}. Remove this key."
     if dimension == "node":
-        if scope.nodes is None or side in scope.nodes:
-            return ""
-        return unknown("side or node", side, (*SIDES, *scope.nodes))
+        return _node_error(scope, side)
     if scope.diagnostics.has_error_at("faults") or any(map(_has_sides, scope.experiment.faults)):
         return ""
     if _is_met(scope, "partition"):
         return 'only partitions with `groups` or shape = "isolate" have sides. Name a node instead.'
     return "there is no partition, so there are no sides."
+
+
+def _node_error(scope: Scope, name: str) -> str:
+    if scope.nodes is None or name in scope.nodes:
+        return ""
+    return unknown("side or node", name, (*SIDES, *scope.nodes))
 
 
 def _has_sides(fault: FaultTable) -> bool:

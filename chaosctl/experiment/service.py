@@ -4,11 +4,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from chaosctl.experiment.model import (
-    Experiment,
-    FaultTable,
-    means_clients,
-)
+from chaosctl.experiment.model import Experiment, FaultTable, means_clients
 from chaosctl.experiment.toml_positions import KeyPath
 
 PACKET_FAULTS = ("loss", "duplicate", "reorder")

@@ -14,9 +14,7 @@ import msgspec
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.default_plan import DEFAULT_RATE, default_plan
 from chaosctl.experiment.diagnostics import Diagnostics
-from chaosctl.experiment.model import (
-    CLIENT_TIMEOUT_S,
-)
+from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.experiment.promises import promised_checks
 from chaosctl.experiment.scope import find_system, is_own_file
 from chaosctl.experiment.service import CHECKS, USES

@@ -7,14 +7,7 @@ A service is defined in one of three ways: by the `kind` of a supported system, 
 import re
 from typing import Any
 
-from chaosctl.experiment.model import (
-    METHODS,
-    FaultTable,
-    Match,
-    Operations,
-    Request,
-    Service,
-)
+from chaosctl.experiment.model import METHODS, FaultTable, Match, Operations, Request, Service
 from chaosctl.experiment.options import check_options, reject_dates
 from chaosctl.experiment.placeholders import BASE64, WITH_PORT, WITHOUT_PORT, placeholders
 from chaosctl.experiment.promises import PROMISES, promises_for

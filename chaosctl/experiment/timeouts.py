@@ -70,6 +70,18 @@ class Timeouts:
         """What to change so that the times in the file suit its network; empty if they do."""
         return f"{self._timeout_advice} {self._start_advice}".strip()
 
+    def notes(self) -> Iterator[str]:
+        """Yield what a user should know before a run: derived defaults, and times that are too short or too long."""
+        derived = {f"system.options.{name}": length for name, length in self._derived.items()}
+        if self._factor > 1 and self._experiment.workload.given_timeout is None:
+            derived["workload.timeout"] = self._experiment.workload.timeout
+        if derived:
+            yield f"These timeouts and intervals follow from {self._round_trip_text}: {_settings(derived)}."
+        if self.advice:
+            yield self.advice
+        for name in filter(self._means_never, self.lengths):
+            yield f'system.options.{name} is longer than the run, so it means "never". chaosctl does not wait for it.'
+
     @property
     def _start_advice(self) -> str:
         """By how much to delay faults that may come before the first election is over."""
@@ -92,18 +104,6 @@ class Timeouts:
             return ""
         longer = {key: default for key, (given, default) in pairs.items() if given < default}
         return f"Some timeouts are too short for {self._round_trip_text}. Set {_settings(longer)}."
-
-    def notes(self) -> Iterator[str]:
-        """Yield what a user should know before a run: derived defaults, and times that are too short or too long."""
-        derived = {f"system.options.{name}": length for name, length in self._derived.items()}
-        if self._factor > 1 and self._experiment.workload.given_timeout is None:
-            derived["workload.timeout"] = self._experiment.workload.timeout
-        if derived:
-            yield f"These timeouts and intervals follow from {self._round_trip_text}: {_settings(derived)}."
-        if self.advice:
-            yield self.advice
-        for name in filter(self._means_never, self.lengths):
-            yield f'system.options.{name} is longer than the run, so it means "never". chaosctl does not wait for it.'
 
     @property
     def _derived(self) -> dict[str, float]:
