@@ -25,9 +25,10 @@ def save_baselines(names: Sequence[str]) -> None:
         typer.echo(str(baseline.path_of(file)))
 
 
-def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> "list[tuple[Experiment, Baseline]]":
+def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> list[tuple[Experiment, Baseline]]:
     """Return each experiment with its baseline. Raises BadInput with the errors of all of them."""
-    pairs, diagnostics = [], list[Diagnostic]()
+    pairs: list[tuple[Experiment, Baseline]] = []
+    diagnostics: list[Diagnostic] = []
     for name in names:
         try:
             experiment = load_plan(find(name), seed=0, overrides=overrides, simulate=True).experiment
@@ -39,6 +40,6 @@ def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> "list[tupl
     return pairs
 
 
-def compare_with_baseline(experiment: "Experiment", saved: Baseline, name: str) -> BaselineComparison:
+def compare_with_baseline(experiment: Experiment, saved: Baseline, name: str) -> BaselineComparison:
     """Repeat the baseline's simulations and return the differences. `name` labels the experiment in reports."""
     return baseline.compared(saved, experiment, name, cores())

@@ -17,6 +17,11 @@ from chaosctl.history.recording import Recording
 from chaosctl.reports.drawing import drawing_of
 from chaosctl.verdict.decide import judge
 
+NEWEST_RUN = ""
+"""Stands in for a name if the user gives none."""
+
+HISTORY_SUFFIXES = (".edn", ".json", ".jsonl", ".log", ".gz")
+
 EXIT_CODES = {"pass": ExitCode.PASSED, "fail": ExitCode.REGRESSED, "unknown": ExitCode.UNKNOWN}
 
 
@@ -59,11 +64,12 @@ def check(
     Example: chaosctl check history.edn --model list-append --check snapshot-isolation
     """
     histories = [name for name in runs or [] if _is_history(Path(name))]
-    run_names = [name for name in runs or [] if name not in histories]
+    run_names = [name for name in runs if name not in histories] if runs else [NEWEST_RUN]
     options = HistoryOptions(model, checks or (), initial, keyed, null_is_unknown)
-    if (run_names or not histories) and options != HistoryOptions():
+    if run_names and options != HistoryOptions():
         what = "--model, --check, --initial, --keyed and --null-is-unknown"
         raise BadInput(f"{what} only apply to files with a history. For a run, the experiment defines this.")
+
     codes: list[ExitCode] = []
     drawing: str | None = None
     diagnostics: list[Diagnostic] = []
@@ -76,7 +82,7 @@ def check(
         show_history(checked, as_json=as_json)
         codes += [EXIT_CODES[result.valid] for result in checked.checks.values()]
         drawing = drawing or (_first_drawing(checked.recording, checked.checks) if svg else None)
-    for run_name in run_names if runs else [None]:
+    for run_name in run_names:
         try:
             run, verdict = _check_run(run_name, results, write=write)
         except BadInput as error:
@@ -94,9 +100,9 @@ def check(
 
 def _is_history(path: Path) -> bool:
     """Return whether a name means a file with a history, which may be missing, and not a run."""
-    return (path.is_file() and path.name != "latest") or (
-        not path.exists() and path.suffix in (".edn", ".json", ".jsonl", ".log", ".gz")
-    )
+    if path.exists():
+        return path.is_file() and path.name != "latest"  # `latest` points to the newest run.
+    return path.suffix in HISTORY_SUFFIXES
 
 
 def _input_errors(name: str, error: BadInput, *, as_json: bool) -> list[Diagnostic]:
@@ -106,7 +112,7 @@ def _input_errors(name: str, error: BadInput, *, as_json: bool) -> list[Diagnost
     return list(error.diagnostics)
 
 
-def _check_run(name: str | None, results: Path, *, write: bool) -> tuple[StoredRun, Findings]:
+def _check_run(name: str, results: Path, *, write: bool) -> tuple[StoredRun, Findings]:
     """Check a run, by default the newest. With `write`, save the new verdict and metrics in its folder."""
     run = _reevaluate(find_runs([name] if name else [], results)[0])
     assert run.verdict is not None, "a checked run has a verdict"

@@ -17,12 +17,9 @@ from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.errors import BadInput, Diagnostic, ExitCode
 from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load_file
-from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import unknown
 from chaosctl.history.folder import write_json
-from chaosctl.history.search_documents import (
-    CompareDocument,
-)
+from chaosctl.history.search_documents import CompareDocument
 from chaosctl.metrics import METRICS
 from chaosctl.reports import compare_text, github
 from chaosctl.reports.compare_text import render, render_markdown
@@ -80,14 +77,13 @@ def compare(
 
     Example: chaosctl compare raft-election/leader-crash --vary system.nodes=3,5,7
     """
-    from chaosctl.reports.html.searches import compare_page, write_run_page  # noqa: PLC0415 - slow to import.
-
     if as_json and as_markdown:
         raise BadInput("choose --json or --markdown, not both.")
     metrics = _checked_metrics(metrics or [])
     if commands and (len(commands) == 1 or len(experiments) > 1 or broken or vary):
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
-    files = _load_experiments(experiments)
+
+    files = [load_file(find(name), catalogue()) for name in experiments]
     program = "system.service.start" if files[0].system.service else "system.command"
     columns = variants(experiments, broken.split(",") if broken else [], vary or [], commands or [], program=program)
     can_simulate = all("simulation" in file.expect.runtimes and not file.system.is_yours for file in files)
@@ -95,18 +91,23 @@ def compare(
     runtime = "simulation" if is_simulated else "processes"
     seed_range = range(first, first + (seeds or DEFAULT_SEEDS[runtime]))
     comparison = Comparison(_load_columns(columns, overrides or [], simulate=is_simulated), seed_range, runtime)
+
     folder = _run_columns(comparison, results)
     document = as_document(comparison)
     document["folder"] = str(folder)
     if commands:
         _report_regressions(document)
-    _save_and_print(
-        document, folder, metrics, "json" if as_json else "markdown" if as_markdown else "text", details=details
-    )
+    _save(document, folder, metrics)
+
+    if as_json:
+        print_json(document)
+    elif as_markdown:
+        typer.echo(render_markdown(document, metrics, details=details))
+    else:
+        _print_table(document, metrics, details=details)
+        typer.echo(str(folder))
     if as_html:
-        examples = {} if comparison.is_interrupted else keep_examples(comparison, folder)
-        runs = {number: write_run_page(run, folder) for number, run in examples.items()}
-        write_page(folder / "compare.html", compare_page(document, metrics, runs))
+        _write_html(comparison, document, folder, metrics)
     if in_github():
         _report_to_github(document, find(experiments[0]), metrics)
     raise typer.Exit(document["exit_code"])
@@ -137,10 +138,6 @@ def _checked_metrics(names: Sequence[str]) -> list[str]:
     return list(names)
 
 
-def _load_experiments(names: Sequence[str]) -> list[Experiment]:
-    return [load_file(find(name), catalogue()) for name in names]
-
-
 def _load_columns(variants: Sequence[Variant], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
     """Load one column per variant. Raises BadInput with the errors of all of them."""
     columns: list[Column] = []
@@ -169,18 +166,21 @@ def _run_columns(comparison: Comparison, results: Path) -> Path:
     return folder
 
 
-def _save_and_print(
-    document: CompareDocument, folder: Path, metrics: Sequence[str], form: str, *, details: bool
-) -> None:
-    """Save compare.json and table.txt, and print the comparison as "json", "markdown" or "text"."""
+def _save(document: CompareDocument, folder: Path, metrics: Sequence[str]) -> None:
     write_json(folder / "compare.json", document)
     table = render(document, UNICODE, TABLE_WIDTH, metrics, details=True)
     (folder / "table.txt").write_text(table + "\n", encoding="utf-8")
-    if form == "json":
-        print_json(document)
-    elif form == "markdown":
-        typer.echo(render_markdown(document, metrics, details=details))
-    else:
-        width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
-        typer.echo(render(document, symbols_for(sys.stdout.encoding or "ascii"), width, metrics, details=details))
-        typer.echo(str(folder))
+
+
+def _print_table(document: CompareDocument, metrics: Sequence[str], *, details: bool) -> None:
+    width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
+    typer.echo(render(document, symbols_for(sys.stdout.encoding or "ascii"), width, metrics, details=details))
+
+
+def _write_html(comparison: Comparison, document: CompareDocument, folder: Path, metrics: list[str]) -> None:
+    """Write compare.html, and the pages of the example runs to which it links."""
+    from chaosctl.reports.html.searches import compare_page, write_run_page  # noqa: PLC0415 - slow to import.
+
+    examples = {} if comparison.is_interrupted else keep_examples(comparison, folder)
+    runs = {number: write_run_page(run, folder) for number, run in examples.items()}
+    write_page(folder / "compare.html", compare_page(document, metrics, runs))

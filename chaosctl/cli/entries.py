@@ -4,6 +4,7 @@ An entry is the JSON object that `list --json` prints. The terminal output and d
 """
 
 import inspect
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import msgspec
@@ -18,52 +19,54 @@ from chaosctl.catalogue import (
     load_workload,
     patterns_by_group,
 )
-from chaosctl.checkers import CHECKS
 from chaosctl.experiment import library
 from chaosctl.experiment.meanings import meanings, option_meanings
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.type_hints import is_duration
 from chaosctl.experiment.values import duration_text, toml_text
-from chaosctl.metrics import METRICS
 from chaosctl.node.pattern import Pattern
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
 from chaosctl.systems.system import load_system
 
+Entry = dict[str, Any]
 
-def entries(kind: str) -> list[dict[str, Any]]:
+
+def entries(kind: str) -> list[Entry]:
     """Return all entries of a kind, such as "faults". Each has `name`, `text`, and keys specific to the kind."""
     known = catalogue()
-    if kind == "experiments":
-        return [_experiment(name) for name in library.names()]
-    describe = {
-        "patterns": lambda name: _pattern(load_pattern(name)),
-        "systems": _system,
-        "workloads": _workload,
-        "faults": _fault,
-        "checks": lambda name: {"text": inspect.getdoc(load_check(name)) or ""},
-        "metrics": _metric,
-    }[kind]
-    names = {"checks": tuple(CHECKS), "metrics": tuple(METRICS)}.get(kind) or getattr(known, kind)
+    sources: dict[str, tuple[Iterable[str], Callable[[str], Entry]]] = {
+        "experiments": (library.names(), _experiment),
+        "patterns": (known.patterns, _pattern),
+        "systems": (known.systems, _system),
+        "workloads": (known.workloads, _workload),
+        "faults": (known.faults, _fault),
+        "checks": (known.checks, _check),
+        "metrics": (known.metrics(), _metric),
+    }
+    names, describe = sources[kind]
     return [{"name": name, **describe(name)} for name in names]
 
 
-def details(kind: str, name: str) -> dict[str, Any]:
+def details(kind: str, name: str) -> Entry:
     """Return the extra keys for the page of a single pattern or fault. They are too slow to compute for a list."""
     if kind == "patterns":
         return {"when": _triggers(load_pattern(name))}
     if kind == "faults":
-        common = {key: descriptions for key, descriptions in meanings(FaultTable).items() if key != "kind"}
-        examples = (
-            experiment
-            for experiment in library.names()
-            if any(fault["kind"] == name for fault in _read(experiment).get("faults", ()))
-        )
-        example = next(examples, None)
-        return {"common": common, "example": f"chaosctl validate {example}" if example else ""}
+        common = {key: meaning for key, meaning in meanings(FaultTable).items() if key != "kind"}
+        return {"common": common, "example": _example_command(name)}
     return {}
 
 
-def _pattern(pattern: Pattern) -> dict[str, Any]:
+def _example_command(fault_kind: str) -> str:
+    """Return a command that shows a built-in experiment with this fault, or "" if there is none."""
+    for experiment in library.names():
+        if any(fault["kind"] == fault_kind for fault in _read(experiment).get("faults", ())):
+            return f"chaosctl validate {experiment}"
+    return ""
+
+
+def _pattern(name: str) -> Entry:
+    pattern = load_pattern(name)
     _, _, details = (inspect.getdoc(pattern.options) or "").partition("\n\n")
     return {
         "text": f"{pattern.summary}\n\n{details}".rstrip(),
@@ -85,7 +88,7 @@ def _triggers(pattern: Pattern) -> dict[str, list[str]]:
     return {"message": list(message_types(roles)), "event": list(event_names(roles)), "point": points}
 
 
-def _system(name: str) -> dict[str, Any]:
+def _system(name: str) -> Entry:
     system = load_system(name)
     missing = system.missing()
     status = f"Not installed. Run: {missing}\n\n" if missing else f"Version {system.version()}. "
@@ -96,7 +99,7 @@ def _system(name: str) -> dict[str, Any]:
     }
 
 
-def _workload(name: str) -> dict[str, Any]:
+def _workload(name: str) -> Entry:
     workload = load_workload(name)
     return {
         "text": inspect.getdoc(workload) or "",
@@ -105,14 +108,18 @@ def _workload(name: str) -> dict[str, Any]:
     }
 
 
-def _fault(name: str) -> dict[str, Any]:
+def _fault(name: str) -> Entry:
     kind = load_fault(name)
     own = [field.alias or key for key, field in kind.model_fields.items() if key not in FaultTable.model_fields]
     descriptions = meanings(kind)
     return {"text": inspect.getdoc(kind) or "", "keys": {key: descriptions.get(key, "") for key in own}}
 
 
-def _metric(name: str) -> dict[str, Any]:
+def _check(name: str) -> Entry:
+    return {"text": inspect.getdoc(load_check(name)) or ""}
+
+
+def _metric(name: str) -> Entry:
     metric = load_metric(name)
     return {
         "text": inspect.getdoc(metric) or "",
@@ -122,11 +129,10 @@ def _metric(name: str) -> dict[str, Any]:
     }
 
 
-def _experiment(name: str) -> dict[str, Any]:
+def _experiment(name: str) -> Entry:
     """Describe a built-in experiment without validating its file."""
     data = _read(name)
     return {
-        "name": name,
         "text": str(data.get("description", "")),
         "pattern": str(data.get("system", {}).get("pattern", "")),
         "start": library.is_start(name),
@@ -137,7 +143,7 @@ def _read(name: str) -> dict[str, Any]:
     return tomli.loads((library.folder() / f"{name}.toml").read_text(encoding="utf-8"))
 
 
-def _options(options: Any) -> dict[str, dict[str, str]]:
+def _options(options: type[msgspec.Struct]) -> dict[str, dict[str, str]]:
     """Return the default, in TOML syntax, and the description of each option of a struct."""
     descriptions = option_meanings(options)
     return {
@@ -146,7 +152,7 @@ def _options(options: Any) -> dict[str, dict[str, str]]:
     }
 
 
-def _default(field: Any) -> str:
+def _default(field: msgspec.structs.FieldInfo) -> str:
     default = field.default_factory() if field.default_factory is not msgspec.NODEFAULT else field.default
     if default is None or default is msgspec.NODEFAULT:
         return "no default"

@@ -16,14 +16,7 @@ import typer
 from chaosctl.checkers import OBJECT_CHECKS, QUEUE_CHECKS
 from chaosctl.checkers.check import value_text
 from chaosctl.checkers.isolation.txns import READS
-from chaosctl.checkers.linearizable_models import (
-    Model,
-    MultiRegister,
-    Mutex,
-    OwnerAwareMutex,
-    ReentrantMutex,
-    Register,
-)
+from chaosctl.checkers.linearizable_models import Model, MultiRegister, Mutex, OwnerAwareMutex, ReentrantMutex, Register
 from chaosctl.checkers.locks import with_owners
 from chaosctl.checkers.objects import accepts, has_keys, is_keyed, is_named, recordings_of
 from chaosctl.checkers.preloaded import infer_initial_values
@@ -63,13 +56,13 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
     imported = import_history(path)
     history = _prepare(path, imported, options)
     results = {name: _run_check(name, history) for name in options.checks or _default_checks(history)}
-    if (
-        not options.checks
-        and history.kind in FALLBACK_CHECKS
-        and all(check.valid != "pass" for check in results.values())
-    ):
-        results[FALLBACK_CHECKS[history.kind]] = _run_check(FALLBACK_CHECKS[history.kind], history)
-    notes = [*history.notes, *([f"Assumed: {'; '.join(history.assumed)}."] if history.assumed else [])]
+    fallback = FALLBACK_CHECKS.get(history.kind)
+    if fallback and not options.checks and all(check.valid != "pass" for check in results.values()):
+        results[fallback] = _run_check(fallback, history)
+
+    notes = list(history.notes)
+    if history.assumed:
+        notes.append(f"Assumed: {'; '.join(history.assumed)}.")
     if any(check.valid == "fail" for check in results.values()):
         notes += _failure_hints(history)
     return CheckedHistory(
@@ -77,25 +70,21 @@ def check_history(path: Path, options: HistoryOptions) -> CheckedHistory:
     )
 
 
-def show_history(judged: CheckedHistory, *, as_json: bool) -> None:
+def show_history(checked: CheckedHistory, *, as_json: bool) -> None:
     """Print the verdicts on a history."""
     if not as_json:
-        for line in text_of(judged):
+        for line in text_of(checked):
             typer.echo(line)
         return
     document = {
-        "history": judged.path,
-        "format": judged.format,
-        "model": judged.model,
-        "rows": len(judged.recording.operations),
-        "notes": judged.notes,
-        "checks": msgspec.to_builtins(judged.checks),
+        "history": checked.path,
+        "format": checked.format,
+        "model": checked.model,
+        "rows": len(checked.recording.operations),
+        "notes": checked.notes,
+        "checks": msgspec.to_builtins(checked.checks),
     }
     print_json(document)
-
-
-def _is_answered_transfer(call: Call) -> bool:
-    return call.invoked.f == "transfer" and call.outcome != "info"
 
 
 @dataclass
@@ -106,7 +95,7 @@ class _History:
     kind: str
     model: Model | None
     keyed: bool
-    preexisting: dict[str, Any]
+    preexisting: dict[str, Any] = field(default_factory=dict)
     """Values by key that were read and that no client wrote."""
 
     notes: list[str] = field(default_factory=list)
@@ -126,37 +115,53 @@ def _prepare(path: Path, imported: Imported, options: HistoryOptions) -> _Histor
     if model is not None:
         model.keyed = options.keyed
         assumed += _key_assumptions(calls, model)
-    if options.keyed and (model is None or isinstance(model, MultiRegister | OwnerAwareMutex)):
-        raise BadInput(f"--keyed: the values of model {kind} cannot be [key, value].")
-    if options.keyed is not None and model is not None and not _fits_keys(calls, model):
-        option = (
-            "--keyed: not every value is [key, value]" if options.keyed else f"--no-keyed: model {kind} has no lists"
-        )
-        raise BadInput(f"{path}: {option}.")
+    _check_keyed_option(path, calls, kind, model, options)
     if isinstance(model, OwnerAwareMutex):
         recording = with_owners(recording)
     keyed = model is not None and has_keys(calls, model)
+
+    history = _History(recording, kind, model, keyed, notes=notes, assumed=assumed)
     recording.declared = msgspec.structs.replace(recording.declared, initial=imported.initial)
     if options.initial:
         recording.declared = _with_initial(recording.declared, kind, options, model, keyed=keyed)
-    preexisting = {} if options.initial else infer_initial_values(calls, keyed=keyed)
-    if preexisting and kind in (*TXN_MODELS, "multi-register"):
-        recording.declared = msgspec.structs.replace(recording.declared, initial_by_key=preexisting)
-        if isinstance(model, MultiRegister):
-            model.is_initial_assumed = True
-        assumed.append(
-            f"values that no client wrote existed at the start: {_listed(preexisting)} (change with --initial)"
-        )
+    else:
+        _assume_initial_values(history, calls)
+
     if options.null_is_unknown:
-        recording = _without_nulls(recording)
+        history.recording = _without_nulls(recording)
     elif any(_is_null_read(call.completed) for call in calls if call.completed is not None):
-        assumed.append("null means that no value was written (change with --null-is-unknown)")
-    return _History(recording, kind, model, keyed, preexisting, notes, assumed)
+        history.assumed.append("null means that no value was written (change with --null-is-unknown)")
+    return history
+
+
+def _check_keyed_option(path: Path, calls: list[Call], kind: str, model: Model | None, options: HistoryOptions) -> None:
+    """Raise BadInput if --keyed or --no-keyed contradicts the model or the values."""
+    if options.keyed and (model is None or isinstance(model, MultiRegister | OwnerAwareMutex)):
+        raise BadInput(f"--keyed: the values of model {kind} cannot be [key, value].")
+    if options.keyed is None or model is None or _fits_keys(calls, model):
+        return
+    if options.keyed:
+        raise BadInput(f"{path}: --keyed: not every value is [key, value].")
+    raise BadInput(f"{path}: --no-keyed: model {kind} has no lists.")
+
+
+def _assume_initial_values(history: _History, calls: list[Call]) -> None:
+    """Find the values that were read but never written. For transactions, assume that they existed at the start."""
+    history.preexisting = infer_initial_values(calls, keyed=history.keyed)
+    if not history.preexisting or history.kind not in (*TXN_MODELS, "multi-register"):
+        return
+    recording = history.recording
+    recording.declared = msgspec.structs.replace(recording.declared, initial_by_key=history.preexisting)
+    if isinstance(history.model, MultiRegister):
+        history.model.is_initial_assumed = True
+    values = _listed(history.preexisting)
+    history.assumed.append(f"values that no client wrote existed at the start: {values} (change with --initial)")
 
 
 def _default_checks(history: _History) -> tuple[str, ...]:
-    transfers = any(_is_answered_transfer(call) for call in calls_of(history.recording))
-    if history.kind == "bank" and opening_balances(history.recording) and transfers:
+    calls = calls_of(history.recording)
+    has_answered_transfer = any(call.invoked.f == "transfer" and call.outcome != "info" for call in calls)
+    if history.kind == "bank" and opening_balances(history.recording) and has_answered_transfer:
         return BANK_CHECKS
     return KINDS[history.kind].default_checks
 
@@ -195,8 +200,10 @@ def _are_inserts(calls: list[Call]) -> bool:
     written = [call.invoked.value for call in calls if call.invoked.f == "write"]
     read = [call.result for call in calls if call.invoked.f == "read" and call.result is not None]
     if keyed:
-        written, read = ([value[1] for value in values if isinstance(value, list)] for values in (written, read))
-    return bool(read) and all(isinstance(v, list) for v in read) and not any(isinstance(v, list) for v in written)
+        written = [pair[1] for pair in written if isinstance(pair, list)]
+        read = [pair[1] for pair in read if isinstance(pair, list)]
+    reads_lists = bool(read) and all(isinstance(value, list) for value in read)
+    return reads_lists and not any(isinstance(value, list) for value in written)
 
 
 def _with_adds(recording: Recording) -> Recording:
@@ -235,11 +242,9 @@ def _key_assumptions(calls: list[Call], model: Model) -> list[str]:
     if isinstance(model, Mutex):
         if all(call.invoked.value is None for call in calls):
             return []
-        return [
-            "each value names a lock (change with --no-keyed)"
-            if is_named(calls, model)
-            else "there is one lock (change with --keyed)"
-        ]
+        if is_named(calls, model):
+            return ["each value names a lock (change with --no-keyed)"]
+        return ["there is one lock (change with --keyed)"]
     return ["each value is [key, value] (change with --no-keyed)"] if has_keys(calls, model) else []
 
 
@@ -250,10 +255,13 @@ def _with_initial(info: RunInfo, name: str, options: HistoryOptions, model: Mode
     except ValueError as error:
         raise BadInput(f"--initial: invalid JSON: {error}") from error
     by_key = isinstance(initial, dict) and (keyed or name in (*TXN_MODELS, "multi-register", "bank"))
-    for value in initial.values() if by_key else [initial]:
+    values = initial.values() if by_key else [initial]
+    for value in values:
         if not _is_valid_initial(name, model, value):
             raise BadInput(f"--initial: {value_text(value)} is not a valid initial value for model {name}.")
-    return msgspec.structs.replace(info, **{"initial_by_key" if by_key else "initial": initial})
+    if by_key:
+        return msgspec.structs.replace(info, initial_by_key=initial)
+    return msgspec.structs.replace(info, initial=initial)
 
 
 def _is_valid_initial(name: str, model: Model | None, value: Any) -> bool:

@@ -78,6 +78,7 @@ def choose_model(path: Path, calls: list[Call], requested: str, checks: Sequence
     suitable = [name for name in likely if set(checks) <= set(KINDS[name].checks)]
     if not requested and suitable:
         return suitable[0]
+
     name = requested or next(iter(likely), "")
     if not name:
         raise BadInput(f"{path}: {_why_none_fits(names)}")
@@ -97,17 +98,19 @@ def choose_model(path: Path, calls: list[Call], requested: str, checks: Sequence
 
 def _why_none_fits(names: set[str]) -> str:
     """Explain which values or operations the closest models require."""
-    which = ", ".join(sorted(names))
-    if values := [
-        f"{name} needs {EXPECTED_VALUES[name]}" for name in EXPECTED_VALUES if names <= KINDS[name].operations
-    ]:
-        return f"no model fits the values of {which}. Model {'; '.join(values)}."
-    near = sorted(KINDS, key=lambda name: (-len(names & KINDS[name].operations), len(KINDS[name].operations)))
-    have = "; ".join(f"{name} has {', '.join(sorted(KINDS[name].operations))}" for name in near[:MAX_SUGGESTED_MODELS])
-    return f"no model has the operations {which}. Nearest: {have}. Rename the operations in the file."
+    operations = ", ".join(sorted(names))
+    if candidates := [name for name in EXPECTED_VALUES if names <= KINDS[name].operations]:
+        needs = "; ".join(f"{name} needs {EXPECTED_VALUES[name]}" for name in candidates)
+        return f"no model fits the values of {operations}. Model {needs}."
+    # The most shared operations first, and among equals the smallest model.
+    ranked = sorted(KINDS, key=lambda name: (-len(names & KINDS[name].operations), len(KINDS[name].operations)))
+    nearest = [f"{name} has {', '.join(sorted(KINDS[name].operations))}" for name in ranked[:MAX_SUGGESTED_MODELS]]
+    return (
+        f"no model has the operations {operations}. Nearest: {'; '.join(nearest)}. Rename the operations in the file."
+    )
 
 
-def _any(_calls: list[Call]) -> bool:
+def _always(_calls: list[Call]) -> bool:
     return True
 
 
@@ -120,20 +123,21 @@ class HistoryKind:
     """Whether the values of the calls have the right shape."""
     checks: tuple[str, ...]
     default_checks: tuple[str, ...]
-    is_likely: Callable[[list[Call]], bool] = _any
+    is_likely: Callable[[list[Call]], bool] = _always
     """Whether to assume this kind if it fits and the user names no model."""
 
 
-def _object_kind(name: str, kind: type[Model]) -> HistoryKind:
-    more: tuple[str, ...] = (
-        (FALLBACK_CHECKS[name],) if name in FALLBACK_CHECKS else QUEUE_CHECKS if name == "queue" else ()
-    )
-    if issubclass(kind, Register | KeyValue):
-        more = SESSION_CHECKS
-    usual = ("linearizable", "total-queue") if name == "queue" else ("linearizable",)
-    return HistoryKind(
-        kind.operations, lambda calls: accepts(kind(), calls), ("linearizable", "sequential", *more), usual
-    )
+def _object_kind(name: str, model: type[Model]) -> HistoryKind:
+    """Return the kind of history for a sequential specification."""
+    checks = ["linearizable", "sequential"]
+    if issubclass(model, Register | KeyValue):
+        checks += SESSION_CHECKS
+    elif name in FALLBACK_CHECKS:
+        checks.append(FALLBACK_CHECKS[name])
+    elif name == "queue":
+        checks += QUEUE_CHECKS
+    default_checks = ("linearizable", "total-queue") if name == "queue" else ("linearizable",)
+    return HistoryKind(model.operations, lambda calls: accepts(model(), calls), tuple(checks), default_checks)
 
 
 def _has_micro_operations(calls: list[Call], names: Collection[str]) -> bool:
@@ -185,8 +189,8 @@ KINDS = {
         (*LEVELS, "long-fork"),
         ("strict-serializable",),
     ),
-    "owner-aware-mutex": HistoryKind(Mutex.operations, _any, LOCK_CHECKS, LOCK_CHECKS[:1], names_owners),
-    "reentrant-mutex": HistoryKind(Mutex.operations, _any, LOCK_CHECKS, LOCK_CHECKS[:1], lambda _calls: False),
+    "owner-aware-mutex": HistoryKind(Mutex.operations, _always, LOCK_CHECKS, ("linearizable",), names_owners),
+    "reentrant-mutex": HistoryKind(Mutex.operations, _always, LOCK_CHECKS, ("linearizable",), lambda _calls: False),
     **{name: _object_kind(name, kind) for name, kind in MODELS.items()},
     "drained-queue": HistoryKind(MODELS["queue"].operations | {"drain"}, _are_lists, QUEUE_CHECKS, ("total-queue",)),
     "list-append": HistoryKind(
@@ -202,8 +206,8 @@ KINDS = {
         ("strict-serializable",),
     ),
     "broadcast": HistoryKind(frozenset({"broadcast", "read"}), _are_lists, ("set-full",), ("set-full",)),
-    "unique-ids": HistoryKind(frozenset({"generate"}), _any, ("unique-ids",), ("unique-ids",)),
-    "echo": HistoryKind(frozenset({"echo"}), _any, ("echo",), ("echo",)),
+    "unique-ids": HistoryKind(frozenset({"generate"}), _always, ("unique-ids",), ("unique-ids",)),
+    "echo": HistoryKind(frozenset({"echo"}), _always, ("echo",), ("echo",)),
     "kafka": HistoryKind(frozenset(LOG_VALUES), _is_kafka, ("kafka",), ("kafka",)),
     "bank": HistoryKind(frozenset({"transfer", "read"}), _is_bank, BANK_CHECKS, ("conservation", "no-overdraft")),
 }

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from enum import StrEnum
 from itertools import chain
 from textwrap import shorten, wrap
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import typer
 
@@ -38,14 +38,26 @@ class Kind(StrEnum):
     METRICS = "metrics"
 
 
+class OverviewLine(NamedTuple):
+    """What the overview shows of one kind: the number of its names, an introduction and a few examples."""
+
+    names: Collection[str]
+    introduction: str
+    examples: tuple[str, ...]
+
+    def text(self) -> str:
+        text = self.introduction + ", ".join(self.examples)
+        more = len(self.names) - len(self.examples)
+        return f"{text}, and {more} more" if more else text
+
+
 OVERVIEW = {
-    Kind.SYSTEMS: (SYSTEMS, "Real ones: ", ("etcd", "redis-sentinel")),
-    Kind.FAULTS: (FAULTS, "", ("crash", "pause", "partition", "delay", "loss", "clock")),
-    Kind.WORKLOADS: (WORKLOADS, "What clients do: ", ("key-value", "set", "counter")),
-    Kind.CHECKS: (CHECKS, "What must be true: ", ("linearizable", "serializable")),
-    Kind.METRICS: (METRICS, "What is measured: ", ("availability", "lost-writes")),
+    Kind.SYSTEMS: OverviewLine(SYSTEMS, "Real ones: ", ("etcd", "redis-sentinel")),
+    Kind.FAULTS: OverviewLine(FAULTS, "", ("crash", "pause", "partition", "delay", "loss", "clock")),
+    Kind.WORKLOADS: OverviewLine(WORKLOADS, "What clients do: ", ("key-value", "set", "counter")),
+    Kind.CHECKS: OverviewLine(CHECKS, "What must be true: ", ("linearizable", "serializable")),
+    Kind.METRICS: OverviewLine(METRICS, "What is measured: ", ("availability", "lost-writes")),
 }
-"""The registry, introduction and example names of each kind in the overview."""
 
 
 def list_(
@@ -95,11 +107,7 @@ def _overview() -> list[str]:
     for group, names in groups.items():
         text, margin = ", ".join(names), " " * 16
         lines += wrap(text, 80, initial_indent=f"  {group:<14}", subsequent_indent=margin, break_on_hyphens=False)
-    for kind, (registry, introduction, examples) in OVERVIEW.items():
-        more = len(registry) - len(examples)
-        lines.append(
-            _count(kind, registry, f"{introduction}{', '.join(examples)}{f', and {more} more' if more else ''}")
-        )
+    lines += [_count(kind, line.names, line.text()) for kind, line in OVERVIEW.items()]
     lines += ["", "To see all names of one kind:  chaosctl list faults"]
     return [*lines, "To see all about one name:     chaosctl list faults partition"]
 
@@ -130,7 +138,8 @@ def _page(row: dict[str, Any]) -> str:
         elif key not in {"name", "text", "group", "start"} and value:
             text = f"{key}: {', '.join(value) if isinstance(value, list) else value}"
             lines += ["", *_wrapped(text, width, " " * (len(key) + 2))]
-    lines += _trigger_examples(row["when"]) if row.get("when") else []
+    if row.get("when"):
+        lines += _trigger_examples(row["when"])
     return "\n".join([row["name"], *(f"  {line}".rstrip() for line in lines)])
 
 
@@ -151,7 +160,10 @@ def _prose(text: str, width: int) -> list[str]:
     lines: list[str] = []
     for paragraph in text.split("\n\n"):
         items = paragraph.splitlines() if paragraph.startswith("- ") else [" ".join(paragraph.split())]
-        lines += ["", *(line for item in items for line in _wrapped(item, width, "  " if len(items) > 1 else ""))]
+        margin = "  " if len(items) > 1 else ""
+        lines.append("")
+        for item in items:
+            lines += _wrapped(item, width, margin)
     return lines[1:]
 
 
@@ -164,8 +176,11 @@ def _table(rows: dict[str, Any], width: int) -> list[str]:
         text = f"  {name:<{longest}}  "
         if isinstance(row, dict):
             text += f"{row['default']:<{defaults}}  "
-        meaning = row["meaning"] if isinstance(row, dict) else ", ".join(row) if isinstance(row, list) else row
-        lines += _wrapped(text + meaning, width, " " * len(text)) if meaning else []
+            meaning = row["meaning"]
+        else:
+            meaning = ", ".join(row) if isinstance(row, list) else row
+        if meaning:
+            lines += _wrapped(text + meaning, width, " " * len(text))
     return lines
 
 

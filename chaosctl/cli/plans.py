@@ -84,7 +84,7 @@ def run_one(
 
 def _watcher(*, verbose: bool) -> Watcher | None:
     if verbose:
-        from chaosctl.reports.node_logs import follow  # noqa: PLC0415
+        from chaosctl.reports.node_logs import follow  # noqa: PLC0415 - only needed with --verbose.
 
         return follow
     from chaosctl.reports.live import tell_waiting, watch  # noqa: PLC0415 - simulation runs without it.

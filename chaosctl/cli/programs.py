@@ -40,30 +40,49 @@ def resolve_programs(experiment: Experiment, path: Path, *, simulate: bool) -> E
         system = system.model_copy(update={"command": _resolve_command(system.command, path, "system.command")})
     if system.service:
         system = system.model_copy(update={"service": _resolve_service(system.service, path)})
+    _require_system(experiment, path)
+    _require_namespaces(experiment, path)
+    faults = [_resolve_fault(fault, path, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
+    return experiment.model_copy(update={"system": system, "faults": faults})
+
+
+def _require_system(experiment: Experiment, path: Path) -> None:
+    """Raise BadInput if the system that `kind` names is not installed, or is too old for its options."""
+    system = experiment.system
     if system.service and system.service.kind:
         system_class = load_system(system.service.kind)
         if missing := system_class.missing():
             raise BadInput(f"{path}: system.service.kind: {system.subject} is not installed. Run: {missing}")
         if too_old := system_class.too_old_for(system.service.options):
             raise BadInput(f"{path}: system.service.options.{too_old} Put the folder of a newer one first in PATH.")
+
+
+def _require_namespaces(experiment: Experiment, path: Path) -> None:
+    """Raise BadInput if the run needs network namespaces and has none. Warn if they would only shield a server."""
+    system = experiment.system
     if mechanism(experiment) == "packets" and (reason := why_not()):
         place = next(needing_packets(experiment), ("system", "service", "network"))
         raise BadInput(f"{path}: {path_text(place)}: needs a network for each node, but {reason}")
     if system.service and system.service.kind and mechanism(experiment) == "streams" and (reason := why_not()):
         typer.echo(f"Other users of this machine can connect to {system.subject} during the run: {reason}", err=True)
-    faults = [_resolve_fault(fault, path, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
-    return experiment.model_copy(update={"system": system, "faults": faults})
 
 
 def _require_variables(experiment: Experiment, path: Path) -> None:
     """Raise BadInput for a `${NAME}` that the environment lacks."""
     for name in references(tables_with_secrets(as_written(experiment))):
         if name not in os.environ:
-            lines = path.read_text(encoding="utf-8", errors="replace").splitlines() if path.is_file() else []
-            line = next((f":{number}" for number, text in enumerate(lines, 1) if name in references(text)), "")
             closest = nearest(name, list(os.environ))
             advice = f"Did you mean {closest}?" if closest else f"Set it, or write $${{{name}}} to pass the text on."
-            raise BadInput(f"{path}{line}: the environment variable {name} is not set. {advice}")
+            raise BadInput(f"{_location_of(name, path)}: the environment variable {name} is not set. {advice}")
+
+
+def _location_of(variable: str, path: Path) -> str:
+    """Return `file:line` of the first reference to a variable, or only the file if there is none in it."""
+    lines = path.read_text(encoding="utf-8", errors="replace").splitlines() if path.is_file() else []
+    for number, line in enumerate(lines, 1):
+        if variable in references(line):
+            return f"{path}:{number}"
+    return str(path)
 
 
 def _resolve_service(service: Service, path: Path) -> Service:
@@ -75,20 +94,23 @@ def _resolve_service(service: Service, path: Path) -> Service:
     if service.start and service.folder == "{data}":
         resolved["start"] = _installed_program(service.start, path, "system.service.start")
     elif service.start:
-        folder = ((path.parent if path.is_file() else Path()) / (service.folder or "")).absolute()
+        base = path.parent if path.is_file() else Path()
+        folder = (base / (service.folder or "")).absolute()
         if not os.path.isdir(folder):
             raise BadInput(f"{path}: system.service.folder: no such folder: {folder}.")
         located = _installed_program(_with_absolute_paths(service.start, [folder]), path, "system.service.start")
         # Only the program and its script are looked for. In `npm start`, a file called start means nothing.
-        count = 2 if any(Path(word).suffix in INTERPRETERS for word in located[1:2]) else 1
+        count = 2 if _script_of(located) else 1
         resolved |= {"start": [*located[:count], *service.start[count:]], "folder": str(folder)}
     return service.model_copy(update=resolved)
 
 
 def _resolve_fault(fault: FaultTable, path: Path, key: str) -> FaultTable:
     """Resolve the programs of a `command` fault. Other faults stay unchanged."""
-    given = {name: words for name in ("start", "end") if fault.kind == "command" and (words := getattr(fault, name))}
-    resolved = {name: _installed_program(words, path, f"{key}.{name}") for name, words in given.items()}
+    if fault.kind != "command":
+        return fault
+    commands = {name: getattr(fault, name) for name in ("start", "end")}
+    resolved = {name: _installed_program(words, path, f"{key}.{name}") for name, words in commands.items() if words}
     return fault.model_copy(update=resolved)
 
 
@@ -116,11 +138,18 @@ def _why_it_cannot_start(command: Sequence[str], folder: Path) -> str:
             return f"{program} cannot start by itself. Put {INTERPRETERS[program.suffix]} before it."
         if not os.access(program, os.X_OK):
             return f"{program} is not executable. Run `chmod +x` on it."
-    scripts = [word for word in command[1:2] if Path(word).suffix in INTERPRETERS and not os.path.isfile(word)]
-    if scripts and program.name.startswith(INTERPRETERS[Path(scripts[0]).suffix]):
-        closest = nearest(scripts[0], [file.name for file in folder.glob(f"*{Path(scripts[0]).suffix}")])
-        return f"no such file: {scripts[0]}.{f' Did you mean {closest}?' if closest else ''}"
+    script = _script_of(command)
+    suffix = Path(script).suffix
+    if script and not os.path.isfile(script) and program.name.startswith(INTERPRETERS[suffix]):
+        closest = nearest(script, [file.name for file in folder.glob(f"*{suffix}")])
+        hint = f" Did you mean {closest}?" if closest else ""
+        return f"no such file: {script}.{hint}"
     return ""
+
+
+def _script_of(command: Sequence[str]) -> str:
+    """Return the script in a command such as `python3 node.py`, or "" if the first argument is not one."""
+    return command[1] if len(command) > 1 and Path(command[1]).suffix in INTERPRETERS else ""
 
 
 def _with_absolute_paths(command: Sequence[str], folders: Sequence[Path]) -> list[str]:

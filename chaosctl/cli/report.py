@@ -42,7 +42,8 @@ def report(
 
     Example: chaosctl report raft-election/leader-crash --markdown
     """
-    if as_json + as_markdown + as_transcript + save_baseline + (as_html or as_junit) > 1:
+    as_files = as_html or as_junit
+    if [as_json, as_markdown, as_transcript, save_baseline, as_files].count(True) > 1:
         raise BadInput("choose one of --json, --markdown, --transcript, --save-baseline, or files (--html, --junit).")
     if save_baseline and not runs:
         raise BadInput("--save-baseline: name at least one experiment.")
@@ -51,21 +52,19 @@ def report(
 
         save_baselines(runs or [])
         return
-    if (as_html or as_junit) and not runs:
+    if as_files and not runs:
         _write_last_command(results, as_html=as_html, as_junit=as_junit)
         return
     folders = find_runs(runs or [], results)
-    if as_html or as_junit:
+    if as_files:
         write_files(folders, as_html=as_html, as_junit=as_junit)
-        return
-    if as_transcript:
+    elif as_transcript:
         print_transcripts(folders, start, end)
-        return
-    if len(folders) == 2 and not as_json and not as_markdown:  # Two are for comparing.
+    elif len(folders) == 2 and not as_json and not as_markdown:
         print_pair(folders)
-        return
-    for folder in folders:
-        print_run(folder, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
+    else:
+        for folder in folders:
+            print_run(folder, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
 
 
 def print_run(

@@ -55,11 +55,13 @@ def run(
         if slowdown is not None:
             _check_slowdown(plans, simulate=simulate)
         baselines = read_baselines(experiments, overrides or []) if baseline else [None] * len(plans)
+
         codes: list[ExitCode] = []
         for name, plan, saved in zip(experiments, plans, baselines, strict=True):
             try:
                 result = run_one(plan, results, simulate=simulate, verbose=verbose, slowdown=slowdown)
             except ChaosctlError as error:
+                # The other experiments still run, so that one CI job reports on all of them.
                 typer.echo(str(error), err=True)
                 codes.append(error.exit_code)
                 command.errors[name] = str(error)
@@ -67,13 +69,15 @@ def run(
             codes.append(result.exit_code)
             assert result.folder is not None, "a recorded run has a folder"
             command.add(result.folder)
+
             comparison = None
             if saved is not None and not result.interrupted:
                 comparison = compare_with_baseline(*saved, name)
                 write_json(result.folder / BASELINE, comparison)
                 codes.append(exit_code_of(comparison))
+
             print_run(result.folder, as_json=as_json, quiet=quiet, show_all=show_all)
-            if comparison is not None and as_json:
+            if comparison is not None and as_json:  # The text report already includes it.
                 print_comparison(comparison, as_json=True)
             if in_github():
                 _report_to_github(result.folder, name)

@@ -54,10 +54,7 @@ def shrink(
 
 
 def _experiment_and_seed(name: str, results: Path) -> tuple[Experiment, int]:
-    """Resolve `name` as an experiment, or else as a recorded run. Raises BadInput if it is neither.
-
-    A run folder may come from anyone, so its programs start only if the user names its experiment file explicitly.
-    """
+    """Resolve `name` as an experiment, or else as a recorded run. Raises BadInput if it is neither."""
     try:
         path = find(name)
         experiment = load_file(path, catalogue())
@@ -70,12 +67,20 @@ def _experiment_and_seed(name: str, results: Path) -> tuple[Experiment, int]:
             folder = find_runs([name], results)[0]
         except BadInput as no_run:
             raise BadInput([*no_experiment.diagnostics, *no_run.diagnostics]) from None
-        run = read_run(folder)
-        experiment = recorded_experiment(run)
-        if experiment.system.is_yours:
-            advice = f"If you trust them, name the file: chaosctl shrink {folder / EXPERIMENT}"
-            raise BadInput(f"{folder}: shrinking starts the programs that this run names. {advice}") from None
-        return experiment, int(run.about["seed"])
-    if path.name == EXPERIMENT and path.with_name(RUN).is_file():
+        return _read_run_folder(folder)
+    if path.name == EXPERIMENT and path.with_name(RUN).is_file():  # The copy in a run folder.
         return experiment, int(read_run(path.parent).about["seed"])
     return experiment, experiment.seed or 0
+
+
+def _read_run_folder(folder: Path) -> tuple[Experiment, int]:
+    """Return the experiment and seed of a recorded run. Raises BadInput if it would start programs.
+
+    A run folder may come from anyone, so its programs start only if the user names its experiment file explicitly.
+    """
+    run = read_run(folder)
+    experiment = recorded_experiment(run)
+    if experiment.system.is_yours:
+        advice = f"If you trust them, name the file: chaosctl shrink {folder / EXPERIMENT}"
+        raise BadInput(f"{folder}: shrinking starts the programs that this run names. {advice}") from None
+    return experiment, int(run.about["seed"])

@@ -72,9 +72,11 @@ def sweep(
     baselines = read_baselines(experiments, overrides or []) if baseline else []
     limit_s = None if seconds is None else seconds_of("--time", seconds)
     worker_count = workers or cores()
+
     comparisons = [compare_with_baseline(*pair, name) for name, pair in zip(experiments, baselines, strict=False)]
     deferred = _report_regressions(comparisons, as_json=as_json)
     codes = [exit_code_of(comparison) for comparison in comparisons]
+
     for plan in plans:
         is_real = plan.experiment.system.is_yours
         default_seeds = DEFAULT_REAL_SEEDS if is_real else DEFAULT_SIMULATED_SEEDS
@@ -156,8 +158,9 @@ def _print(document: Mapping[str, Any], render: Callable[..., str], *, as_json: 
 
 def _progress_text(state: Sweep) -> str:
     counts = {"seeds": len(state.results), "failures": state.failed}
-    rates = ((len(state.results) - state.earlier) / state.wall_s, state.simulated_s / state.wall_s)
-    return progress_line(state.experiment.name, counts, *rates)
+    seeds_per_second = (len(state.results) - state.earlier) / state.wall_s
+    speedup = state.simulated_s / state.wall_s
+    return progress_line(state.experiment.name, counts, seeds_per_second, speedup)
 
 
 def _simulation_pool(dask: str | None, count: int) -> WorkerPool:

@@ -2,7 +2,7 @@
 
 import shutil
 import sys
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -55,10 +55,9 @@ def _print_schedule(name: str, experiment: Experiment, *, as_json: bool) -> None
 def _print_errors(name: str, error: BadInput, *, as_json: bool) -> None:
     if not as_json:
         count = len(error.diagnostics)
-        typer.echo(f"{error}\n{name}: {count} error{'s' * (count != 1)}\n", err=True)
+        noun = "error" if count == 1 else "errors"
+        typer.echo(f"{error}\n{name}: {count} {noun}\n", err=True)
         return
     keys = ("file", "line", "column", "path", "what")
-    diagnostics: list[dict[str, Any]] = [
-        {key: getattr(diagnostic, key) for key in keys} for diagnostic in error.diagnostics
-    ]
+    diagnostics = [{key: getattr(diagnostic, key) for key in keys} for diagnostic in error.diagnostics]
     print_json({"file": name, "valid": False, "diagnostics": diagnostics})
