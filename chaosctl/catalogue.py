@@ -6,7 +6,7 @@ first use, so validating a file loads only the pattern that it names.
 
 from collections.abc import Iterator, Mapping
 from functools import cache
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from chaosctl.checkers import CHECKS
 from chaosctl.faults import FAULTS
@@ -63,7 +63,7 @@ def catalogue() -> "Catalogue":
         metric_unit=lambda name: load_metric(name).unit,
         metric_needs=lambda name: getattr(load_metric(name), "needs", ()),
         metric_types=lambda name: getattr(load_metric(name), "types", ()),
-        workload_sends=lambda name, options, f: load_workload(name).Options(**options).shares().get(f, 1) > 0,
+        workload_sends=_workload_sends,
     )
 
 
@@ -85,6 +85,11 @@ def load_check(name: str) -> "type[Check]":
 
 def load_metric(name: str) -> "type[Metric]":
     return cast("type[Metric]", load(METRICS[name]))
+
+
+def _workload_sends(workload: str, options: Mapping[str, Any], operation: str) -> bool:
+    shares = load_workload(workload).Options(**options).shares()
+    return operation not in shares or shares[operation] > 0
 
 
 class _Dimensions(Mapping[str, tuple[str, ...]]):

@@ -12,8 +12,7 @@ from base64 import b64encode
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from html import escape
-from itertools import count
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import quote, quote_plus
 
 from chaosctl.errors import REFUSED
@@ -21,7 +20,7 @@ from chaosctl.errors import REFUSED
 REFERENCE = re.compile(r"(?P<escaped>\$)?\$\{(?P<name>[A-Za-z_]\w*)\}")
 """`${NAME}`. `$${NAME}` stands for that text itself."""
 
-NAMES = "CHAOSCTL_SECRETS"
+SECRETS_VARIABLE = "CHAOSCTL_SECRETS"
 """The variable that lists the variables with secrets."""
 
 MIN_SECRET_BYTES = 4
@@ -34,18 +33,21 @@ NEVER_MASKED = f"{REFUSED} append".encode()
 """chaosctl looks for these in logs and in transactions, so a password such as "chaosctl" must not hide them."""
 
 MAX_LINE_BYTES = 1 << 20
+"""`LogMask` buffers at most this much of a line."""
 
 
 def register(name: str) -> None:
     """Mask the value of a variable from now on, in this process and in those that it starts."""
-    os.environ[NAMES] = " ".join(dict.fromkeys([*os.environ.get(NAMES, "").split(), name]))
+    os.environ[SECRETS_VARIABLE] = " ".join(dict.fromkeys([*os.environ.get(SECRETS_VARIABLE, "").split(), name]))
 
 
 def store(label: str, value: str) -> str:
     """Put a secret into a variable of its own, and return the reference."""
     stem = "CHAOSCTL_SECRET_" + re.sub(r"[^A-Z0-9]+", "_", label.upper()).strip("_")
-    names = (f"{stem}_{number}" if number > 1 else stem for number in count(1))
-    name = next(name for name in names if os.environ.setdefault(name, value) == value)
+    name, number = stem, 1
+    while os.environ.setdefault(name, value) != value:  # Another secret with the same label has this name.
+        number += 1
+        name = f"{stem}_{number}"
     register(name)
     return f"${{{name}}}"
 
@@ -66,28 +68,21 @@ def expand(value: Any, quoted: Callable[[str], str] = str) -> Any:
 
 def mask(value: Any) -> Any:
     """Return a JSON value with references in place of the secrets in its texts."""
-    if NAMES not in os.environ:
+    if SECRETS_VARIABLE not in os.environ:
         return value
     return _map_texts(value, lambda text: mask_bytes(text.encode(errors="replace")).decode(errors="replace"))
 
 
 def mask_bytes(data: bytes, *, keep_length: bool = False) -> bytes:
     """Return data with references in place of secrets, or with asterisks if it must keep its length."""
-    secrets = tuple((name, os.environ.get(name, "")) for name in os.environ.get(NAMES, "").split())
-    forms = _forms(secrets)
-    spans = []
-    for form, name in forms.items():
-        start = -1
-        while (start := data.find(form[:MIN_PREFIX_BYTES], start + 1)) >= 0:
-            matched = os.path.commonprefix([form, data[start : start + len(form)]])  # noqa: RUF071 - no paths.
-            spans.append((start, start + len(matched), name))
-    masked, done = bytearray(), 0
-    for start, end, name in sorted(spans, key=lambda span: (span[0], -span[1])):
-        if end > done:  # Secrets can overlap.
-            masked += data[done:start]
-            masked += b"*" * (end - len(masked)) if keep_length else f"${{{name}}}".encode()
-            done = end
-    return bytes(masked) + data[done:]
+    masked = bytearray()
+    position = 0
+    for start, end, variable in _find_secrets(data):
+        if end > position:  # Secrets can overlap.
+            masked += data[position:start]
+            masked += b"*" * (end - len(masked)) if keep_length else f"${{{variable}}}".encode()
+            position = end
+    return bytes(masked) + data[position:]
 
 
 class LogMask:
@@ -98,15 +93,36 @@ class LogMask:
 
     def feed(self, data: bytes) -> bytes:
         """Return the complete lines, masked, and buffer the rest."""
-        if NAMES not in os.environ:
+        if SECRETS_VARIABLE not in os.environ:
             return data
         lines, newline, self._unfinished = (self._unfinished + data).rpartition(b"\n")
-        return mask_bytes(lines + newline) + (self.flush() if len(self._unfinished) > MAX_LINE_BYTES else b"")
+        masked = mask_bytes(lines + newline)
+        if len(self._unfinished) > MAX_LINE_BYTES:
+            masked += self.flush()
+        return masked
 
     def flush(self) -> bytes:
         """Return the unfinished line."""
         rest, self._unfinished = self._unfinished, b""
         return mask_bytes(rest)
+
+
+class _Occurrence(NamedTuple):
+    start: int
+    end: int
+    variable: str
+
+
+def _find_secrets(data: bytes) -> list[_Occurrence]:
+    """Find whole and truncated secrets, from left to right. At the same offset, the longest comes first."""
+    secrets = tuple((name, os.environ.get(name, "")) for name in os.environ.get(SECRETS_VARIABLE, "").split())
+    occurrences = []
+    for form, variable in _forms(secrets).items():
+        start = -1
+        while (start := data.find(form[:MIN_PREFIX_BYTES], start + 1)) >= 0:
+            matched = os.path.commonprefix([form, data[start : start + len(form)]])  # noqa: RUF071 - no paths.
+            occurrences.append(_Occurrence(start, start + len(matched), variable))
+    return sorted(occurrences, key=lambda occurrence: (occurrence.start, -occurrence.end))
 
 
 @lru_cache(maxsize=1)
@@ -130,8 +146,19 @@ def _encodings(text: str) -> Iterator[bytes]:
     )
     if len(raw) >= MIN_SECRET_BYTES:
         yield from map(os.fsencode, (text, *escaped, quote(raw), quote(raw, safe=""), quote_plus(raw)))
-        for shift in range(3):  # Inside a longer text, as in Basic authentication, base64 depends on the position.
-            yield b64encode(bytes(shift) + raw)[(shift * 4 + 2) // 3 : (shift + len(raw)) * 4 // 3]
+        yield from _base64_fragments(raw)
+
+
+def _base64_fragments(secret: bytes) -> Iterator[bytes]:
+    """Yield the three ways in which a secret can appear inside a longer base64 text, as in Basic authentication.
+
+    Base64 turns 3 bytes into 4 characters, so the result depends on the offset modulo 3. We drop the characters at
+    either end that share bits with neighbouring bytes.
+    """
+    for offset in range(3):
+        start = (offset * 4 + 2) // 3  # Rounds up.
+        end = (offset + len(secret)) * 4 // 3
+        yield b64encode(bytes(offset) + secret)[start:end]
 
 
 def _map_texts(value: Any, change: Callable[[str], str]) -> Any:

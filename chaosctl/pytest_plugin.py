@@ -9,9 +9,12 @@ Without --chaos the plugin does nothing, and loads nothing else of chaosctl.
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pytest
+
+if TYPE_CHECKING:
+    from chaosctl.runner.run import RunResult
 
 RESULTS = "results"
 
@@ -30,7 +33,9 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if not config.getoption("--chaos"):
         return None
     is_run = all((collection_path / name).is_file() for name in ("run.json", "experiment.toml"))
-    return is_run or collection_path == config.invocation_params.dir / RESULTS or None
+    if is_run or collection_path == config.invocation_params.dir / RESULTS:
+        return True
+    return None  # False would overrule other plugins.
 
 
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> "ExperimentFile | None":
@@ -72,7 +77,8 @@ class ExperimentFile(pytest.File):
         except BadInput:  # If it cannot run on processes either, its tests fail and say why.
             simulate = False
         count = self.config.getoption("--chaos-seeds")
-        for seed in range(count) if count else (experiment.seed or 0,):
+        seeds = range(count) if count else [experiment.seed or 0]
+        for seed in seeds:
             yield SeedItem.from_parent(self, name=f"seed-{seed}", seed=seed, simulate=simulate)
 
 
@@ -98,17 +104,19 @@ class SeedItem(pytest.Item):
             raise NotAsExpected(str(error)) from None
         if result.interrupted:
             raise KeyboardInterrupt
-        if result.exit_code == ExitCode.PASSED:
-            return
+        if result.exit_code != ExitCode.PASSED:
+            raise NotAsExpected(self._failure_report(result))
+
+    def _failure_report(self, result: "RunResult") -> str:
+        """Return the verdict, the first lines of its evidence, and the command that repeats the run."""
         findings = result.verdict
         lines = [findings.why, *findings.reasons]
         for name, check in findings.checks.items():
             if check.valid == "fail":
                 lines += [f"{name}: {check.why}", *(f"    {evidence.text}" for evidence in check.evidence)]
         verdict = f"{findings.verdict}, expected {findings.expected}"
-        raise NotAsExpected(
-            "\n".join([verdict, *dict.fromkeys(lines[:MAX_EVIDENCE_LINES]), f"to repeat: {self.command}"])
-        )
+        distinct_lines = dict.fromkeys(lines[:MAX_EVIDENCE_LINES])
+        return "\n".join([verdict, *distinct_lines, f"to repeat: {self.command}"])
 
     @property
     def command(self) -> str:

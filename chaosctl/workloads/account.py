@@ -7,16 +7,7 @@ from itertools import count
 from random import Random
 from typing import Any, ClassVar, Literal
 
-from chaosctl.workloads.workload import (
-    BUSINESS_REFUSAL,
-    Count,
-    Invocation,
-    Options,
-    Outcome,
-    Share,
-    Workload,
-    whole,
-)
+from chaosctl.workloads.workload import BUSINESS_REFUSAL, Count, Invocation, Options, Outcome, Share, Workload, whole
 
 
 class AccountOptions(Options, frozen=True):

@@ -8,21 +8,12 @@ from typing import Annotated, Any, ClassVar
 
 import msgspec
 
-from chaosctl.workloads.workload import (
-    BUSINESS_REFUSAL,
-    Count,
-    Invocation,
-    Options,
-    Outcome,
-    Share,
-    Workload,
-    whole,
-)
+from chaosctl.workloads.workload import BUSINESS_REFUSAL, Count, Invocation, Options, Outcome, Share, Workload, whole
 
 TRANSFER_FIELDS = {"from", "to", "amount"}
 
-AUDITED_ROLES = ("resource-manager",)
-"""Roles that hold accounts. If the system has none of them, clients audit every node."""
+AUDITED_ROLE = "resource-manager"
+"""The role that holds accounts. If the system does not have it, clients audit every node."""
 
 
 class BankOptions(Options, frozen=True):
@@ -61,8 +52,9 @@ class Bank(Workload):
     settle = 1.0
 
     def __post_init__(self) -> None:
-        hosts = next((self.placement[role] for role in AUDITED_ROLES if role in self.placement), None)
+        hosts = self.placement.get(AUDITED_ROLE)
         self.audited = hosts or self.nodes
+        # The checks need the opening balances. If nobody declares them, audits must come before any transfer.
         self._awaiting_first_audit = set(self.nodes) if hosts is None and self.options.balance is None else set()
 
     def next(self, client: int, random: Random) -> Invocation | None:

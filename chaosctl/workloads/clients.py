@@ -36,6 +36,7 @@ MAX_LAG_NS = 100_000_000
 MAX_WAIT_SHARE = 0.9
 """Share of the timeout that an operation may wait for a client. The rest is for its answer."""
 
+# Reasons why an operation was not sent, as the history gives them.
 BEHIND = "chaosctl could not keep the rate"
 NO_CLIENT = "all clients were busy (workload.max_clients)"
 SILENT_NODE = "the node had stopped answering"
@@ -97,12 +98,13 @@ class Pool(msgspec.Struct):
 
 
 class Tally(msgspec.Struct):
-    """Counts of the operations so far. Only `final_answers` has final reads. `lagged` were later than MAX_LAG_NS."""
+    """Counts of the operations so far. Final reads count only in `final_answers`."""
 
     invoked: int = 0
     answered: int = 0
     final_answers: int = 0
     lagged: int = 0
+    """Operations that chaosctl got to more than MAX_LAG_NS, or a whole timeout, after they were due."""
     max_lag_ns: int = 0
     outcomes: dict[str, int] = msgspec.field(default_factory=lambda: {"ok": 0, "fail": 0, "info": 0})
 
@@ -118,7 +120,7 @@ class Clients:
         self.on_outcome: Callable[[Invocation, str, int, Operation], None] = lambda *_: None
         """Called with each operation that was sent, the node that was asked first, when, and how it ended."""
         self.is_shed: Callable[[Invocation, str], bool] | None = None
-        """Says which operations of the load a node is known to fail. They count as failed without being sent."""
+        """Returns whether a node is known to fail an operation of the load, which then fails without being sent."""
         self._table, self._workload, self._nodes, self._wire = table, workload, nodes, wire
         self._seed, self._random = seed, stream(seed, "workload")
         self._timeout_ns = round(table.timeout * 1e9)
@@ -130,8 +132,9 @@ class Clients:
         self._finals: deque[Invocation] = deque()
         self._last_reply_ns: defaultdict[str, int] = defaultdict(int)
         self._silent: set[str] = set()  # Nodes that have answered nothing for a whole timeout.
-        self._regular = max(table.client_count(len(nodes)), len(nodes))
-        for number in range(self._regular):
+        # The first clients are the regular ones of the experiment file. Those added later are spares.
+        self._regular_count = max(table.client_count(len(nodes)), len(nodes))
+        for number in range(self._regular_count):
             client = self._add_client(nodes[number % len(nodes)])
             self._pools[client.home].idle.append(client)
 
@@ -143,7 +146,7 @@ class Clients:
         self._is_loading = not table.script and table.rate != 0
         if self._is_loading and table.rate:
             times = arrivals(table.rate / table.burst, stream(self._seed, "arrivals"))
-            whole_rounds = self._regular - self._regular % len(self._nodes)
+            whole_rounds = self._regular_count - self._regular_count % len(self._nodes)
             self._schedule_arrival(times, cycle(self._clients[:whole_rounds]))
         elif self._is_loading:
             for client in self._clients[: table.client_count(len(self._nodes))]:
@@ -161,7 +164,8 @@ class Clients:
     def probe(self, invocation: Invocation, node: str) -> None:
         """Send one operation now, from a client of this node. Beside the load, metrics do not count it."""
         invocation = msgspec.structs.replace(invocation, probe=self._is_loading)
-        self.probes += invocation.probe
+        if invocation.probe:
+            self.probes += 1
         self._submit(Due(invocation, self._wire.now_ns()), node if node in self._pools else self._nodes[0])
 
     def send_finals(self, reads: list[Invocation]) -> None:
@@ -171,7 +175,7 @@ class Clients:
         """
         self.unanswered_finals = []
         self._finals.extend(reads)
-        for client in self._clients[: self._regular]:
+        for client in self._clients[: self._regular_count]:
             if self._finals and client.invocation is None:
                 self._pools[client.home].idle.remove(client)
                 self._continue(client)
@@ -211,7 +215,9 @@ class Clients:
 
     def node_died(self, node: str) -> None:
         """With `hang_up`, end the operations that the node had received."""
-        for client in self._waiting_for(node) if self._table.hang_up else ():
+        if not self._table.hang_up:
+            return
+        for client in self._waiting_for(node):
             if not client.is_refused:
                 self._give_up(client, "connection-broken")
 
@@ -246,7 +252,8 @@ class Clients:
         if invocation is None:
             return
         due, lag_ns = Due(invocation, due_ns), self._wire.now_ns() - due_ns
-        self.tally.lagged += lag_ns > min(MAX_LAG_NS, self._timeout_ns)
+        if lag_ns > min(MAX_LAG_NS, self._timeout_ns):
+            self.tally.lagged += 1
         self.tally.max_lag_ns = max(self.tally.max_lag_ns, lag_ns)
         if lag_ns > self._timeout_ns:
             self._skip(due, turn.home, BEHIND)
@@ -277,9 +284,9 @@ class Clients:
 
     def _skip(self, due: Due, home: str, why: str) -> None:
         """Record an operation that was due but is not sent. It has failed for certain."""
-        nobody = Client(-1, next(self._processes), home, node=due.invocation.node or home, invocation=due.invocation)
-        self._record_invocation(nobody, due)
-        self._record_outcome(nobody, Outcome("fail", error=[NOT_SENT, why]))
+        stand_in = Client(-1, next(self._processes), home, node=due.invocation.node or home, invocation=due.invocation)
+        self._record_invocation(stand_in, due)
+        self._record_outcome(stand_in, Outcome("fail", error=[NOT_SENT, why]))
 
     def _add_client(self, home: str) -> Client:
         client = Client(len(self._clients), next(self._processes), home)
@@ -293,14 +300,14 @@ class Clients:
         pool, now_ns = self._pools[client.home], self._wire.now_ns()
         while pool.backlog and now_ns - pool.backlog[0].time_ns > MAX_WAIT_SHARE * self._timeout_ns:
             self._skip(pool.backlog.popleft(), client.home, NO_CLIENT)
-        is_closed_loop = self._is_loading and self._table.rate is None and client.number < self._regular
+        is_closed_loop = self._is_loading and self._table.rate is None and client.number < self._regular_count
         if pool.backlog:
             self._invoke(client, pool.backlog.popleft())
         elif self._finals:
             self._invoke(client, Due(self._finals.popleft(), now_ns))
         elif is_closed_loop and (invocation := self._workload.next(client.number, self._random)):
             self._invoke(client, Due(invocation, now_ns))
-        elif client.number < self._regular:
+        elif client.number < self._regular_count:
             pool.idle.append(client)
         else:
             pool.spare.append(client)
@@ -340,8 +347,13 @@ class Clients:
         if retry_ns >= client.deadline_ns:
             return False
         client.node = self._nodes[(self._nodes.index(client.node) + 1) % len(self._nodes)]
-        refused = client.process, client.msg_id
-        self._wire.call_at(retry_ns, lambda: self._send(client) if (client.process, client.msg_id) == refused else None)
+        refused_request = client.process, client.msg_id
+
+        def retry() -> None:
+            if (client.process, client.msg_id) == refused_request:  # The operation may have ended during the pause.
+                self._send(client)
+
+        self._wire.call_at(retry_ns, retry)
         return True
 
     def _time_out(self, client: Client) -> None:
@@ -374,7 +386,8 @@ class Clients:
     # The history.
 
     def _record_invocation(self, client: Client, due: Due) -> None:
-        self.tally.invoked += not due.invocation.final
+        if not due.invocation.final:
+            self.tally.invoked += 1
         row = self._row(client, "invoke", due.invocation.value)
         row.waited = row.time - due.time_ns
         self._wire.operation(row)
@@ -383,14 +396,16 @@ class Clients:
         """Record how an operation ended, and queue the final reads that follow from it."""
         invocation = client.invocation
         assert invocation is not None, "only an operation under way can end"
-        self.probes -= invocation.probe
+        if invocation.probe:
+            self.probes -= 1
         following = self._workload.ended(invocation, outcome)
         value = outcome.value if outcome.type == "ok" else invocation.value
         row = self._row(client, outcome.type, value, outcome.error)
         row.refused = row.error is not None and row.error[0] in self._workload.refusals.get(row.f, ())
         self._wire.operation(row)
         if not invocation.final:
-            self.tally.answered += row.is_answer
+            if row.is_answer:
+                self.tally.answered += 1
             self.tally.outcomes[outcome.type] += 1
         elif outcome.type == "ok" or (row.refused and row.f in self._workload.exclusive):
             self.tally.final_answers += 1

@@ -3,12 +3,7 @@
 from random import Random
 from typing import Any
 
-from chaosctl.workloads.workload import (
-    Invocation,
-    Outcome,
-    Workload,
-    whole,
-)
+from chaosctl.workloads.workload import Invocation, Outcome, Workload, whole
 
 
 class Consensus(Workload):

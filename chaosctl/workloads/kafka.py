@@ -13,15 +13,7 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from chaosctl.workloads.workload import (
-    Count,
-    Invocation,
-    Options,
-    Outcome,
-    Share,
-    Workload,
-    whole,
-)
+from chaosctl.workloads.workload import Count, Invocation, Options, Outcome, Share, Workload, whole
 
 MAX_REREAD_MESSAGES = 5
 """One poll in four starts up to this many messages before the newest polled one."""
@@ -46,9 +38,10 @@ class KafkaOptions(Options, frozen=True):
 
     def shares(self) -> dict[str, float]:
         """Return the highest share of the operations that these options limit."""
-        return {"send": self.sends, "poll": 1 - self.sends} | dict.fromkeys(
-            () if self.commits else ("commit_offsets", "list_committed_offsets"), 0.0
-        )
+        shares = {"send": self.sends, "poll": 1 - self.sends}
+        if not self.commits:
+            shares |= {"commit_offsets": 0.0, "list_committed_offsets": 0.0}
+        return shares
 
 
 class Kafka(Workload):
@@ -137,12 +130,13 @@ class Kafka(Workload):
 
     def final(self) -> list[Invocation]:
         """Poll the first log and list the committed offsets on every node. `ended` continues from there."""
-        first = dict.fromkeys(sorted(self._newest)[:1], 0)
-        polls = [Invocation("poll", first, node=node, final=True) for node in self.nodes if first]
-        listed = sorted(self._committed)
-        return polls + [
-            Invocation("list_committed_offsets", listed, node=node, final=True) for node in self.nodes if listed
-        ]
+        reads = []
+        if self._newest:
+            first_log = {min(self._newest): 0}
+            reads += [Invocation("poll", first_log, node=node, final=True) for node in self.nodes]
+        if keys := sorted(self._committed):
+            reads += [Invocation("list_committed_offsets", keys, node=node, final=True) for node in self.nodes]
+        return reads
 
     def _send(self, key: str) -> Invocation:
         self._sent[key] += 1
@@ -152,23 +146,34 @@ class Kafka(Workload):
 
     def _next_final_read(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
         """Return a request for what the node has not shown yet, then a poll of the next log, and finally None."""
-        asked, answered = invocation.value, outcome.value
-        if invocation.f == "poll":
-            after = {
-                key: max([position - 1, *(offset for offset, _ in answered.get(key, ()))]) + 1
-                for key, position in asked.items()
-            }
-            remaining: Any = {key: position for key, position in after.items() if position <= self._newest[key]}
-        else:
-            after = asked
-            remaining = [key for key in asked if answered.get(key, -1) < self._committed[key]]
-        series = (invocation.node, invocation.f)
-        self._attempts[series] = self._attempts[series] + 1 if after == asked else 0
-        if not remaining or self._attempts[series] >= MAX_FINAL_ATTEMPTS:
-            self._attempts[series] = 0
-            later = [key for key in self._newest if key > max(asked)] if invocation.f == "poll" else []
-            remaining = {min(later): 0} if later else None
+        find_remaining = self._offsets_to_poll if invocation.f == "poll" else self._keys_to_list
+        remaining = find_remaining(invocation, outcome.value)
         return Invocation(invocation.f, remaining, node=invocation.node, final=True) if remaining else None
+
+    def _offsets_to_poll(self, poll: Invocation, logs: dict[str, list[list[Any]]]) -> Offsets:
+        """Return where a node's next final poll starts: further on in the same log, or at the start of the next."""
+        reached: Offsets = dict(poll.value)
+        for key in reached:
+            for offset, _message in logs.get(key, ()):
+                reached[key] = max(reached[key], offset + 1)
+        unread = {key: offset for key, offset in reached.items() if offset <= self._newest[key]}
+        if self._count_attempt(poll, is_complete=not unread, made_progress=reached != poll.value):
+            return unread
+        later_keys = [key for key in self._newest if key > max(poll.value)]
+        return {min(later_keys): 0} if later_keys else {}
+
+    def _keys_to_list(self, listing: Invocation, offsets: Offsets) -> list[str]:
+        """Return the keys to ask for again, because the node has not shown their latest commit."""
+        stale = [key for key in listing.value if offsets.get(key, -1) < self._committed[key]]
+        return stale if self._count_attempt(listing, is_complete=not stale, made_progress=False) else []
+
+    def _count_attempt(self, read: Invocation, *, is_complete: bool, made_progress: bool) -> bool:
+        """Count a final read against MAX_FINAL_ATTEMPTS, and return whether to ask for the rest."""
+        series = (read.node, read.f)
+        attempts = 0 if made_progress else self._attempts[series] + 1
+        should_continue = not is_complete and attempts < MAX_FINAL_ATTEMPTS
+        self._attempts[series] = attempts if should_continue else 0
+        return should_continue
 
 
 def _advance(known: Offsets, seen: Offsets) -> None:

@@ -4,15 +4,7 @@ from itertools import count, cycle, islice
 from random import Random
 from typing import Any, ClassVar, Literal
 
-from chaosctl.workloads.workload import (
-    CONDITION_FAILED,
-    Count,
-    Invocation,
-    Options,
-    Outcome,
-    Share,
-    Workload,
-)
+from chaosctl.workloads.workload import CONDITION_FAILED, Count, Invocation, Options, Outcome, Share, Workload
 
 
 class KeyValueOptions(Options, frozen=True):
@@ -50,7 +42,7 @@ class KeyValue(Workload):
         self._last_seen: dict[int, int | None] = dict.fromkeys(range(self.options.keys))
         self._key, self._left_on_key = -1, 0
         self._keys = list(range(self.options.keys))  # Those in use.
-        self._preserved: list[int] = []
+        self._preserved: list[int] = []  # Keys taken out of use, so that no later write hides a loss.
         self._read_back_count = 0  # Preserved keys that were read back.
 
     def next(self, client: int, random: Random) -> Invocation | None:
@@ -88,7 +80,8 @@ class KeyValue(Workload):
 
     def read_back(self) -> list[Invocation]:
         """Return a read of each newly preserved key through every node."""
-        keys, self._read_back_count = self._preserved[self._read_back_count :], len(self._preserved)
+        keys = self._preserved[self._read_back_count :]
+        self._read_back_count = len(self._preserved)
         return [Invocation("read", [key, None], node=node) for key in keys for node in self.nodes]
 
     def scripted(self, f: str, value: Any) -> Invocation:
@@ -131,5 +124,6 @@ class KeyValue(Workload):
         return [Invocation("read", [key, None], node=node, final=True) for node in self.nodes for key in keys]
 
     def _next_key(self, random: Random) -> int:
+        """Choose a random key. After several operations in a row, choose a different one if possible."""
         others = [key for key in self._keys if key != self._key or self.options.in_a_row == 1]
         return random.choice(others or [self._key])

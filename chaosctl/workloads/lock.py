@@ -11,13 +11,7 @@ from typing import Any, ClassVar
 
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.node.pattern import Duration
-from chaosctl.workloads.workload import (
-    CONDITION_FAILED,
-    Invocation,
-    Options,
-    Outcome,
-    Workload,
-)
+from chaosctl.workloads.workload import CONDITION_FAILED, Invocation, Options, Outcome, Workload
 
 NOT_HOLDER_ERRORS = {error_name(code) for code in (ErrorCode.PRECONDITION_FAILED, ErrorCode.KEY_DOES_NOT_EXIST)}
 
@@ -60,16 +54,13 @@ class Lock(Workload):
 
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return acquires if the lock is free. Otherwise free it for the next race."""
-        return ([] if self.is_holding else self._release_all()) or super().race(count, random)
+        if not self.is_holding and (releases := self._release_all()):
+            return releases
+        return super().race(count, random)
 
     def read_back(self) -> list[Invocation]:
         """Return releases. If no owner is known, an acquire without an answer may have arrived after its release."""
         return self._release_all() or [self.scripted("release", owner) for owner in reversed(self._unanswered)]
-
-    def _release_all(self) -> list[Invocation]:
-        owners = list(chain.from_iterable(self._owners.values()))
-        self._owners.clear()  # No second release may overtake this one. `ended` puts back what is still held.
-        return [self.scripted("release", owner) for owner in owners]
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return an operation of the owner that the step names."""
@@ -82,22 +73,35 @@ class Lock(Workload):
 
     def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
         """Return the owner, and the fencing token if the reply has one."""
-        has_token = invocation.f == "acquire" and type(reply.get("token")) is int
-        return Outcome("ok", invocation.value | ({"token": reply["token"]} if has_token else {}))
+        result = dict(invocation.value)
+        if invocation.f == "acquire" and type(reply.get("token")) is int:
+            result["token"] = reply["token"]
+        return Outcome("ok", result)
 
     def ended(self, invocation: Invocation, outcome: Outcome) -> None:
         """Note who may hold the lock. An acquire without an answer may have succeeded, and must be released too."""
         owner = invocation.value["owner"]
         client = owner.partition("-")[0]
-        is_released = outcome.type == "ok" or (outcome.error or [""])[0] in NOT_HOLDER_ERRORS
-        may_hold = outcome.type != "fail" if invocation.f == "acquire" else not is_released
         self._owners[client] = [other for other in self._owners[client] if other != owner]
         if (invocation.f, outcome.type) == ("acquire", "info"):
             self._unanswered.append(owner)
-        if may_hold:
+        if _may_hold_after(invocation, outcome):
             self._owners[client].append(owner)
 
     def final(self) -> list[Invocation]:
         """Release the lock for every possible holder, because the service may outlive the run."""
         owners = chain.from_iterable(self._owners.values())
         return [Invocation("release", {"owner": owner}, final=True) for owner in owners]
+
+    def _release_all(self) -> list[Invocation]:
+        owners = list(chain.from_iterable(self._owners.values()))
+        self._owners.clear()  # No second release may overtake this one. `ended` puts back what is still held.
+        return [self.scripted("release", owner) for owner in owners]
+
+
+def _may_hold_after(invocation: Invocation, outcome: Outcome) -> bool:
+    """Return whether the operation's owner may hold the lock after this outcome."""
+    if invocation.f == "acquire":
+        return outcome.type != "fail"
+    error = outcome.error[0] if outcome.error else None
+    return outcome.type != "ok" and error not in NOT_HOLDER_ERRORS

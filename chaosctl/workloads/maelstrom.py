@@ -11,13 +11,7 @@ from typing import Any, ClassVar, Literal
 import msgspec
 
 from chaosctl.workloads import workload
-from chaosctl.workloads.workload import (
-    Invocation,
-    Options,
-    Outcome,
-    Share,
-    Workload,
-)
+from chaosctl.workloads.workload import Invocation, Options, Outcome, Share, Workload
 
 Topology = Literal["line", "grid", "tree", "tree2", "tree3", "tree4", "total"]
 
@@ -112,12 +106,16 @@ class Growing(Workload):
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a read, which takes no value, or an update by the value."""
-        if (f == "read") != (value is None):
-            raise ValueError("a read takes no value" if f == "read" else f"{f} takes what is added")
+        if f == "read" and value is not None:
+            raise ValueError("a read takes no value")
+        if f != "read" and value is None:
+            raise ValueError(f"{f} takes what is added")
         return Invocation(f, value)
 
     def request(self, invocation: Invocation) -> dict[str, Any]:
-        return {"type": invocation.f} | ({} if invocation.f == "read" else {self.update_field: invocation.value})
+        if invocation.f == "read":
+            return {"type": "read"}
+        return {"type": invocation.f, self.update_field: invocation.value}
 
     def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
         if invocation.f != "read":

@@ -5,15 +5,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from chaosctl.workloads import workload
-from chaosctl.workloads.workload import (
-    CONDITION_FAILED,
-    Count,
-    Invocation,
-    Options,
-    Outcome,
-    Share,
-    Workload,
-)
+from chaosctl.workloads.workload import CONDITION_FAILED, Count, Invocation, Options, Outcome, Share, Workload
 
 
 class MergeableOptions(Options, frozen=True):
@@ -70,9 +62,8 @@ class Mergeable(Workload):
         if invocation.f != "read":
             return Outcome("ok", [key, value])
         if isinstance(reply["value"], list):
-            self._last_read[key] = list(
-                reply["value"]
-            )  # A copy: `next` pops from it, and the history keeps the answer.
+            # A copy: `next` pops from it, and the history keeps the answer.
+            self._last_read[key] = list(reply["value"])
         return Outcome("ok", [key, reply["value"]])
 
     def final(self) -> list[Invocation]:

@@ -3,16 +3,8 @@
 from random import Random
 from typing import Any, ClassVar
 
-from chaosctl.workloads.bank import AUDITED_ROLES, balances_of
-from chaosctl.workloads.workload import (
-    BUSINESS_REFUSAL,
-    Count,
-    Invocation,
-    Options,
-    Outcome,
-    Share,
-    Workload,
-)
+from chaosctl.workloads.bank import AUDITED_ROLE, balances_of
+from chaosctl.workloads.workload import BUSINESS_REFUSAL, Count, Invocation, Options, Outcome, Share, Workload
 
 ORDER_FIELDS = {"customer", "item", "price"}
 
@@ -52,7 +44,7 @@ class OrderWorkload(Workload):
     idempotent = frozenset({"audit"})
 
     def __post_init__(self) -> None:
-        self.audited = next((self.placement[role] for role in AUDITED_ROLES if role in self.placement), self.nodes)
+        self.audited = self.placement.get(AUDITED_ROLE, self.nodes)
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.audits:

@@ -5,12 +5,7 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from chaosctl.workloads.workload import (
-    Invocation,
-    Options,
-    Outcome,
-    Workload,
-)
+from chaosctl.workloads.workload import Invocation, Options, Outcome, Workload
 
 MAX_DRAINS = 30
 """Maximum number of extra final dequeues while messages may be left. A single one could come too early."""
@@ -54,9 +49,12 @@ class Queue(Workload):
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return an enqueue of the value, or a dequeue, which takes none."""
-        if (f == "dequeue") != (value is None):
-            raise ValueError("a dequeue takes no value" if f == "dequeue" else "an enqueue takes a message")
-        self._left += f == "enqueue"
+        if f == "dequeue" and value is not None:
+            raise ValueError("a dequeue takes no value")
+        if f == "enqueue":
+            if value is None:
+                raise ValueError("an enqueue takes a message")
+            self._left += 1
         return Invocation(f, value)
 
     def request(self, invocation: Invocation) -> dict[str, Any]:
@@ -75,7 +73,9 @@ class Queue(Workload):
             return None
         self._deliveries[str(outcome.value)] += 1
         deliveries = self._deliveries[str(outcome.value)]
-        self._left -= deliveries == 1
+        if deliveries == 1:
+            self._left -= 1
+        # Both bounds end the draining of a broken queue, which invents messages or repeats them for ever.
         return invocation if invocation.final and self._left >= 0 and deliveries < MAX_DELIVERIES else None
 
     def final(self) -> list[Invocation]:

@@ -8,11 +8,7 @@ from typing import Any
 import msgspec
 
 from chaosctl.node.messages import INDEFINITE, ErrorCode, error_name
-from chaosctl.workloads.workload import (
-    Invocation,
-    Outcome,
-    Workload,
-)
+from chaosctl.workloads.workload import Invocation, Outcome, Workload
 
 MAX_QUOTED_CHARS = 60
 

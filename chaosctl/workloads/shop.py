@@ -3,16 +3,7 @@
 from random import Random
 from typing import Any, ClassVar
 
-from chaosctl.workloads.workload import (
-    BUSINESS_REFUSAL,
-    Count,
-    Invocation,
-    Options,
-    Outcome,
-    Share,
-    Workload,
-    whole,
-)
+from chaosctl.workloads.workload import BUSINESS_REFUSAL, Count, Invocation, Options, Outcome, Share, Workload, whole
 
 AUDITS = {"books": "storefront", "sales": "stock", "charges": "till"}
 """The final reads, each with the role that answers it."""

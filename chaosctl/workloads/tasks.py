@@ -4,11 +4,7 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from chaosctl.workloads.workload import (
-    Invocation,
-    Outcome,
-    Workload,
-)
+from chaosctl.workloads.workload import Invocation, Outcome, Workload
 
 
 class Tasks(Workload):

@@ -8,15 +8,7 @@ from collections import defaultdict
 from random import Random
 from typing import Any, ClassVar, Literal
 
-from chaosctl.workloads.workload import (
-    CONDITION_FAILED,
-    Count,
-    Invocation,
-    Options,
-    Outcome,
-    Share,
-    Workload,
-)
+from chaosctl.workloads.workload import CONDITION_FAILED, Count, Invocation, Options, Outcome, Share, Workload
 
 
 class TxnOptions(Options, frozen=True):
@@ -48,9 +40,8 @@ class _Txn(Workload):
         self._written: dict[int, int] = defaultdict(int)
 
     def next(self, client: int, random: Random) -> Invocation | None:
-        return Invocation(
-            "txn", [self._random_micro_operation(random) for _ in range(random.randint(1, self.options.longest))]
-        )
+        length = random.randint(1, self.options.longest)
+        return Invocation("txn", [self._random_micro_operation(random) for _ in range(length)])
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a transaction of `[["r", KEY], ["append" or "w", KEY, VALUE], ...]`."""

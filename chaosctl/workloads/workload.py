@@ -127,6 +127,7 @@ class Workload:
     held_back: ClassVar[frozenset[str]] = frozenset()
     """Operations that `next` replaces with others while `is_holding`."""
     is_holding = False
+    """Set around a fault, so that it finds a lock held or a queue filled."""
 
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return about `count` operations that conflict if they are sent at the same moment."""
@@ -137,10 +138,10 @@ class Workload:
         return self.race(count, random)
 
     def preserve(self) -> None:
-        """Keep later operations from overwriting all that a fault may have damaged."""
+        """Take some data out of use, so that later writes cannot hide the damage from a fault."""
 
     def read_back(self) -> list[Invocation]:
-        """Return the operations that show what the last fault left."""
+        """Return the operations that read the state after a fault. By default, these are the final reads."""
         return [msgspec.structs.replace(read, final=False) for read in self.final() if read.f in self.idempotent]
 
     # Optional hooks.
