@@ -55,6 +55,11 @@ class Call(NamedTuple):
         return self.completed or self.invoked
 
     @property
+    def rows(self) -> tuple[Operation, ...]:
+        """The invocation, followed by the completion if there is one."""
+        return (self.invoked, self.completed) if self.completed else (self.invoked,)
+
+    @property
     def ended_ns(self) -> int:
         """When the client got its answer or gave up."""
         return self.completed.time if self.completed else self.deadline_ns
@@ -103,4 +108,5 @@ def _all_calls(recording: Recording) -> list[Call]:
             completed.append(None)
         elif (position := open_by_process.pop(row.process, None)) is not None:
             completed[position] = row
-    return list(map(Call, invoked, completed, [row.time - row.waited + timeout_ns for row in invoked]))
+    deadlines_ns = [row.time - row.waited + timeout_ns for row in invoked]
+    return list(map(Call, invoked, completed, deadlines_ns))

@@ -43,13 +43,6 @@ class EdnError(Exception):
         self.position = position
 
 
-@dataclass(frozen=True, slots=True)
-class _Token:
-    kind: str
-    text: str
-    position: int
-
-
 def read_all(text: str) -> Iterator[tuple[int, Any]]:
     """Yield the offset and value of each top-level value. Raises EdnError."""
     tokens = _tokens(text)
@@ -69,17 +62,30 @@ def entries(text: str) -> Iterator[tuple[int, Any]]:
     if first.text not in ("[", "("):
         yield from read_all(text)
         return
+    for token in _element_starts(first, tokens, 1):
+        yield token.position, _value(token, tokens, 1)
     for token in tokens:
-        if token.kind == "close":
-            if token.text != CLOSING_BRACKETS[first.text]:
-                raise EdnError(f'"{token.text}" closes what "{first.text}" opened', token.position)
-            yield from ((token.position, _value(token, tokens, 0)) for token in tokens)
-            return
-        if token.kind == "discard":
-            _value(_next(tokens, token), tokens, 1)
-        else:
-            yield token.position, _value(token, tokens, 1)
-    raise EdnError(f'"{first.text}" is never closed', first.position)
+        yield token.position, _value(token, tokens, 0)
+
+
+def parse_atom(text: str) -> Any:
+    """Parse a keyword, symbol, number, nil, true or false."""
+    if text.startswith(":"):
+        return text[1:]
+    if text in LITERALS:
+        return LITERALS[text]
+    if INTEGER.fullmatch(text):
+        return int(text.removesuffix("N"))
+    if FLOAT.fullmatch(text):
+        return float(text.removesuffix("M"))
+    return text
+
+
+@dataclass(frozen=True, slots=True)
+class _Token:
+    kind: str
+    text: str
+    position: int
 
 
 def _tokens(text: str) -> Iterator[_Token]:
@@ -122,16 +128,21 @@ def _value(token: _Token, tokens: Iterator[_Token], depth: int) -> Any:
 def _collection(opening: _Token, tokens: Iterator[_Token], depth: int) -> Any:
     if depth >= MAX_DEPTH:
         raise EdnError(f"more than {MAX_DEPTH} nested collections", opening.position)
-    parts: list[Any] = []
+    parts = [_value(token, tokens, depth + 1) for token in _element_starts(opening, tokens, depth + 1)]
+    return _mapping(opening, parts) if opening.text == "{" else parts
+
+
+def _element_starts(opening: _Token, tokens: Iterator[_Token], depth: int) -> Iterator[_Token]:
+    """Yield the first token of each element, up to the closing bracket. The caller consumes the element's rest."""
     for token in tokens:
         if token.kind == "close":
             if token.text != CLOSING_BRACKETS[opening.text]:
                 raise EdnError(f'"{token.text}" closes what "{opening.text}" opened', token.position)
-            return _mapping(opening, parts) if opening.text == "{" else parts
+            return
         if token.kind == "discard":
-            _value(_next(tokens, token), tokens, depth + 1)
+            _value(_next(tokens, token), tokens, depth)
         else:
-            parts.append(_value(token, tokens, depth + 1))
+            yield token
     raise EdnError(f'"{opening.text}" is never closed', opening.position)
 
 
@@ -143,19 +154,6 @@ def _mapping(opening: _Token, parts: list[Any]) -> dict[Any, Any]:
         raise EdnError("a map has a collection as a key, which chaosctl does not support", opening.position)
     texts = [key if isinstance(key, str) else msgspec.json.encode(key).decode() for key in keys]
     return dict(zip(texts, parts[1::2], strict=True))
-
-
-def parse_atom(text: str) -> Any:
-    """Parse a keyword, symbol, number, nil, true or false."""
-    if text.startswith(":"):
-        return text[1:]
-    if text in LITERALS:
-        return LITERALS[text]
-    if INTEGER.fullmatch(text):
-        return int(text.removesuffix("N"))
-    if FLOAT.fullmatch(text):
-        return float(text.removesuffix("M"))
-    return text
 
 
 def _string(token: _Token) -> str:

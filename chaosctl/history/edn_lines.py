@@ -14,11 +14,11 @@ import msgspec
 from chaosctl.history.edn import MAX_DEPTH, EdnError, parse_atom, read_all
 
 PIECE = re.compile(
-    r"""[{,][ ]*(?::[^\s,"(){}\[\];#\\]+|0|-?[1-9]\d*|"[^"\\]*")[ ]+(?=[^\s,}])  # A key, with what stands before it.
-      | "(?:[^"\\]|\\.)*"
-      | \#[A-Za-z:][^\s,"(){}\[\];#]*[ ]*(?=[{(\[])
-      | [(\[][ ]* | [ ]*[)\]}] | [ ,]+
-      | [^\s,"(){}\[\];#\\]+
+    r"""[{,][ ]*(?::[^\s,"(){}\[\];#\\]+|0|-?[1-9]\d*|"[^"\\]*")[ ]+(?=[^\s,}])  # A map key with its separators.
+      | "(?:[^"\\]|\\.)*"                               # A string.
+      | \#[A-Za-z:][^\s,"(){}\[\];#]*[ ]*(?=[{(\[])     # A tag before a collection.
+      | [(\[][ ]* | [ ]*[)\]}] | [ ,]+                  # A bracket or a separator.
+      | [^\s,"(){}\[\];#\\]+                            # An atom.
       | [\s\S]""",
     re.VERBOSE,
 )
@@ -76,8 +76,9 @@ def _parse_as_json(text: str, translations: dict[str, str]) -> list[Any] | None:
     for piece in set(pieces).difference(translations):
         if not piece.isdigit() and piece[0] != '"':
             translations[piece] = _translate(piece)
+    json = "".join(map(translations.get, pieces, pieces))  # Numbers and strings are their own translation.
     try:
-        values: list[Any] = msgspec.json.Decoder().decode_lines("".join(map(translations.get, pieces, pieces)))
+        values: list[Any] = msgspec.json.Decoder().decode_lines(json)
     except (msgspec.MsgspecError, RecursionError):
         return None
     return values
@@ -88,13 +89,13 @@ def _translate(piece: str) -> str:
     bare = piece.strip(" ,")
     if not bare:
         return ","
-    if piece[0] in "{," and (key := bare.lstrip("{ ")):
+    if piece[0] in "{," and (key := bare.lstrip("{ ")):  # A map key.
         return f"{piece[0]}{key}:" if key[0] == '"' else f'{piece[0]}"{key.removeprefix(":")}":'
     if bare in BRACKETS:
         return BRACKETS[bare]
     if bare.isspace():
         return bare
-    if bare[0] == "#" and len(bare) > 1:
+    if bare[0] == "#" and len(bare) > 1:  # A tag.
         return ""
     value = parse_atom(bare)
     is_invalid = bare in ("\\", ";", "#") or (isinstance(value, float) and not math.isfinite(value))

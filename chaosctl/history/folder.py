@@ -102,11 +102,11 @@ class CommandRuns(msgspec.Struct):
     """What one command did, so that the reports for CI agree with its exit code."""
 
     runs: list[tuple[str, str]] = []
-    """The folder of each run, as its two names below the results."""
+    """The folder of each run, as (experiment folder, run folder)."""
     errors: dict[str, str] = {}
-    """By experiment, why it gave no run."""
+    """The error of each experiment that could not run."""
     newest: str = ""
-    """The newest run of all when the command ended. Another one shows that a later command has run."""
+    """The newest run when the command ended. If there is a newer one, this record is out of date."""
 
     def add(self, folder: Path) -> None:
         self.runs.append((folder.parent.name, folder.name))
@@ -284,7 +284,7 @@ def _point_latest_at(folder: Path) -> None:
         except (OSError, NotImplementedError):
             new.write_text(folder.name + "\n", encoding="utf-8")
         os.replace(new, latest)
-    except OSError:  # A copy of the results may hold a real folder of this name: a convenience must not stop the run.
+    except OSError:  # In copied results, `latest` may be a real folder. The run works without the link.
         new.unlink(missing_ok=True)
 
 
@@ -369,7 +369,7 @@ def _read_experiment(path: Path) -> ExperimentText:
         return ExperimentText()
     except OSError as error:
         raise cannot_read(path, error) from error
-    except (ValueError, RecursionError) as error:  # Each of tomli's and msgspec's is a ValueError.
+    except (ValueError, RecursionError) as error:  # The errors of tomli and msgspec are ValueErrors.
         raise BadInput(f"{path}: invalid run file: {error}") from error
 
 

@@ -56,7 +56,8 @@ class HistoryBuilder:
     nemesis: Nemesis = field(default_factory=Nemesis)
     diagnostics: list[Diagnostic] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    under_way: dict[int, Operation] = field(default_factory=dict)
+    pending: dict[int, Operation] = field(default_factory=dict)
+    """The invocation that each process has not completed yet."""
     numbers: dict[str, int] = field(default_factory=dict)
     """Negative numbers for processes that have a name. `names` is the inverse."""
     names: dict[int, str] = field(default_factory=dict)
@@ -140,19 +141,19 @@ class HistoryBuilder:
         process = self._process(_anonymous_name(row) if row.process is None else row.process)
         if row.process is None:
             self.anonymous.add(process)
-        self.under_way[process] = self._add(row, process, row.f)
+        self.pending[process] = self._add(row, process, row.f)
 
     def _complete(self, row: RawRow) -> None:
         process = self._match_anonymous(row) if row.process is None else self._process(row.process)
         if process is None:
             return
-        if process not in self.under_way:
+        if process not in self.pending:
             self.report(row.line, f"process {_process_name(row.process)} completes {row.f}, but started no operation.")
-        elif row.f is not None and (begun := self.under_way[process].f) != row.f:
+        elif row.f is not None and (begun := self.pending[process].f) != row.f:
             self.report(row.line, f"process {_process_name(row.process)} completes {row.f}, but started {begun}.")
         else:
             self.anonymous.discard(process)
-            invoked = self.under_way.pop(process)
+            invoked = self.pending.pop(process)
             completed = self._add(row, process, invoked.f)
             invoked.final = completed.final = invoked.final or completed.final  # One of the two rows may say it.
             invoked.node, completed.node = invoked.node or completed.node, completed.node or invoked.node
@@ -168,15 +169,13 @@ class HistoryBuilder:
 
     def _match_anonymous(self, row: RawRow) -> int | None:
         """Return the process of the only open operation that the row can complete. Otherwise report an error."""
-        candidates = [process for process in self.anonymous if row.f in (None, self.under_way[process].f)]
+        candidates = [process for process in self.anonymous if row.f in (None, self.pending[process].f)]
         if len(candidates) == 1:
             return candidates[0]
-        what = (
-            f"and could complete any of {len(candidates)} operations"
-            if candidates
-            else "and no started operation fits it"
-        )
-        self.report(row.line, f"row has no process, {what}.")
+        if candidates:
+            self.report(row.line, f"row has no process, and could complete any of {len(candidates)} operations.")
+        else:
+            self.report(row.line, "row has no process, and no started operation fits it.")
         return None
 
     def _add(self, row: RawRow, process: int, f: str) -> Operation:
@@ -207,39 +206,6 @@ class HistoryBuilder:
         return max(last, int(row.time)) if self.has_times else len(self.operations) * ROW_NS
 
 
-def _is_nemesis(process: Any) -> bool:
-    return isinstance(process, str) and process == NEMESIS
-
-
-def _is_transaction(value: Any) -> bool:
-    """Return whether a value is a list of parts such as ["r", key, value]."""
-    return isinstance(value, list) and bool(value) and all(map(_is_part, value))
-
-
-def _is_part(part: Any) -> bool:
-    if not isinstance(part, list) or not part or not isinstance(part[0], str):
-        return False
-    return (
-        part[0] in MICRO_OPERATIONS
-        if len(part) == MICRO_OPERATION_LENGTH
-        else len(part) == MICRO_OPERATION_LENGTH - 1 and part[0] in READS
-    )
-
-
-def _pad_reads(value: Any) -> Any:
-    """Turn each ["r", key] into ["r", key, None]."""
-    return value and [part if len(part) == MICRO_OPERATION_LENGTH else [*part, None] for part in value]
-
-
-def _anonymous_name(row: RawRow) -> str:
-    return f"the client of line {row.line}"
-
-
-def _process_name(process: Any) -> str:
-    """Return a name for a process that keeps 1 and "1" apart."""
-    return process if isinstance(process, str) and not process.isdecimal() else json.dumps(process, default=str)
-
-
 def quote(value: Any) -> str:
     """Return an untrusted value in a short form for an error message."""
     return excerpt(repr(value), 40)
@@ -249,3 +215,36 @@ def excerpt(text: str, limit: int = 100) -> str:
     """Shorten untrusted text to `limit` characters, and replace unprintable ones."""
     shown = "".join(char if char.isprintable() else "?" for char in text[: limit + 1])
     return shown if len(shown) <= limit else shown[: limit - 3] + "..."
+
+
+def _is_nemesis(process: Any) -> bool:
+    return isinstance(process, str) and process == NEMESIS
+
+
+def _is_transaction(value: Any) -> bool:
+    """Return whether a value is a list of parts such as ["r", key, value]."""
+    return isinstance(value, list) and bool(value) and all(map(_is_micro_operation, value))
+
+
+def _is_micro_operation(part: Any) -> bool:
+    if not isinstance(part, list) or not part or not isinstance(part[0], str):
+        return False
+    if len(part) == MICRO_OPERATION_LENGTH - 1:  # A read may omit its value.
+        return part[0] in READS
+    return len(part) == MICRO_OPERATION_LENGTH and part[0] in MICRO_OPERATIONS
+
+
+def _pad_reads(value: Any) -> Any:
+    """Turn each ["r", key] into ["r", key, None]."""
+    if not value:
+        return value
+    return [part if len(part) == MICRO_OPERATION_LENGTH else [*part, None] for part in value]
+
+
+def _anonymous_name(row: RawRow) -> str:
+    return f"the client of line {row.line}"
+
+
+def _process_name(process: Any) -> str:
+    """Return a name for a process that keeps 1 and "1" apart."""
+    return process if isinstance(process, str) and not process.isdecimal() else json.dumps(process, default=str)

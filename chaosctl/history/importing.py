@@ -9,6 +9,7 @@ import gzip
 import json
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -22,6 +23,7 @@ from chaosctl.history.history_builder import TYPES, HistoryBuilder, RawRow, exce
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import FaultRow, Operation, read_rows
 
+GZIP_MAGIC = b"\x1f\x8b"
 MAX_DECOMPRESSED_BYTES = 2_000_000_000
 
 LOGGER = "jepsen.util"
@@ -29,6 +31,7 @@ LOGGER = "jepsen.util"
 
 LOG_ROW = re.compile(r"(?:.*\bjepsen\.util\b\s*[-:]?\s*)?:?([\w.-]+)\s+:(\w+)\s+:([\w./*+!?-]+)(?:\s+(.*))?")
 LOGGED_OPERATION = re.compile(rf".*\bjepsen\.util\b\s*[-:]?\s*:?[\w.-]+\s+:(?:{'|'.join(TYPES)})\b")
+EDN_STARTS = ("{", "[", "(", "#", ";")
 JSON_START = re.compile(r'\s*\[?\s*\{\s*"(?:[^"\\]|\\.)*"\s*:')
 
 JSON_SEPARATOR = re.compile(r"[\s,]*[\[\]]?\s*")
@@ -61,7 +64,7 @@ def import_history(path: Path) -> Imported:
     first = next((line.strip() for line in builder.lines if line.strip()), "")
     if JSON_START.match(text):
         return _from_json(builder, text)
-    if first[:1] in tuple("{[(#;") and not LOGGED_OPERATION.match(first):
+    if first.startswith(EDN_STARTS) and not LOGGED_OPERATION.match(first):
         return _build("Jepsen's EDN", builder, _edn_rows(builder, text))
     if LOG_ROW.fullmatch(first) or any(map(LOGGED_OPERATION.match, builder.lines)):
         return _build("a Jepsen log", builder, _log_rows(builder))
@@ -96,13 +99,13 @@ def _read_text(path: Path) -> str:
     """Return the file's text, decompressed if necessary."""
     try:
         with path.open("rb") as file:
-            first = file.read(2)
-        if first != b"\x1f\x8b":  # Windows puts a mark in front, and PowerShell redirects output as UTF-16.
-            is_utf_16 = first in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
-            return path.read_text(encoding="utf-16" if is_utf_16 else "utf-8-sig")
-        with gzip.open(path) as file:
-            content = file.read(MAX_DECOMPRESSED_BYTES)
-        return content.decode("utf-8-sig")
+            magic = file.read(len(GZIP_MAGIC))
+        if magic == GZIP_MAGIC:
+            with gzip.open(path) as compressed:
+                return compressed.read(MAX_DECOMPRESSED_BYTES).decode("utf-8-sig")
+        # Windows editors write a byte order mark, and PowerShell redirects output as UTF-16.
+        is_utf_16 = magic in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+        return path.read_text(encoding="utf-16" if is_utf_16 else "utf-8-sig")
     except (OSError, EOFError) as error:
         raise cannot_read(path, error) from error
     except UnicodeDecodeError as error:
@@ -126,7 +129,9 @@ def _build(name: str, builder: HistoryBuilder, parsed: Iterable[RawRow]) -> Impo
 def _is_porcupine_store(operations: list[Operation]) -> bool:
     """Return whether the history fits Porcupine's key-value model, in which an unwritten key reads as empty text."""
     gets = [row.value for row in operations if row.f == "get" and row.type == "ok"]
-    return {row.f for row in operations} <= {"get", "put", "append"} and [None] not in [value[1:] for value in gets]
+    if not {row.f for row in operations} <= {"get", "put", "append"}:
+        return False
+    return all(value[1:] != [None] for value in gets)  # No get returned [key, null].
 
 
 def _from_json(builder: HistoryBuilder, text: str) -> Imported:
@@ -139,7 +144,8 @@ def _from_json(builder: HistoryBuilder, text: str) -> Imported:
 def _json_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:
     first = next(line.strip() for line in builder.lines if line.strip())
     is_lines = first.startswith("{") and first.endswith("}")
-    for line, entry in _json_lines(builder) if is_lines else _json_values(builder, text):
+    values = _json_lines(builder) if is_lines else _json_values(builder, text)
+    for line, entry in values:
         if not isinstance(entry, dict):
             builder.report(line, f"an operation must be a JSON object, not {quote(entry)}.")
             continue
@@ -212,8 +218,18 @@ def _row(line: int, entry: dict[Any, Any], index: int | None) -> RawRow:
     }
     has_key = "key" in entry
     value = [entry["key"], entry.get("value")] if has_key else entry.get("value")
-    process, kind, f = entry.get("process"), entry.get("type"), entry.get("f")
-    return RawRow(line, process, kind, f, value, entry.get("time"), entry.get("error"), index, optional_fields, has_key)
+    return RawRow(
+        line,
+        process=entry.get("process"),
+        type=entry.get("type"),
+        f=entry.get("f"),
+        value=value,
+        time=entry.get("time"),
+        error=entry.get("error"),
+        index=index,
+        optional_fields=optional_fields,
+        has_key=has_key,
+    )
 
 
 def _log_rows(builder: HistoryBuilder) -> Iterator[RawRow]:
@@ -237,15 +253,14 @@ def _log_rows(builder: HistoryBuilder) -> Iterator[RawRow]:
 def _value_and_error(text: str) -> tuple[Any, Any]:
     """Split the rest of a log row into its EDN value and its error, which may be any text."""
     values = read_all(text)
-    value = next(values, (0, None))[1]
-    try:
-        errors = [error for _position, error in values]
-    except EdnError:
-        errors = []
-    else:
-        if not errors:
-            return value, None
-    return value, errors[0] if len(errors) == 1 else text.rpartition("\t")[2]
+    _position, value = next(values, (0, None))
+    with suppress(EdnError):
+        match [error for _position, error in values]:
+            case []:
+                return value, None
+            case [error]:
+                return value, error
+    return value, text.rpartition("\t")[2]  # The error is not one EDN value, so take the last column as it is.
 
 
 def _edn_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:

@@ -125,9 +125,9 @@ def end_of(recording: Recording) -> int:
     declared = recording.declared.end_ns
     if recording.complete and declared > 0:
         return declared
-    rows = (recording.operations, recording.events, recording.faults)
-    seen = max((row.time for kind in rows for row in kind[-1:]), default=0)
-    return min(declared, seen) if declared > 0 else max(seen, 0)
+    files = (recording.operations, recording.events, recording.faults)
+    last_ns = max((rows[-1].time for rows in files if rows), default=0)
+    return min(declared, last_ns) if declared > 0 else max(last_ns, 0)
 
 
 def merged(spans: Iterable[Span]) -> list[Span]:
@@ -147,7 +147,9 @@ def _sides(nodes: tuple[str, ...], partitions: list[Occurrence]) -> list[Side]:
     spans: dict[frozenset[str], list[Span]] = {}
     for start_ns, end_ns in pairwise(edges):
         active = [fault.row.groups for fault in partitions if fault.start_ns <= start_ns and end_ns <= fault.end_ns]
-        for node in nodes if active else ():
+        if not active:
+            continue
+        for node in nodes:
             spans.setdefault(_reachable(node, nodes, active), []).append((start_ns, end_ns))
     sides = [Side(group, 2 * len(group) > len(nodes), *span) for group in spans for span in merged(spans[group])]
     return sorted(sides, key=lambda side: (side.start_ns, sorted(side.nodes)))

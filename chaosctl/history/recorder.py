@@ -5,7 +5,7 @@ each is in faults.jsonl before it is applied.
 """
 
 import os
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -26,6 +26,9 @@ ROWS_PER_BATCH = 32
 
 MAX_REMEMBERED_IDS = 10_000
 """Limit on the gaps in one incarnation's event numbers, and on ids of any other form."""
+
+MAX_NUMBER_DIGITS = 18
+"""An id with a longer number counts as one of another form."""
 
 
 class Recorder:
@@ -135,7 +138,7 @@ class RowsFile:
             return
         rest = memoryview(data)
         try:
-            while rest:  # A disk that fills up takes a part first, and says so only at the next write.
+            while rest:  # On a full disk, the first write is short and only the next one fails.
                 rest = rest[os.write(self._file, rest) :]
         except OSError as error:
             self.close()
@@ -160,20 +163,19 @@ class SeenEvents:
     """
 
     def __init__(self) -> None:
-        self._incarnations: dict[str, _SeenNumbers] = {}
-        self._others: OrderedDict[str, None] = OrderedDict()
+        self._incarnations: defaultdict[str, _SeenNumbers] = defaultdict(_SeenNumbers)
+        self._other_ids: OrderedDict[str, None] = OrderedDict()
 
     def is_new(self, event_id: str) -> bool:
-        """Return whether this id comes for the first time, and remember it."""
+        """Return whether this id was not seen before, and remember it."""
         incarnation, _, number = event_id.rpartition("/")
-        if incarnation and number.isascii() and number.isdecimal() and len(number) <= 18:
-            numbers = self._incarnations.get(incarnation) or self._incarnations.setdefault(incarnation, _SeenNumbers())
-            return numbers.is_new(int(number))
-        if event_id in self._others:
+        if incarnation and number.isascii() and number.isdecimal() and len(number) <= MAX_NUMBER_DIGITS:
+            return self._incarnations[incarnation].is_new(int(number))
+        if event_id in self._other_ids:
             return False
-        self._others[event_id] = None
-        if len(self._others) > MAX_REMEMBERED_IDS:
-            self._others.popitem(last=False)
+        self._other_ids[event_id] = None
+        if len(self._other_ids) > MAX_REMEMBERED_IDS:
+            self._other_ids.popitem(last=False)
         return True
 
 

@@ -1,9 +1,18 @@
 """The JSON documents of `sweep`, `explore`, `compare` and `shrink`.
 
 `search/` builds them and `reports/` renders them, so text, HTML and `--json` always agree. Times are in seconds.
+
+These fields mean the same in every document:
+
+- `schema`: the version of the document's layout.
+- `expected`: the verdict that the experiment file expects.
+- `violates`: the checks and thresholds that failed. `why` is the reason for the verdict.
+- `wall_s`: the real time that the command took.
 """
 
 from typing import Any, NotRequired, TypedDict
+
+# sweep: one experiment with many seeds.
 
 
 class SeedGroup(TypedDict):
@@ -62,6 +71,9 @@ class SweepDocument(TypedDict):
     simulated_s_per_s: float | None
 
 
+# explore: one seed with many schedules of faults.
+
+
 class FailedSchedule(TypedDict):
     """A counterexample. `file` is the experiment that reproduces it, or empty."""
 
@@ -96,6 +108,7 @@ class ExploreDocument(TypedDict):
     exit_code: int
     is_interrupted: bool
     without_faults: dict[str, str]
+    """The `verdict` and `why` of the run without any schedule."""
     singles: dict[str, int]
     pairs: dict[str, int]
     passed: int
@@ -103,10 +116,14 @@ class ExploreDocument(TypedDict):
     """Schedules in which a fault had no effect."""
     unknown: list[ReasonCount]
     died: list[str]
+    """Schedules that crashed their worker."""
     wall_s: float
     cpu_s: float
     counterexamples: list[FailedSchedule]
     sites: list[SiteCount]
+
+
+# compare: variants side by side, one column each.
 
 
 class ColumnSummary(TypedDict):
@@ -115,8 +132,10 @@ class ColumnSummary(TypedDict):
     label: list[str]
     experiment: str
     set: list[str]
+    """The overrides that make this variant, as for `--set`."""
     expected: str
     deadline: float
+    """The timeout of an operation."""
     exit_code: int
     verdicts: dict[str, int]
     violated: dict[str, int]
@@ -157,6 +176,7 @@ class ComparedMetric(TypedDict):
     metric: str
     phase: str
     slice: list[str]
+    """The parts of the metric's name after its phase, such as a side or an operation."""
     unit: str
     better: str
     values: list[ColumnValue | None]
@@ -177,6 +197,9 @@ class CompareDocument(TypedDict):
     folder: NotRequired[str]
 
 
+# shrink: the smallest experiment that still fails.
+
+
 class ShrinkDocument(TypedDict):
     """The output of `shrink --json`."""
 
@@ -187,6 +210,7 @@ class ShrinkDocument(TypedDict):
     runs: int
     wall_s: float
     is_cut_short: bool
+    """Whether it stopped before it had tried every reduction."""
     confirmed: dict[str, int] | None
     """For a real system, how many of the final `runs` have `failed`."""
     removed: dict[str, list[str]]

@@ -9,10 +9,8 @@ import msgspec
 from chaosctl.history.downtimes import NEVER, downtimes_of
 from chaosctl.history.event_types.elections import Suspected, SuspicionChange, Trusted
 from chaosctl.history.events import events_of
+from chaosctl.history.phases import Span
 from chaosctl.history.recording import Recording
-
-Span = tuple[int, int]
-"""A half-open interval (start, end) in nanoseconds."""
 
 
 class Watch(msgspec.Struct, frozen=True):

@@ -24,6 +24,9 @@ from chaosctl.history.phases import end_of, occurrences
 from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.registers import discarded_values, final_values, is_pair, kept_values, siblings_of
 
+ONLY_KEY = ""
+"""The key in workloads that have a single object."""
+
 
 @dataclass(eq=False, slots=True)
 class Write:
@@ -32,6 +35,11 @@ class Write:
     call: Call
     key: str
     value: Any
+
+    @property
+    def begun(self) -> int:
+        """Index of the invocation in the history."""
+        return self.call.invoked.index
 
     @property
     def acknowledged(self) -> int:
@@ -51,6 +59,11 @@ class Read:
     """Surviving writes that had not arrived yet, even if the read returned a newer value."""
     oldest_hidden: Write | None = None
     """The oldest write that a stale read may lack without showing it, behind a sum or a newer value."""
+
+    @property
+    def begun(self) -> int:
+        """Index of the invocation in the history."""
+        return self.call.invoked.index
 
 
 @dataclass
@@ -81,10 +94,15 @@ def _key_value(recording: Recording) -> Visibility:
     for call in calls_of(recording):
         if call.invoked.f in ("write", "cas"):
             key, value = call.invoked.value
-            writes.append(Write(call, str(key), _identity(value[1] if call.invoked.f == "cas" else value)))
+            writes.append(Write(call, str(key), _hash_key(value[1] if call.invoked.f == "cas" else value)))
         elif is_pair(call.result):
             reads.append(Read(call, str(call.result[0]), siblings_of(call.result[1])))
-    result = _registers(recording, writes, reads)
+    return _with_reported_losses(recording, _registers(recording, writes, reads))
+
+
+def _with_reported_losses(recording: Recording, result: Visibility) -> Visibility:
+    """Refine what clients saw with the values that the nodes report as replaced or discarded."""
+    writes, reads = result.writes, result.reads
     final = final_values(recording)
     named = {
         write: (write.key, write.value if isinstance(write.value, bytes) else key_of(write.value))
@@ -95,7 +113,7 @@ def _key_value(recording: Recording) -> Visibility:
         kept = kept_values(final, replaced)
         lost = {write for write, name in named.items() if name not in kept}
         _note_unmerged([write for write in named if write not in lost], reads, replaced)
-        return Visibility(writes, reads, lost, is_exact=_missed_finally(reads) <= lost)
+        return Visibility(writes, reads, lost, is_exact=_missed_by_final_reads(reads) <= lost)
     if discarded := discarded_values(recording) - kept_values(final, []):
         return Visibility(writes, reads, result.lost | {write for write, name in named.items() if name in discarded})
     return result
@@ -106,16 +124,22 @@ def _note_unmerged(writes: list[Write], reads: list[Read], replaced: list[Replac
     for key, acknowledged in _acknowledged_by_key(writes).items():
         ancestors = defaultdict(int, {write.value: 1 << bit for bit, write in enumerate(acknowledged)})
         for event in (event for event in replaced if str(event.key) == key):
-            for parent in _identities(event.values):
-                ancestors[_identity(event.value)] |= ancestors[parent]
+            for parent in _hash_keys(event.values):
+                ancestors[_hash_key(event.value)] |= ancestors[parent]
         for read in (read for read in reads if read.key == key):
             read.oldest_hidden = None  # The ancestors of a value are known, so it hides nothing.
-            absent = (1 << len(_acknowledged_between(acknowledged, -1, read.call.invoked.index))) - 1
-            for value in _identities(read.values):
+            absent = (1 << len(_acknowledged_before(acknowledged, read.call))) - 1
+            for value in _hash_keys(read.values):
                 absent &= ~ancestors[value]
-            while absent:
-                read.unmerged.append(acknowledged[absent.bit_length() - 1])
-                absent ^= 1 << (absent.bit_length() - 1)
+            read.unmerged += [acknowledged[bit] for bit in _set_bits(absent)]
+
+
+def _set_bits(mask: int) -> Iterator[int]:
+    """Yield the positions of the bits in a mask, highest first."""
+    while mask:
+        highest = mask.bit_length() - 1
+        yield highest
+        mask ^= 1 << highest
 
 
 def _register_transactions(recording: Recording) -> Visibility:
@@ -127,14 +151,14 @@ def _registers(recording: Recording, writes: list[Write], reads: list[Read]) -> 
     ended = {(write.key, write.value): write.acknowledged for write in writes}
     by_key = _acknowledged_by_key(writes)
     for read in reads:
-        since = max((ended.get((read.key, value), -1) for value in _identities(read.values)), default=-1)
-        between = _acknowledged_between(by_key[read.key], since, read.call.invoked.index)
-        read.missed = [write for write in between if write.call.invoked.index > since]
+        since = max((ended.get((read.key, value), -1) for value in _hash_keys(read.values)), default=-1)
+        between = _acknowledged_between(by_key[read.key], since, read.begun)
+        read.missed = [write for write in between if write.begun > since]
         if read.missed:
-            shown = _identities(read.values)
+            shown = _hash_keys(read.values)
             read.oldest_hidden = next((write for write in by_key[read.key] if write.value not in shown), None)
     vanished = _vanished(reads)
-    lost = _missed_finally(reads) | _rolled_back(recording, vanished, reads)
+    lost = _missed_by_final_reads(reads) | _rolled_back(recording, vanished, reads)
     return Visibility(writes, reads, lost, is_exact=vanished.keys() <= lost)
 
 
@@ -144,45 +168,55 @@ def _registers(recording: Recording, writes: list[Write], reads: list[Read]) -> 
 def _growing_set(recording: Recording) -> Visibility:
     """As in Jepsen's set-full, an element that a read has returned must stay, even if its add was not answered."""
     adds = [call for call in calls_of(recording) if call.invoked.f != "read"]
-    writes = [Write(call, "", _identity(call.invoked.value)) for call in adds]
-    reads = [Read(call, "", _as_list(call.result)) for call in answered(recording, "read")]
+    writes = [Write(call, ONLY_KEY, _hash_key(call.invoked.value)) for call in adds]
+    reads = [Read(call, ONLY_KEY, _as_list(call.result)) for call in answered(recording, "read")]
     result = _collections(writes, reads)
-    unanswered = {write.value: write for write in writes if write.call.outcome == "info"}
-    returned: set[Hashable] = set()
-    for read in reads if unanswered else ():
-        if read.call.invoked.final:
-            result.lost.update(unanswered[value] for value in returned - _identities(read.values))
-        else:
-            returned |= unanswered.keys() & _identities(read.values)
+    result.lost |= _undone_adds(writes, reads)
     unread = _unread_nodes(recording)  # They may still have what they acknowledged.
     result.lost = {write for write in result.lost if write.call.last.node not in unread}
     return result
+
+
+def _undone_adds(writes: list[Write], reads: list[Read]) -> set[Write]:
+    """Return the indeterminate adds that a read returned and a later final read lacks."""
+    indeterminate = {write.value: write for write in writes if write.call.outcome == "info"}
+    if not indeterminate:
+        return set()
+    undone: set[Hashable] = set()
+    returned: set[Hashable] = set()
+    for read in reads:
+        if read.call.invoked.final:
+            undone |= returned - _hash_keys(read.values)
+        else:
+            returned |= indeterminate.keys() & _hash_keys(read.values)
+    return {indeterminate[value] for value in undone}
 
 
 def _sets(recording: Recording) -> Visibility:
     """A read misses an add unless a client has asked to remove the element, and a removal if it has the element."""
     adds, removals = (_keyed_writes(recording, f) for f in ("add", "remove"))
     reads = [Read(call, str(call.result[0]), _as_list(call.result[1])) for call in answered(recording, "read")]
-    _collections(adds, reads)
-    removed = {(write.key, write.value): write.call.invoked.index for write in reversed(removals)}
-    added = {(write.key, write.value): write.call.invoked.index for write in adds}
-    by_key = _acknowledged_by_key(w for w in removals if added.get((w.key, w.value), -1) < w.call.invoked.index)
+    _collections(adds, reads)  # Fills in `missed` as if there were no removals.
+    removed = {(write.key, write.value): write.begun for write in reversed(removals)}
+    added = {(write.key, write.value): write.begun for write in adds}
+    never_added_again = [write for write in removals if added.get((write.key, write.value), -1) < write.begun]
+    by_key = _acknowledged_by_key(never_added_again)
     for read in reads:
-        shown, ended = _identities(read.values), read.call.last.index
-        earlier = _acknowledged_between(by_key[read.key], -1, read.call.invoked.index)
+        shown, ended = _hash_keys(read.values), read.call.last.index
+        earlier = _acknowledged_before(by_key[read.key], read.call)
         read.missed = [add for add in read.missed if removed.get((add.key, add.value), NEVER) > ended]
         read.missed += [removal for removal in earlier if removal.value in shown]
     lost = {write for read in reads if read.call.invoked.final for write in read.missed}
-    return Visibility(sorted(adds + removals, key=lambda write: write.call.invoked.index), reads, lost)
+    return Visibility(sorted(adds + removals, key=lambda write: write.begun), reads, lost)
 
 
 def _list_transactions(recording: Recording) -> Visibility:
     """Retired keys have no final read. There an append is lost if the list went on without it."""
     result = _collections(*_micro_operations(recording, _as_list))
-    begun = {(write.key, write.value): write.call.invoked.index for write in result.writes}
+    begun = {(write.key, write.value): write.begun for write in result.writes}
     vanished = _vanished(result.reads)
     for write, reads in vanished.items():
-        if any(begun.get((write.key, value), -1) > write.acknowledged for value in _identities(reads[-1].values)):
+        if any(begun.get((write.key, value), -1) > write.acknowledged for value in _hash_keys(reads[-1].values)):
             result.lost.add(write)
     result.lost |= _rolled_back(recording, vanished, result.reads)
     result.is_exact = vanished.keys() <= result.lost
@@ -192,27 +226,29 @@ def _list_transactions(recording: Recording) -> Visibility:
 def _account(recording: Recording) -> Visibility:
     """A statement lists entries. A balance misses the entries that have a later place than its own."""
     entries = [call for call in calls_of(recording) if call.invoked.f in ("deposit", "withdraw")]
-    writes = [Write(call, "", call.invoked.value["number"]) for call in entries]
-    statements = [Read(call, "", [row[0] for row in call.result]) for call in answered(recording, "statement")]
-    result, acknowledged = _collections(writes, statements), _acknowledged_by_key(writes)[""]
+    writes = [Write(call, ONLY_KEY, call.invoked.value["number"]) for call in entries]
+    statements = [Read(call, ONLY_KEY, [row[0] for row in call.result]) for call in answered(recording, "statement")]
+    result = _collections(writes, statements)
+    acknowledged = _acknowledged_by_key(writes)[ONLY_KEY]
     places = {write: write.call.result["place"] for write in acknowledged}
     for call in answered(recording, "balance"):
-        place, earlier = call.result["place"], _acknowledged_between(acknowledged, -1, call.invoked.index)
-        result.reads.append(Read(call, "", [], [write for write in earlier if places[write] > place]))
-    result.reads.sort(key=lambda read: read.call.invoked.index)
+        place = call.result["place"]
+        earlier = _acknowledged_before(acknowledged, call)
+        result.reads.append(Read(call, ONLY_KEY, [], [write for write in earlier if places[write] > place]))
+    result.reads.sort(key=lambda read: read.begun)
     return result
 
 
 def _shop(recording: Recording) -> Visibility:
-    writes = [Write(call, "", call.result["number"]) for call in answered(recording, "order")]
-    books = [Read(call, "", [row[0] for row in call.result]) for call in answered(recording, "books")]
+    writes = [Write(call, ONLY_KEY, call.result["number"]) for call in answered(recording, "order")]
+    books = [Read(call, ONLY_KEY, [row[0] for row in call.result]) for call in answered(recording, "books")]
     return _collections(writes, books)
 
 
 def _tasks(recording: Recording) -> Visibility:
     """A task that a leader reports as `accepted` must be done too, even if its client stopped waiting."""
-    writes = [Write(call, "", str(call.invoked.value)) for call in calls_of(recording, "task")]
-    result = _collections(writes, [Read(call, "", list(call.result)) for call in answered(recording, "audit")])
+    writes = [Write(call, ONLY_KEY, str(call.invoked.value)) for call in calls_of(recording, "task")]
+    result = _collections(writes, [Read(call, ONLY_KEY, list(call.result)) for call in answered(recording, "audit")])
     accepted = {str(event.task) for event in events_of(recording, TaskAccepted)}
     for audit in answered(recording, "audit", final=True):
         result.lost.update(write for write in writes if write.value in accepted and write.value not in audit.result)
@@ -223,18 +259,20 @@ def _collections(writes: list[Write], reads: list[Read]) -> Visibility:
     """A read misses every acknowledged element that it does not return."""
     by_key = _acknowledged_by_key(writes)
     for read in reads:
-        shown = _identities(read.values)
-        earlier = _acknowledged_between(by_key[read.key], -1, read.call.invoked.index)
+        shown = _hash_keys(read.values)
+        earlier = _acknowledged_before(by_key[read.key], read.call)
         read.missed = [write for write in earlier if write.value not in shown]
-    return Visibility(writes, reads, _missed_finally(reads))
+    return Visibility(writes, reads, _missed_by_final_reads(reads))
 
 
 # Counters
 
 
 def _counter(recording: Recording) -> Visibility:
-    writes = [Write(call, "", call.invoked.value) for call in calls_of(recording, "add") if call.outcome != "fail"]
-    return _sums(recording, writes, [Read(call, "", [call.result]) for call in answered(recording, "read")])
+    writes = [
+        Write(call, ONLY_KEY, call.invoked.value) for call in calls_of(recording, "add") if call.outcome != "fail"
+    ]
+    return _sums(recording, writes, [Read(call, ONLY_KEY, [call.result]) for call in answered(recording, "read")])
 
 
 def _counters(recording: Recording) -> Visibility:
@@ -249,14 +287,15 @@ def _sums(recording: Recording, writes: list[Write], reads: list[Read]) -> Visib
     is_exact = True
     for key, acknowledged in _acknowledged_by_key(writes).items():
         invoked = [write for write in writes if write.key == key]
-        (acknowledged_up, acknowledged_down), (invoked_up, invoked_down) = _totals(acknowledged), _totals(invoked)
+        acknowledged_up, acknowledged_down = _totals(acknowledged)
+        invoked_up, invoked_down = _totals(invoked)
         for read in (read for read in reads if read.key == key):
-            earlier = _acknowledged_between(acknowledged, -1, read.call.invoked.index)
-            begun = bisect_left(invoked, read.call.last.index, key=lambda write: write.call.invoked.index)
+            earlier = _acknowledged_before(acknowledged, read.call)
+            begun = bisect_left(invoked, read.call.last.index, key=lambda write: write.begun)
             value = read.values[0] - (recording.declared.held_at_first(key) or 0)
             lowest = acknowledged_up[len(earlier)] + invoked_down[begun]
             highest = acknowledged_down[len(earlier)] + invoked_up[begun]
-            gap = min(max(value, lowest), highest) - value
+            gap = min(max(value, lowest), highest) - value  # The distance to the nearest sum that misses nothing.
             if gap and read.call.invoked.final:
                 earlier.sort(key=lambda write: abs(write.value))
                 is_exact = False
@@ -268,7 +307,9 @@ def _sums(recording: Recording, writes: list[Write], reads: list[Read]) -> Visib
 
 def _totals(writes: list[Write]) -> tuple[list[int], list[int]]:
     """Return the running totals of the positive and of the negative increments, from 0."""
-    return [0, *accumulate(max(0, w.value) for w in writes)], [0, *accumulate(min(0, w.value) for w in writes)]
+    up = accumulate((max(0, write.value) for write in writes), initial=0)
+    down = accumulate((min(0, write.value) for write in writes), initial=0)
+    return list(up), list(down)
 
 
 def _covering(gap: int, writes: Iterable[Write]) -> Iterator[Write]:
@@ -287,15 +328,17 @@ def _covering(gap: int, writes: Iterable[Write]) -> Iterator[Write]:
 
 def _queue(recording: Recording) -> Visibility:
     """A dequeue that finds nothing misses the waiting messages, unless unanswered dequeues may have taken them all."""
-    writes = [Write(call, "", _identity(call.invoked.value)) for call in answered(recording, "enqueue")]
-    reads = [Read(call, "", [] if call.result is None else [call.result]) for call in answered(recording, "dequeue")]
-    taken = {_identity(value): read.call.invoked.index for read in reversed(reads) for value in read.values}
+    writes = [Write(call, ONLY_KEY, _hash_key(call.invoked.value)) for call in answered(recording, "enqueue")]
+    reads = [
+        Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in answered(recording, "dequeue")
+    ]
+    taken = {_hash_key(value): read.begun for read in reversed(reads) for value in read.values}
     unanswered = [call.invoked.index for call in calls_of(recording, "dequeue") if call.outcome == "info"]
-    acknowledged, since = _acknowledged_by_key(writes)[""], -1
+    acknowledged, since = _acknowledged_by_key(writes)[ONLY_KEY], -1
     waiting: list[Write] = []
     for read in (read for read in reads if not read.values):
-        waiting += _acknowledged_between(acknowledged, since, read.call.invoked.index)
-        since = read.call.invoked.index
+        waiting += _acknowledged_between(acknowledged, since, read.begun)
+        since = read.begun
         waiting = [write for write in waiting if taken.get(write.value, NEVER) > since]
         missed = [write for write in waiting if taken.get(write.value, NEVER) > read.call.last.index]
         read.missed = missed if len(missed) > bisect_left(unanswered, read.call.last.index) else []
@@ -315,11 +358,12 @@ def _logs(recording: Recording) -> Visibility:
         for key, first in call.invoked.value.items():
             log = call.result.get(key, [])
             read = Read(call, key, [message for _, message in log])
-            last, shown = max((offset for offset, _ in log), default=NEVER), _identities(read.values)
-            earlier = _acknowledged_between(by_key[key], -1, call.invoked.index)
+            last = max((offset for offset, _ in log), default=NEVER)
+            shown = _hash_keys(read.values)
+            earlier = _acknowledged_before(by_key[key], call)
             read.missed = [write for write in earlier if first <= offsets[write] <= last and write.value not in shown]
             reads.append(read)
-    return Visibility(writes, reads, _missed_finally(reads))
+    return Visibility(writes, reads, _missed_by_final_reads(reads))
 
 
 DATA_TYPES: dict[str, Callable[[Recording], Visibility]] = {
@@ -341,22 +385,22 @@ DATA_TYPES: dict[str, Callable[[Recording], Visibility]] = {
 """The workloads whose reads show writes, each with the function that compares them."""
 
 
-def _missed_finally(reads: list[Read]) -> set[Write]:
+def _missed_by_final_reads(reads: list[Read]) -> set[Write]:
     """Return the writes that a node's final read missed, and that the node did not return when asked again."""
     missed: defaultdict[tuple[str, str], set[Write]] = defaultdict(set)
     for read in (read for read in reads if read.call.invoked.final):
-        place, shown = (read.call.invoked.node, read.key), _identities(read.values)
+        place, shown = (read.call.invoked.node, read.key), _hash_keys(read.values)
         missed[place] = {write for write in missed[place] if write.value not in shown}.union(read.missed)
     return set().union(*missed.values())
 
 
 def _vanished(reads: list[Read]) -> dict[Write, list[Read]]:
     """Return the writes that reads missed after the last read that returned them, each with these reads."""
-    last_seen = {(read.key, value): read.call.invoked.index for read in reads for value in _identities(read.values)}
+    last_seen = {(read.key, value): read.begun for read in reads for value in _hash_keys(read.values)}
     vanished: defaultdict[Write, list[Read]] = defaultdict(list)
     for read in reads:
         for write in read.missed:
-            if last_seen.get((write.key, write.value), -1) < read.call.invoked.index:
+            if last_seen.get((write.key, write.value), -1) < read.begun:
                 vanished[write].append(read)
     return vanished
 
@@ -386,7 +430,7 @@ def _micro_operations(recording: Recording, values: Callable[[Any], list[Any]]) 
     for call in calls_of(recording, "txn"):
         for f, key, value in call.result or call.invoked.value:
             if f != "r":
-                writes.append(Write(call, str(key), _identity(value)))
+                writes.append(Write(call, str(key), _hash_key(value)))
             elif call.outcome == "ok":
                 reads.append(Read(call, str(key), values(value)))
     return writes, reads
@@ -394,7 +438,7 @@ def _micro_operations(recording: Recording, values: Callable[[Any], list[Any]]) 
 
 def _keyed_writes(recording: Recording, f: str) -> list[Write]:
     calls = [call for call in calls_of(recording, f) if call.outcome != "fail"]
-    return [Write(call, str(call.invoked.value[0]), _identity(call.invoked.value[1])) for call in calls]
+    return [Write(call, str(call.invoked.value[0]), _hash_key(call.invoked.value[1])) for call in calls]
 
 
 def _acknowledged_by_key(writes: Iterable[Write]) -> defaultdict[str, list[Write]]:
@@ -406,7 +450,12 @@ def _acknowledged_by_key(writes: Iterable[Write]) -> defaultdict[str, list[Write
     return by_key
 
 
+def _acknowledged_before(writes: list[Write], call: Call) -> list[Write]:
+    return _acknowledged_between(writes, -1, call.invoked.index)
+
+
 def _acknowledged_between(writes: list[Write], start: int, end: int) -> list[Write]:
+    """Return the writes acknowledged between two row indexes. `writes` must be in order of acknowledgement."""
     first, last = (bisect_left(writes, index, key=lambda write: write.acknowledged) for index in (start, end))
     return writes[first:last]
 
@@ -415,10 +464,10 @@ def _as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
-def _identity(value: Any) -> Hashable:
-    """Return a hashable that is equal for equal JSON values only: Python takes 1, 1.0 and True for the same."""
+def _hash_key(value: Any) -> Hashable:
+    """Return a hash key for a JSON value. Unlike in Python, 1, 1.0 and true differ."""
     return value if type(value) in (int, str) else key_of(value)
 
 
-def _identities(values: list[Any]) -> set[Hashable]:
-    return set(values) if set(map(type, values)) <= {int, str} else set(map(_identity, values))
+def _hash_keys(values: list[Any]) -> set[Hashable]:
+    return set(values) if set(map(type, values)) <= {int, str} else set(map(_hash_key, values))

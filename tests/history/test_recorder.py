@@ -106,7 +106,7 @@ def test_remembering_ids_takes_bounded_memory_however_they_are_numbered():
         once.is_new(f"odd {number}")
     once.is_new("n1/0/999999999999")
     assert len(once._incarnations["n1/0"]._missing) <= MAX_REMEMBERED_IDS
-    assert len(once._others) <= MAX_REMEMBERED_IDS
+    assert len(once._other_ids) <= MAX_REMEMBERED_IDS
     assert not once.is_new(f"n1/0/{6 * MAX_REMEMBERED_IDS - 2}")
 
 
