@@ -62,17 +62,15 @@ class AcknowledgedCopied:
         acknowledged = _acknowledged_entries(recording)
         if not acknowledged:
             return too_few(recording, "No deposit or withdrawal was acknowledged.")
-        # Half of the nodes are enough if they include the tie-breaker.
-        needed = 1 if recording.declared.options.get("rule") == "none" else (len(recording.declared.nodes) + 1) // 2
+        needed = _required_replicas(recording)
         saves = deque(events_of(recording, EntriesSaved))
-        saved: defaultdict[Ballot, dict[str, int]] = defaultdict(dict)
+        saved: defaultdict[Ballot, dict[str, int]] = defaultdict(dict)  # Number of entries, by ballot and node.
         for call in sorted(acknowledged, key=lambda call: call.last.time):
             while saves and saves[0].time <= call.last.time:
                 save = saves.popleft()
                 saved[save.ballot][save.node] = save.count
-            replicas = max(
-                (sum(count >= _place(call) for count in counts.values()) for counts in saved.values()), default=0
-            )
+            per_ballot = [sum(count >= _place(call) for count in counts.values()) for counts in saved.values()]
+            replicas = max(per_ballot, default=0)
             if replicas < needed:
                 nodes = count_text(replicas, "node")
                 why = f"{call.last.node} acknowledged {_entry_text(call)}, but only {nodes} had saved it."
@@ -151,6 +149,12 @@ def _final_statements(recording: Recording) -> list[_Statement]:
 
 def _acknowledged_entries(recording: Recording) -> list[Call]:
     return [call for call in calls_of(recording) if call.invoked.f in ENTRY_OPERATIONS and call.outcome == "ok"]
+
+
+def _required_replicas(recording: Recording) -> int:
+    if recording.declared.options.get("rule") == "none":
+        return 1
+    return (len(recording.declared.nodes) + 1) // 2  # Half of the nodes are enough if they include the tie-breaker.
 
 
 def _inconsistent_statements(statements: list[_Statement], longest: _Statement) -> Iterator[CheckResult]:

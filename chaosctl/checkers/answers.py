@@ -14,9 +14,8 @@ from chaosctl.history.downtimes import NEVER, downtimes_of
 from chaosctl.history.event_types.runner import MalformedAnswer, MalformedLine, NeverAsked, Problem
 from chaosctl.history.event_types.storage import AnsweredEarly
 from chaosctl.history.events import events_of
-from chaosctl.history.phases import occurrences
+from chaosctl.history.phases import Span, occurrences
 from chaosctl.history.recording import Recording
-from chaosctl.history.suspicions import Span
 from chaosctl.verdict.advice import too_few
 from chaosctl.verdict.result import CheckResult, Evidence, overdue, passed, violated
 

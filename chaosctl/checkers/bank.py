@@ -169,16 +169,16 @@ class _Transfer(NamedTuple):
 def _judge_balances(recording: Recording) -> CheckResult:
     """Compare the final balances with the answers that clients received."""
     calls, opening = calls_of(recording, "transfer"), opening_balances(recording)
-    audits = final_audits(recording) or [
-        Audit(read.last.node, read, by_account_name(read.result)) for read in balance_reads(recording)[-1:]
-    ]
+    audits = final_audits(recording) or _last_read_as_audit(recording)
     last_ns = max((audit.call.invoked.time for audit in audits), default=0)
     if not opening or not any(call.outcome != "info" and call.last.time < last_ns for call in calls):
         return too_few(
             recording, "Nothing was compared. This needs answered transfers, and balances before and after them."
         )
     transfers = []
-    for call in (call for call in calls if call.outcome != "fail"):
+    for call in calls:
+        if call.outcome == "fail":
+            continue
         match call.invoked.value:
             case {"from": source, "to": target, "amount": amount} if type(amount) is int:
                 transfers.append(_Transfer(call, str(source), str(target), amount))
@@ -189,6 +189,13 @@ def _judge_balances(recording: Recording) -> CheckResult:
             return violation
     acknowledged = sum(call.outcome == "ok" for call in calls)
     return passed("The final balances fit the answers that clients received.", ok=acknowledged)
+
+
+def _last_read_as_audit(recording: Recording) -> list[Audit]:
+    """Jepsen's bank test has no audits. Its last read of all balances serves as one."""
+    if not (reads := balance_reads(recording)):
+        return []
+    return [Audit(reads[-1].last.node, reads[-1], by_account_name(reads[-1].result))]
 
 
 def _impossible_balance(audit: Audit, opening: dict[str, int], transfers: list[_Transfer]) -> CheckResult | None:

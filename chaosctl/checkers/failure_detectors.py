@@ -28,22 +28,25 @@ class StrongCompleteness:
         if not watches:
             return not_applicable(recording, "No node monitors another node.")
         grace_ns = round(max(recording.declared.grace, recording.declared.recovery) * 1e9)
-        crashes, suspicion = 0, None
-        for watch in watches:
-            for down_ns, until_ns in overlaps(watch.down, watch.watching):
-                due_ns = down_ns + grace_ns
-                if due_ns >= until_ns:
-                    continue
-                crashes += 1
-                detected = overlaps(watch.suspecting, [(due_ns, until_ns)])
-                if detected != [(due_ns, until_ns)]:
-                    finding = _undetected_crash(watch, down_ns, due_ns, until_ns)
-                    missed_ns = until_ns - due_ns - sum(end - start for start, end in detected)
-                    if missed_ns >= lost_ns(recording, down_ns, until_ns):
-                        return finding
-                    suspicion = suspected(finding, busy_machine(recording))
+        crashes = [
+            (watch, down_ns, until_ns)
+            for watch in watches
+            for down_ns, until_ns in overlaps(watch.down, watch.watching)
+            if down_ns + grace_ns < until_ns
+        ]
+        suspicion = None
+        for watch, down_ns, until_ns in crashes:
+            due_ns = down_ns + grace_ns
+            detected = overlaps(watch.suspecting, [(due_ns, until_ns)])
+            if detected == [(due_ns, until_ns)]:
+                continue
+            finding = _undetected_crash(watch, down_ns, due_ns, until_ns)
+            missed_ns = until_ns - due_ns - sum(end - start for start, end in detected)
+            if missed_ns >= lost_ns(recording, down_ns, until_ns):  # More than a busy machine explains.
+                return finding
+            suspicion = suspected(finding, busy_machine(recording))
         why = "Every node that stayed down was suspected by all running nodes."
-        return suspicion or passed(why, pairs=len(watches), crashes=crashes)
+        return suspicion or passed(why, pairs=len(watches), crashes=len(crashes))
 
 
 class EventualAccuracy:

@@ -2,12 +2,18 @@
 
 It is stricter than Maelstrom's (jepsen.tests.kafka), for which a message is lost only if no client ever saw it. Here
 every node must return every acknowledged message in its final polls, and committed offsets are checked too.
+
+    operation                 argument               result
+    send                      [key, message]         offset
+    poll                      {key: first offset}    {key: [[offset, message], ...]}
+    commit_offsets            {key: offset}
+    list_committed_offsets    [key, ...]             {key: offset}
 """
 
 from bisect import bisect_left
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterator
-from typing import Any, ClassVar
+from typing import ClassVar, NamedTuple
 
 from chaosctl.checkers.check import operation_evidence, value_text
 from chaosctl.history.calls import Call, calls_of
@@ -17,9 +23,6 @@ from chaosctl.verdict.advice import unsettled
 from chaosctl.verdict.result import CheckResult, passed, violated
 
 MAX_SHOWN_OFFSETS = 10
-
-Finding = tuple[str, list[Call]]
-"""The reason for a violation, and the calls that show it."""
 
 
 class Kafka:
@@ -33,19 +36,20 @@ class Kafka:
     def judge(self, recording: Recording) -> CheckResult:
         logs = _Logs(calls_of(recording))
         counts = {"messages": len(logs.acknowledged), "polls": len(logs.polls)}
-        for search in (
-            logs.wrong_messages,
-            logs.wrong_offsets,
-            logs.skipped,
-            logs.reordered,
-            logs.lost,
-            logs.forgotten,
-        ):
-            for why, calls in search():
-                return violated(why, *(operation_evidence(call.last, _describe(call)) for call in calls), **counts)
-        if why := logs.unread(recording):
+        if violation := next(logs.violations(), None):
+            return violated(violation.why, *violation.evidence, **counts)
+        if why := logs.why_incomplete(recording):
             return unsettled(recording, why, **counts)
         return passed("Every message kept its offset, and every node returned it.", **counts)
+
+
+class _Message(NamedTuple):
+    """A message in the log `key`, as a successful send or poll showed it."""
+
+    key: str
+    offset: int
+    value: object
+    call: Call
 
 
 class _Logs:
@@ -56,151 +60,168 @@ class _Logs:
         self.acknowledged = [call for call in self.sends if call.outcome == "ok"]
         self.polls = [call for call in calls if call.invoked.f == "poll" and call.outcome == "ok"]
         self.commits = [call for call in calls if call.invoked.f == "commit_offsets" and call.outcome != "fail"]
-        self.lists = [call for call in calls if call.invoked.f == "list_committed_offsets" and call.outcome == "ok"]
-        self.marks_final = any(call.invoked.final for call in calls)
-        self.last_change = max((call.last.index for call in (*self.sends, *self.commits)), default=0)
-        self.known: dict[str, dict[int, Call]] = defaultdict(dict)
+        self.listings = [call for call in calls if call.invoked.f == "list_committed_offsets" and call.outcome == "ok"]
+        self.has_final_reads = any(call.invoked.final for call in calls)
+        self.last_update_index = max((call.last.index for call in (*self.sends, *self.commits)), default=0)
+        self.messages = [message for call in (*self.acknowledged, *self.polls) for message in _messages_of(call)]
+        self.first_seen: dict[str, dict[int, Call]] = defaultdict(dict)
         """By key and offset, the first call that showed a message there."""
-        for call in sorted((*self.acknowledged, *self.polls), key=lambda call: call.last.index):
-            for key, offset, _message in _entries(call):
-                self.known[key].setdefault(offset, call)
+        for message in sorted(self.messages, key=lambda message: message.call.last.index):
+            self.first_seen[message.key].setdefault(message.offset, message.call)
 
-    def wrong_messages(self) -> Iterator[Finding]:
-        """Find polled messages that were never sent to that log, or whose send failed."""
-        sent = {(call.invoked.value[0], key_of(call.invoked.value[1])): call for call in self.sends}
-        for poll in self.polls:
-            for key, offset, message in _entries(poll):
-                send = sent.get((key, key_of(message)))
-                if send is None or send.invoked.index > poll.last.index:
-                    yield (
-                        f"Log {key} has {value_text(message)} at offset {offset}, but no client had sent it there.",
-                        [poll],
-                    )
-                elif send.outcome == "fail":
-                    yield (
-                        f"Log {key} has {value_text(message)}, but {send.last.node or 'the log'} had refused it.",
-                        [send, poll],
-                    )
+    def violations(self) -> Iterator[CheckResult]:
+        yield from self._invented_messages()
+        yield from self._conflicting_offsets()
+        yield from self._skipped_messages()
+        yield from self._reordered_messages()
+        yield from self._lost_messages()
+        yield from self._invented_commits()
+        yield from self._forgotten_commits()
 
-    def wrong_offsets(self) -> Iterator[Finding]:
-        """Find two messages at one offset, and one message at two."""
-        by_offset: dict[tuple[str, int], tuple[bytes, Any, Call]] = {}
-        by_message: dict[tuple[str, bytes], tuple[int, Call]] = {}
-        for call in (*self.acknowledged, *self.polls):
-            for key, offset, message in _entries(call):
-                identity = key_of(message)
-                other_identity, other, first = by_offset.setdefault((key, offset), (identity, message, call))
-                if other_identity != identity:
-                    both = f"{value_text(other)} and {value_text(message)}"
-                    yield f"Two messages have offset {offset} in log {key}: {both}.", [first, call]
-                first_offset, first = by_message.setdefault((key, identity), (offset, call))
-                if first_offset != offset:
-                    yield (
-                        f"{value_text(message)} is twice in log {key}, at offsets {first_offset} and {offset}.",
-                        [first, call],
-                    )
-
-    def skipped(self) -> Iterator[Finding]:
-        """Find polls that are out of order, or leave out a message before the last that they return."""
-        in_order = {key: sorted(offsets) for key, offsets in self.known.items()}
-        for poll in self.polls:
-            for key, log in poll.result.items():
-                offsets = [offset for offset, _message in log]
-                start = poll.invoked.value.get(key, 0)
-                if offsets != sorted(set(offsets)) or (offsets and offsets[0] < start):
-                    shown = ", ".join(map(str, offsets[:MAX_SHOWN_OFFSETS]))
-                    yield f"A poll of log {key} from offset {start} returned offset {shown}.", [poll]
-                elif offsets:
-                    known, returned = in_order[key], set(offsets)
-                    for offset in known[bisect_left(known, start) : bisect_left(known, offsets[-1])]:
-                        if offset not in returned:
-                            why = f"A poll from offset {start} skipped offset {offset} of log {key}."
-                            yield why, [self.known[key][offset], poll]
-
-    def reordered(self) -> Iterator[Finding]:
-        """Find a message whose offset is lower than that of one that was acknowledged before it was sent."""
-        for key in self.known:
-            sends = [call for call in self.acknowledged if call.invoked.value[0] == key]
-            by_end = sorted(sends, key=lambda call: call.last.index, reverse=True)
-            highest: Call | None = None
-            for send in sends:
-                while by_end and by_end[-1].last.index < send.invoked.index:
-                    ended = by_end.pop()
-                    highest = ended if highest is None or ended.result > highest.result else highest
-                if highest is not None and highest.result > send.result:
-                    yield f"Log {key} has a new message at offset {send.result}, before older ones.", [highest, send]
-
-    def lost(self) -> Iterator[Finding]:
-        """Find acknowledged messages that are missing from a node's final polls."""
-        for node, polls in self._final_by_node(self.polls).items():
-            shown = {(key, offset) for poll in polls for key, offset, _message in _entries(poll)}
-            for send in self.acknowledged:
-                key = send.invoked.value[0]
-                if (key, send.result) in shown:
-                    continue
-                asked = [poll for poll in polls if poll.invoked.value.get(key, send.result + 1) <= send.result]
-                if asked and not asked[-1].result.get(key):
-                    what = f"{value_text(send.invoked.value[1])}, at offset {send.result} of log {key}"
-                    yield f"{node} lost the acknowledged message {what}.", [send, asked[-1]]
-
-    def forgotten(self) -> Iterator[Finding]:
-        """Find listed offsets that no client committed, and commits that a node's final list lacks."""
-        committed = {part for commit in self.commits for part in commit.invoked.value.items()}
-        for listed in self.lists:
-            for key, offset in listed.result.items():
-                if (key, offset) not in committed:
-                    yield f"Offset {offset} of log {key} counts as committed, but no client had committed it.", [listed]
-        for node, lists in self._final_by_node(self.lists).items():
-            for key in lists[-1].invoked.value:
-                listed = lists[-1].result.get(key, -1)
-                acknowledged = [
-                    commit for commit in self.commits if commit.outcome == "ok" and key in commit.invoked.value
-                ]
-                indeterminate = {commit.invoked.value.get(key) for commit in self.commits if commit.outcome != "ok"}
-                last = max(acknowledged, key=lambda commit: commit.invoked.value[key], default=None)
-                if last is not None and listed < last.invoked.value[key] and listed not in indeterminate:
-                    yield (
-                        f"{node} forgot the committed offset {last.invoked.value[key]} of log {key}.",
-                        [last, lists[-1]],
-                    )
-
-    def unread(self, recording: Recording) -> str:
+    def why_incomplete(self, recording: Recording) -> str:
         """Return why the final polls are incomplete, or "" if every node returned every message."""
         finals = self._final_by_node(self.polls)
-        wanted = {(call.invoked.value[0], call.result) for call in self.acknowledged}
-        behind = [
-            node
-            for node in sorted({row.node for row in recording.operations if row.final} or finals)
-            if wanted - {(key, offset) for poll in finals.get(node, ()) for key, offset, _message in _entries(poll)}
-        ]
         if not finals:
             return "Nothing was compared: no final poll was answered."
+        nodes = sorted({row.node for row in recording.operations if row.final} or finals)
+        expected = _positions(self.acknowledged)
+        behind = [node for node in nodes if expected - _positions(finals.get(node, []))]
         return f"{', '.join(behind)} did not return all messages before the run ended." if behind else ""
+
+    def _invented_messages(self) -> Iterator[CheckResult]:
+        """Find polled messages that were never sent to that log, or whose send failed."""
+        sends = {(call.invoked.value[0], key_of(call.invoked.value[1])): call for call in self.sends}
+        for poll in self.polls:
+            for key, offset, value, _ in _messages_of(poll):
+                send = sends.get((key, key_of(value)))
+                if send is None or send.invoked.index > poll.last.index:
+                    why = f"Log {key} has {value_text(value)} at offset {offset}, but no client had sent it there."
+                    yield _violation(why, poll)
+                elif send.outcome == "fail":
+                    why = f"Log {key} has {value_text(value)}, but {send.last.node or 'the log'} had refused it."
+                    yield _violation(why, send, poll)
+
+    def _conflicting_offsets(self) -> Iterator[CheckResult]:
+        """Find two messages at one offset, and one message at two."""
+        by_offset: dict[tuple[str, int], _Message] = {}
+        by_value: dict[tuple[str, bytes], _Message] = {}
+        for message in self.messages:
+            key, offset, value, call = message
+            first = by_offset.setdefault((key, offset), message)
+            if key_of(first.value) != key_of(value):
+                both = f"{value_text(first.value)} and {value_text(value)}"
+                yield _violation(f"Two messages have offset {offset} in log {key}: {both}.", first.call, call)
+            first = by_value.setdefault((key, key_of(value)), message)
+            if first.offset != offset:
+                why = f"{value_text(value)} is twice in log {key}, at offsets {first.offset} and {offset}."
+                yield _violation(why, first.call, call)
+
+    def _skipped_messages(self) -> Iterator[CheckResult]:
+        """Find polls that are out of order, or leave out a message before the last that they return."""
+        known_offsets = {key: sorted(offsets) for key, offsets in self.first_seen.items()}
+        for poll in self.polls:
+            for key, log in poll.result.items():
+                if log:
+                    yield from self._gaps(poll, key, known_offsets[key])
+
+    def _gaps(self, poll: Call, key: str, known_offsets: list[int]) -> Iterator[CheckResult]:
+        offsets = [offset for offset, _value in poll.result[key]]
+        start = poll.invoked.value.get(key, 0)
+        if offsets != sorted(set(offsets)) or offsets[0] < start:
+            shown = ", ".join(map(str, offsets[:MAX_SHOWN_OFFSETS]))
+            yield _violation(f"A poll of log {key} from offset {start} returned offset {shown}.", poll)
+            return
+        expected = known_offsets[bisect_left(known_offsets, start) : bisect_left(known_offsets, offsets[-1])]
+        for offset in sorted(set(expected) - set(offsets)):
+            why = f"A poll from offset {start} skipped offset {offset} of log {key}."
+            yield _violation(why, self.first_seen[key][offset], poll)
+
+    def _reordered_messages(self) -> Iterator[CheckResult]:
+        """Find a message with a lower offset than one that was acknowledged before it was sent."""
+        for key in self.first_seen:
+            sends = [_sent_message(call) for call in self.acknowledged if call.invoked.value[0] == key]
+            by_answer = deque(sorted(sends, key=lambda sent: sent.call.last.index))
+            highest: _Message | None = None
+            for sent in sends:
+                while by_answer and by_answer[0].call.last.index < sent.call.invoked.index:
+                    earlier = by_answer.popleft()
+                    if highest is None or earlier.offset > highest.offset:
+                        highest = earlier
+                if highest is not None and highest.offset > sent.offset:
+                    why = f"Log {key} has a new message at offset {sent.offset}, before older ones."
+                    yield _violation(why, highest.call, sent.call)
+
+    def _lost_messages(self) -> Iterator[CheckResult]:
+        """Find acknowledged messages that lie beyond the end of a node's log, according to its final polls."""
+        for node, polls in self._final_by_node(self.polls).items():
+            returned = _positions(polls)
+            for key, offset, value, send in map(_sent_message, self.acknowledged):
+                if (key, offset) in returned:
+                    continue
+                covering = [poll for poll in polls if key in poll.invoked.value and poll.invoked.value[key] <= offset]
+                if covering and not covering[-1].result.get(key):
+                    why = f"{node} lost the acknowledged message {value_text(value)}, at offset {offset} of log {key}."
+                    yield _violation(why, send, covering[-1])
+
+    def _invented_commits(self) -> Iterator[CheckResult]:
+        committed = {position for commit in self.commits for position in commit.invoked.value.items()}
+        for listing in self.listings:
+            for key, offset in listing.result.items():
+                if (key, offset) not in committed:
+                    why = f"Offset {offset} of log {key} counts as committed, but no client had committed it."
+                    yield _violation(why, listing)
+
+    def _forgotten_commits(self) -> Iterator[CheckResult]:
+        """Find a final listing below the highest acknowledged commit. An indeterminate commit may have lowered it."""
+        for node, (*_, listing) in self._final_by_node(self.listings).items():
+            for key in listing.invoked.value:
+                commits = [(call.invoked.value[key], call) for call in self.commits if key in call.invoked.value]
+                acknowledged = {offset: call for offset, call in reversed(commits) if call.outcome == "ok"}
+                indeterminate = {offset for offset, call in commits if call.outcome != "ok"}
+                if not acknowledged:
+                    continue
+                listed, highest = listing.result.get(key, -1), max(acknowledged)
+                if listed < highest and listed not in indeterminate:
+                    why = f"{node} forgot the committed offset {highest} of log {key}."
+                    yield _violation(why, acknowledged[highest], listing)
 
     def _final_by_node(self, calls: list[Call]) -> dict[str, list[Call]]:
         """Group final reads by node. In an imported history, they are the reads after the last send or commit."""
         by_node: dict[str, list[Call]] = defaultdict(list)
         for call in calls:
-            if call.invoked.final or (not self.marks_final and call.invoked.index > self.last_change):
+            if call.invoked.final or (not self.has_final_reads and call.invoked.index > self.last_update_index):
                 by_node[call.last.node or "The log"].append(call)
         return by_node
 
 
-def _entries(call: Call) -> list[tuple[str, int, Any]]:
-    """Return (key, offset, message) for each message of a successful send or poll."""
+def _messages_of(call: Call) -> list[_Message]:
     if call.invoked.f == "send":
-        return [(call.invoked.value[0], call.result, call.invoked.value[1])]
-    return [(key, offset, message) for key, log in call.result.items() for offset, message in log]
+        return [_sent_message(call)]
+    return [_Message(key, offset, value, call) for key, log in call.result.items() for offset, value in log]
+
+
+def _sent_message(send: Call) -> _Message:
+    return _Message(key=send.invoked.value[0], offset=send.result, value=send.invoked.value[1], call=send)
+
+
+def _positions(calls: list[Call]) -> set[tuple[str, int]]:
+    """Return the (key, offset) of every message in these sends or polls."""
+    return {(message.key, message.offset) for call in calls for message in _messages_of(call)}
+
+
+def _violation(why: str, *calls: Call) -> CheckResult:
+    return violated(why, *(operation_evidence(call.last, _describe(call)) for call in calls))
 
 
 def _describe(call: Call) -> str:
-    node, asked, answer = call.last.node or call.last.client or "the log", call.invoked.value, value_text(call.result)
+    node = call.last.node or call.last.client or "the log"
+    argument, answer = call.invoked.value, value_text(call.result)
     match call.invoked.f:
         case "send":
-            return f"{node} received {value_text(asked[1])} for log {asked[0]}: offset {answer}"
+            return f"{node} received {value_text(argument[1])} for log {argument[0]}: offset {answer}"
         case "poll":
-            return f"{node} answered the poll {value_text(asked)} with {answer}"
+            return f"{node} answered the poll {value_text(argument)} with {answer}"
         case "commit_offsets":
-            return f"{node} acknowledged the committed offsets {value_text(asked)}"
+            return f"{node} acknowledged the committed offsets {value_text(argument)}"
         case _:
             return f"{node} returned the committed offsets {answer}"

@@ -5,6 +5,8 @@ M. Herlihy and J. Wing, "Linearizability: A Correctness Condition for Concurrent
 violation.
 """
 
+from collections.abc import Callable
+from functools import partial
 from typing import Any, ClassVar
 
 from chaosctl.checkers.check import count_text, value_text
@@ -57,17 +59,26 @@ class Linearizable:
         if all(call.outcome != "ok" for call in calls):
             return no_answer(recording, "No operation succeeded.")
         objects = objects_of(calls, model)
-        result = judge_objects(objects, model, models=models_of(objects, model, recording.declared))
-        return too_few(recording, result.why, **result.counts) if result.why == why_nothing_compared(model) else result
+        models = models_of(objects, model, recording.declared)
+        return judge_objects(objects, model, models=models, if_vacuous=partial(too_few, recording))
 
 
 def judge_objects(
-    objects: Objects, model: Model, budgets: tuple[int, ...] = BUDGETS, models: dict[Any, Model] | None = None
+    objects: Objects,
+    model: Model,
+    budgets: tuple[int, ...] = BUDGETS,
+    models: dict[Any, Model] | None = None,
+    if_vacuous: Callable[..., CheckResult] = untested,
 ) -> CheckResult:
-    """Check each object. `models` overrides `model` for objects with an initial value."""
+    """Check each object.
+
+    `models` overrides `model` for objects with an initial value. `if_vacuous` builds the result from a reason and
+    counts if no answer could have been wrong.
+    """
     models = models or dict.fromkeys(objects, model)
     undecided = {key: steps_of(calls, model) for key, calls in objects.items()}
-    count, compared = sum(map(len, undecided.values())), count_compared(objects, undecided, models, by_session=False)
+    count = sum(map(len, undecided.values()))
+    compared = count_compared(objects, undecided, models, by_session=False)
     if (failure := first_without_order(undecided, models, budgets)) is not None:
         key, result = failure
         return explain_violation(key, objects[key], undecided[key], models[key], result)
@@ -78,7 +89,7 @@ def judge_objects(
             "Use fewer clients or more keys."
         )
     if not compared:
-        return untested(why_nothing_compared(model), operations=count)
+        return if_vacuous(why_nothing_compared(model), operations=count)
     why = f"One order of {count_text(count, 'operation')} explains {count_text(compared, 'answer')}."
     return passed(why, answers=compared, operations=count, keys=len(objects))
 

@@ -1,7 +1,7 @@
 """Explains a violation of linearizability: the wrong answer, the valid answers, and the write that it missed."""
 
-from collections.abc import Iterable, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Hashable, Iterable, Sequence
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -30,12 +30,12 @@ MAX_SUSPECT_READS = 6
 
 MAX_CONFIGURATIONS_PER_SUSPECT = 30_000
 
-NO_VALUE: Any = object()
+NO_VALUE = object()
 """Marks an operation that observes or writes no whole value, such as an append."""
 
 
 def explain_violation(
-    key: Any, calls: list[Call], steps: list[Step], model: Model, result: SearchResult
+    key: Hashable, calls: list[Call], steps: list[Step], model: Model, result: SearchResult
 ) -> CheckResult:
     """Return the failed check for one object. `result` is the search result for all of its `steps`."""
     invalid = shortest_invalid_prefix(steps, model, result)
@@ -44,6 +44,7 @@ def explain_violation(
     order = linearization_of(prefix(invalid, model, end - 1), model)
     involved = shrink(invalid, model, last)
     blamed = _wrong_operation(steps, involved, model, last)
+
     answers = valid_answers(invalid, model, blamed, order)
     overwrite = _overwrite_before(invalid, model, blamed)
     expected_writes = [_writer_of(answer, invalid, model, order) for answer in answers[:MAX_EXPECTED_ANSWERS]]
@@ -58,11 +59,12 @@ def explain_violation(
         instead=[_state_text(answer) for answer in answers],
         missed=calls[missed.number].invoked.index if missed else None,
     )
-    decisive = [blamed, last, *([overwrite.seen] if overwrite else []), missed, *expected_writes]
-    decisive += [_writer_of(_observed_value(blamed), invalid, model, order), *([] if overwrite else reversed(involved))]
-    numbers = dict.fromkeys(step.number for step in decisive if step is not None)
-    shown = sorted(list(numbers)[:MAX_SHOWN_OPERATIONS])
-    evidence = [_evidence(key, calls[number], end) for number in shown]
+
+    by_relevance = [blamed, last, overwrite.seen if overwrite else None, missed, *expected_writes]
+    by_relevance.append(_writer_of(_observed_value(blamed), invalid, model, order))
+    if not overwrite:
+        by_relevance += reversed(involved)
+    evidence = [_evidence(key, calls[number], end) for number in _shown_numbers(by_relevance)]
     violation = violated(_reason(key, calls[blamed.number], blamed, overwrite), *evidence, involved=len(involved))
     return replace(violation, contradiction=contradiction)
 
@@ -70,7 +72,7 @@ def explain_violation(
 class _Overwrite(NamedTuple):
     """Proof that a read is stale: the operation `seen` showed the newer value `by` before the read began."""
 
-    by: Any
+    by: object
     seen: Step
 
 
@@ -81,11 +83,9 @@ def _wrong_operation(steps: list[Step], involved: Iterable[Step], model: Model, 
     correct answer.
     """
     reads = [step for step in involved if step.f in model.reads and step.number != last.number][-MAX_SUSPECT_READS:]
-    best, furthest = last, _furthest(steps, model, last) if reads else 0
-    for read in reads:
-        if (reached := _furthest(steps, model, read)) > furthest:
-            best, furthest = read, reached
-    return best
+    if not reads:
+        return last
+    return max([last, *reads], key=lambda suspect: _furthest(steps, model, without=suspect))
 
 
 def _furthest(steps: list[Step], model: Model, without: Step) -> int:
@@ -118,16 +118,22 @@ def _overwrite_before(steps: Sequence[Step], model: Model, read: Step) -> _Overw
     return None
 
 
-def _writer_of(value: Any, steps: Sequence[Step], model: Model, order: Linearization) -> Step | None:
+def _writer_of(value: object, steps: Sequence[Step], model: Model, order: Linearization) -> Step | None:
     """Return the update that produced a state, or None for the initial state."""
     if direct := [step for step in steps if _written_value(step) == value]:
         return direct[-1]
     by_number = {step.number: step for step in steps}
-    left = [by_number[number] for number, state in order if state == value and number in by_number]
-    return next((step for step in left if step.f not in model.reads), None)
+    producers = [by_number[number] for number, state in order if state == value and number in by_number]
+    return next((step for step in producers if step.f not in model.reads), None)
 
 
-def _reason(key: Any, call: Call, step: Step, overwrite: _Overwrite | None) -> str:
+def _shown_numbers(by_relevance: list[Step | None]) -> list[int]:
+    """Return the numbers of the most relevant steps, each once, in order of invocation."""
+    numbers = list(dict.fromkeys(step.number for step in by_relevance if step is not None))
+    return sorted(numbers[:MAX_SHOWN_OPERATIONS])
+
+
+def _reason(key: Hashable, call: Call, step: Step, overwrite: _Overwrite | None) -> str:
     operation = call_text(call, key)
     if overwrite is None:
         return f"No valid order of the operations explains this answer: {operation}."
@@ -136,12 +142,12 @@ def _reason(key: Any, call: Call, step: Step, overwrite: _Overwrite | None) -> s
     return f"{operation}, but {value_text(overwrite.by)} had already replaced {_stale_value_text(step)}."
 
 
-def _evidence(key: Any, call: Call, end: int) -> Evidence:
+def _evidence(key: Hashable, call: Call, end: int) -> Evidence:
     """Describe a call as it stood at row `end`, where the invalid prefix ends."""
     if call.outcome == "ok" and call.last.index <= end:
         return operation_evidence(call.last, call_text(call, key))
     when = at(call.invoked.time)
-    text = f"{call_text(call, key).removesuffix(', no answer')} {when}"
+    text = f"{call_text(call, key, mark_unanswered=False)} {when}"
     text += ", answered later" if call.outcome == "ok" else ", no answer"
     return Evidence(text, operations=(call.invoked.index,), time_ns=call.invoked.time)
 
@@ -150,15 +156,19 @@ def _stale_value_text(step: Step) -> str:
     return value_text(_observed_value(step)) if step.f == "cas" else "it"
 
 
-def _observed_value(step: Step) -> Any:
-    return step.value if step.f in ("read", "get") else step.value[0] if step.f == "cas" else NO_VALUE
+def _observed_value(step: Step) -> object:
+    if step.f == "cas":
+        return step.value[0]
+    return step.value if step.f in ("read", "get") else NO_VALUE
 
 
-def _written_value(step: Step) -> Any:
-    return step.value if step.f in ("write", "put") else step.value[1] if step.f == "cas" else NO_VALUE
+def _written_value(step: Step) -> object:
+    if step.f == "cas":
+        return step.value[1]
+    return step.value if step.f in ("write", "put") else NO_VALUE
 
 
-def _state_text(state: Any) -> str:
+def _state_text(state: object) -> str:
     """Format a state. Sets are sorted, so that equal states look equal."""
     if isinstance(state, frozenset):
         return value_text(sorted(state, key=value_text))

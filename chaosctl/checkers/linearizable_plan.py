@@ -101,13 +101,7 @@ class Plan:
         cached = self._candidates.get(position)
         if cached is None:
             updates = sorted(self.points[position].updates, reverse=True)
-            twins = None
-            if len({update.kind for update in updates}) < len(updates):
-                twins, earlier_twins = {}, dict[int, int]()
-                for _returned, bit, kind, _state, _position in reversed(updates):
-                    twins[bit] = earlier_twins.get(kind, 0)
-                    earlier_twins[kind] = twins[bit] | bit
-            cached = self._candidates[position] = updates, twins
+            cached = self._candidates[position] = updates, _earlier_twins(updates)
         return cached
 
 
@@ -144,6 +138,18 @@ class Transitions:
         return cached
 
 
+def _earlier_twins(updates: list[Pending]) -> dict[int, int] | None:
+    """Map each update's bit to the bits of equal updates that return earlier. None if all updates differ."""
+    if len({update.kind for update in updates}) == len(updates):
+        return None
+    twins: dict[int, int] = {}
+    bits_by_kind: dict[int, int] = {}
+    for update in reversed(updates):
+        twins[update.bit] = bits_by_kind.get(update.kind, 0)
+        bits_by_kind[update.kind] = twins[update.bit] | update.bit
+    return twins
+
+
 def _return_points(steps: Sequence[Step], transitions: Transitions, bits: list[int]) -> Iterator[ReturnPoint]:
     """Yield the return points in order, and append each step's bit to `bits`.
 
@@ -151,8 +157,8 @@ def _return_points(steps: Sequence[Step], transitions: Transitions, bits: list[i
     """
     read_names, blind_names = transitions.model.reads, transitions.model.blind
     kinds: dict[tuple[str, Any], tuple[int, int]] = {}
-    pending: list[tuple[int, int]] = []
-    free: list[int] = []
+    pending: list[tuple[int, int]] = []  # A heap of (row of the return, position in `steps`).
+    free: list[int] = []  # Bits that can be reused.
     updates: dict[int, Pending] = {}
     reads: dict[int, Pending] = {}
     update_snapshot: tuple[Pending, ...] | None = ()  # Shared between points. None when outdated.
@@ -160,6 +166,7 @@ def _return_points(steps: Sequence[Step], transitions: Transitions, bits: list[i
     fits: dict[int, int] = {}
     needed = optional = blind = 0
     for position, (_number, f, value, invoked, returned) in enumerate((*steps, END_OF_HISTORY)):
+        # First all returns that precede this invocation.
         while pending and pending[0][0] < invoked:
             ends, ending = heappop(pending)
             bit = bits[ending]
@@ -181,8 +188,10 @@ def _return_points(steps: Sequence[Step], transitions: Transitions, bits: list[i
                 update_snapshot = None
         if position == len(steps):
             return
+
+        # Then the invocation itself, which makes the operation pending.
         kind, state = kinds.get((f, value)) or _new_kind(transitions, kinds, f, value)
-        bit = free.pop() if free else 1 << len(updates) + len(reads)
+        bit = free.pop() if free else 1 << (len(updates) + len(reads))
         bits.append(bit)
         if returned is None:
             optional |= bit

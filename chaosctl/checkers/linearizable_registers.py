@@ -57,7 +57,7 @@ def find_impossible_read(steps: Sequence[Step], initial: Any) -> Step | None:
             _returned, ending, seen, concurrent, since = heappop(waiting)
             for bit in begun[since:]:
                 concurrent |= bit
-            observed = None if ending.f == "write" else ending.value if ending.f == "read" else ending.value[0]
+            observed = ending.value[0] if ending.f == "cas" else ending.value
             if ending.f != "write" and not (seen | concurrent) & bits.get(observed, 0):
                 return ending
             possible &= concurrent | (bits[observed] if ending.f == "read" else updates.pop(ending.number))
@@ -109,13 +109,14 @@ def _check_values(values: _Values, unanswered: dict[Any, Step], initial: Any) ->
     """Match each observed value with its write. An indeterminate write took effect if its value was observed."""
     wanted = [*values.readers, *(step.value[0] for step in values.writer.values() if step.f == "cas")]
     while wanted:
-        if (step := unanswered.pop(value := wanted.pop(), None)) is not None:
+        value = wanted.pop()
+        if (step := unanswered.pop(value, None)) is not None:
             values.writer[value] = step
             if step.f == "cas":
                 wanted.append(step.value[0])
-    for value, read in values.readers.items():
+    for value, reads in values.readers.items():
         if value not in values.writer and value != initial:
-            return (read[0],)
+            return (reads[0],)
     for step in values.writer.values():
         if step.f == "cas":
             old = step.value[0]
@@ -130,7 +131,7 @@ def _check_blocks(values: _Values, initial: Any) -> tuple[Step, ...]:
     roots = [initial, *(value for value, step in values.writer.items() if step.f != "cas")]
     for root in roots:
         block = _Block(first_end=INITIAL_WRITE) if root == initial else _Block()
-        if conflict := _fill(block, values, root):
+        if conflict := _add_chain(block, values, root):
             return conflict
         (forward if block.first_end < block.last_begin else backward).append(block)
     if unreachable := _unreachable_cas(values, roots):
@@ -138,18 +139,18 @@ def _check_blocks(values: _Values, initial: Any) -> tuple[Step, ...]:
     return _overlap(forward, backward)
 
 
-def _fill(block: _Block, values: _Values, value: Any) -> tuple[Step, ...]:
+def _add_chain(block: _Block, values: _Values, value: Any) -> tuple[Step, ...]:
     """Add the chain of operations that starts at `value`. Return two that contradict real time, if any.
 
     The order is fixed: the write, its reads in any order, the cas that replaced it, the reads of that, and so on.
     """
     while True:
         writer = values.writer.get(value)
-        if writer is not None and (conflict := _add(block, writer, block.begins)):
+        if writer is not None and (conflict := _extend_zone(block, writer, block.begins)):
             return conflict
         before = block.begins
         for reader in values.readers.get(value, ()):
-            if conflict := _add(block, reader, before):
+            if conflict := _extend_zone(block, reader, before):
                 return conflict
         replacer = values.replacer.get(value)
         if replacer is None:
@@ -157,7 +158,7 @@ def _fill(block: _Block, values: _Values, value: Any) -> tuple[Step, ...]:
         value = replacer.value[1]
 
 
-def _add(block: _Block, step: Step, before: Step | None) -> tuple[Step, ...]:
+def _extend_zone(block: _Block, step: Step, before: Step | None) -> tuple[Step, ...]:
     """Extend the zone by `step`. Return both steps if it returned before its predecessor `before` began."""
     _number, _f, _value, invoked, returned = step
     if returned is None:

@@ -15,11 +15,12 @@ Six rules prune the search. The tests compare each with brute force.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from chaosctl.checkers.linearizable_models import Model, Register
-from chaosctl.checkers.linearizable_plan import NEVER, NO_STATE, Plan, ReturnPoint, Step, Transitions
+from chaosctl.checkers.linearizable_plan import NEVER, NO_STATE, Pending, Plan, ReturnPoint, Step, Transitions
 from chaosctl.checkers.linearizable_registers import find_impossible_read, find_zone_conflict
 
 NOT_CACHED = -2
@@ -165,21 +166,31 @@ def _is_observed(transitions: Transitions, point: ReturnPoint, state: int, neede
     return False
 
 
+class _Upcoming(NamedTuple):
+    """The reads and resets that lie ahead of a return point."""
+
+    pending_resets: int
+    """A bit set."""
+    next_read: int
+    """An index into `_Lookahead.returns`."""
+    next_reset: int
+    """The row of its invocation, or NEVER."""
+
+
 class _Lookahead:
     """An index of the upcoming reads and resets, for models whose state accumulates."""
 
     def __init__(self, plan: Plan) -> None:
         self._plan, model = plan, plan.transitions.model
         self._resets = [step.invoked for step in plan.steps if step.f in model.resets]
-        self._at: dict[int, tuple[int, int, int]] = {}
+        self._at: dict[int, _Upcoming] = {}
         self.returns = sorted(
             (step.returned, number)
             for number, step in enumerate(plan.steps)
             if step.f in model.reads and step.returned is not None
         )
 
-    def at(self, position: int) -> tuple[int, int, int]:
-        """Return the bits of pending resets, the next read's index in `returns`, and the row of the next reset."""
+    def at(self, position: int) -> _Upcoming:
         cached = self._at.get(position)
         if cached is None:
             steps, resets = self._plan.steps, self._plan.transitions.model.resets
@@ -188,7 +199,7 @@ class _Lookahead:
             resetting = sum(update.bit for update in point.updates if steps[update.position].f in resets)
             following = bisect_right(self._resets, returned)
             limit = self._resets[following] if following < len(self._resets) else NEVER
-            cached = self._at[position] = resetting, bisect_left(self.returns, (returned, 0)), limit
+            cached = self._at[position] = _Upcoming(resetting, bisect_left(self.returns, (returned, 0)), limit)
         return cached
 
 
@@ -211,6 +222,7 @@ def _is_out_of_reach(plan: Plan, lookahead: _Lookahead, position: int, configura
 
 
 def _forward(trail: Trail) -> list[tuple[int, int]]:
+    """Return the (position, bit) of each choice, oldest first."""
     choices = []
     while trail is not None:
         trail, position, bit = trail
@@ -225,9 +237,10 @@ class _Replay:
         self.plan, self.transitions = plan, plan.transitions
         self.state = plan.transitions.state(plan.transitions.model.initial)
         self.order: list[tuple[int, int]] = []
+        """Each step's position in `Plan.steps`, and the state after it."""
         self.done: set[int] = set()
-        self.hidden: dict[int, tuple[int, int]] = {}
-        """For each overwritten update: the position in `order` of the update that hid it, and its own kind."""
+        self.hidden: dict[Pending, int] = {}
+        """For each overwritten update: the position in `order` of the update that hid it."""
 
     def run(self, trail: list[tuple[int, int]]) -> Linearization:
         position, points = 0, self.plan.points
@@ -239,14 +252,16 @@ class _Replay:
             self._apply_update(points[position], bit)
         for point in points[position:]:
             self._apply_reads(point)
-        before: dict[int, list[tuple[int, int]]] = {}
-        for number, (at, kind) in self.hidden.items():
-            before.setdefault(at, []).append((number, kind))
-        merged: list[tuple[int, int]] = []
-        for at, effect in enumerate(self.order):
-            merged += [(number, self.transitions.move(effect[1], kind)) for number, kind in before.get(at, ())]
-            merged.append(effect)
-        return [(self.plan.steps[number].number, self.transitions.states[state]) for number, state in merged]
+        return [(self.plan.steps[step].number, self.transitions.states[state]) for step, state in self._with_hidden()]
+
+    def _with_hidden(self) -> Iterator[tuple[int, int]]:
+        """Yield `order`, with each overwritten update right before the one that hid it."""
+        hidden_by: defaultdict[int, list[Pending]] = defaultdict(list)
+        for update, index in self.hidden.items():
+            hidden_by[index].append(update)
+        for index, (step, state) in enumerate(self.order):
+            yield from ((update.position, update.state) for update in hidden_by[index])
+            yield step, state
 
     def _apply_reads(self, point: ReturnPoint) -> None:
         for read in point.reads:
@@ -255,15 +270,14 @@ class _Replay:
 
     def _apply_update(self, point: ReturnPoint, bit: int) -> None:
         """Apply an update. If it is blind, it hides the other pending blind updates."""
-        updates = point.updates
-        _returned, _bit, taken, blind_state, number = next(update for update in updates if update.bit == bit)
-        self.hidden.pop(number, None)
-        if blind_state != NO_STATE:
-            for returned, _other, kind, left, other in updates:
-                if left != NO_STATE and other not in self.done and other != number and returned != NEVER:
-                    self.hidden[other] = (len(self.order), kind)
-        self.state = self.transitions.move(self.state, taken)
-        self._record(number)
+        update = next(update for update in point.updates if update.bit == bit)
+        self.hidden.pop(update, None)
+        self.state = self.transitions.move(self.state, update.kind)
+        self._record(update.position)
+        if update.state != NO_STATE:
+            for other in point.updates:
+                if other.state != NO_STATE and other.returned != NEVER and other.position not in self.done:
+                    self.hidden[other] = len(self.order) - 1
         self._apply_reads(point)
 
     def _record(self, number: int) -> None:

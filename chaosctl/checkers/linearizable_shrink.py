@@ -62,22 +62,24 @@ def linearization_of(steps: list[Step], model: Model) -> Linearization:
 
 def shrink(steps: list[Step], model: Model, last: Step) -> list[Step]:
     """Remove the reads, and a register's unread writes, that the violation does not need. Keeps `last`."""
-    left = list(steps)
+    kept = list(steps)
     if isinstance(model, Register):
         core = _with_writers(steps, (*decide(steps, model, MAX_CONFIGURATIONS).involved, last))
-        left = core if _is_invalid(core, model) else left
-    reads = [step.number for step in left if step.f in model.reads and step is not last]
+        if _is_invalid(core, model):
+            kept = core
+    reads = [step.number for step in kept if step.f in model.reads and step is not last]
     size, budget = len(reads), MAX_SHRINK_WORK
-    while size and budget > 0:
+    while size and budget > 0:  # Remove ever smaller chunks of reads, as in delta debugging.
         for start in range(0, len(reads), size):
             removed = set(reads[start : start + size])
-            rest = _without_unread_writes([step for step in left if step.number not in removed], model, last)
-            if len(rest) < len(left) and budget > 0:
+            rest = _without_unread_writes([step for step in kept if step.number not in removed], model, last)
+            if len(rest) < len(kept) and budget > 0:
                 result = decide(rest, model, budget)
                 budget -= result.configurations + len(rest)
-                left = rest if result.is_linearizable is False else left
+                if result.is_linearizable is False:
+                    kept = rest
         size //= 2
-    return left
+    return kept
 
 
 def valid_answers(steps: list[Step], model: Model, last: Step, order: Linearization) -> list[Any]:
@@ -89,16 +91,13 @@ def valid_answers(steps: list[Step], model: Model, last: Step, order: Linearizat
     under_way = [step for step in rest if step.returned is None or step.returned > last.invoked]
     answers = [state, *(model.apply(state, step.f, step.value) for step in under_way if step.f not in model.reads)]
     answers += [state for _number, state in reversed(order)]
-    possible = []
-    for answer in list(dict.fromkeys(candidate for candidate in answers if candidate is not IMPOSSIBLE))[
-        :MAX_TRIED_ANSWERS
-    ]:
-        result = decide(
-            sorted([*rest, last._replace(value=answer)], key=_invoked), model, MAX_CONFIGURATIONS // MAX_TRIED_ANSWERS
-        )
-        if result.is_linearizable:
-            possible.append(answer)
-    return possible
+    candidates = [answer for answer in dict.fromkeys(answers) if answer is not IMPOSSIBLE]
+    valid = []
+    for answer in candidates[:MAX_TRIED_ANSWERS]:
+        corrected = sorted([*rest, last._replace(value=answer)], key=_invoked)
+        if decide(corrected, model, MAX_CONFIGURATIONS // MAX_TRIED_ANSWERS).is_linearizable:
+            valid.append(answer)
+    return valid
 
 
 def _is_invalid(steps: list[Step], model: Model) -> bool:

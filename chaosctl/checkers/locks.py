@@ -6,17 +6,19 @@ then safe: M. Kleppmann, "How to do distributed locking" (2016).
 `with_owners` prepares an imported lock history for the `linearizable` check.
 """
 
+from collections import deque
 from dataclasses import replace
+from itertools import zip_longest
 from typing import Any, ClassVar
 
-from msgspec.structs import replace as changed
+from msgspec import structs
 
 from chaosctl.checkers.check import operation_evidence
-from chaosctl.history.calls import Call, calls_of
+from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import OWN_RULES, Operation
 from chaosctl.verdict.advice import too_few
-from chaosctl.verdict.result import CheckResult, Rank, passed, untested, violated
+from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 
 FOREVER_NS = 2**63
 
@@ -34,33 +36,25 @@ class MutualExclusion:
     needs: ClassVar[tuple[str, ...]] = ("ok:acquire",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        released: dict[str, Call] = {}
-        for call in calls_of(recording, "release"):
-            if call.outcome != "fail" or call.error in OWN_RULES:  # Other failures never reached the lock.
-                released.setdefault(_owner(call), call)
+        releases = _first_releases(recording)
         lease_ns = round(float(recording.declared.workload_options.get("lease") or 0) * 1e9) or FOREVER_NS
         acquired = _acquired(recording)
         if len(acquired) < 2:
             return too_few(recording, "Nothing was compared: fewer than two acquires succeeded.")
-        holder, until_ns, forgotten = acquired[0], 0, None
+        holder, held_until_ns = acquired[0], 0
+        forgotten: CheckResult | None = None
         for call in acquired:
-            if call.last.time < until_ns:
+            if call.last.time < held_until_ns:
                 why = f"{_owner(call)} acquired the lock while {_owner(holder)} still held it."
-                return violated(
-                    why,
-                    *(
-                        operation_evidence(grant.last, f"{grant.last.node} gave it to {_owner(grant)}")
-                        for grant in (holder, call)
-                    ),
-                )
-            end_ns, release = call.invoked.time + lease_ns, released.get(_owner(call))
-            if release is not None and release.outcome == "fail" and release.last.time < end_ns:
-                why = f"{_owner(call)} held the lock, but {release.last.node} refused its release: {release.error}."
-                forgotten = forgotten or violated(
-                    why, operation_evidence(call.last, f"{call.last.node} gave it to {_owner(call)}")
-                )
-            end_ns = min(end_ns, release.invoked.time) if release is not None else end_ns
-            holder, until_ns = max((holder, until_ns), (call, end_ns), key=lambda held: held[1])
+                return violated(why, _grant_evidence(holder), _grant_evidence(call))
+            end_ns = call.invoked.time + lease_ns  # The lease may have begun as early as the request.
+            if release := releases.get(_owner(call)):
+                if forgotten is None and release.outcome == "fail" and release.last.time < end_ns:
+                    why = f"{_owner(call)} held the lock, but {release.last.node} refused its release: {release.error}."
+                    forgotten = violated(why, _grant_evidence(call))
+                end_ns = min(end_ns, release.invoked.time)
+            if end_ns > held_until_ns:
+                holder, held_until_ns = call, end_ns
         return forgotten or passed("No two owners held the lock at the same time.", owners=len(acquired))
 
 
@@ -74,23 +68,21 @@ class FreeLockGranted:
 
     def judge(self, recording: Recording) -> CheckResult:
         """Look for a refusal while no client can have held the lock. An indeterminate acquire may hold it for ever."""
-        released = {_owner(call): call.last.time for call in calls_of(recording, "release") if call.outcome == "ok"}
-        until_ns, last, refused = -1, None, 0
+        released_ns = {_owner(call): call.last.time for call in answered(recording, "release")}
         acquires = calls_of(recording, "acquire")
-        for call, following in zip(acquires, [*acquires[1:], None], strict=True):
-            is_uncontended = until_ns < call.invoked.time and (
-                following is None or call.last.time < following.invoked.time
-            )
-            if call.outcome == "fail" and call.error in OWN_RULES:
-                refused += 1
-                if is_uncontended and last is not None:
-                    why = f"{call.last.node} refused {_owner(call)}, but no client held the lock after {_owner(last)}."
-                    return violated(why, operation_evidence(call.last, f"{call.last.node} answered {call.error}"))
-            end_ns = call.last.time
+        holder: Call | None = None
+        busy_until_ns, refused = -1, 0
+        for call, following in zip_longest(acquires, acquires[1:]):
             if call.outcome != "fail":
-                end_ns = released.get(_owner(call), FOREVER_NS) if call.outcome == "ok" else FOREVER_NS
-                last = call
-            until_ns = max(until_ns, end_ns)
+                holder = call
+            elif call.error in OWN_RULES:
+                refused += 1
+                overlaps_next = following is not None and following.invoked.time <= call.last.time
+                if holder and busy_until_ns < call.invoked.time and not overlaps_next:
+                    node = call.last.node
+                    why = f"{node} refused {_owner(call)}, but no client held the lock after {_owner(holder)}."
+                    return violated(why, operation_evidence(call.last, f"{node} answered {call.error}"))
+            busy_until_ns = max(busy_until_ns, _may_block_until_ns(call, released_ns))
         return passed("Each refused request met another owner.", refused=refused)
 
 
@@ -109,19 +101,8 @@ class FencingTokens:
             return untested(
                 why, operation_evidence(tokenless.last, f"{tokenless.last.node} gave the lock to {_owner(tokenless)}")
             )
-        by_token: dict[int, Call] = {}
-        for call in acquired:
-            if (other := by_token.setdefault(call.result["token"], call)) is not call:
-                return _token_violation(other, call, "the same token as")
-        answered = iter(acquired)
-        before, highest = next(answered), acquired[0]
-        for call in sorted(acquired, key=lambda call: call.invoked.time):
-            while before.last.time < call.invoked.time:
-                highest = max(highest, before, key=lambda grant: grant.result["token"])
-                before = next(answered)
-            if highest.last.time < call.invoked.time and call.result["token"] < highest.result["token"]:
-                return _token_violation(highest, call, "a lower token than")
-        return passed("Each owner had a greater token than all owners before.", owners=len(acquired))
+        violation = _repeated_token(acquired) or _falling_token(acquired)
+        return violation or passed("Each owner had a greater token than all owners before.", owners=len(acquired))
 
 
 def names_owners(calls: list[Call]) -> bool:
@@ -143,22 +124,64 @@ def with_owners(recording: Recording) -> Recording:
     for call in calls:
         process = call.invoked.process
         owner = (_field(call, OWNER_FIELDS) or owners.get(process)) if are_named else process
-        token = _field(call, TOKEN_FIELDS) if call.invoked.f == "acquire" else None
-        is_token = type(token) is int and (token or "token" in call.result)  # Hazelcast's 0 stands for no fence.
-        rows += [
-            changed(row, value=[owner, token if is_token else None])
-            for row in (call.invoked, call.completed)
-            if row is not None
-        ]
+        rows += [structs.replace(row, value=[owner, _fencing_token(call)]) for row in call.rows]
     return replace(recording, operations=sorted(rows, key=lambda row: row.index))
 
 
+def _first_releases(recording: Recording) -> dict[str, Call]:
+    """Return each owner's first release that may have reached the lock."""
+    releases: dict[str, Call] = {}
+    for call in calls_of(recording, "release"):
+        if call.outcome != "fail" or call.error in OWN_RULES:
+            releases.setdefault(_owner(call), call)
+    return releases
+
+
+def _may_block_until_ns(acquire: Call, released_ns: dict[str, int]) -> int:
+    """Return until when an acquire may be the reason for refusing another one."""
+    match acquire.outcome:
+        case "ok":
+            return released_ns.get(_owner(acquire), FOREVER_NS)
+        case "fail":
+            return acquire.last.time
+        case _:
+            return FOREVER_NS
+
+
+def _repeated_token(acquired: list[Call]) -> CheckResult | None:
+    by_token: dict[int, Call] = {}
+    for call in acquired:
+        if (first := by_token.setdefault(call.result["token"], call)) is not call:
+            return _token_violation(first, call, "the same token as")
+    return None
+
+
+def _falling_token(acquired: list[Call]) -> CheckResult | None:
+    by_answer, highest = deque(acquired), acquired[0]
+    for call in sorted(acquired, key=lambda call: call.invoked.time):
+        while by_answer[0].last.time < call.invoked.time:
+            highest = max(highest, by_answer.popleft(), key=lambda grant: grant.result["token"])
+        if highest.last.time < call.invoked.time and call.result["token"] < highest.result["token"]:
+            return _token_violation(highest, call, "a lower token than")
+    return None
+
+
+def _fencing_token(call: Call) -> int | None:
+    """Return the token of an imported acquire, if it has one. Hazelcast's 0 stands for none."""
+    token = _field(call, TOKEN_FIELDS)
+    return token if call.invoked.f == "acquire" and type(token) is int else None
+
+
 def _field(call: Call, names: tuple[str, ...]) -> Any:
-    """Return the first of these fields from the call's result or argument, or None."""
+    """Return the first of these fields from the call's result or argument. None if it is absent, empty or 0."""
     for value in (call.result, call.invoked.value):
         if isinstance(value, dict) and (content := next((value[name] for name in names if name in value), None)):
             return content
     return None
+
+
+def _grant_evidence(acquire: Call) -> Evidence:
+    return operation_evidence(acquire.last, f"{acquire.last.node} gave it to {_owner(acquire)}")
 
 
 def _token_violation(earlier: Call, later: Call, how: str) -> CheckResult:

@@ -6,12 +6,12 @@ ones.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from typing import Any, ClassVar
 
 from chaosctl.checkers.check import at, count_text, missing_from_read, operation_evidence, value_text
 from chaosctl.checkers.objects import who
-from chaosctl.history.calls import Call, calls_of
+from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import key_of
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import no_answer, too_few, unsettled
@@ -40,23 +40,13 @@ class Echo:
     needs: ClassVar[tuple[str, ...]] = ("ok:echo",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        completed = [call for call in calls_of(recording, "echo") if call.outcome == "ok"]
+        completed = answered(recording, "echo")
         wrong = [call for call in completed if key_of(call.invoked.value) not in map(key_of, _echoes(call.result))]
-        if not wrong:
-            return passed(
-                f"{count_text(len(completed), 'answer')} compared: each returned what was sent.", echoes=len(completed)
-            )
-        evidence = (
-            operation_evidence(
-                call.last,
-                f"{call.last.node or 'a node'} received {value_text(call.invoked.value)} "
-                f"and answered {value_text(call.result)},",
-            )
-            for call in wrong[:MAX_SHOWN_ANSWERS]
-        )
-        return violated(
-            f"{len(wrong)} of {len(completed)} answers differ from the request.", *evidence, echoes=len(completed)
-        )
+        if wrong:
+            why = f"{len(wrong)} of {len(completed)} answers differ from the request."
+            return violated(why, *map(_echo_evidence, wrong[:MAX_SHOWN_ANSWERS]), echoes=len(completed))
+        why = f"{count_text(len(completed), 'answer')} compared: each returned what was sent."
+        return passed(why, echoes=len(completed))
 
 
 class UniqueIds:
@@ -67,25 +57,20 @@ class UniqueIds:
 
     def judge(self, recording: Recording) -> CheckResult:
         by_id: dict[bytes, list[Call]] = defaultdict(list)
-        for call in calls_of(recording, "generate"):
-            if call.outcome == "ok":
-                by_id[key_of(call.result)].append(call)
+        for call in answered(recording, "generate"):
+            by_id[key_of(call.result)].append(call)
         duplicates = [calls for calls in by_id.values() if len(calls) > 1]
         counts = {"ids": len(by_id), "given_twice": len(duplicates)}
         if not duplicates and len(by_id) == 1:
             return too_few(recording, "Nothing was compared: only one ID was generated.", **counts)
         if not duplicates:
             return passed(f"All {len(by_id)} IDs are different.", **counts)
-        evidence = [
-            operation_evidence(
-                call.last, f"{who(call)} received {value_text(call.result)} from {call.last.node or 'a node'}"
-            )
-            for call in duplicates[0][:2]
-        ]
-        times = "twice" if len(duplicates[0]) == 2 else f"{len(duplicates[0])} times"
-        why = f"Clients received the ID {value_text(duplicates[0][0].result)} {times}."
-        others = f" {count_text(len(duplicates) - 1, 'other ID')} came more than once." if len(duplicates) > 1 else ""
-        return violated(why + others, *evidence, **counts)
+        example, *others = duplicates
+        times = "twice" if len(example) == 2 else f"{len(example)} times"
+        why = f"Clients received the ID {value_text(example[0].result)} {times}."
+        if others:
+            why += f" {count_text(len(others), 'other ID')} came more than once."
+        return violated(why, *map(_id_evidence, example[:2]), **counts)
 
 
 class SetFull:
@@ -99,9 +84,8 @@ class SetFull:
     needs: ClassVar[tuple[str, ...]] = ("f:add|broadcast", "f:read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        calls = calls_of(recording)
-        adds = [call for call in calls if call.invoked.f in ADDS]
-        reads = [call for call in calls if call.invoked.f == "read" and call.outcome == "ok"]
+        adds = [call for call in calls_of(recording) if call.invoked.f in ADDS]
+        reads = answered(recording, "read")
         if wrong := _first_wrong_read(adds, reads, recording.declared.initial or []):
             read, why = wrong
             return violated(why, operation_evidence(read.last, f"{_reader(read)} answered"))
@@ -111,34 +95,7 @@ class SetFull:
             return too_few(recording, "No added element was acknowledged.")
         if not finals and not unread:
             return untested(NO_FINAL_READ)
-        by_element = {_key(call.invoked.value): call for call in sorted(adds, key=lambda call: call.outcome == "ok")}
-        known = _known_since(*([call for call in some if call.last.node not in unread] for some in (adds, reads)))
-        known = {element: since for element, since in known.items() if element in by_element}
-        lost: dict[Any, Call] = {}
-        late: dict[Any, Call] = {}
-        for read in finals:
-            for element in known.keys() - _elements(read.result):
-                is_late = by_element[element].outcome != "ok" and known[element] >= read.invoked.time
-                (late if is_late else lost).setdefault(element, read)
-        acknowledged = sum(by_element[element].outcome == "ok" for element in lost)
-        counts = {"elements": len(known), "lost": acknowledged} | _staleness(known, reads)
-        if acknowledged < len(lost):
-            counts["unacknowledged"] = len(lost) - acknowledged
-        if unread and not lost:
-            return no_answer(recording, _why_unread(unread), **counts)
-        if not lost:
-            everywhere = passed(f"Every final read has all elements: {len(known)} compared with each.", **counts)
-            return _possibly_added_later(recording, late, counts) if late else everywhere
-        element = min(lost, key=lambda lost_element: (by_element[lost_element].outcome != "ok", known[lost_element]))
-        lacking = [read for read in finals if element not in _elements(read.result)]
-        why, evidence = _explain_loss(recording, by_element[element], reads, lacking)
-        noun = _noun(by_element[element])
-        missing = f"{acknowledged} of {count_text(len(known), noun)} {'is' if acknowledged == 1 else 'are'} missing"
-        if acknowledged < len(lost):
-            some = count_text(acknowledged, f"acknowledged {noun}") if acknowledged else f"No acknowledged {noun}"
-            missing = f"{some} {'are' if acknowledged > 1 else 'is'} missing"
-        finding = violated(f"{missing} from final reads. {why}", *evidence, **counts)
-        return missing_from_read(recording, lacking[-1], known[element], finding)
+        return _FinalSets(recording, adds, reads, finals).result()
 
 
 class CounterSums:
@@ -151,18 +108,11 @@ class CounterSums:
     needs: ClassVar[tuple[str, ...]] = ("ok:add", "f:read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        calls = calls_of(recording)
-        adds = [call for call in calls if call.invoked.f == "add" and call.outcome != "fail"]
-        reads = [call for call in calls if call.invoked.f == "read" and call.outcome == "ok"]
+        adds = [call for call in calls_of(recording) if call.invoked.f == "add" and call.outcome != "fail"]
+        reads = answered(recording, "read")
         initial = recording.declared.initial or 0
-        for read in reads:
-            requested = [call.invoked.value for call in adds if call.invoked.time <= read.last.time]
-            low, high = (initial + sum(pick(0, delta) for delta in requested) for pick in (min, max))
-            if isinstance(read.result, bool) or not low <= read.result <= high:
-                why = f"a read shows {value_text(read.result)}, and by then all adds made between {low} and {high}"
-                return violated(
-                    why, operation_evidence(read.last, f"{_reader(read)} answered {value_text(read.result)}")
-                )
+        if violation := _read_out_of_bounds(initial, adds, reads):
+            return violation
         finals = _final_reads(recording, adds, reads)
         unread = _unread_nodes(recording, finals)
         if not finals and not unread:
@@ -183,11 +133,19 @@ class CounterSums:
                 shown = operation_evidence(read.last, f"{_reader(read)} answered {read.result}")
                 added_ns = max(call.last.time for call in adds if call.outcome == "ok")
                 return missing_from_read(recording, read, added_ns, violated(why, shown, **counts))
-        return (
-            no_answer(recording, _why_unread(unread))
-            if unread
-            else passed(f"Every read is a sum of adds: {len(reads)} compared.", **counts)
-        )
+        if unread:
+            return no_answer(recording, _why_unread(unread))
+        return passed(f"Every read is a sum of adds: {len(reads)} compared.", **counts)
+
+
+def _echo_evidence(call: Call) -> Evidence:
+    request, answer = value_text(call.invoked.value), value_text(call.result)
+    return operation_evidence(call.last, f"{call.last.node or 'a node'} received {request} and answered {answer},")
+
+
+def _id_evidence(call: Call) -> Evidence:
+    text = f"{who(call)} received {value_text(call.result)} from {call.last.node or 'a node'}"
+    return operation_evidence(call.last, text)
 
 
 def _echoes(answer: Any) -> list[Any]:
@@ -195,11 +153,63 @@ def _echoes(answer: Any) -> list[Any]:
     return [answer, answer["echo"]] if isinstance(answer, dict) and "echo" in answer else [answer]
 
 
-def _possibly_added_later(recording: Recording, late: dict[Any, Call], counts: dict[str, int]) -> CheckResult:
-    """Report that a final read lacks the element of an indeterminate add, which may have taken effect later."""
-    element, read = next(iter(late.items()))
-    why = f"The final read of {_reader(read)} lacks {_text(element)}, whose add was not acknowledged."
-    return unsettled(recording, f"{why} It may have been added after this read.", **counts)
+class _FinalSets:
+    """Compares the final reads of a set with all elements that were acknowledged or read."""
+
+    def __init__(self, recording: Recording, adds: list[Call], reads: list[Call], finals: list[Call]) -> None:
+        self.recording, self.reads, self.finals = recording, reads, finals
+        self.unread = _unread_nodes(recording, finals)
+        self.adds = {_key(call.invoked.value): call for call in sorted(adds, key=lambda call: call.outcome == "ok")}
+        """The add of each element. Of several, an acknowledged one."""
+        known_ns = _known_since(self._without_unread(adds), self._without_unread(reads))
+        self.known_ns = {element: time for element, time in known_ns.items() if element in self.adds}
+        self.lost: dict[Hashable, Call] = {}
+        """Missing elements, each with the first final read that lacks it."""
+        self.late: dict[Hashable, Call] = {}
+        """Like `lost`, for indeterminate adds that may have taken effect after that read."""
+        for read in finals:
+            for element in self.known_ns.keys() - _elements(read.result):
+                if self._is_acknowledged(element) or self.known_ns[element] < read.invoked.time:
+                    self.lost.setdefault(element, read)
+                else:
+                    self.late.setdefault(element, read)
+
+    def result(self) -> CheckResult:
+        acknowledged = sum(map(self._is_acknowledged, self.lost))
+        counts = {"elements": len(self.known_ns), "lost": acknowledged} | _staleness(self.known_ns, self.reads)
+        if acknowledged < len(self.lost):
+            counts["unacknowledged"] = len(self.lost) - acknowledged
+        if self.lost:
+            return self._loss(acknowledged, counts)
+        if self.unread:
+            return no_answer(self.recording, _why_unread(self.unread), **counts)
+        if self.late:
+            element, read = next(iter(self.late.items()))
+            why = f"The final read of {_reader(read)} lacks {_text(element)}, whose add was not acknowledged."
+            return unsettled(self.recording, f"{why} It may have been added after this read.", **counts)
+        return passed(f"Every final read has all elements: {len(self.known_ns)} compared with each.", **counts)
+
+    def _loss(self, acknowledged: int, counts: dict[str, int]) -> CheckResult:
+        """Report the lost elements. The example is the oldest one, if possible an acknowledged one."""
+        example = min(self.lost, key=lambda element: (not self._is_acknowledged(element), self.known_ns[element]))
+        lacking = [read for read in self.finals if example not in _elements(read.result)]
+        why, evidence = _explain_loss(self.recording, self.adds[example], self.reads, lacking)
+        noun = _noun(self.adds[example])
+        if acknowledged == len(self.lost):
+            subject = f"{acknowledged} of {count_text(len(self.known_ns), noun)}"
+        elif acknowledged:
+            subject = count_text(acknowledged, f"acknowledged {noun}")
+        else:
+            subject = f"No acknowledged {noun}"
+        verb = "are" if acknowledged > 1 else "is"
+        finding = violated(f"{subject} {verb} missing from final reads. {why}", *evidence, **counts)
+        return missing_from_read(self.recording, lacking[-1], self.known_ns[example], finding)
+
+    def _is_acknowledged(self, element: Hashable) -> bool:
+        return self.adds[element].outcome == "ok"
+
+    def _without_unread(self, calls: list[Call]) -> list[Call]:
+        return [call for call in calls if call.last.node not in self.unread]
 
 
 def _explain_loss(
@@ -216,23 +226,26 @@ def _explain_loss(
         first_seen[add.last.node] = add.last
     read = next((read for read in lacking if read.last.node in first_seen), lacking[0])
     witness = add if add.outcome == "ok" else min(shown, key=lambda call: call.last.time)
-    first = witness.last
-    known = "acknowledged" if first is add.last else "returned"
-    evidence = [operation_evidence(first, f"{_reader(witness)} {known} {what}")]
+    verb = "acknowledged" if witness is add else "returned"
+    evidence = [operation_evidence(witness.last, f"{_reader(witness)} {verb} {what}")]
     node = _reader(read)
-    if read.last.node in first_seen:
-        since = first_seen[read.last.node]
-        if since is not first:
-            evidence.append(operation_evidence(since, f"{node} returned {what}"))
-        crashes = (row for row in recording.faults if row.phase == "applied" and row.kind == "crash")
-        killed = next((row for row in crashes if node in row.targets and row.time > since.time), None)
-        if killed is not None:
-            text = f"{node} was killed {at(killed.time)}"
-            evidence.append(Evidence(text, faults=(killed.occurrence,), time_ns=killed.time))
-    evidence.append(operation_evidence(read.last, f"{node} returned its final read without {what}"))
-    if add.outcome != "ok" and read.last.node in first_seen:
+    final = operation_evidence(read.last, f"{node} returned its final read without {what}")
+    if (seen := first_seen.get(read.last.node)) is None:
+        return f"{node} never returned {what}.", [*evidence, final]
+    if seen is not witness.last:
+        evidence.append(operation_evidence(seen, f"{node} returned {what}"))
+    evidence += [*_crash_evidence(recording, node, seen.time), final]
+    if add.outcome != "ok":
         return f"Dirty read: {what} was read, but never acknowledged, and later undone.", evidence
-    return f"{node} {'lost' if read.last.node in first_seen else 'never returned'} {what}.", evidence
+    return f"{node} lost {what}.", evidence
+
+
+def _crash_evidence(recording: Recording, node: str, after_ns: int) -> list[Evidence]:
+    """Cite the node's first crash after this time, if there was one."""
+    for row in recording.faults:
+        if row.phase == "applied" and row.kind == "crash" and node in row.targets and row.time > after_ns:
+            return [Evidence(f"{node} was killed {at(row.time)}", faults=(row.occurrence,), time_ns=row.time)]
+    return []
 
 
 def _noun(add: Call) -> str:
@@ -241,7 +254,7 @@ def _noun(add: Call) -> str:
 
 def _first_wrong_read(adds: list[Call], reads: list[Call], initial: list[Any]) -> tuple[Call, str] | None:
     """Return the first read with a duplicate, unknown or refused element, and the reason."""
-    requested: dict[Any, int] = {}
+    requested: dict[Hashable, int] = {}
     refused = {_key(call.invoked.value) for call in adds if call.outcome == "fail"}
     for call in adds:
         requested.setdefault(_key(call.invoked.value), call.invoked.time)
@@ -286,10 +299,10 @@ def _why_unread(unread: set[str]) -> str:
     return f"{', '.join(sorted(unread))} answered no final read."
 
 
-def _known_since(adds: list[Call], reads: list[Call]) -> dict[Any, int]:
+def _known_since(adds: list[Call], reads: list[Call]) -> dict[Hashable, int]:
     """Return the time (ns) at which each element was first acknowledged or read."""
     known = {_key(call.invoked.value): call.last.time for call in adds if call.outcome == "ok"}
-    shown: set[Any] = set()
+    shown: set[Hashable] = set()
     for read in sorted(reads, key=lambda read: read.last.time):
         new = _elements(read.result) - shown
         shown |= new
@@ -298,11 +311,11 @@ def _known_since(adds: list[Call], reads: list[Call]) -> dict[Any, int]:
     return known
 
 
-def _staleness(known: dict[Any, int], reads: list[Call]) -> dict[str, int]:
+def _staleness(known: dict[Hashable, int], reads: list[Call]) -> dict[str, int]:
     """Count the known elements that a read lacked, and give quantiles of the time until the last such read."""
     waiting = sorted(known, key=lambda element: known[element], reverse=True)
-    expected: set[Any] = set()
-    lacked_ns: dict[Any, int] = {}
+    expected: set[Hashable] = set()
+    lacked_ns: dict[Hashable, int] = {}
     for read in sorted(reads, key=lambda read: read.invoked.time):
         while waiting and known[waiting[-1]] < read.invoked.time:
             expected.add(waiting.pop())
@@ -312,6 +325,18 @@ def _staleness(known: dict[Any, int], reads: list[Call]) -> dict[str, int]:
     stable_ms = sorted((lacked_ns.get(element, since) - since) // 1_000_000 for element, since in known.items())
     quantiles = {name: stable_ms[min(len(stable_ms) - 1, int(part * len(stable_ms)))] for name, part in QUANTILES}
     return {"stale": len(lacked_ns)} | {f"stable_ms_{name}": value for name, value in quantiles.items()}
+
+
+def _read_out_of_bounds(initial: int, adds: list[Call], reads: list[Call]) -> CheckResult | None:
+    """Find a read of a counter outside the range that the adds before its answer allow."""
+    for read in reads:
+        deltas = [call.invoked.value for call in adds if call.invoked.time <= read.last.time]
+        low = initial + sum(min(0, delta) for delta in deltas)
+        high = initial + sum(max(0, delta) for delta in deltas)
+        if isinstance(read.result, bool) or not low <= read.result <= high:
+            why = f"a read shows {value_text(read.result)}, and by then all adds made between {low} and {high}"
+            return violated(why, operation_evidence(read.last, f"{_reader(read)} answered {value_text(read.result)}"))
+    return None
 
 
 def _possible_sums(certain: int, uncertain: list[int]) -> set[int] | None:
@@ -324,22 +349,22 @@ def _possible_sums(certain: int, uncertain: list[int]) -> set[int] | None:
     return reachable
 
 
-def _elements(result: list[Any] | None) -> set[Any]:
+def _elements(result: list[Any] | None) -> set[Hashable]:
     """Return a read's elements as hash keys."""
     result = result or []  # Null is an empty set.
     return set(result) if set(map(type, result)) <= PLAIN else set(map(_key, result))
 
 
-def _key(element: Any) -> Any:
+def _key(element: object) -> Hashable:
     return element if type(element) in PLAIN else key_of(element)
 
 
-def _text(key: Any) -> str:
+def _text(key: Hashable) -> str:
     return key.decode() if isinstance(key, bytes) else value_text(key)
 
 
 def _first_duplicate(result: Iterable[Any]) -> str:
-    seen: set[Any] = set()
+    seen: set[Hashable] = set()
     for element in result:
         if _key(element) in seen:
             return value_text(element)

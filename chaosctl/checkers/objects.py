@@ -6,7 +6,7 @@ the client.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
 from msgspec.structs import replace
@@ -17,6 +17,7 @@ from chaosctl.checkers.linearizable_plan import NEVER, Step
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording, RunInfo
+from chaosctl.history.registers import is_pair
 
 Objects = dict[Any, list[Call]]
 """The calls of each object, by key."""
@@ -44,7 +45,7 @@ def accepts(model: Model, calls: Sequence[Call]) -> bool:
         else:
             value = call.invoked.value
         if keyed:
-            if not _is_pair(value):
+            if not is_pair(value):
                 return False
             value = value[1]
         if not model.accepts(call.invoked.f, value):
@@ -57,8 +58,8 @@ def objects_of(calls: list[Call], model: Model) -> Objects:
     if isinstance(model, MultiRegister):
         return _by_transaction(calls)
     if isinstance(model, Mutex):
-        names = [hashable(call.invoked.value) if is_named(calls, model) else None for call in calls]
-        return _grouped(calls, names)
+        has_names = is_named(calls, model)
+        return _grouped(calls, [hashable(call.invoked.value) if has_names else None for call in calls])
     if has_keys(calls, model):
         return _grouped(calls, [hashable(call.invoked.value[0]) for call in calls])
     return {"the " + type(model).__name__.lower(): calls}
@@ -72,14 +73,14 @@ def models_of(objects: Objects, model: Model, declared: RunInfo) -> dict[Any, Mo
         parts = (part for calls in objects.values() for call in calls for part in call.invoked.value or ())
         keys = {hashable(part[1]): declared.held_at_first(part[1]) for part in parts}
         return dict.fromkeys(objects, model.starting_with(keys))
-    held = {key: declared.held_at_first(key) for key in objects}
-    return {key: model if value is None else model.starting_with(value) for key, value in held.items()}
+    initial = {key: declared.held_at_first(key) for key in objects}
+    return {key: model if value is None else model.starting_with(value) for key, value in initial.items()}
 
 
 def is_keyed(calls: Iterable[Call]) -> bool:
     """Return whether every argument looks like `[key, value]`."""
     return all(
-        _is_pair(call.invoked.value) and (call.invoked.f != "cas" or _is_pair(call.invoked.value[1])) for call in calls
+        is_pair(call.invoked.value) and (call.invoked.f != "cas" or is_pair(call.invoked.value[1])) for call in calls
     )
 
 
@@ -106,8 +107,8 @@ def recordings_of(recording: Recording, model: Model) -> dict[Any, Recording]:
     """Split a keyed recording into one per object, with bare values."""
     by_key = {}
     for key, calls in objects_of(calls_of(recording), model).items():
-        rows = [row for call in calls for row in (call.invoked, call.completed) if row is not None]
-        bare = [replace(row, value=row.value[1] if _is_pair(row.value) else None) for row in rows]
+        rows = [row for call in calls for row in call.rows]
+        bare = [replace(row, value=row.value[1] if is_pair(row.value) else None) for row in rows]
         declared = recording.declared
         info = replace(declared, initial=declared.held_at_first(key), initial_by_key={})
         by_key[key] = Recording(info, sorted(bare, key=lambda row: row.index), faults=recording.faults)
@@ -132,7 +133,7 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
             value, returned = invoked.value, None
         if has_key:
             value = value[1]
-        if type(value) is not int:
+        if type(value) is not int:  # Saves a call for the most common type.
             value = hashable(value)
         if returned is None and f in answers:
             value = model.without_answer(value)
@@ -150,32 +151,15 @@ def count_compared(
     """
     if any(isinstance(model, Mutex) for model in models.values()):
         return sum(map(_count_contended, objects.values()))
-    count = 0
-    for key, object_steps in steps.items():
-        calls, model = objects[key], models[key]
-        acknowledged: dict[int, int] = {}
-        failed = (call.completed for call in calls if call.outcome == "fail" and call.invoked.f in model.blind)
-        refused = min((row.index for row in failed if row is not None), default=NEVER)
-        for number, f, value, invoked, returned in object_steps:
-            if returned is None:
-                continue
-            session = calls[number].invoked.process if by_session else 0
-            observes_update = model.observes_update(f, value)
-            count += bool(
-                observes_update
-                or (observes_update is False and min(acknowledged.get(session, NEVER), refused) < invoked)
-            )
-            if model.is_update(f, value):
-                acknowledged[session] = min(returned, acknowledged.get(session, NEVER))
-    return count
+    return sum(_count_testable(objects[key], steps[key], models[key], by_session=by_session) for key in steps)
 
 
 def why_nothing_compared(model: Model) -> str:
     """Return the reason for the user when `count_compared` is zero."""
     if isinstance(model, Mutex):
         return "Nothing was compared: no client requested the lock while another one held it. Use more clients."
-    asked = " or ".join(sorted(model.answers | ({"cas"} & model.operations)))
-    return f"Nothing was compared: no {asked} succeeded after an acknowledged or refused update. Send more operations."
+    names = " or ".join(sorted(model.answers | ({"cas"} & model.operations)))
+    return f"Nothing was compared: no {names} succeeded after an acknowledged or refused update. Send more operations."
 
 
 def who(call: Call) -> str:
@@ -183,46 +167,69 @@ def who(call: Call) -> str:
     return client_name(call.invoked)
 
 
-def call_text(call: Call, key: Any = None) -> str:
-    """Return an operation as a sentence: "c5 wrote 42 to key 1 through n5". With a `key`, its values name that key."""
+def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True) -> str:
+    """Return an operation as a sentence: "c5 wrote 42 to key 1 through n5".
+
+    Pass `key` if the values are `[key, value]`. `mark_unanswered` adds ", no answer" to a write that did not succeed.
+    """
     f, node = call.invoked.f, call.last.node or call.invoked.node
-    is_answer = call.outcome == "ok" and (f in ANSWERING or call.result not in (None, call.invoked.value))
-    asked, answer = (_without_key(value, key) for value in (call.invoked.value, call.result))
-    key_text = "" if asked is call.invoked.value else f" key {value_text(key)}"
+    has_result = call.outcome == "ok" and (f in ANSWERING or call.result not in (None, call.invoked.value))
+    argument, result = _without_key(call.invoked.value, key), _without_key(call.result, key)
+    request = f if argument is None else f"{f} {value_text(argument)}"
     through = f" through {node}" if node else ""
-    unanswered = "" if call.outcome == "ok" else ", no answer"
-    if f in ("write", "put") and not is_answer:
-        return f"{who(call)} wrote {value_text(asked)}{key_text and f' to{key_text}'}{through}{unanswered}"
-    if f == "cas" and _is_pair(asked) and not is_answer:
-        old, new = map(value_text, asked)
-        return f"{who(call)} replaced {old} with {new}{key_text and f' in{key_text}'}{through}{unanswered}"
-    if unanswered:
-        sent = f" {value_text(asked)}" if asked is not None else ""
+    unanswered = ", no answer" if mark_unanswered and call.outcome != "ok" else ""
+
+    def key_text(preposition: str) -> str:
+        return "" if argument is call.invoked.value else f" {preposition} key {value_text(key)}"
+
+    if f in ("write", "put") and not has_result:
+        return f"{who(call)} wrote {value_text(argument)}{key_text('to')}{through}{unanswered}"
+    if f == "cas" and is_pair(argument) and not has_result:
+        old, new = map(value_text, argument)
+        return f"{who(call)} replaced {old} with {new}{key_text('in')}{through}{unanswered}"
+    if call.outcome != "ok":
         to_node = f" to {node}" if node else ""
-        return f"{who(call)} sent {f}{sent}{key_text and f' for{key_text}'}{to_node} and got no answer"
+        return f"{who(call)} sent {request}{key_text('for')}{to_node} and got no answer"
     if f in ("read", "get"):
-        return f"{who(call)} read {value_text(answer)}{key_text and f' from{key_text}'}{through}"
-    argument = "" if asked is None else f" {value_text(asked)}"
-    result = f": {value_text(answer)}" if is_answer else ""
-    return f"{who(call)} completed {f}{argument}{key_text and f' on{key_text}'}{through}{result}"
+        return f"{who(call)} read {value_text(result)}{key_text('from')}{through}"
+    completed = f"{who(call)} completed {request}{key_text('on')}{through}"
+    return f"{completed}: {value_text(result)}" if has_result else completed
 
 
 def _without_key(value: Any, key: Any) -> Any:
     """Return the value of `[key, value]`, and anything else unchanged."""
-    return value[1] if key is not None and _is_pair(value) and hashable(value[0]) == key else value
+    return value[1] if key is not None and is_pair(value) and hashable(value[0]) == key else value
+
+
+def _count_testable(calls: list[Call], steps: Sequence[Step], model: Model, *, by_session: bool) -> int:
+    """Apply the rule of `count_compared` to one object."""
+    refused = (call for call in calls if call.outcome == "fail" and call.invoked.f in model.blind)
+    first_refusal = min((call.last.index for call in refused), default=NEVER)
+    first_update: defaultdict[int, int] = defaultdict(lambda: NEVER)  # Row of the acknowledgement, by session.
+    count = 0
+    for number, f, value, invoked, returned in steps:
+        if returned is None:
+            continue
+        session = calls[number].invoked.process if by_session else 0
+        observes_update = model.observes_update(f, value)
+        if observes_update or (observes_update is False and min(first_update[session], first_refusal) < invoked):
+            count += 1
+        if model.is_update(f, value):
+            first_update[session] = min(returned, first_update[session])
+    return count
 
 
 def _count_contended(calls: list[Call]) -> int:
     """Return how many requests for a lock were under way while another process held it."""
-    rows = [(row.index, row, call) for call in calls for row in (call.invoked, call.completed) if row is not None]
-    rows.sort(key=lambda entry: entry[0])
+    rows = sorted((row for call in calls for row in call.rows), key=lambda row: row.index)
     holders: set[int] = set()
     waiting: set[int] = set()
     count = 0
-    for _index, row, call in rows:
+    for row in rows:
         if row.f != "acquire":
-            holders -= {row.process} if row is call.invoked else set()
-        elif row is call.invoked:
+            if row.type == "invoke":
+                holders.discard(row.process)
+        elif row.type == "invoke":
             if holders - {row.process}:
                 count += 1
             else:
@@ -234,10 +241,6 @@ def _count_contended(calls: list[Call]) -> int:
                 count += len(waiting)
                 waiting.clear()
     return count
-
-
-def _is_pair(value: Any) -> bool:
-    return isinstance(value, list | tuple) and len(value) == 2
 
 
 def _grouped(calls: list[Call], keys: list[Any]) -> Objects:
@@ -253,7 +256,8 @@ def _by_transaction(calls: list[Call]) -> Objects:
 
     def find(key: Any) -> Any:
         while parent.setdefault(key, key) != key:
-            parent[key] = key = parent[parent[key]]
+            parent[key] = parent[parent[key]]  # Path halving.
+            key = parent[key]
         return key
 
     keys = [[hashable(part[1]) for part in call.invoked.value or ()] for call in calls]
@@ -264,7 +268,7 @@ def _by_transaction(calls: list[Call]) -> Objects:
     for key in parent:
         names[find(key)].append(key)
     for used in keys:
-        for key in used[:1]:
-            names.setdefault(find(key), [key])
+        if used:  # A register that shares no transaction is not in `parent` yet.
+            names.setdefault(find(used[0]), [used[0]])
     labels = {root: ", ".join(sorted(map(str, members))) for root, members in names.items()}
     return _grouped(calls, [labels[find(used[0])] if used else "nothing" for used in keys])

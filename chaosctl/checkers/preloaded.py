@@ -5,10 +5,11 @@ value, and all of its reads began before the first write of the key was acknowle
 """
 
 from collections import defaultdict
+from collections.abc import Hashable
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
-from chaosctl.checkers.isolation.txns import NEVER, PARTS, READS
+from chaosctl.checkers.isolation.txns import NEVER, PART_LENGTH, READS
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call
 
@@ -24,50 +25,58 @@ def infer_initial_values(calls: list[Call], *, keyed: bool = False) -> dict[str,
     keys: dict[str, _KeyHistory] = defaultdict(_KeyHistory)
     for call in calls:
         for part in _micro_operations(call, keyed=keyed):
-            if not isinstance(part, list) or len(part) != PARTS:
+            if not isinstance(part, list) or len(part) != PART_LENGTH:
                 return {}
             f, key, value = part
             history = keys[str(key)]
             if f not in READS:
                 history.written.add(hashable(value))
-                history.acknowledged = min(history.acknowledged, call.last.index if call.outcome == "ok" else NEVER)
+                if call.outcome == "ok":
+                    history.first_acknowledgement = min(history.first_acknowledgement, call.last.index)
             elif call.outcome == "ok":
-                history.read.append((call.invoked.index, value))
+                history.reads.append(_Read(call.invoked.index, value))
     initial = {name: _initial_value(history) for name, history in keys.items()}
     return {name: value for name, value in initial.items() if value is not None}
+
+
+class _Read(NamedTuple):
+    invoked: int
+    """Row index of the invocation."""
+    value: object
 
 
 @dataclass
 class _KeyHistory:
     """The reads and writes of one key."""
 
-    written: set[Any] = field(default_factory=set)
-    acknowledged: int = NEVER
+    written: set[Hashable] = field(default_factory=set)
+    first_acknowledgement: int = NEVER
     """Row index of the first acknowledgement of a write."""
-    read: list[tuple[int, Any]] = field(default_factory=list)
-    """Each read's invocation index and result."""
+    reads: list[_Read] = field(default_factory=list)
 
 
 def _micro_operations(call: Call, *, keyed: bool) -> list[Any]:
     """Return a call's reads and writes as [f, key, value]."""
-    f, payload = call.invoked.f, call.result if call.outcome == "ok" else call.invoked.value
+    f = call.invoked.f
+    has_result = call.outcome == "ok" and f in ("txn", "read")
+    payload = call.result if has_result else call.invoked.value
     if f == "txn":
         return payload if isinstance(payload, list) else []
     if f not in ("read", "write", "cas"):
         return []
-    payload = payload if f == "read" else call.invoked.value
     key, value = payload if keyed else (DEFAULT_KEY, payload)
     return [[f, key, value[1] if f == "cas" else value]]
 
 
-def _initial_value(key: _KeyHistory) -> Any:
+def _initial_value(history: _KeyHistory) -> object:
     """Return the key's initial value, or None if it cannot be inferred.
 
     Lists never qualify. An element stays in a list, so the time of a read does not show that it was there first.
     """
-    unwritten = {hashable(value): value for _begun, value in key.read if hashable(value) not in key.written}
-    readers = [begun for begun, value in key.read if hashable(value) in unwritten]
-    if len(unwritten) != 1 or any(begun > key.acknowledged for begun in readers):
+    unexplained = [read for read in history.reads if hashable(read.value) not in history.written]
+    if len({hashable(read.value) for read in unexplained}) != 1:
         return None
-    value = next(iter(unwritten.values()))
+    if any(read.invoked > history.first_acknowledgement for read in unexplained):
+        return None
+    value = unexplained[-1].value
     return None if isinstance(value, list) else value

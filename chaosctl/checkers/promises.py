@@ -21,25 +21,10 @@ class CounterCurrent:
     needs: ClassVar[tuple[str, ...]] = ("ok:add", "ok:read")
 
     def judge(self, recording: Recording) -> CheckResult:
-        """Compare each read with the lowest value that the counter can have had when the read began."""
         adds, reads = answered(recording, "add"), answered(recording, "read")
         if any(call.invoked.value < 0 for call in calls_of(recording, "add")):
             return not_applicable(recording, "This counter can also shrink.")
-        rows = [(row, call) for call in (*adds, *reads) for row in (call.invoked, call.last)]
-        sent = acknowledged = highest = 0
-        surplus = 0  # What reads have shown of indeterminate adds. It cannot make up for a later loss.
-        for row, call in sorted(rows, key=lambda pair: pair[0].index):
-            if (row.f, row.type) == ("add", "invoke"):
-                sent += call.invoked.value
-            elif row.f == "add":
-                acknowledged += call.invoked.value
-            elif row.type == "ok":
-                highest, surplus = max(highest, call.result), max(surplus, call.result - sent)
-            elif call.result < (lowest := max(highest, acknowledged + surplus)):
-                answer = f"{call.last.node} returned {call.result}"
-                why = f"{answer}, but earlier reads and acknowledged adds make at least {lowest}."
-                return violated(why, operation_evidence(call.last, answer))
-        return passed("Every read included all earlier adds.", reads=len(reads))
+        return _stale_count(adds, reads) or passed("Every read included all earlier adds.", reads=len(reads))
 
 
 class CacheReads:
@@ -52,7 +37,7 @@ class CacheReads:
         """Check the history without its misses. A refused cas may be a miss too."""
         misses = [call for call in answered(recording, "read") if call.result[1] is None]
         misses += [call for call in calls_of(recording, "cas") if call.outcome == "fail"]
-        ignored = {row.index for call in misses for row in (call.invoked, call.last)}
+        ignored = {row.index for call in misses for row in call.rows}
         rows = [row for row in recording.operations if row.index not in ignored]
         return Linearizable().judge(replace(recording, operations=rows))
 
@@ -86,6 +71,29 @@ class EventualReads:
         if not hits:
             return too_few(recording, "No read found a value.")
         return passed("Every read returned a value that the promise allows.", reads=len(hits))
+
+
+def _stale_count(adds: list[Call], reads: list[Call]) -> CheckResult | None:
+    """Compare each read with the lowest value that the counter can have had when the read began."""
+    rows = [(row, call) for call in (*adds, *reads) for row in call.rows]
+    sent = acknowledged = highest_read = 0
+    surplus = 0  # What reads have shown of indeterminate adds. It cannot make up for a later loss.
+    for row, call in sorted(rows, key=lambda pair: pair[0].index):
+        match row.f, row.type:
+            case "add", "invoke":
+                sent += call.invoked.value
+            case "add", "ok":
+                acknowledged += call.invoked.value
+            case "read", "ok":
+                highest_read = max(highest_read, call.result)
+                surplus = max(surplus, call.result - sent)
+            case "read", "invoke":
+                lowest = max(highest_read, acknowledged + surplus)
+                if call.result < lowest:
+                    answer = f"{call.last.node} returned {call.result}"
+                    why = f"{answer}, but earlier reads and acknowledged adds make at least {lowest}."
+                    return violated(why, operation_evidence(call.last, answer))
+    return None
 
 
 def _final_read_violations(finals: list[Call], writes: dict[Any, dict[bytes, Call]]) -> Iterator[CheckResult]:

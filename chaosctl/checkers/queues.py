@@ -7,6 +7,7 @@ it is lost only if a dequeue found the queue empty after the message was acknowl
 import re
 from bisect import bisect_left
 from collections import defaultdict
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, NamedTuple
 
@@ -16,7 +17,7 @@ from chaosctl.checkers.check import operation_evidence, value_text
 from chaosctl.checkers.linearizable_models import Model, Queue
 from chaosctl.checkers.objects import has_keys, objects_of, who
 from chaosctl.checkers.values import hashable
-from chaosctl.history.calls import Call, calls_of
+from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import no_answer, too_few
 from chaosctl.verdict.result import CheckResult, Rank, passed, untested, violated
@@ -42,54 +43,20 @@ class TotalQueue:
         self._model = model or Queue()
 
     def judge(self, recording: Recording) -> CheckResult:
-        calls = calls_of(recording)
-        keyed = has_keys(calls, self._model)
-        queues, invented = [], []
-        for key, queue_calls in objects_of(calls, self._model).items():
-            queues.append(messages := _messages_of(queue_calls, keyed=keyed))
-            initial = set(hashable(recording.declared.held_at_first(key) or []))
-            invented += [
-                dequeues[0]
-                for value, dequeues in messages.received.items()
-                if value not in initial and not _was_sent(messages, value, dequeues[0])
-            ]
-        duplicates = [dequeues for messages in queues for dequeues in _repeated(messages)]
-        late = [reordering for messages in queues for reordering in _out_of_order(messages)]
-        missing = sum(len(messages.missing) for messages in queues)
-        losing = [messages for messages in queues if len(messages.lost) > messages.unanswered]
-        acknowledged = sum(call.invoked.f == "enqueue" and call.outcome == "ok" for call in calls)
-        counts = {
-            "acknowledged": acknowledged,
-            "received": sum(len(dequeues) for messages in queues for dequeues in messages.received.values()),
-            "lost": sum(len(messages.lost) for messages in losing),
-            "duplicated": len(duplicates),
-            "reordered": len(late),
-            "never_sent": len(invented),
-        }
-        if invented:
-            result = _invented(invented[0])
-        elif losing:
-            result = _lost(losing[0], counts["lost"], acknowledged)
-        elif self.is_strict and duplicates:
-            result = _duplicated(duplicates[0])
-        elif self.is_strict and late:
-            result = _reordered(*late[0])
-        elif not counts["received"]:
-            result = too_few(recording, "Nothing was compared: no client received a message.")
-        elif any(messages.lost for messages in queues):
-            unanswered = sum(messages.unanswered for messages in queues)
-            result = no_answer(
-                recording, f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them."
-            )
-        elif missing:
-            result = untested(
-                f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty. "
-                "Dequeue until it is empty."
-            )
-        else:
-            more = f" {len(duplicates)} came more than once, {len(late)} out of order." if duplicates or late else ""
-            result = passed(f"All {acknowledged} acknowledged messages came out of the queue.{more}")
-        return replace(result, counts=counts)
+        tally = _Tally(recording, self._model)
+        result = self._violation(tally) or _judge_completeness(recording, tally)
+        return replace(result, counts=tally.counts())
+
+    def _violation(self, tally: "_Tally") -> CheckResult | None:
+        if tally.invented:
+            return _invented(tally.invented[0])
+        if tally.lossy_queues:
+            return _lost(tally.lossy_queues[0], tally.lost, tally.acknowledged)
+        if self.is_strict and tally.duplicates:
+            return _duplicated(tally.duplicates[0])
+        if self.is_strict and tally.overtaken:
+            return _reordered(*tally.overtaken[0])
+        return None
 
 
 class FifoQueue(TotalQueue):
@@ -120,8 +87,8 @@ class SingleDelivery:
 class _Messages:
     """The enqueues and dequeues of one queue by message, each list in order of time."""
 
-    sent: dict[Any, list[Call]] = field(default_factory=lambda: defaultdict(list))
-    received: dict[Any, list[Call]] = field(default_factory=lambda: defaultdict(list))
+    sent: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
+    received: dict[Hashable, list[Call]] = field(default_factory=lambda: defaultdict(list))
     found_empty: list[Call] = field(default_factory=list)
     unanswered: int = 0
     """Number of indeterminate dequeues. Each may have taken a message."""
@@ -140,6 +107,62 @@ class _Messages:
         """The missing messages that were acknowledged before a dequeue found the queue empty."""
         last_empty = max((call.invoked.index for call in self.found_empty), default=-1)
         return [call for call in self.missing if call.last.index < last_empty]
+
+
+class _Delivery(NamedTuple):
+    enqueue: Call
+    dequeue: Call
+
+
+class _Tally:
+    """The anomalies and totals of all queues in a history."""
+
+    def __init__(self, recording: Recording, model: Model) -> None:
+        calls = calls_of(recording)
+        keyed = has_keys(calls, model)
+        self.queues: list[_Messages] = []
+        self.invented: list[Call] = []
+        for key, queue_calls in objects_of(calls, model).items():
+            queue = _messages_of(queue_calls, keyed=keyed)
+            self.queues.append(queue)
+            self.invented += _never_sent(queue, initial=set(hashable(recording.declared.held_at_first(key) or [])))
+        self.duplicates = [dequeues for queue in self.queues for dequeues in _repeated(queue)]
+        self.overtaken = [pair for queue in self.queues for pair in _out_of_order(queue)]
+        self.lossy_queues = [queue for queue in self.queues if len(queue.lost) > queue.unanswered]
+        """Queues that lack more messages than their indeterminate dequeues can have taken."""
+        self.lost = sum(len(queue.lost) for queue in self.lossy_queues)
+        self.acknowledged = len(answered(recording, "enqueue"))
+        self.received = sum(len(dequeues) for queue in self.queues for dequeues in queue.received.values())
+
+    def counts(self) -> dict[str, int]:
+        return {
+            "acknowledged": self.acknowledged,
+            "received": self.received,
+            "lost": self.lost,
+            "duplicated": len(self.duplicates),
+            "reordered": len(self.overtaken),
+            "never_sent": len(self.invented),
+        }
+
+
+def _judge_completeness(recording: Recording, tally: _Tally) -> CheckResult:
+    """Pass a history without violations only if every acknowledged message was received."""
+    missing = sum(len(queue.missing) for queue in tally.queues)
+    if not tally.received:
+        return too_few(recording, "Nothing was compared: no client received a message.")
+    if any(queue.lost for queue in tally.queues):
+        unanswered = sum(queue.unanswered for queue in tally.queues)
+        why = f"Missing messages: {missing}. Unanswered dequeues ({unanswered}) may have taken them."
+        return no_answer(recording, why)
+    if missing:
+        return untested(
+            f"Acknowledged messages that may still be in the queue: {missing}. No later dequeue found it empty. "
+            "Dequeue until it is empty."
+        )
+    why = f"All {tally.acknowledged} acknowledged messages came out of the queue."
+    if tally.duplicates or tally.overtaken:
+        why += f" {len(tally.duplicates)} came more than once, {len(tally.overtaken)} out of order."
+    return passed(why)
 
 
 def _messages_of(calls: list[Call], *, keyed: bool) -> _Messages:
@@ -175,16 +198,12 @@ def _value(call: Call) -> Any:
     return call.invoked.value if call.invoked.f == "enqueue" else call.result
 
 
-def _was_sent(messages: _Messages, value: Any, received: Call) -> bool:
-    """Return whether an enqueue of `value` that did not fail began before it was received."""
-    return any(
-        call.outcome != "fail" and call.invoked.index < received.last.index for call in messages.sent.get(value, ())
-    )
-
-
-class _Delivery(NamedTuple):
-    enqueue: Call
-    dequeue: Call
+def _never_sent(messages: _Messages, initial: set[Hashable]) -> Iterator[Call]:
+    """Yield the first dequeue of each message that was neither there at the start nor enqueued before."""
+    for value, (dequeue, *_) in messages.received.items():
+        enqueues = (call for call in messages.sent.get(value, ()) if call.outcome != "fail")
+        if value not in initial and not any(call.invoked.index < dequeue.last.index for call in enqueues):
+            yield dequeue
 
 
 def _out_of_order(messages: _Messages) -> list[tuple[_Delivery, _Delivery]]:
@@ -243,8 +262,6 @@ def _duplicated(calls: list[Call]) -> CheckResult:
 def _reordered(late: _Delivery, early: _Delivery) -> CheckResult:
     value, other = value_text(_value(late.enqueue)), value_text(_value(early.enqueue))
     why = f"{other} came out of the queue before {value}, and was sent after it."
-    first, second = (
-        operation_evidence(call.last, f"{who(call)} received {text}")
-        for call, text in ((early.dequeue, other), (late.dequeue, value))
-    )
+    first = operation_evidence(early.dequeue.last, f"{who(early.dequeue)} received {other}")
+    second = operation_evidence(late.dequeue.last, f"{who(late.dequeue)} received {value}")
     return violated(why, first, second)

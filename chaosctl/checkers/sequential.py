@@ -54,19 +54,15 @@ class Sequential:
         calls = calls_of(recording)
         model = self._model or model_of(calls)
         if model is None:
-            return not_applicable(
-                recording,
-                f"chaosctl has no model for these operations: {', '.join(sorted({call.invoked.f for call in calls}))}.",
-            )
+            names = ", ".join(sorted({call.invoked.f for call in calls}))
+            return not_applicable(recording, f"chaosctl has no model for these operations: {names}.")
         if all(call.outcome != "ok" for call in calls):
             return no_answer(recording, "No operation succeeded.")
         objects = objects_of(calls, model)
         models = models_of(objects, model, recording.declared)
         steps = {key: steps_of(operations, model) for key, operations in objects.items()}
         compared = count_compared(objects, steps, models, by_session=True)
-        if all(
-            decide(operations, models[key], MAX_CONFIGURATIONS).is_linearizable for key, operations in steps.items()
-        ):
+        if all(decide(steps[key], models[key], MAX_CONFIGURATIONS).is_linearizable for key in objects):
             why = f"One order, that of real time, explains {count_text(compared, 'answer')}."
             result = passed(why, answers=compared, operations=len(calls))
         else:
@@ -119,7 +115,9 @@ class _Search:
         self.lanes = _lanes_of(objects, model, self.transitions)
         self.start = tuple(self.transitions.state(models[key].initial) for key in objects)
         self.needed = [list(accumulate((operation.is_needed for operation in lane), initial=0)) for lane in self.lanes]
-        self.furthest: tuple[int, ...] = (0,) * len(self.lanes)
+        """By lane and position, the number of successful operations before it."""
+        self.furthest: Positions = (0,) * len(self.lanes)
+        """The end of the longest valid order so far."""
 
     def run(self) -> bool | None:
         """Return whether a valid order exists, or None if the budget runs out. Earlier invocations are tried first."""
@@ -137,8 +135,7 @@ class _Search:
                 return True
             if done > self.explained(self.furthest):
                 self.furthest = positions
-            following = sorted(self._successors(positions, states), key=lambda successor: -successor[0])
-            stack += [(positions, states) for _invoked, positions, states in following]
+            stack += self._successors(positions, states)
         return False
 
     def explained(self, positions: Positions) -> int:
@@ -151,27 +148,24 @@ class _Search:
         for number, lane in enumerate(self.lanes):
             while advanced[number] < len(lane):
                 operation = lane[advanced[number]]
-                if (
-                    not operation.is_read
-                    or self.transitions.move(states[operation.object_index], operation.kind) == NO_STATE
-                ):
+                if not operation.is_read or self._state_after(operation, states) == NO_STATE:
                     break
                 advanced[number] += 1
         return tuple(advanced), states
 
-    def _successors(self, positions: Positions, states: States) -> Iterator[tuple[int, Positions, States]]:
-        """Yield (its invocation, positions, states) for each operation that can take effect."""
-        for number, (lane, position) in enumerate(zip(self.lanes, positions, strict=True)):
-            if position == len(lane):
-                continue
-            operation, after = lane[position], (*positions[:number], position + 1, *positions[number + 1 :])
-            state = self.transitions.move(states[operation.object_index], operation.kind)
-            if state != NO_STATE:
-                yield (
-                    operation.call.invoked.index,
-                    after,
-                    (*states[: operation.object_index], state, *states[operation.object_index + 1 :]),
-                )
+    def _successors(self, positions: Positions, states: States) -> Iterator[tuple[Positions, States]]:
+        """Yield the configuration after each operation that can take effect, the latest invocation first."""
+        heads = {i: lane[positions[i]] for i, lane in enumerate(self.lanes) if positions[i] < len(lane)}
+        for i in sorted(heads, key=lambda i: heads[i].call.invoked.index, reverse=True):
+            if (state := self._state_after(heads[i], states)) != NO_STATE:
+                yield _with_item(positions, i, positions[i] + 1), _with_item(states, heads[i].object_index, state)
+
+    def _state_after(self, operation: _Operation, states: States) -> int:
+        return self.transitions.move(states[operation.object_index], operation.kind)
+
+
+def _with_item(items: tuple[int, ...], index: int, item: int) -> tuple[int, ...]:
+    return (*items[:index], item, *items[index + 1 :])
 
 
 def _lanes_of(objects: Objects, model: Model, transitions: Transitions) -> list[list[_Operation]]:

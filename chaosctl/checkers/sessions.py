@@ -9,7 +9,7 @@ in every order:
 - A version that a session saw replaced is older than its replacement.
 """
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, NamedTuple
 
@@ -45,18 +45,9 @@ class Access(NamedTuple):
     """A successful read or write. A read has several versions if the store returned siblings."""
 
     call: Call
-    key: Any
+    key: Hashable
     is_write: bool
     versions: tuple[Version, ...]
-
-
-class Violation(NamedTuple):
-    """A stale read, and the earlier operations that required a newer version."""
-
-    read: Call
-    evidence: tuple[Call, ...]
-    why: str
-    is_keyed: bool
 
 
 class SessionGuarantee:
@@ -74,20 +65,14 @@ class SessionGuarantee:
         sessions, ambiguous = _sessions_of(recording, self._model or Register())
         compared = 0
         for violation in self.check_reads(sessions):
-            if violation is None:
-                compared += 1
-                continue
-            shown = (*violation.evidence, violation.read)
-            keys = [_split(call.invoked.value, violation.is_keyed)[0] for call in shown]
-            texts = map(call_text, shown, keys)
-            return violated(
-                violation.why, *(operation_evidence(call.last, text) for call, text in zip(shown, texts, strict=True))
-            )
+            if violation:
+                return violation
+            compared += 1
         if not compared:
             return too_few(recording, "Nothing was compared: no read came after anything that it had to show.")
         return passed(f"{count_text(compared, 'read')} compared: {self.promise}.", reads=compared, ambiguous=ambiguous)
 
-    def check_reads(self, sessions: list[list[Access]]) -> Iterator[Violation | None]:
+    def check_reads(self, sessions: list[list[Access]]) -> Iterator[CheckResult | None]:
         """Yield one item per read that the guarantee constrains: its violation, or None."""
         raise NotImplementedError
 
@@ -97,7 +82,7 @@ class ReadYourWrites(SessionGuarantee):
 
     promise = "every process read its own writes"
 
-    def check_reads(self, sessions: list[list[Access]]) -> Iterator[Violation | None]:
+    def check_reads(self, sessions: list[list[Access]]) -> Iterator[CheckResult | None]:
         for session in sessions:
             written = _LowerBounds()
             for access in session:
@@ -112,11 +97,11 @@ class MonotonicReads(SessionGuarantee):
 
     promise = "no process read anything older than before"
 
-    def check_reads(self, sessions: list[list[Access]]) -> Iterator[Violation | None]:
+    def check_reads(self, sessions: list[list[Access]]) -> Iterator[CheckResult | None]:
         for session in sessions:
             seen = _LowerBounds()
-            replaced: dict[tuple[Any, Version], tuple[Call, ...]] = {}
-            last: dict[Any, Access] = {}
+            replaced: dict[tuple[Hashable, Version], tuple[Call, ...]] = {}
+            last: dict[Hashable, Access] = {}
             for access in session:
                 if access.is_write:
                     continue
@@ -137,7 +122,7 @@ class MonotonicWrites(SessionGuarantee):
 
     promise = "every process's writes were seen in its order"
 
-    def check_reads(self, sessions: list[list[Access]]) -> Iterator[Violation | None]:
+    def check_reads(self, sessions: list[list[Access]]) -> Iterator[CheckResult | None]:
         before = _before_each_write(sessions, of_writes=True)
         yield from _seen_in_order(sessions, before, "although it had seen a later write of the same client")
 
@@ -147,23 +132,28 @@ class WritesFollowReads(SessionGuarantee):
 
     promise = "every write was seen after what its writer had read"
 
-    def check_reads(self, sessions: list[list[Access]]) -> Iterator[Violation | None]:
+    def check_reads(self, sessions: list[list[Access]]) -> Iterator[CheckResult | None]:
         before = _before_each_write(sessions, of_writes=False)
         yield from _seen_in_order(sessions, before, "although it had seen a write that followed a newer value")
+
+
+class _Bound(NamedTuple):
+    version: Version
+    evidence: tuple[Call, ...]
 
 
 @dataclass
 class _LowerBounds:
     """The versions that a session's reads must not fall behind, by key and writer, each with its evidence."""
 
-    newest: dict[Any, dict[int | None, tuple[Version, tuple[Call, ...]]]] = field(default_factory=dict)
+    newest: dict[Hashable, dict[int | None, _Bound]] = field(default_factory=dict)
 
-    def add(self, key: Any, version: Version, evidence: tuple[Call, ...]) -> None:
+    def add(self, key: Hashable, version: Version, evidence: tuple[Call, ...]) -> None:
         """Raise the bound for the version's writer."""
         by_writer = self.newest.setdefault(key, {})
         known = by_writer.get(version.process)
-        if known is None or known[0].number < version.number:
-            by_writer[version.process] = (version, evidence)
+        if known is None or known.version.number < version.number:
+            by_writer[version.process] = _Bound(version, evidence)
 
     def missed_by(self, access: Access) -> tuple[Call, ...]:
         """Return the evidence for a bound that the read falls behind, or () if there is none."""
@@ -177,7 +167,7 @@ def _before_each_write(sessions: list[list[Access]], *, of_writes: bool) -> dict
     """Map each write to its session's latest earlier write (or read) of every key, followed by the write itself."""
     before: dict[Version, tuple[Access, ...]] = {}
     for session in sessions:
-        latest: dict[Any, Access] = {}
+        latest: dict[Hashable, Access] = {}
         for access in session:
             if access.is_write:
                 before[access.versions[0]] = (*latest.values(), access)
@@ -188,7 +178,7 @@ def _before_each_write(sessions: list[list[Access]], *, of_writes: bool) -> dict
 
 def _seen_in_order(
     sessions: list[list[Access]], before: dict[Version, tuple[Access, ...]], why: str
-) -> Iterator[Violation | None]:
+) -> Iterator[CheckResult | None]:
     """Check that a session that has seen a write also sees its predecessors in `before`."""
     for session in sessions:
         required = _LowerBounds()
@@ -204,31 +194,32 @@ def _seen_in_order(
                         required.add(earlier.key, earlier_version, (earlier.call, write.call, access.call))
 
 
-def _violation(access: Access, evidence: tuple[Call, ...], why: str) -> Violation | None:
-    text = f"{call_text(access.call, access.key)}, {why}."
-    return Violation(access.call, evidence, text, access.key is not None) if evidence else None
+def _violation(read: Access, earlier: tuple[Call, ...], why: str) -> CheckResult | None:
+    """Report a stale read with the `earlier` operations that required a newer version. None if there are none."""
+    if not earlier:
+        return None
+    evidence = []
+    for call in (*earlier, read.call):
+        key, _value = _split(call.invoked.value, keyed=read.key is not None)
+        evidence.append(operation_evidence(call.last, call_text(call, key)))
+    return violated(f"{call_text(read.call, read.key)}, {why}.", *evidence)
 
 
 def _sessions_of(recording: Recording, model: Model) -> tuple[list[list[Access]], int]:
     """Return each process's accesses in order, and the number skipped because their value has no unique write."""
     known = [call for call in calls_of(recording) if call.invoked.f in (*READS, *WRITES)]
     keyed = has_keys(known, model)
-    versions: dict[tuple[Any, Any], Version | None] = {}
-    for number, call in enumerate(known):
-        if call.invoked.f in WRITES and call.outcome != "fail":
-            key, value = _split(call.invoked.value, keyed)
-            written = (key, value[1] if call.invoked.f == "cas" else value)
-            versions[written] = None if written in versions else Version(call.invoked.process, number)
+    versions = _written_versions(known, keyed=keyed)
     sessions: dict[int, list[Access]] = {}
     ambiguous = 0
     for call in known:
         if call.outcome != "ok":
             continue
         is_write = call.invoked.f in WRITES
-        key, value = _split(call.invoked.value if is_write else call.result, keyed)
-        shown = [value[1] if call.invoked.f == "cas" else value] if is_write else _values(value)
-        held = recording.declared.held_at_first(key)
-        initial = model.initial if held is None else hashable(held)
+        key, value = _written(call, keyed=keyed) if is_write else _split(call.result, keyed=keyed)
+        shown = [value] if is_write else _values(value)
+        declared = recording.declared.held_at_first(key)
+        initial = model.initial if declared is None else hashable(declared)
         observed = [versions.get((key, sibling), INITIAL if sibling == initial else None) for sibling in shown]
         if None in observed:
             ambiguous += 1
@@ -238,7 +229,24 @@ def _sessions_of(recording: Recording, model: Model) -> tuple[list[list[Access]]
     return list(sessions.values()), ambiguous
 
 
-def _split(value: Any, keyed: bool) -> tuple[Any, Any]:  # noqa: FBT001 - a fact about the history, not a switch.
+def _written_versions(calls: list[Call], *, keyed: bool) -> dict[tuple[Hashable, Hashable], Version | None]:
+    """Map each written (key, value) to its version, or to None if it was written more than once."""
+    versions: dict[tuple[Hashable, Hashable], Version | None] = {}
+    for number, call in enumerate(calls):
+        if call.invoked.f in WRITES and call.outcome != "fail":
+            written = _written(call, keyed=keyed)
+            versions[written] = None if written in versions else Version(call.invoked.process, number)
+    return versions
+
+
+def _written(write: Call, *, keyed: bool) -> tuple[Hashable, Hashable]:
+    """Return the key and the new value of a write or a compare-and-set."""
+    key, value = _split(write.invoked.value, keyed=keyed)
+    return key, value[1] if write.invoked.f == "cas" else value
+
+
+def _split(value: object, *, keyed: bool) -> tuple[Hashable, Any]:
+    """Return an operation's key and value in hashable form. Without keys, the key is None."""
     plain = hashable(value)
     return (plain[0], plain[1]) if keyed else (None, plain)
 

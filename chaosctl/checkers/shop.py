@@ -105,13 +105,8 @@ class NeverOversold:
             return too_few(recording, "No item was sold.")
         for item, count in Counter(sale.item for sale in sales).items():
             if count > units:
-                sold = Counter(sale.read.node for sale in sales if sale.item == item)
-                reads = {sale.read.node: sale.read for sale in sales}
-                evidence = (
-                    operation_evidence(reads[node], f"{node} sold {sold[node]} of item {item}") for node in sold
-                )
                 why = f"{count} units of item {item} were sold, but only {units} existed."
-                return violated(why, *evidence, oversold=count - units)
+                return violated(why, *_sales_evidence(sales, item), oversold=count - units)
         return passed("No more units were sold than existed.", sold=len(sales))
 
 
@@ -159,6 +154,12 @@ def _sales(recording: Recording) -> list[_Record]:
 
 def _charges(recording: Recording) -> list[_Record]:
     return [_Record(read.last, order) for read in answered(recording, "charges", final=True) for order in read.result]
+
+
+def _sales_evidence(sales: list[_Record], item: int | None) -> Iterator[Evidence]:
+    reads = {sale.read.node: sale.read for sale in sales}
+    for node, count in Counter(sale.read.node for sale in sales if sale.item == item).items():
+        yield operation_evidence(reads[node], f"{node} sold {count} of item {item}")
 
 
 def _statuses(book: Call) -> dict[int, str]:

@@ -10,7 +10,7 @@ import msgspec
 from chaosctl.checkers import QUEUE_CHECKS, SESSION_CHECKS
 from chaosctl.checkers.check import value_text
 from chaosctl.checkers.isolation.anomalies import LEVELS
-from chaosctl.checkers.isolation.txns import PARTS, READS, WRITES
+from chaosctl.checkers.isolation.txns import PART_LENGTH, READS, WRITES
 from chaosctl.checkers.linearizable_models import (
     MODELS,
     KeyValue,
@@ -145,7 +145,7 @@ def _has_micro_operations(calls: list[Call], names: Collection[str]) -> bool:
     values = [value for call in calls for value in (call.invoked.value, call.result or [])]
     return all(
         isinstance(value, list)
-        and all(isinstance(part, list) and len(part) == PARTS and part[0] in names for part in value)
+        and all(isinstance(part, list) and len(part) == PART_LENGTH and part[0] in names for part in value)
         for value in values
     )
 

@@ -87,91 +87,28 @@ class View:
         self.graph, self.order, self.nonadjacent_rw = graph, order, nonadjacent_rw
         self.nodes = sorted(nodes)
         self.kinds = [kind in set(kinds) for kind in Kind]
+        """Indexed by `Kind`: whether the view has such edges."""
         self.positions = {node: position for position, node in enumerate(self.nodes)}
+        self._nodes_per_txn = 2 if nonadjacent_rw else 1
 
     def components(self) -> list[list[int]]:
         """Return the transactions of each component that has a cycle, smallest component first."""
         adjacent = self.adjacent()
         components = []
         for component in strongly_connected(adjacent):
-            inside = {position >> 1 if self.nonadjacent_rw else position for position in component}
+            inside = {node // self._nodes_per_txn for node in component}
             nodes = [self.nodes[position] for position in inside if position < len(self.nodes)]
             components.append(sorted(nodes))
         return sorted(components, key=lambda nodes: (len(nodes), nodes))
 
     def adjacent(self) -> Adjacency:
         """Return adjacency lists, indexed by position in `nodes`. Barrier nodes follow the transactions."""
-        return self._with_order(self._dependencies())
-
-    def _dependencies(self) -> Adjacency:
-        positions, kinds, out = self.positions, self.kinds, self.graph.out
-        if len(positions) == len(out) and not self.nonadjacent_rw:
-            return [[edge >> KIND_BITS for edge in edges if kinds[edge & KIND_MASK]] for edges in out]
-        position_of = positions.get
-        if not self.nonadjacent_rw:
-            return [
-                [
-                    position
-                    for edge in out[node]
-                    if kinds[edge & KIND_MASK] and (position := position_of(edge >> KIND_BITS, -1)) >= 0
-                ]
-                for node in self.nodes
-            ]
-        adjacent: Adjacency = []
-        for node in self.nodes:
-            plain, anti = [], []
-            for edge in out[node]:
-                if kinds[edge & KIND_MASK] and (position := position_of(edge >> KIND_BITS, -1)) >= 0:
-                    if IS_RW[edge & KIND_MASK]:
-                        anti.append(2 * position + 1)
-                    else:
-                        plain.append(2 * position)
-            adjacent += [plain + anti, plain]
-        return adjacent
-
-    def _with_order(self, adjacent: Adjacency) -> Adjacency:
-        """Add session order as one chain per process, or real-time order as a chain of barriers.
-
-        A transaction points to the first barrier after its end, and a barrier to the transactions that begin next.
-        """
-        if self.order is Order.NONE:
-            return adjacent
-        states = 2 if self.nonadjacent_rw else 1
+        adjacent = self._split_dependencies() if self.nonadjacent_rw else self._dependencies()
         if self.order is Order.PROCESS:
-            last: dict[int, int] = {}
-            for position, node in enumerate(self.nodes):
-                txn = self.graph.txns[node]
-                if (before := last.get(txn.process)) is not None:
-                    for state in range(states):
-                        adjacent[states * before + state].append(states * position)
-                if txn.ended < NEVER:
-                    last[txn.process] = position
-            return adjacent
-        barrier, is_closed = -1, True
-        for _index, is_end, position in self._moments():
-            if not is_end:
-                if barrier >= 0:
-                    adjacent[barrier].append(states * position)
-                    is_closed = True
-                continue
-            if is_closed:
-                adjacent.append([])
-                if barrier >= 0:
-                    adjacent[barrier].append(len(adjacent) - 1)
-                barrier, is_closed = len(adjacent) - 1, False
-            for state in range(states):
-                adjacent[states * position + state].append(barrier)
+            self._add_session_order(adjacent)
+        elif self.order is Order.REALTIME:
+            self._add_realtime_order(adjacent)
         return adjacent
-
-    def _moments(self) -> list[tuple[int, bool, int]]:
-        """Return (row index, is end, position) for the start and end of each transaction, in order."""
-        txns = self.graph.txns
-        moments = [(txns[node].begun, False, position) for position, node in enumerate(self.nodes)]
-        moments += [
-            (txns[node].ended, True, position) for position, node in enumerate(self.nodes) if txns[node].ended < NEVER
-        ]
-        moments.sort()
-        return moments
 
     def edges(self, kinds: Iterable[Kind]) -> list[tuple[int, int, Kind]]:
         """Return the edges of these kinds as (source, target, kind), those that point furthest back in time first."""
@@ -184,6 +121,70 @@ class View:
         }
         txns = self.graph.txns
         return sorted(edges, key=lambda edge: (txns[edge[1]].ended - txns[edge[0]].begun, edge))
+
+    def edges_from(self, node: int) -> list[int]:
+        """Return a transaction's outgoing edges within the view, in their stored form."""
+        kinds, positions = self.kinds, self.positions
+        return [edge for edge in self.graph.out[node] if kinds[edge & KIND_MASK] and edge >> KIND_BITS in positions]
+
+    def _dependencies(self) -> Adjacency:
+        positions, kinds, out = self.positions, self.kinds, self.graph.out
+        if len(positions) == len(out):  # In a view of all transactions, a position equals its number.
+            return [[edge >> KIND_BITS for edge in edges if kinds[edge & KIND_MASK]] for edges in out]
+        return [[positions[edge >> KIND_BITS] for edge in self.edges_from(node)] for node in self.nodes]
+
+    def _split_dependencies(self) -> Adjacency:
+        """Like `_dependencies`, with two nodes per transaction."""
+        adjacent: Adjacency = []
+        for node in self.nodes:
+            by_rw, by_others = [], []
+            for edge in self.edges_from(node):
+                target = 2 * self.positions[edge >> KIND_BITS]
+                if IS_RW[edge & KIND_MASK]:
+                    by_rw.append(target + 1)
+                else:
+                    by_others.append(target)
+            adjacent += [by_others + by_rw, by_others]
+        return adjacent
+
+    def _add_session_order(self, adjacent: Adjacency) -> None:
+        """Link each transaction to the previous successful one of its process."""
+        last_by_process: dict[int, int] = {}
+        for position, node in enumerate(self.nodes):
+            txn = self.graph.txns[node]
+            if txn.process in last_by_process:
+                self._link(adjacent, last_by_process[txn.process], self._nodes_per_txn * position)
+            if txn.ended < NEVER:
+                last_by_process[txn.process] = position
+
+    def _add_realtime_order(self, adjacent: Adjacency) -> None:
+        """Add a chain of barrier nodes.
+
+        A transaction points to the first barrier after its end, and a barrier to the transactions that begin next.
+        """
+        barrier: int | None = None
+        for _index, is_end, position in self._moments():
+            if is_end:
+                if barrier is None or adjacent[barrier]:  # A barrier with successors lies before this end.
+                    barrier = _append_barrier(adjacent, barrier)
+                self._link(adjacent, position, barrier)
+            elif barrier is not None:
+                adjacent[barrier].append(self._nodes_per_txn * position)
+
+    def _link(self, adjacent: Adjacency, position: int, target: int) -> None:
+        """Add an edge from each node of the transaction at `position`."""
+        for offset in range(self._nodes_per_txn):
+            adjacent[self._nodes_per_txn * position + offset].append(target)
+
+    def _moments(self) -> list[tuple[int, bool, int]]:
+        """Return (row index, is end, position) for the start and end of each transaction, in order."""
+        txns = self.graph.txns
+        moments = [(txns[node].begun, False, position) for position, node in enumerate(self.nodes)]
+        moments += [
+            (txns[node].ended, True, position) for position, node in enumerate(self.nodes) if txns[node].ended < NEVER
+        ]
+        moments.sort()
+        return moments
 
 
 def strongly_connected(adjacent: Adjacency) -> list[list[int]]:
@@ -225,6 +226,14 @@ def strongly_connected(adjacent: Adjacency) -> list[list[int]]:
     return components
 
 
+def _append_barrier(adjacent: Adjacency, previous: int | None) -> int:
+    barrier = len(adjacent)
+    adjacent.append([])
+    if previous is not None:
+        adjacent[previous].append(barrier)
+    return barrier
+
+
 def _pop_component(stack: list[int], node: int, on_stack: bytearray) -> list[int]:
     position = len(stack) - 1
     while stack[position] != node:
@@ -259,7 +268,7 @@ class PathFinder:
 
         `after_rw` says that an rw edge from `target` to `source` closes the cycle.
         """
-        view, kinds, out = self.view, self.view.kinds, self.view.graph.out
+        view = self.view
         start = (source, after_rw and view.nonadjacent_rw)
         parents: dict[_State, tuple[_State, Kind] | None] = {start: None}
         queue = deque([(start, 0)])
@@ -273,10 +282,8 @@ class PathFinder:
                 continue
             reached = [
                 (edge >> KIND_BITS, Kind(edge & KIND_MASK))
-                for edge in out[node]
-                if kinds[edge & KIND_MASK]
-                and edge >> KIND_BITS in view.positions
-                and not (came_by_rw and IS_RW[edge & KIND_MASK])
+                for edge in view.edges_from(node)
+                if not (came_by_rw and IS_RW[edge & KIND_MASK])
             ]
             reached += [(later, Kind.ORDER) for later in self._successors_in_time(node, suffix_starts)]
             self.visited += len(reached) + 1
@@ -309,6 +316,7 @@ class PathFinder:
 def _path_to(parents: dict[_State, tuple[_State, Kind] | None], state: _State) -> list[Step]:
     steps = []
     while (before := parents[state]) is not None:
-        steps.append((state[0], before[1]))
-        state = before[0]
+        node, _came_by_rw = state
+        state, kind = before
+        steps.append((node, kind))
     return steps[::-1]

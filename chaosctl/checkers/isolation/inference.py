@@ -4,16 +4,20 @@ Explanations are format strings, because transactions get their short names (T1,
 history must pass through `quote` before they go into one.
 """
 
-from collections.abc import Iterator
-from typing import Any, Protocol
+from collections.abc import Hashable, Iterator
+from typing import Protocol
 
 from chaosctl.checkers.check import at, value_text
 from chaosctl.checkers.isolation.anomalies import Anomaly, Edge
 from chaosctl.checkers.isolation.graph import KIND_BITS, KIND_MASK, Graph, Kind
-from chaosctl.checkers.isolation.txns import Txn
+from chaosctl.checkers.isolation.txns import Key, Txn
 
 MAX_EDGES_PER_KEY = 3_000_000
 """Limit on the rw edges from the readers of one version to all writers that may have replaced it."""
+
+
+Updaters = dict[tuple[Key, Hashable], list[int]]
+"""By key and version, the transactions that read this version and replaced it."""
 
 
 class Inference(Protocol):
@@ -62,8 +66,8 @@ def step_text(inference: Inference, edge: Edge) -> str:
     return f"{{a}} ended ({at(ended)}) before {{b}} started ({at(after.call.invoked.time)})"
 
 
-def lost_updates(updaters: dict[tuple[Any, Any], list[int]]) -> Iterator[Anomaly]:
-    """Yield the lost updates. `updaters` maps (key, version) to the transactions that read and replaced it."""
+def lost_updates(updaters: Updaters) -> Iterator[Anomaly]:
+    """Yield an anomaly for each version that several transactions replaced."""
     for (key, version), numbers in updaters.items():
         if len(numbers) > 1:
             what = f"key {quote(key)} as {quote(version)}"
@@ -90,10 +94,10 @@ def escape_braces(text: str) -> str:
     return text.replace("{", "{{").replace("}", "}}")
 
 
-def quote(value: Any) -> str:
+def quote(value: object) -> str:
     """Return a value as short JSON that is safe inside a format string."""
     return escape_braces(value_text(value))
 
 
-def _written_keys(txn: Txn) -> set[Any]:
+def _written_keys(txn: Txn) -> set[Key]:
     return {key for f, key, _value in txn.parts if f != "r"}

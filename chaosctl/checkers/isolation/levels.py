@@ -26,6 +26,8 @@ MAX_EXPLAINED_ANOMALIES = 5
 
 MAX_SHOWN_TXNS = 12
 
+OUTCOME_NOTES = {"ok": "", "info": " (no answer)", "fail": " (failed)"}
+
 
 class Isolation:
     """Base class of the checks. `level` is a key of LEVELS."""
@@ -162,8 +164,10 @@ def _violation(inference: Inference, anomalies: list[Anomaly]) -> CheckResult:
     examples = [min(group, key=lambda anomaly: (len(anomaly.txns), anomaly.txns)) for group in by_name.values()]
     examples.sort(key=lambda anomaly: anomaly.severity)
     evidence = [line for anomaly in examples[:MAX_EXPLAINED_ANOMALIES] for line in _evidence(inference, anomaly)]
-    others = ", ".join(anomaly.name for anomaly in examples[1:])
-    why = f"{examples[0].name}: {examples[0].meaning}" + (f". Also: {others}" if others else "") + "."
+    worst, *others = examples
+    why = f"{worst.name}: {worst.meaning}."
+    if others:
+        why += f" Also: {', '.join(anomaly.name for anomaly in others)}."
     counts = {name: len(group) for name, group in by_name.items()}
     drawn = next((anomaly for anomaly in examples if anomaly.edges), None)
     cycle = None if drawn is None else _cycle(inference, drawn)
@@ -176,8 +180,7 @@ def _evidence(inference: Inference, anomaly: Anomaly) -> list[Evidence]:
     calls = {number: inference.txns[number].call for number in dict.fromkeys(anomaly.txns)}
     lines = [Evidence(f"{anomaly.name}: {anomaly.meaning}")]
     for number, call in list(calls.items())[:MAX_SHOWN_TXNS]:
-        outcome = "" if call.outcome == "ok" else " (no answer)" if call.outcome == "info" else " (failed)"
-        text = f"{names[f'T{number}']} is {who(call)}: {parts_text(call.last.value)}{outcome}"
+        text = f"{names[f'T{number}']} is {who(call)}: {parts_text(call.last.value)}{OUTCOME_NOTES[call.outcome]}"
         lines.append(Evidence(text, operations=(call.invoked.index,), time_ns=call.invoked.time))
     lines += [Evidence(line.format_map(names)) for line in anomaly.lines]
     for edge in anomaly.edges[:MAX_SHOWN_TXNS]:

@@ -10,28 +10,32 @@ P. Alvaro, "Elle", VLDB 2020, section 5):
 For small histories, `saturation` derives more.
 """
 
+from __future__ import annotations
+
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.checkers.check import value_text
 from chaosctl.checkers.isolation.anomalies import Anomaly, Edge, Level
 from chaosctl.checkers.isolation.graph import Graph, Kind, Order
-from chaosctl.checkers.isolation.inference import MAX_EDGES_PER_KEY, lost_updates, quote
+from chaosctl.checkers.isolation.inference import MAX_EDGES_PER_KEY, Updaters, lost_updates, quote
 from chaosctl.checkers.isolation.saturation import (
     COMMIT_ORDER,
     MAX_SATURATED_TXNS,
     MISSED_BY_READER,
     WW_RW_KINDS,
     Reason,
+    Version,
+    Writers,
     saturate,
 )
-from chaosctl.checkers.isolation.txns import NEVER, InvalidHistory, Txn
+from chaosctl.checkers.isolation.txns import NEVER, InvalidHistory, Key, Txn
 from chaosctl.checkers.values import Typed, hashable
 
 WHY_LATER = {
-    Order.NONE: "",
+    Order.NONE: " after it had read the same",
     Order.PROCESS: ", which a session saw or wrote later",
     Order.REALTIME: ", which clients saw or wrote later",
 }
@@ -43,38 +47,17 @@ NULL = Typed(None)
 """A null that was read from a key whose initial value is not null. No transaction can have written it."""
 
 
-class _Access(NamedTuple):
-    """A transaction's first read and last write of one key. Either may be ABSENT."""
-
-    txn: int
-    read: Any
-    written: Any
-
-
-@dataclass(slots=True)
-class _Register:
-    """The versions of one key, with the numbers of their writers and readers."""
-
-    writers: dict[Any, int] = field(default_factory=dict)
-    intermediate: set[Any] = field(default_factory=set)
-    """Versions that their own transaction overwrote."""
-    readers: dict[Any, list[int]] = field(default_factory=lambda: defaultdict(list))
-    accesses: list[_Access] = field(default_factory=list)
-    before: dict[Any, dict[Any, Order]] = field(default_factory=lambda: defaultdict(dict))
-    """The known predecessors of each version, with the order from which each was inferred."""
-
-
 class RwRegister:
     """The `Inference` for registers. Raises InvalidHistory if a written value is not unique."""
 
-    def __init__(self, txns: list[Txn], initial: Callable[[Any], Any], level: Level) -> None:
+    def __init__(self, txns: list[Txn], initial: Callable[[Key], object], level: Level) -> None:
         self.txns = txns
         self._initial = initial
         self.graph = Graph(txns)
         self.anomalies: list[Anomaly] = []
         self.is_complete, self.reads = True, 0
-        self._keys: dict[Any, _Register] = defaultdict(_Register)
-        self._updates: dict[tuple[Any, Any], list[int]] = defaultdict(list)
+        self._keys: dict[Key, _Register] = defaultdict(_Register)
+        self._updates: Updaters = defaultdict(list)
         for txn in txns:
             self._index(txn)
         self._observed_txns = {
@@ -83,79 +66,88 @@ class RwRegister:
             for value in register.readers
             if value in register.writers
         }
-        writes_only = "G-single" not in level.forbids  # Reads may be stale, so their order says nothing.
         for key, register in self._keys.items():
             self._check_reads(key, register)
-            if level.order >= Order.PROCESS:
-                self._order_by_session(register, writes_only=writes_only)
-            if level.order is Order.REALTIME:
-                self._order_by_time(register, writes_only=writes_only)
-            _break_cycles(register.before)
+            self._order_versions(register, level)
             self._link(register)
         self.anomalies += lost_updates(self._updates)
         self._derived: dict[tuple[int, int, Kind], Reason] = {}
         needs_saturation = "G-nonadjacent" in level.forbids
         self.is_saturated = not needs_saturation or len(txns) <= MAX_SATURATED_TXNS
         if needs_saturation and self.is_saturated:
-            keys = [(key, *self._committed_versions(register)) for key, register in self._keys.items()]
-            for order in Order:
-                if order <= level.order:
-                    self._derived |= saturate(self.graph, keys, order, is_serial="G2-item" in level.forbids)
+            self._saturate(level)
 
     def explain(self, edge: Edge) -> str:
-        return next(self._explanations(edge))
+        if reason := self._derived.get((edge.before, edge.after, edge.kind)):
+            return self._explain_derived(*reason)
+        explanations = self._explain_read if edge.kind is Kind.WR else self._explain_overwrite
+        return next(text for key, register in self._keys.items() for text in explanations(edge, key, register))
+
+    def _report(self, name: str, explanation: str, *txns: int) -> None:
+        self.anomalies.append(Anomaly(name, txns, (explanation,)))
 
     def _index(self, txn: Txn) -> None:
         """Index a transaction's reads and writes by key, and check them against each other."""
-        number = txn.number
-        known: dict[Any, Any] = {}
-        read: dict[Any, Any] = {}
-        written: dict[Any, Any] = {}
-        for f, key, raw in txn.parts:
-            register = self._keys[key]
+        current: dict[Key, Version] = {}
+        first_reads: dict[Key, Version] = {}
+        last_writes: dict[Key, Version] = {}
+        for f, key, value in txn.parts:
             if f == "w":
-                if raw is None or raw in register.writers:
-                    what = "null, the initial value of a register," if raw is None else value_text(raw)
-                    raise InvalidHistory(
-                        f"{what} was written to key {value_text(key)} more than once, but each value must be unique"
-                    )
-                register.writers[raw] = number
-                if key in written:
-                    register.intermediate.add(written[key])
-                known[key] = written[key] = raw
-                continue
-            value = self._version(key, raw)
-            if key in known and known[key] != value:
-                line = f"{{T{number}}} read key {quote(key)} as {quote(value)}, after {quote(known[key])}"
-                self.anomalies.append(Anomaly("internal", (number,), (line,)))
-            if key not in written and key not in read:
-                read[key] = value
-            if key not in known or known[key] != value:
-                register.readers[value].append(number)
-                self.reads += 1
-            known[key] = value
-        if txn.outcome == "fail":
-            return
-        for key in dict.fromkeys([*read, *written]):
-            register = self._keys[key]
-            register.accesses.append(_Access(number, read.get(key, ABSENT), written.get(key, ABSENT)))
-            if key in read and key in written:
-                self._updates[key, read[key]].append(number)
-                if read[key] is not None:
-                    register.before[written[key]][read[key]] = Order.NONE
+                self._record_write(txn.number, key, value)
+                if key in last_writes:
+                    self._keys[key].intermediate.add(last_writes[key])
+                current[key] = last_writes[key] = value
+            else:
+                version = self._version(key, value)
+                self._record_read(txn.number, key, version, expected=current.get(key, ABSENT))
+                if key not in current:
+                    first_reads[key] = version
+                current[key] = version
+        if txn.outcome != "fail":
+            for key in first_reads | last_writes:
+                access = _Access(txn.number, first_reads.get(key, ABSENT), last_writes.get(key, ABSENT))
+                self._record_access(key, access)
 
-    def _version(self, key: Any, raw: Any) -> Any:
+    def _record_write(self, number: int, key: Key, version: Version) -> None:
+        writers = self._keys[key].writers
+        if version is None or version in writers:
+            what = "null, the initial value of a register," if version is None else value_text(version)
+            why = f"{what} was written to key {value_text(key)} more than once, but each value must be unique"
+            raise InvalidHistory(why)
+        writers[version] = number
+
+    def _record_read(self, number: int, key: Key, version: Version, expected: Version) -> None:
+        """Record a read, unless it only repeats `expected`, the transaction's own last read or write."""
+        if version == expected:
+            return
+        if expected is not ABSENT:
+            line = f"{{T{number}}} read key {quote(key)} as {quote(version)}, after {quote(expected)}"
+            self._report("internal", line, number)
+        self._keys[key].readers[version].append(number)
+        self.reads += 1
+
+    def _record_access(self, key: Key, access: _Access) -> None:
+        register = self._keys[key]
+        register.accesses.append(access)
+        if access.read is not ABSENT and access.written is not ABSENT:
+            self._updates[key, access.read].append(access.txn)
+            if access.read is not None:
+                register.before[access.written][access.read] = Order.NONE
+
+    def _version(self, key: Key, raw: object) -> Version:
         """Return the version that a read observed: None for the key's initial value."""
-        value, first = hashable(raw), self._initial(key)
-        if first is None:
-            return value
-        return None if value == hashable(first) else NULL if value is None else value
+        version: Version = hashable(raw)
+        if (initial := self._initial(key)) is None:
+            return version
+        if version == hashable(initial):
+            return None
+        return NULL if version is None else version
 
     def _is_committed(self, number: int) -> bool:
         outcome = self.txns[number].outcome
         return outcome == "ok" or (outcome == "info" and number in self._observed_txns)
 
-    def _check_reads(self, key: Any, register: _Register) -> None:
+    def _check_reads(self, key: Key, register: _Register) -> None:
         """Check for reads of unknown, future, aborted (G1a) and intermediate (G1b) values."""
         for value, readers in register.readers.items():
             if value is None:
@@ -165,29 +157,35 @@ class RwRegister:
             number = others[0] if others else readers[0]
             reading = f"{{T{number}}} read key {quote(key)} as {quote(value)}"
             if writer is None:
-                self.anomalies.append(
-                    Anomaly("garbage-read", (number,), (f"{reading}, but no transaction wrote that.",))
-                )
-            elif writer in readers:
+                self._report("garbage-read", f"{reading}, but no transaction wrote that.", number)
+                continue
+            if writer in readers and self._reads_ahead(writer, key, value):
                 line = f"{{T{writer}}} read key {quote(key)} as {quote(value)} before it wrote {quote(value)}"
-                if self._reads_ahead(writer, key, value):
-                    self.anomalies.append(Anomaly("future-read", (writer,), (line,)))
-            if writer is None or not others:
+                self._report("future-read", line, writer)
+            if not others:
                 continue
             if self.txns[writer].outcome == "fail":
                 line = f"{reading}, which the failed {{T{writer}}} had written"
-                self.anomalies.append(Anomaly("G1a", (number, writer), (line,)))
+                self._report("G1a", line, number, writer)
             elif value in register.intermediate:
                 line = f"{reading}, which {{T{writer}}} wrote and then overwrote"
-                self.anomalies.append(Anomaly("G1b", (number, writer), (line,)))
+                self._report("G1b", line, number, writer)
 
-    def _reads_ahead(self, number: int, key: Any, value: Any) -> bool:
+    def _reads_ahead(self, number: int, key: Key, value: Version) -> bool:
         parts = [(f, hashable(part_value)) for f, part_key, part_value in self.txns[number].parts if part_key == key]
         return ("r", value) in parts[: parts.index(("w", value))]
 
+    def _order_versions(self, register: _Register, level: Level) -> None:
+        writes_only = "G-single" not in level.forbids  # Reads may be stale, so their order says nothing.
+        if level.order >= Order.PROCESS:
+            self._order_by_session(register, writes_only=writes_only)
+        if level.order is Order.REALTIME:
+            self._order_by_time(register, writes_only=writes_only)
+        _break_cycles(register.before)
+
     def _order_by_session(self, register: _Register, *, writes_only: bool) -> None:
         """Order the versions that one process accessed in consecutive transactions."""
-        last: dict[int, Any] = {}
+        last: dict[int, Version] = {}
         for number, read, written in register.accesses:
             txn = self.txns[number]
             first, final = _first_and_last(read, written, writes_only=writes_only)
@@ -199,7 +197,7 @@ class RwRegister:
 
     def _order_by_time(self, register: _Register, *, writes_only: bool) -> None:
         """Order each version after the latest ones of transactions that had ended before it was accessed."""
-        moments = []
+        moments = []  # (row index, whether the transaction ends there, row of its start, version)
         for number, read, written in register.accesses:
             first, final = _first_and_last(read, written, writes_only=writes_only)
             if first is not ABSENT and self._is_committed(number):
@@ -208,7 +206,7 @@ class RwRegister:
                 if txn.ended < NEVER:
                     moments.append((txn.ended, True, txn.begun, final))
         moments.sort(key=lambda moment: moment[:2])
-        latest: dict[Any, int] = {}
+        latest: dict[Version, int] = {}
         for index, is_end, begun, version in moments:
             if not is_end:
                 for earlier in latest:
@@ -227,18 +225,7 @@ class RwRegister:
             if writer is not None:
                 for number in numbers:
                     link(writer, number, Kind.WR)
-        first = [
-            value
-            for value in committed
-            if not any(earlier in committed for earlier in self._read_predecessors(register, value))
-        ]
-        initial_readers = readers.get(None, [])
-        if len(first) * len(initial_readers) > MAX_EDGES_PER_KEY:
-            self.is_complete, first = False, first[:1]
-        for value in first:
-            if value not in register.intermediate:
-                for number in initial_readers:
-                    link(number, committed[value], Kind.RW)
+        self._link_initial_readers(register, committed)
         for value, before in register.before.items():
             after = committed.get(value)
             if after is None:
@@ -250,44 +237,50 @@ class RwRegister:
                 for number in readers.get(earlier, ()):
                     link(number, after, rw)
 
-    def _committed_versions(self, register: _Register) -> tuple[dict[Any, int], dict[Any, list[int]]]:
-        """Return the writers of a key's committed, final versions, and the readers of all versions."""
-        writers = {
-            value: number
-            for value, number in register.writers.items()
-            if value not in register.intermediate and self._is_committed(number)
+    def _link_initial_readers(self, register: _Register, committed: Writers) -> None:
+        """Add rw edges from the readers of the initial version to each writer that may have replaced it."""
+        readers = register.readers.get(None, [])
+        candidates = [version for version in committed if committed.keys().isdisjoint(register.read_before(version))]
+        if len(candidates) * len(readers) > MAX_EDGES_PER_KEY:
+            self.is_complete = False
+            candidates = candidates[:1]
+        for version in candidates:
+            if version not in register.intermediate:
+                for reader in readers:
+                    self.graph.link(reader, committed[version], Kind.RW)
+
+    def _saturate(self, level: Level) -> None:
+        keys = [(key, self._final_writers(register), register.readers) for key, register in self._keys.items()]
+        for order in Order:
+            if order <= level.order:
+                self._derived |= saturate(self.graph, keys, order, is_serial="G2-item" in level.forbids)
+
+    def _final_writers(self, register: _Register) -> Writers:
+        """Return the writers of the versions that are committed and not intermediate."""
+        return {
+            version: number
+            for version, number in register.writers.items()
+            if version not in register.intermediate and self._is_committed(number)
         }
-        return writers, register.readers
 
-    def _read_predecessors(self, register: _Register, value: Any) -> list[Any]:
-        """Return the versions that precede `value` because its writer read them."""
-        return [earlier for earlier, order in register.before.get(value, {}).items() if order is Order.NONE]
+    def _explain_read(self, edge: Edge, key: Key, register: _Register) -> Iterator[str]:
+        for version in register.written_by(edge.before):
+            if edge.after in register.readers.get(version, ()):
+                yield f"{{b}} read key {quote(key)} as {quote(version)}, which {{a}} wrote"
 
-    def _explanations(self, edge: Edge) -> Iterator[str]:
-        before, after = self.txns[edge.before], self.txns[edge.after]
-        if (reason := self._derived.get((edge.before, edge.after, edge.kind))) is not None:
-            yield self._explain_derived(*reason)
-        for key, register in self._keys.items():
-            name = quote(key)
-            if edge.kind is Kind.WR:
-                for value, writer in register.writers.items():
-                    if writer == before.number and after.number in register.readers.get(value, ()):
-                        yield f"{{b}} read key {name} as {quote(value)}, which {{a}} wrote"
-                continue
-            for value, writer in register.writers.items():
-                if writer != after.number:
-                    continue
-                if edge.kind is Kind.RW and before.number in register.readers.get(None, ()):
-                    yield f"{{a}} read key {name} as {quote(self._initial(key))}, and {{b}} wrote {quote(value)}"
-                for earlier, order in register.before.get(value, {}).items():
-                    ww, rw = WW_RW_KINDS[order]
-                    later = f"{{b}} wrote {quote(value)}{WHY_LATER[order] or ' after it had read the same'}"
-                    if edge.kind is rw and before.number in register.readers.get(earlier, ()):
-                        yield f"{{a}} read key {name} as {quote(earlier)}, and {later}"
-                    if edge.kind is ww and register.writers.get(earlier) == before.number:
-                        yield f"{{a}} wrote {quote(earlier)} to key {name}, and {later}"
+    def _explain_overwrite(self, edge: Edge, key: Key, register: _Register) -> Iterator[str]:
+        for version in register.written_by(edge.after):
+            write = f"{{b}} wrote {quote(version)}"
+            if edge.kind is Kind.RW and edge.before in register.readers.get(None, ()):
+                yield f"{{a}} read key {quote(key)} as {quote(self._initial(key))}, and {write}"
+            for earlier, order in register.before.get(version, {}).items():
+                ww, rw = WW_RW_KINDS[order]
+                if edge.kind is rw and edge.before in register.readers.get(earlier, ()):
+                    yield f"{{a}} read key {quote(key)} as {quote(earlier)}, and {write}{WHY_LATER[order]}"
+                if edge.kind is ww and register.writers.get(earlier) == edge.before:
+                    yield f"{{a}} wrote {quote(earlier)} to key {quote(key)}, and {write}{WHY_LATER[order]}"
 
-    def _explain_derived(self, key: Any, version: Any, other: Any, reader: int) -> str:
+    def _explain_derived(self, key: Key, version: Version, other: Version, reader: int) -> str:
         name = quote(key)
         if reader == COMMIT_ORDER:
             return f"{{a}} wrote {quote(other)} to key {name}, and committed before {{b}}, which wrote {quote(version)}"
@@ -297,21 +290,49 @@ class RwRegister:
         return f"{{a}} wrote {quote(other)} to key {name} before {reading} read {quote(version)}, which {{b}} wrote"
 
 
-def _first_and_last(read: Any, written: Any, *, writes_only: bool) -> tuple[Any, Any]:
+class _Access(NamedTuple):
+    """A transaction's first read and last write of one key. Either may be ABSENT."""
+
+    txn: int
+    read: Version
+    written: Version
+
+
+@dataclass(slots=True)
+class _Register:
+    """The versions of one key, with the numbers of their writers and readers."""
+
+    writers: dict[Version, int] = field(default_factory=dict)
+    intermediate: set[Version] = field(default_factory=set)
+    """Versions that their own transaction overwrote."""
+    readers: dict[Version, list[int]] = field(default_factory=lambda: defaultdict(list))
+    accesses: list[_Access] = field(default_factory=list)
+    before: dict[Version, dict[Version, Order]] = field(default_factory=lambda: defaultdict(dict))
+    """The known predecessors of each version, with the order from which each was inferred."""
+
+    def written_by(self, number: int) -> list[Version]:
+        return [version for version, writer in self.writers.items() if writer == number]
+
+    def read_before(self, version: Version) -> list[Version]:
+        """Return the versions that precede this one because its writer read them."""
+        return [earlier for earlier, order in self.before.get(version, {}).items() if order is Order.NONE]
+
+
+def _first_and_last(read: Version, written: Version, *, writes_only: bool) -> tuple[Version, Version]:
     """Return the first and the last version of a key that a transaction accessed."""
     first = written if writes_only or read is ABSENT else read
     return first, read if written is ABSENT else written
 
 
-def _add_order(register: _Register, earlier: Any, later: Any, order: Order) -> None:
+def _add_order(register: _Register, earlier: Version, later: Version, order: Order) -> None:
     """Record that one version precedes another. The initial version is always first and needs no record."""
     if earlier is not None and later is not None and earlier != later:
         register.before[later].setdefault(earlier, order)
 
 
-def _break_cycles(before: dict[Any, dict[Any, Order]]) -> None:
+def _break_cycles(before: dict[Version, dict[Version, Order]]) -> None:
     """Remove the back edges of the version order. The contradiction still shows as a cycle of transactions."""
-    done: set[Any] = set()
+    done: set[Version] = set()
     for root in list(before):
         if root in done:
             continue

@@ -8,11 +8,12 @@ Under serializability, a transaction sees all that precede it. Under snapshot is
 but the later transaction need not see the earlier one (A. Cerone and A. Gotsman, 2016).
 """
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.checkers.isolation.graph import RW_KINDS, WW_KINDS, Adjacency, Graph, Kind, Order, View
+from chaosctl.checkers.isolation.txns import Key
 
 MAX_SATURATED_TXNS = 5_000
 """The transitive closure needs n² bits. For 5,000 transactions it takes 6 MB and a few seconds."""
@@ -24,9 +25,11 @@ WW_RW_KINDS = {
 }
 """The ww and rw kinds for edges that were inferred with the help of each order."""
 
-Writers = dict[Any, int]
+Version = Hashable
+"""A value of a register. Each is written only once, so it identifies its write."""
+Writers = dict[Version, int]
 """The writer of each version of a key."""
-Readers = dict[Any, list[int]]
+Readers = dict[Version, list[int]]
 """The readers of each version of a key."""
 
 MISSED_BY_READER, COMMIT_ORDER = -1, -2
@@ -35,15 +38,15 @@ MISSED_BY_READER, COMMIT_ORDER = -1, -2
 class Reason(NamedTuple):
     """The two versions of a key from which an edge follows."""
 
-    key: Any
-    version: Any
-    other_version: Any
+    key: Key
+    version: Version
+    other_version: Version
     reader: int
     """The third transaction whose read implies the edge, or else the rule: MISSED_BY_READER or COMMIT_ORDER."""
 
 
 def saturate(
-    graph: Graph, keys: list[tuple[Any, Writers, Readers]], order: Order, *, is_serial: bool
+    graph: Graph, keys: list[tuple[Key, Writers, Readers]], order: Order, *, is_serial: bool
 ) -> dict[tuple[int, int, Kind], Reason]:
     """Add the implied edges to the graph, and return the reason for each. Stops once the graph has a cycle.
 
@@ -87,33 +90,40 @@ def _closure(view: View, count: int, *, is_serial: bool) -> _Closure | None:
         return None
     commits_before, visible_to = [], []
     for bits in halves[1 : 2 * count : 2]:
-        text = bin(bits)[:1:-1]  # Lowest bit first.
-        seen, missed = int(text[::2][::-1] or "0", 2), int(text[1::2][::-1] or "0", 2)
+        seen, missed = _even_bits(bits), _even_bits(bits >> 1)
         visible_to.append(seen)
         commits_before.append(seen | missed)
     return _Closure(commits_before, visible_to)
 
 
+def _even_bits(bits: int) -> int:
+    """Pack bits 0, 2, 4, ... into bits 0, 1, 2, ... Slicing a string is faster than a loop over the bits."""
+    lowest_first = f"{bits:b}"[::-1]
+    return int(lowest_first[::2][::-1], 2)
+
+
 def _implied_edges(
-    closure: _Closure, key: Any, writers: Writers, readers: Readers, kinds: tuple[Kind, Kind]
+    closure: _Closure, key: Key, writers: Writers, readers: Readers, kinds: tuple[Kind, Kind]
 ) -> Iterator[tuple[tuple[int, int, Kind], Reason]]:
     """Yield the edges that the reads of one key imply and the closure still lacks."""
     ww, rw = kinds
     commits_before, visible_to = closure.commits_before, closure.visible_to
     for version, writer in writers.items():
-        its_readers = [number for number in readers.get(version, ()) if number != writer]
-        reader_bits = sum(1 << number for number in its_readers)
+        version_readers = [number for number in readers.get(version, ()) if number != writer]
+        reader_bits = sum(1 << number for number in version_readers)
         for other_version, other in writers.items():
             if other == writer:
                 continue
+            # A reader saw the other write too, so that write precedes this version.
             if visible_to[other] & reader_bits and not visible_to[other] >> writer & 1:
-                reader = next(number for number in its_readers if visible_to[other] >> number & 1)
+                reader = next(number for number in version_readers if visible_to[other] >> number & 1)
                 yield (other, writer, ww), Reason(key, version, other_version, reader)
             if not commits_before[writer] >> other & 1:
                 continue
+            # The other writer commits later, so it overwrote this version, and all its readers missed that.
             if not visible_to[writer] >> other & 1:
                 yield (writer, other, ww), Reason(key, other_version, version, COMMIT_ORDER)
-            for reader in its_readers:
+            for reader in version_readers:
                 if reader != other and not commits_before[reader] >> other & 1:
                     yield (reader, other, rw), Reason(key, version, other_version, MISSED_BY_READER)
 
@@ -125,7 +135,7 @@ def _reachability(adjacent: Adjacency, count: int) -> list[int] | None:
         for successor in edges:
             incoming[successor] += 1
     ready = [node for node, edges in enumerate(incoming) if not edges]
-    for node in ready:
+    for node in ready:  # Kahn's topological sort: the list grows during the loop.
         for successor in adjacent[node]:
             incoming[successor] -= 1
             if not incoming[successor]:

@@ -4,16 +4,19 @@ A transaction is a list of micro-operations: ["r", key, value], ["append", key, 
 failed or is indeterminate, its reads are unknown and only its writes are kept.
 """
 
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeGuard
 
 from chaosctl.checkers.check import value_text
 from chaosctl.checkers.values import hashable
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.recording import Recording
 
-Part = tuple[str, Any, Any]
+Key = Hashable
+"""The key of a list or a register, as `values.hashable` returns it."""
+
+Part = tuple[str, Key, Any]
 """A micro-operation: its name, the key, the value written or read."""
 
 NEVER = 1 << 62
@@ -21,7 +24,7 @@ NEVER = 1 << 62
 
 READS = frozenset({"r", "read"})
 WRITES = frozenset({"w", "write"})
-PARTS = 3
+PART_LENGTH = 3
 """Length of a micro-operation."""
 
 
@@ -81,8 +84,8 @@ def _parse_txn(number: int, call: Call) -> Txn:
     return Txn(number, call, outcome, parts, invoked.index, ended, invoked.process)
 
 
-def _parse_part(part: Any, index: int) -> Part:
-    if isinstance(part, list) and len(part) == PARTS and isinstance(part[0], str):
+def _parse_part(part: object, index: int) -> Part:
+    if _is_micro_operation(part):
         f, key, value = part
         key = hashable(key)
         if f in READS:
@@ -95,11 +98,20 @@ def _parse_part(part: Any, index: int) -> Part:
 
 def _matches_request(request: list[Any], parts: list[Part]) -> bool:
     """Return whether a result has the request's micro-operations, apart from the values of reads."""
-    if len(request) != len(parts):
+    return len(request) == len(parts) and all(map(_matches_part, request, parts))
+
+
+def _matches_part(requested: object, part: Part) -> bool:
+    if not _is_micro_operation(requested):
         return False
-    for part, (f, key, value) in zip(request, parts, strict=True):
-        if not isinstance(part, list) or len(part) != PARTS or not isinstance(part[0], str):
-            return False
-        if hashable(part[1]) != key or (f == "r") != (part[0] in READS) or (f != "r" and hashable(part[2]) != value):
-            return False
-    return True
+    f, key, value = part
+    requested_f, requested_key, requested_value = requested
+    if hashable(requested_key) != key:
+        return False
+    if requested_f in READS:
+        return f == "r"
+    return f != "r" and bool(hashable(requested_value) == value)
+
+
+def _is_micro_operation(part: object) -> TypeGuard[list[Any]]:
+    return isinstance(part, list) and len(part) == PART_LENGTH and isinstance(part[0], str)
