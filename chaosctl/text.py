@@ -29,6 +29,11 @@ def shorten(text: str, limit: int) -> str:
     return text if len(text) <= limit else text[: limit - 3] + "..."
 
 
+def plural(count: float, noun: str) -> str:
+    """Return a regular noun in the form that follows `count`: "check" after 1, otherwise "checks"."""
+    return noun if count == 1 else f"{noun}s"
+
+
 def align_table(rows: Sequence[Sequence[str]]) -> list[str]:
     """Return one line per row, with the first column aligned left and the others right."""
     label_width, *widths = (max(map(len, column)) for column in zip(*rows, strict=True))

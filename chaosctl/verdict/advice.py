@@ -6,7 +6,7 @@ from chaosctl.history.calls import calls_of
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.result import CheckResult, untested
 
-FACTOR = 4
+TIME_FACTOR = 4
 """Advice multiplies a time by this much, so that one more try is usually enough."""
 
 
@@ -43,7 +43,7 @@ def advice_on_failures(recording: Recording) -> str:
 
 
 def _longer(key: str, seconds: float) -> str:
-    return f'Set {key} = "{math.ceil(FACTOR * seconds)}s".'
+    return f'Set {key} = "{math.ceil(TIME_FACTOR * seconds)}s".'
 
 
 def _advised(recording: Recording, why: str, advice: str, counts: dict[str, int]) -> CheckResult:

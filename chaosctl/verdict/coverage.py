@@ -4,7 +4,7 @@ A run that did not cannot pass, whatever its checks say. It can still fail.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from math import ceil
 
 from chaosctl.checkers.check import at
@@ -60,33 +60,57 @@ def reasons_for_unknown(recording: Recording) -> list[str]:
     The verdict shows the first one, so causes come before their consequences.
     """
     problems = [*_problems(recording)]
-    idle = [*_nothing_finished(recording), *_idle_faults(recording), *_unsteady(recording)]
-    idle = idle or [*_never_succeeded(recording)]
-    # A busy machine may be the cause of these. In an interrupted run, the interrupt is the cause of idleness.
-    # It causes timeouts, but no refusals. It can also shift the short faults of a pattern.
-    may_be_late = idle and (recording.declared.pattern or not recording.operations or _has_timeouts(recording))
-    busy = busy_machine(recording) if problems or (may_be_late and recording.complete) else ""
+    gaps = [*_nothing_finished(recording), *_ineffective_faults(recording), *_unsteady(recording)]
+    if not gaps:
+        gaps = [*_never_succeeded(recording)]
+    busy = busy_machine(recording) if problems or (gaps and _may_be_delayed(recording)) else ""
     return [
         *_own_bugs(recording),
-        *_past_network(recording),
+        *_bypassed_network(recording),
         *dict.fromkeys(event.why for event in events_of(recording, CommandFailed)),
         *([busy] if busy else []),
         *problems,
         *_incomplete(recording),
-        *idle,
+        *gaps,
     ]
 
 
 def missing_need(recording: Recording, needs: tuple[str, ...]) -> CheckResult | None:
     """Return an untested result if the recording lacks something that a check needs."""
     for need in needs:
-        kind, _, name = need.partition(":")
-        if not (why := str(_LACKS[kind](recording, name) or "")):
+        kind, _, names = need.partition(":")
+        if not (why := _why_missing(recording, kind, names.split("|"))):
             continue
         if kind in ("messages", "quorum") or (kind == "events" and not recording.declared.pattern):
             return not_applicable(recording, why)
         return too_few(recording, why)
     return None
+
+
+def _why_missing(recording: Recording, kind: str, names: list[str]) -> str:
+    """Explain that one of `Check.needs` is not met, or return "" if it is. Any one of `names` is enough."""
+    operations = recording.operations
+    match kind:
+        case "operations":
+            why = "" if operations else "Clients sent no operations."
+        case "f":
+            was_sent = any(row.f in names for row in operations)
+            why = "" if was_sent else f"Clients sent no {' or '.join(names)}."
+        case "ok":
+            has_succeeded = any(row.type == "ok" and row.f in names for row in operations)
+            why = "" if has_succeeded else f"No {' or '.join(names)} succeeded{_unmatched_answers(recording)}."
+        case "events":
+            quoted = " or ".join(f'"{name}"' for name in names)
+            why = "" if node_events(recording, *names) else f"No node reported the event {quoted}."
+        case "messages":
+            why = "The run kept no messages." if next(recording.messages(), None) is None else ""
+        case "quorum":
+            why = "The pattern declares no quorum." if recording.declared.quorum is None else ""
+        case "complete":
+            why = "" if recording.complete else "The recording is incomplete, so this check has no result."
+        case _:
+            raise KeyError(kind)
+    return why
 
 
 def _incomplete(recording: Recording) -> Iterator[str]:
@@ -95,7 +119,7 @@ def _incomplete(recording: Recording) -> Iterator[str]:
 
 
 def _not_started(recording: Recording) -> Iterator[str]:
-    """Yield how many nodes had started when the run ended, where it was not all of them."""
+    """Yield a sentence if the run ended before all nodes were ready."""
     started = {event.node for event in events_of(recording, Started)}
     ready = {event.node for event in events_of(recording, Ready)}
     if not started <= ready:
@@ -109,11 +133,11 @@ def _nothing_finished(recording: Recording) -> Iterator[str]:
         hint = f" Set workload.rate = {rate} or more." if recording.complete else ""  # Else it was interrupted.
         yield f"Clients sent no operation.{hint}"
     elif not any(row.type in ("ok", "fail") for row in load):
-        astray = _answers_to_nothing(recording)
-        yield f"No operation finished{astray}. {REPLY_TO_REQUEST if astray else _longer_timeout(recording)}"
+        unmatched = _unmatched_answers(recording)
+        yield f"No operation finished{unmatched}. {REPLY_TO_REQUEST if unmatched else _longer_timeout(recording)}"
 
 
-def _answers_to_nothing(recording: Recording) -> str:
+def _unmatched_answers(recording: Recording) -> str:
     """Return how many answers matched no request, and quote the first; empty if there was none."""
     unmatched = events_of(recording, NeverAsked)
     if not unmatched:
@@ -123,30 +147,30 @@ def _answers_to_nothing(recording: Recording) -> str:
     return f": {count} answers matched no request, first from {first.node}: {first.line}"
 
 
-def _idle_faults(recording: Recording) -> Iterator[str]:
-    """Yield the faults that never happened, or touched nothing as often as they did."""
-    rows: dict[str, list[FaultRow]] = defaultdict(list)
+def _ineffective_faults(recording: Recording) -> Iterator[str]:
+    """Yield a reason for each fault that never started, or had no effect in any of its occurrences."""
+    rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
     for row in recording.faults:
-        rows[row.name or row.kind].append(row)
-    is_idle = any(row.phase == "applied" for row in recording.faults) and not any(
-        row.touched for row in recording.faults
-    )
-    if is_idle and recording.declared.is_service:  # Its nodes may share state where no partition reaches.
+        rows_by_fault[row.name or row.kind].append(row)
+    any_applied = any(row.phase == "applied" for row in recording.faults)
+    any_effect = any(row.touched for row in recording.faults)
+    if recording.declared.is_service and any_applied and not any_effect:
+        # Its nodes may share state where no partition reaches.
         yield 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
         return
-    for name, of in rows.items():
-        if not any(row.phase == "applied" for row in of):
-            why = next((row.why for row in of if row.phase == "never" and row.why), "its time did not come")
+    for name, rows in rows_by_fault.items():
+        if not any(row.phase == "applied" for row in rows):
+            why = next((row.why for row in rows if row.phase == "never" and row.why), "its time did not come")
             yield f'Fault "{name}" did not start: {why}. Change its time or target.'
-        elif not any(row.touched for row in of if row.phase == "healed") and not _may_be_idle(recording, of):
+        elif not any(row.touched for row in rows if row.phase == "healed") and not _may_have_no_effect(recording, rows):
             yield f'Fault "{name}" had no effect: it affected no node and no message. Check its target and time.'
 
 
-def _may_be_idle(recording: Recording, rows: list[FaultRow]) -> bool:
-    """Return whether a fault of your own nodes did all that it can do, and still affected nothing.
+def _may_have_no_effect(recording: Recording, rows: list[FaultRow]) -> bool:
+    """Return whether it is acceptable that a fault had no effect on a user's system.
 
-    A crash may find a node that still takes its time to start after the last one. A partition may separate nodes that
-    have nothing to say to each other: correct unique IDs need no messages.
+    A crash may find its node still down from the previous one. A partition may separate nodes that exchange no
+    messages, as in a correct generator of unique IDs.
     """
     if recording.declared.pattern:
         return False
@@ -159,44 +183,57 @@ def _may_be_idle(recording: Recording, rows: list[FaultRow]) -> bool:
 
 
 def _unsteady(recording: Recording) -> Iterator[str]:
-    """Yield why the system was not steady before the first fault; refusals by its own rules say neither.
+    """Yield reasons if the system did not work in the last STEADY_NS before the first fault.
 
-    Until the first operation succeeds the system is starting: that time does not count. A fault that is there from the
-    start leaves no time before it, nor may one that is aimed at an early point. Where the system had not begun to serve
-    by then, it must have done so at some time of the run. On a lossy network, operations fail at any time: there it is
-    enough that the system had begun to serve.
+    The time until the first success is start-up, and does not count. If the fault came during start-up by design, or
+    the network is always lossy, it is enough that the system worked at some time.
     """
-    first = min((row for row in recording.faults if row.phase == "applied"), key=lambda row: row.time, default=None)
-    if first is None:
+    fault = min((row for row in recording.faults if row.phase == "applied"), key=lambda row: row.time, default=None)
+    if fault is None:
         return
-    served = min((row.time for row in recording.operations if row.type == "ok"), default=0)
-    window = (max(first.time - STEADY_NS, min(served, first.time - 1)), first.time - 1)
-    earlier = [call for call in calls_of(recording) if call.invoked.time < first.time]
-    finished = _without_followers([call for call in earlier if call.completed and call.ended_ns < first.time])
-    ended = [call for call in finished if call.ended_ns >= window[0] and call.error not in OWN_RULES]
+    first_ok_ns = min((row.time for row in recording.operations if row.type == "ok"), default=0)
+    start_ns = max(fault.time - STEADY_NS, min(first_ok_ns, fault.time - 1))
+    ended = _ended_between(recording, start_ns, fault.time)
     failed = [call for call in ended if call.outcome != "ok"]
-    is_aimed = any(row.phase == "armed" and row.occurrence == first.occurrence for row in recording.faults)
-    is_early = (first.time <= FROM_THE_START_NS or is_aimed) and len(failed) == len(ended)
-    if is_early or (recording.declared.is_lossy and served < first.time):
+    successes = len(ended) - len(failed)
+
+    has_trigger = any(row.phase == "armed" and row.occurrence == fault.occurrence for row in recording.faults)
+    is_during_start = (fault.time <= FROM_THE_START_NS or has_trigger) and not successes
+    if is_during_start or (recording.declared.is_lossy and first_ok_ns < fault.time):
         yield from _never_worked(recording)
         return
-    before = f"in the 500 ms before the first fault {at(first.time)}"
-    later = f'Start the faults later, such as at = "{ceil(max(2 * first.time, served) / 1e9) + 1}s".'
+
+    when = f"in the 500 ms before the first fault {at(fault.time)}"
+    start_later = _start_later(recording, fault.time, first_ok_ns)
+    if not ended and _has_hung_operation(recording, fault.time):  # At a low rate, nothing may have been due.
+        yield f"No operation finished {when}. {start_later}"
+    if successes < STEADY_SHARE * len(ended):
+        advice = _longer_timeout(recording) if failed[-1].error == "net-timeout" else start_later
+        yield f"Only {successes} of {len(ended)} operations succeeded {when} ({_error_text(failed[-1])}). {advice}"
+    if recording.declared.leader_event is not None and not any(leading_between(recording, start_ns, fault.time - 1)):
+        yield f"No node led {when}. {start_later}"
+
+
+def _ended_between(recording: Recording, start_ns: int, end_ns: int) -> list[Call]:
+    """Return the operations that ended in an interval, except for refusals that a healthy system also gives."""
+    invoked = [call for call in calls_of(recording) if call.invoked.time < end_ns]
+    finished = _without_followers([call for call in invoked if call.completed and call.ended_ns < end_ns])
+    return [call for call in finished if call.ended_ns >= start_ns and call.error not in OWN_RULES]
+
+
+def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:
+    """Return whether an unsuccessful operation had been pending for more than STEADY_NS when the fault started."""
+    return any(
+        call.invoked.time < fault_ns - STEADY_NS and call.outcome != "ok" and call.ended_ns >= fault_ns
+        for call in calls_of(recording)
+    )
+
+
+def _start_later(recording: Recording, fault_ns: int, first_ok_ns: int) -> str:
+    """Advise how to let the system become steady before the first fault."""
     if recording.declared.is_stepwise:  # The file may have no faults to move.
-        later = "Reduce workload.rate, or let `ready` answer only when the node can serve."
-    oks = len(ended) - len(failed)
-    if not ended:  # At a low rate, nothing may have been due.
-        if any(
-            call.invoked.time < first.time - STEADY_NS and call.outcome != "ok" and call.ended_ns >= first.time
-            for call in earlier
-        ):
-            yield f"No operation finished {before}. {later}"
-    elif oks < STEADY_SHARE * len(ended):
-        advice = _longer_timeout(recording) if failed[-1].error == "net-timeout" else later
-        yield f"Only {oks} of {len(ended)} operations succeeded {before} ({_failure(failed[-1])}). {advice}"
-    has_leader = recording.declared.leader_event is None or any(leading_between(recording, *window))
-    if not has_leader:
-        yield f"No node led {before}. {later}"
+        return "Reduce workload.rate, or let `ready` answer only when the node can serve."
+    return f'Start the faults later, such as at = "{ceil(max(2 * fault_ns, first_ok_ns) / 1e9) + 1}s".'
 
 
 def _without_followers(calls: list[Call]) -> list[Call]:
@@ -211,7 +248,7 @@ def _without_followers(calls: list[Call]) -> list[Call]:
 
 
 def _never_succeeded(recording: Recording) -> Iterator[str]:
-    """Yield the operations that clients sent in vain every time. No check has seen them work."""
+    """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
     calls = calls_of(recording)
     for f in sorted({call.invoked.f for call in calls} - {call.invoked.f for call in calls if call.outcome == "ok"}):
         tries = calls_of(recording, f)
@@ -222,16 +259,24 @@ def _never_succeeded(recording: Recording) -> Iterator[str]:
             advice = _longer_timeout(recording)
         if len(tries) < MIN_TRIES and tries[0].error != "not-supported":
             advice = f'Set duration = "{ceil(recording.declared.load_end_ns / 1e9 * 2 * MIN_TRIES / len(tries))}s".'
-        astray = _answers_to_nothing(recording)
-        cause = f"{astray}. {REPLY_TO_REQUEST}" if astray else f" ({_failure(tries[0])}). {advice}"
+        unmatched = _unmatched_answers(recording)
+        cause = f"{unmatched}. {REPLY_TO_REQUEST}" if unmatched else f" ({_error_text(tries[0])}). {advice}"
         yield f"No {f} succeeded, of {len(tries)} sent{cause}"
 
 
-def _has_timeouts(recording: Recording) -> bool:
+def _may_be_delayed(recording: Recording) -> bool:
+    """Return whether a busy machine could explain a gap in coverage.
+
+    It can cause timeouts and shift the short faults of a pattern, but it causes no refusals.
+    """
+    if not recording.complete:
+        return False  # The interrupt is the better explanation.
+    if recording.declared.pattern or not recording.operations:
+        return True
     return any(call.error in ("net-timeout", NOT_SENT) for call in calls_of(recording))
 
 
-def _failure(call: Call) -> str:
+def _error_text(call: Call) -> str:
     error = ": ".join(str(part) for part in call.last.error or ["no answer"] if part)
     return f"{call.invoked.f} through {call.last.node}: {error[:MAX_ERROR_CHARS]}"
 
@@ -250,16 +295,16 @@ def _never_worked(recording: Recording) -> Iterator[str]:
 
 def _own_bugs(recording: Recording) -> Iterator[str]:
     """Yield which exceptions of a built-in pattern ended nodes: bugs in chaosctl, each reported once."""
-    ended: dict[str, list[Exited]] = defaultdict(list)
+    exits_by_bug: dict[str, list[Exited]] = defaultdict(list)
     for event in events_of(recording, Exited):
         if event.bug is not None:
-            ended[event.bug].append(event)
-    for bug, (first, *further) in ended.items():
-        often = f" and {len(further)} more times" if further else ""
-        yield f"A bug in chaosctl ended {first.node} {at(first.time)}{often}: {bug}"
+            exits_by_bug[event.bug].append(event)
+    for bug, (first, *further) in exits_by_bug.items():
+        repeats = f" and {len(further)} more times" if further else ""
+        yield f"A bug in chaosctl ended {first.node} {at(first.time)}{repeats}: {bug}"
 
 
-def _past_network(recording: Recording) -> Iterator[str]:
+def _bypassed_network(recording: Recording) -> Iterator[str]:
     """Yield which nodes of a service had connections that no partition could separate."""
     first = {event.node: event for event in reversed(events_of(recording, PastNetwork))}
     yield from (event.why for _, event in sorted(first.items()))
@@ -273,25 +318,3 @@ def _problems(recording: Recording) -> Iterator[str]:
                 continue  # A restart may take until `recovery_timeout`. The check `progress` judges it.
             detail = f" ({event.why})" if event.why else ""
             yield f"{node}: {why}, first {at(event.time)}{detail}. {advice}"
-
-
-def _quoted(names: str) -> str:
-    """Return `"accepted" or "learned"` for `accepted|learned`."""
-    return " or ".join(f'"{name}"' for name in names.split("|"))
-
-
-_LACKS: dict[str, Callable[[Recording, str], str | bool]] = {
-    "operations": lambda of, _: not of.operations and "Clients sent no operations.",
-    "f": lambda of, name: (
-        not any(row.f in name.split("|") for row in of.operations) and f"Clients sent no {name.replace('|', ' or ')}."
-    ),
-    "ok": lambda of, name: (
-        not any(row.type == "ok" and row.f in name.split("|") for row in of.operations)
-        and f"No {name.replace('|', ' or ')} succeeded{_answers_to_nothing(of)}."
-    ),
-    "events": lambda of, name: not node_events(of, *name.split("|")) and f"No node reported the event {_quoted(name)}.",
-    "messages": lambda of, _: next(of.messages(), None) is None and "The run kept no messages.",
-    "quorum": lambda of, _: of.declared.quorum is None and "The pattern declares no quorum.",
-    "complete": lambda of, _: not of.complete and "The recording is incomplete, so this check has no result.",
-}
-"""What a check may need (check.py), to whether it is missing, and how that is said."""

@@ -17,6 +17,7 @@ from chaosctl.errors import ExitCode
 from chaosctl.experiment.model import Expect
 from chaosctl.history.findings import Findings, ThresholdResult
 from chaosctl.history.recording import Recording
+from chaosctl.text import plural
 from chaosctl.verdict.advice import not_applicable
 from chaosctl.verdict.coverage import missing_need, reasons_for_unknown
 from chaosctl.verdict.liveness import decide_overdue, time_advice, time_needed_s
@@ -49,13 +50,11 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
         ]
     )
     ordered = {name: checks[name] for name in in_report_order(checks, expect.violates)}
-    suspicions = [f"{name}: {check.why}" for name, check in ordered.items() if check.is_suspected]
-    if verdict is Verdict.UNKNOWN and suspicions:
-        reasons.insert(0, suspicions[0])  # It may be a bug, so no other reason may hide it.
-    elif verdict is Verdict.UNKNOWN and recording.complete and (cause := recording.declared.timeout_advice):
+    if verdict is Verdict.UNKNOWN and (cause := _main_cause(recording, ordered)):
         reasons.insert(0, cause)
-    exit_code, remark = _compare(expect, verdict, checks, thresholds)
+    exit_code, remark = _compare_with_expectation(expect, verdict, checks, thresholds)
     why = _why(verdict, ordered, thresholds, reasons)
+    all_reasons = [*reasons, *(check.why for check in checks.values()), *(threshold.why for threshold in thresholds)]
     return Findings(
         verdict=verdict.value,
         expected=expect.verdict,
@@ -65,9 +64,7 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
         reasons=reasons,
         checks=checks,
         thresholds=thresholds,
-        disturbance=_remark_on_machine(
-            recording, [*reasons, *(one.why for one in checks.values()), *(one.why for one in thresholds)]
-        ),
+        disturbance=_remark_on_machine(recording, all_reasons),
     )
 
 
@@ -97,6 +94,14 @@ def _run_check(name: str, recording: Recording, model: Model | None = None, *, m
     return result
 
 
+def _main_cause(recording: Recording, checks: Mapping[str, CheckResult]) -> str:
+    """Return the reason for an unknown verdict that goes before all others, or "" if there is none."""
+    for name, check in checks.items():
+        if check.is_suspected:
+            return f"{name}: {check.why}"  # It may be a bug, so no other reason may hide it.
+    return recording.declared.timeout_advice if recording.complete else ""
+
+
 def _with_common_advice(checks: dict[str, CheckResult]) -> dict[str, CheckResult]:
     """Make every suspected check name the time that is enough for all of them."""
     advice = time_advice(time_needed_s(checks.values()))
@@ -110,8 +115,12 @@ def _with_common_advice(checks: dict[str, CheckResult]) -> dict[str, CheckResult
 
 def _remark_on_machine(recording: Recording, reasons: Sequence[str]) -> str:
     """Return what the machine did if it is among the reasons for a result. A rate that was not kept is always shown."""
-    remarks = filter(None, (disturbance(recording), busy_machine(recording)))
-    return rate_not_kept(recording) or next((remark for remark in remarks if any(remark in why for why in reasons)), "")
+    if remark := rate_not_kept(recording):
+        return remark
+    for remark in (disturbance(recording), busy_machine(recording)):
+        if remark and any(remark in reason for reason in reasons):
+            return remark
+    return ""
 
 
 @contextmanager
@@ -126,14 +135,13 @@ def _gc_paused() -> Iterator[None]:
             gc.enable()
 
 
-def _compare(
+def _compare_with_expectation(
     expect: Expect, verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult]
 ) -> tuple[ExitCode, str]:
     """Return the exit code, and a remark if the expectation was not met."""
-    limits = Verdict.worst([Verdict(threshold.valid) for threshold in thresholds])
     failed = [name for name, result in checks.items() if result.valid is Verdict.FAIL]
     if (expected := Verdict(expect.verdict)) is not Verdict.FAIL:
-        return _code(verdict, expected), ""
+        return _exit_code(verdict, expected), ""
     if not failed:
         return (ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED), "A failure was expected."
     if missed := [name for name in expect.violates if checks[name].valid is Verdict.PASS]:
@@ -142,14 +150,13 @@ def _compare(
         return ExitCode.UNKNOWN, f"{undecided[0]} should have failed too: {checks[undecided[0]].why}"
     others = [name for name in failed if expect.violates and name not in expect.violates]
     remark = f"Also failed: {', '.join(others)}." if others else ""
-    if limits is Verdict.PASS:
-        return ExitCode.PASSED, remark
-    return (
-        ExitCode.REGRESSED if limits is Verdict.FAIL else ExitCode.UNKNOWN
-    ), f"{remark} A threshold was not met.".strip()
+    threshold_verdict = Verdict.worst([Verdict(threshold.valid) for threshold in thresholds])
+    if threshold_verdict is not Verdict.PASS:
+        remark = f"{remark} A threshold was not met.".strip()
+    return _exit_code(threshold_verdict, expected=Verdict.PASS), remark
 
 
-def _code(verdict: Verdict, expected: Verdict) -> ExitCode:
+def _exit_code(verdict: Verdict, expected: Verdict) -> ExitCode:
     if verdict is expected:
         return ExitCode.PASSED
     return ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
@@ -168,4 +175,4 @@ def _why(
             return ([*reasons, *of_checks, *of_thresholds])[0]
         case _:
             counted = ((len(checks), "check", "passed"), (len(thresholds), "threshold", "met"))
-            return ", ".join(f"{count} {name}{'s' * (count != 1)} {how}" for count, name, how in counted if count)
+            return ", ".join(f"{count} {plural(count, noun)} {verb}" for count, noun, verb in counted if count)

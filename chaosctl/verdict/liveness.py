@@ -7,6 +7,7 @@ fails. Otherwise it is unknown and *suspected*, and its reason names the change 
 
 import math
 from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -38,19 +39,22 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
     if advice := short_timeouts(recording):
         return suspected(result, advice)
 
-    calm_ns = max(_fault_ends_ns(recording, finding, until_ns), default=0)
+    healed_ns = max(_fault_ends_ns(recording, finding, until_ns), default=0)
     recovery_ns = round(declared.recovery * 1e9)
-    own_ns = recovery_ns if finding.needs_ns is None else finding.needs_ns
+    allowed_ns = recovery_ns if finding.needs_ns is None else finding.needs_ns
     if down := sorted(down_at(recording, until_ns).intersection(finding.waits_for) | _servers_down(recording)):
-        were = f"{', '.join(down)} {'was' if len(down) == 1 else 'were'} down at the end."
-        return _ended_early(result, were, _more_time(recording, until_ns, RESTART_NS + max(own_ns, recovery_ns)))
-    limits = [(max(calm_ns, finding.since_ns), own_ns), *([(calm_ns, recovery_ns)] if calm_ns else [])]
-    for start_ns, needs_ns in sorted(limits, key=sum, reverse=True):  # The advice must cover the later deadline.
+        reason = f"{', '.join(down)} {'was' if len(down) == 1 else 'were'} down at the end."
+        return _ended_early(result, reason, _more_time(recording, until_ns, RESTART_NS + max(allowed_ns, recovery_ns)))
+    limits = [_TimeLimit(max(healed_ns, finding.since_ns), allowed_ns)]
+    if healed_ns:
+        limits.append(_TimeLimit(healed_ns, recovery_ns))
+    limits.sort(key=lambda limit: limit.start_ns + limit.needs_ns, reverse=True)  # Advice must cover the later one.
+    for start_ns, needs_ns in limits:
         had_ns = until_ns - start_ns
         if had_ns < MIN_TIME_SHARE * needs_ns:
             more_time = _more_time(recording, until_ns, needs_ns - had_ns)
-            had = f"The system may need {needs_ns / 1e9:.3g} s, but it had only {max(0, had_ns) / 1e9:.3g} s."
-            return _ended_early(result, had, more_time)
+            reason = f"The system may need {needs_ns / 1e9:.3g} s, but it had only {max(0, had_ns) / 1e9:.3g} s."
+            return _ended_early(result, reason, more_time)
         # If chaosctl itself falls behind, short delays add up: it carries each request several times.
         min_delay_ns = 0 if declared.pattern or rate_not_kept(recording) else MIN_DELAY_SHARE * needs_ns
         if had_ns - lost_ns(recording, start_ns, until_ns, min_delay_ns) < MIN_TIME_SHARE * needs_ns:
@@ -66,7 +70,11 @@ def suspected(result: CheckResult, reason: str) -> CheckResult:
 
 def time_needed_s(results: Iterable[CheckResult]) -> dict[str, float]:
     """Return the values of `grace` and `settle` that give all suspected results enough time."""
-    return dict(sorted(item for result in results for item in result.more_time_s.items()))  # The largest comes last.
+    needed: dict[str, float] = {}
+    for result in results:
+        for key, seconds in result.more_time_s.items():
+            needed[key] = max(seconds, needed.get(key, seconds))
+    return dict(sorted(needed.items()))
 
 
 def time_advice(more_time_s: Mapping[str, float]) -> str:
@@ -78,6 +86,13 @@ def short_timeouts(recording: Recording) -> str:
     """Return which timeouts are too short for this network and these disks, and what to do; empty if none is."""
     declared = recording.declared
     return declared.timeout_advice if declared.short_timeouts else ""
+
+
+class _TimeLimit(NamedTuple):
+    """The system may take `needs_ns`, counted from `start_ns`."""
+
+    start_ns: int
+    needs_ns: int
 
 
 def _ended_early(result: CheckResult, reason: str, more_time_s: dict[str, float]) -> CheckResult:
@@ -98,7 +113,7 @@ def _fault_ends_ns(recording: Recording, finding: Overdue, until_ns: int) -> Ite
     for fault in occurrences(recording, recording.declared.load_end_ns):
         yield max(fault.end_ns, fault.start_ns + stalls.get(fault.row.occurrence, 0))
     for node in finding.waits_for:
-        yield from (one.ready_ns for one in downtimes_of(recording).get(node, ()) if 0 < one.ready_ns <= until_ns)
+        yield from (down.ready_ns for down in downtimes_of(recording).get(node, ()) if 0 < down.ready_ns <= until_ns)
     yield from (event.time for event in events_of(recording, ServerStarted) if 0 < event.time <= until_ns)
 
 

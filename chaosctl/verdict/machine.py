@@ -34,29 +34,33 @@ def lost_ns(recording: Recording, start_ns: int, end_ns: int, min_delay_ns: floa
 
 
 def metric_margin(recording: Recording, value: float, unit: str, better: str, phase: str) -> float | None:
-    """Return how far the machine may have moved a metric that depends on time; None if no bound is known."""
+    """Return how far the machine may have moved a time-dependent metric, in its unit. None if no bound is known.
+
+    Three effects add up: intervals in which a process waited, late messages, and operations that were sent late.
+    `unit` and `better` are those of the metric, and `value` was measured in `phase`.
+    """
     declared = recording.declared
     spans = Phases.of(recording).spans(phase)
-    total_ns = sum(lost_ns(recording, *span) for span in spans)
-    share = total_ns / max(1, sum(end - start for start, end in spans))
+    disturbed_ns = sum(lost_ns(recording, *span) for span in spans)
+    disturbed_share = disturbed_ns / max(1, sum(end - start for start, end in spans))
     late_ns = MAX_SERIAL_MESSAGES * max((event.mean_ns for event in events_of(recording, MessagesLate)), default=0)
     lag_ns = 0.0
     for lag in events_of(recording, RateNotKept):  # There is at most one.
         lag_ns = lag.lag_ns
-        share += lag.late / lag.due * min(1, DELAY_COST * lag_ns / (declared.timeout * 1e9))
+        disturbed_share += lag.late / lag.due * min(1, DELAY_COST * lag_ns / (declared.timeout * 1e9))
     # Late messages make the transactions of a pattern collide. Your own programs have far longer timeouts.
-    served = MIN_SERVED_SHARE if late_ns and declared.pattern else 1
-    collisions = 1 / served - 1 if better == "higher" else 1 - served
+    served_share = MIN_SERVED_SHARE if late_ns and declared.pattern else 1
+    collision_share = 1 / served_share - 1 if better == "higher" else 1 - served_share
     match unit:
         case "ms":
             longest_ns = max((end - start for start, end in _disturbed(recording)), default=0)
             return (longest_ns + late_ns + lag_ns) / 1e6
         case "s":
-            return (total_ns + late_ns + lag_ns) / 1e9
+            return (disturbed_ns + late_ns + lag_ns) / 1e9
         case "share":
-            return share + collisions * value
-        case "1/s" if share < 1 and not declared.is_closed_loop:
-            return value * (share / (1 - share) + collisions)
+            return disturbed_share + collision_share * value
+        case "1/s" if disturbed_share < 1 and not declared.is_closed_loop:
+            return value * (disturbed_share / (1 - disturbed_share) + collision_share)
         case "1/s" | "row s" | "operations" if late_ns:
             return None
     return None if lag_ns or events_of(recording, MachineBusy) else 0
@@ -70,32 +74,38 @@ def is_disturbed(recording: Recording) -> bool:
 
 
 def busy_machine(recording: Recording) -> str:
-    """Return how long the machine delayed whom, and what to do about it; empty if no timeout was in danger."""
-    for event in events_of(recording, MachineBusy):
-        who = "chaosctl" if event.process == event.node else event.process
-        timeout, key = f"{event.timeout_ns / 1e6:g} ms", event.timeout_key
-        is_assumed = key in (None, "", SCRIPT)
-        compared = f"and {timeout} can change the result" if is_assumed else f"but {key} is {timeout}"
-        return _busy(recording, f"{who} waited {event.delay_ns / 1e6:.0f} ms, {compared}")
-    return ""
+    """Describe a wait for the processor, with advice. Return "" if no wait could have caused a timeout."""
+    events = events_of(recording, MachineBusy)
+    if not events:
+        return ""
+    event = events[0]
+    who = "chaosctl" if event.process == event.node else event.process
+    timeout, key = f"{event.timeout_ns / 1e6:g} ms", event.timeout_key
+    is_assumed = key in (None, "", SCRIPT)
+    compared = f"and {timeout} can change the result" if is_assumed else f"but {key} is {timeout}"
+    return _busy(recording, f"{who} waited {event.delay_ns / 1e6:.0f} ms, {compared}")
 
 
 def rate_not_kept(recording: Recording) -> str:
-    """Return that chaosctl itself sent operations late, and what to do about it; empty if it kept the rate."""
-    for event in events_of(recording, RateNotKept):
-        late, due, lag_ms = event.late, event.due, event.lag_ns / 1e6
-        return (
-            f"chaosctl could not keep the rate: {late} of {due} operations were late, by up to {lag_ms:.0f} ms. "
-            "Reduce workload.rate, or stop other programs."
-        )
-    return ""
+    """Describe how late chaosctl sent operations, with advice. Return "" if it kept the rate."""
+    events = events_of(recording, RateNotKept)
+    if not events:
+        return ""
+    event = events[0]
+    late, due, lag_ms = event.late, event.due, event.lag_ns / 1e6
+    return (
+        f"chaosctl could not keep the rate: {late} of {due} operations were late, by up to {lag_ms:.0f} ms. "
+        "Reduce workload.rate, or stop other programs."
+    )
 
 
 def late_messages(recording: Recording) -> str:
     """Return by how much the machine delayed all messages, and what to do about it; empty if it hardly did."""
-    for event in events_of(recording, MessagesLate):
-        return _busy(recording, f"it delayed each message by {event.mean_ns / 1e6:.1f} ms on average")
-    return ""
+    events = events_of(recording, MessagesLate)
+    if not events:
+        return ""
+    event = events[0]
+    return _busy(recording, f"it delayed each message by {event.mean_ns / 1e6:.1f} ms on average")
 
 
 def disturbance(recording: Recording) -> str:
@@ -104,13 +114,13 @@ def disturbance(recording: Recording) -> str:
 
 
 def slowdown_needed(recording: Recording) -> float:
-    """Return the factor at which this run outlasts the delays that it met; 0 if there were none, or none helps."""
+    """Return the slowdown that makes the measured delays harmless; 0 if there were none, or none helps."""
     delays: list[MessagesLate | MachineBusy] = events_of(recording, MessagesLate, MachineBusy)
     return max((event.slowdown_needed for event in delays), default=0)
 
 
 def slowdown_advised(recording: Recording) -> float:
-    """Return the factor by which to repeat this run; 0 if that would not help, or take for ever."""
+    """Return the slowdown to suggest to the user; 0 if none up to MAX_ADVISED_SLOWDOWN would help."""
     needed = slowdown_needed(recording)
     return needed if needed <= MAX_ADVISED_SLOWDOWN else 0
 

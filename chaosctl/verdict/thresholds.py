@@ -8,15 +8,11 @@ from chaosctl.experiment.model import Threshold
 from chaosctl.history.findings import ThresholdResult
 from chaosctl.history.recording import Recording
 from chaosctl.metrics import depends_on_time, load
-from chaosctl.verdict.machine import (
-    disturbance,
-    is_disturbed,
-    metric_margin,
-)
+from chaosctl.verdict.machine import disturbance, is_disturbed, metric_margin
 from chaosctl.verdict.result import Verdict
 
 SIDES = ("majority", "minority")
-"""Sides that are no node's name."""
+"""The sides of a partition. Any other `side` in a threshold is the name of a node."""
 
 
 def judge_thresholds(
@@ -36,7 +32,8 @@ def _is_within_margin(result: ThresholdResult, recording: Recording) -> bool:
     if result.value is None or result.valid == Verdict.UNKNOWN:
         return is_disturbed(recording)
     metric = load(result.metric)
-    low, high = -math.inf if result.min is None else result.min, math.inf if result.max is None else result.max
+    low = -math.inf if result.min is None else result.min
+    high = math.inf if result.max is None else result.max
     if not depends_on_time(result.metric):
         return result.value < low  # Delays do no damage, but a demonstration may not have reached its damage.
     margin = metric_margin(recording, result.value, metric.unit, metric.better, result.phase)
@@ -49,6 +46,7 @@ def _is_within_margin(result: ThresholdResult, recording: Recording) -> bool:
 
 
 def _judge(threshold: Threshold, metrics: Mapping[str, Any]) -> ThresholdResult:
+    """Compare one threshold with its value. It is unknown unless it selects exactly one value that has samples."""
     result = ThresholdResult(
         metric=threshold.metric,
         valid=Verdict.UNKNOWN.value,
@@ -59,24 +57,23 @@ def _judge(threshold: Threshold, metrics: Mapping[str, Any]) -> ThresholdResult:
         min=threshold.min,
         max=threshold.max,
     )
-    fitting = _of_slice(threshold, metrics)
-    found = _of_type(threshold, fitting)
-    if len(found) != 1:
-        result.why = (
-            f"This selection has {len(found)} values. Add phase, side, f or type." if found else _nothing_of(threshold)
-        )
+    selected = _of_type(threshold, _of_slice(threshold, metrics))
+    if len(selected) > 1:
+        result.why = f"This selection has {len(selected)} values. Add phase, side, f or type."
         return result
-    result.value, result.samples = found[0].get("value"), int(found[0].get("samples", 0))
+    measured = selected[0] if selected else {}
+    result.value, result.samples = measured.get("value"), int(measured.get("samples", 0))
     if result.value is None or not result.samples:
-        result.why = _nothing_of(threshold)
-    else:
-        unit = metrics[threshold.metric].get("unit", "")
-        result.is_lower_bound = bool(found[0].get("extra", {}).get("at_least"))
-        result.valid, why = _within(threshold, result.value, unit)
-        result.why = f">= {why}" if result.is_lower_bound else why
-        if result.is_lower_bound and not _proves_something(threshold, result.value):
-            result.valid = Verdict.UNKNOWN.value
-            result.why = f"At least {result.value:g} {unit}: the run shows only a lower bound."
+        result.why = _no_value(threshold)
+        return result
+
+    unit = metrics[threshold.metric].get("unit", "")
+    result.is_lower_bound = bool(measured.get("extra", {}).get("at_least"))
+    if result.is_lower_bound and not _is_conclusive(threshold, result.value):
+        result.why = f"At least {result.value:g} {unit}: the run shows only a lower bound."
+        return result
+    result.valid, why = _compare(threshold, result.value, unit)
+    result.why = f">= {why}" if result.is_lower_bound else why
     return result
 
 
@@ -90,20 +87,20 @@ def _of_slice(threshold: Threshold, metrics: Mapping[str, Any]) -> list[Mapping[
         "f": threshold.f or "",
     }
     values = metrics.get(threshold.metric, {}).get("values", [])
-    return [value for value in values if all(value.get(key, _absent(key)) == want for key, want in wanted.items())]
+    return [value for value in values if all(value.get(key, _default_of(key)) == want for key, want in wanted.items())]
 
 
 def _of_type(threshold: Threshold, values: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    """Return the values of the type that is asked for, or else those of none, if there are."""
+    """Select the values of the threshold's `type`. Without a type, prefer the totals."""
     if threshold.type is not None:
         # A metric with a total lists only the types that occurred, so any other one is 0.
-        none: list[Mapping[str, Any]] = [{**total, "value": 0} for total in values if not _type_of(total)]
-        return [value for value in values if _type_of(value) == threshold.type] or none
+        zeros: list[Mapping[str, Any]] = [{**total, "value": 0} for total in values if not _type_of(total)]
+        return [value for value in values if _type_of(value) == threshold.type] or zeros
     return [value for value in values if not value.get("extra")] or list(values)
 
 
-def _nothing_of(threshold: Threshold) -> str:
-    """Return that the run has no value for a threshold."""
+def _no_value(threshold: Threshold) -> str:
+    """Explain that the run has no value for a threshold."""
     phase = None if threshold.phase == "all" else threshold.phase
     given = {"phase": phase, "side": threshold.side, "f": threshold.f, "type": threshold.type}
     selection = ", ".join(f"{key} = {value}" for key, value in given.items() if value)
@@ -114,19 +111,19 @@ def _type_of(value: Mapping[str, Any]) -> str:
     return str(value.get("extra", {}).get("type", ""))
 
 
-def _proves_something(threshold: Threshold, at_least: float) -> bool:
-    """Return whether a lower bound decides: what it waited for never came, so the true number is anything above."""
+def _is_conclusive(threshold: Threshold, at_least: float) -> bool:
+    """Return whether every value from `at_least` upwards gives the same verdict."""
     if threshold.max is not None:
         return at_least > threshold.max
     return threshold.min is not None and at_least >= threshold.min
 
 
-def _absent(dimension: str) -> str:
+def _default_of(dimension: str) -> str:
     return "all" if dimension == "phase" else ""
 
 
-def _within(threshold: Threshold, value: float, unit: str) -> tuple[str, str]:
-    """Return the verdict on a number, and the limit it keeps or breaks. A number that is none keeps no limit."""
+def _compare(threshold: Threshold, value: float, unit: str) -> tuple[str, str]:
+    """Return the verdict on a value, and its reason. The comparisons are negated so that NaN fails."""
     measured = f"{value:g} {unit}".strip()
     if threshold.min is not None and not value >= threshold.min:
         return Verdict.FAIL.value, f"{measured} is below {threshold.min:g}"
