@@ -44,12 +44,12 @@ class LostWrites:
             return counts_by_phase(
                 observed, [lost.acknowledgement.time for lost in lost_messages(recording)], len(messages)
             )
-        found = visibility_of(recording)
-        if not found.lost and not any(read.call.invoked.final for read in found.reads):
+        visibility = visibility_of(recording)
+        if not visibility.lost and not any(read.call.invoked.final for read in visibility.reads):
             return []
-        samples = sum(write.call.outcome == "ok" for write in found.writes)
-        times = [write.call.ended_ns for write in found.lost if write.call.outcome == "ok"]  # Others: dirty reads.
-        return counts_by_phase(observed, times, samples, at_least=not found.is_exact)
+        samples = sum(write.call.outcome == "ok" for write in visibility.writes)
+        times = [write.call.ended_ns for write in visibility.lost if write.call.outcome == "ok"]  # Others: dirty reads.
+        return counts_by_phase(observed, times, samples, at_least=not visibility.is_exact)
 
 
 class StaleReads:
@@ -133,22 +133,24 @@ def _reads(recording: Recording) -> Iterator[tuple[Call, bool]]:
     for index, call in {read.call.invoked.index: read.call for read in reads}.items():
         yield call, index in stale
     levels = stock_levels(recording)
-    for call in answered(recording, "browse") if levels else ():
+    if not levels:
+        return
+    for call in answered(recording, "browse"):
         shown = [(levels.get((stock, call.result["item"]), []), left) for stock, left in call.result["left"].items()]
         yield call, not all(had_level(history, left, call.invoked.time, call.ended_ns) for history, left in shown)
 
 
 def _unseen_writes(recording: Recording) -> list[Interval]:
     """Return for each acknowledged write how long reads missed it. Final reads alone cannot tell."""
-    found = visibility_of(recording)
-    if all(read.call.invoked.final for read in found.reads):
+    visibility = visibility_of(recording)
+    if all(read.call.invoked.final for read in visibility.reads):
         return []
-    last_miss_ns = {write: read.call.invoked.time for read in found.reads for write in read.missed + read.unmerged}
-    finals = {(read.call.invoked.node, read.key): read for read in found.reads if read.call.invoked.final}
-    never = {write for read in finals.values() for write in read.missed}
+    last_miss_ns = {write: read.call.invoked.time for read in visibility.reads for write in read.missed + read.unmerged}
+    finals = {(read.call.invoked.node, read.key): read for read in visibility.reads if read.call.invoked.final}
+    never_seen = {write for read in finals.values() for write in read.missed}
     return [
-        Interval(write.call.ended_ns, last_miss_ns.get(write, write.call.ended_ns), is_open=write in never)
-        for write in found.writes
+        Interval(write.call.ended_ns, last_miss_ns.get(write, write.call.ended_ns), is_open=write in never_seen)
+        for write in visibility.writes
         if write.call.outcome == "ok"
     ]
 
@@ -167,7 +169,9 @@ def _parts_in(phase: str, lags: list[Interval], observed: Observed) -> list[Inte
     if phase == ALL:
         return lags
     spans = observed.phases.spans(phase)
-    return [max((lag.within(*span) for span in spans), key=lambda part: part.seconds) for lag in lags if spans]
+    if not spans:
+        return []
+    return [max((lag.within(*span) for span in spans), key=lambda part: part.seconds) for lag in lags]
 
 
 def _partial_transfers(observed: Observed) -> list[Interval]:

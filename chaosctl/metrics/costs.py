@@ -71,16 +71,19 @@ class _Traffic(NamedTuple):
 def _traffic(recording: Recording) -> _Traffic | None:
     """Count the messages between different nodes in one pass over the log; None if it cannot show them."""
     observed, nodes = Observed(recording), frozenset(recording.declared.nodes)
-    traffic, row = _Traffic(Counter(), Counter()), None
+    traffic = _Traffic(Counter(), Counter())
+    has_log = False
     for row in recording.messages():
+        has_log = True
         if row.status == "sent" and row.process != row.dest and row.process in nodes and row.dest in nodes:
             traffic.by_type[row.type] += 1
             for phase in observed.phases_at(row.time):
                 traffic.by_phase[phase] += 1
-    return None if row is None or recording.declared.is_service else traffic
+    return traffic if has_log and not recording.declared.is_service else None
 
 
 def _per_operation(observed: Observed, counts: Counter[str]) -> list[Value]:
+    """Divide each phase's count by the number of operations that succeeded in that phase."""
     times = [call.ended_ns for call in load_of(observed.recording) if call.outcome == "ok"]
     done = Counter(phase for time in times for phase in observed.phases_at(time))
     return [Value(counts[phase] / done[phase], done[phase], phase) for phase in PHASES if done[phase]]

@@ -78,7 +78,19 @@ class Demand:
         """Return whether an operation got no answer in time, or a slow one."""
         return not call.in_time or call.latency_ns > self._slow_ns[call.invoked.f]
 
+    def charged_at(self, call: Call) -> int:
+        """Return the time at which an operation counts, which is normally when it was due.
+
+        If it was still within its usual latency when a fault started, and then failed or became slow, it counts at the
+        start of that fault.
+        """
+        fault_ns = _next_after(self._starts, call.due_ns)
+        if fault_ns is None or fault_ns > call.ended_ns or not self.is_affected(call):
+            return call.due_ns
+        return fault_ns if fault_ns - call.due_ns <= self._slow_ns[call.invoked.f] else call.due_ns
+
     def _samples_of(self, call: Call) -> Iterator[Sample]:
+        """Yield one sample. Without a rate, an affected operation is split wherever a fault starts or ends."""
         start_ns = self.charged_at(call)
         if not self.is_weighted:
             yield self._sample(call, start_ns, 1)
@@ -88,23 +100,22 @@ class Demand:
             if from_ns == start_ns or self.is_affected(call):
                 yield self._sample(call, from_ns, max(1, until_ns - from_ns))
 
-    def charged_at(self, call: Call) -> int:
-        """Return when an operation was due, or the start of the fault that caught it before it was slow."""
-        fault_ns = _next_after(self._starts, call.due_ns)
-        if fault_ns is None or fault_ns > call.ended_ns or not self.is_affected(call):
-            return call.due_ns
-        return fault_ns if fault_ns - call.due_ns <= self._slow_ns[call.invoked.f] else call.due_ns
-
     def _sample(self, call: Call, time_ns: int, weight: int) -> Sample:
         node, counted_at_ns, outlasted_fault = call.invoked.node, time_ns, False
         end_ns = self._fault_end_after(time_ns)
-        if end_ns is not None and call.in_time and call.ended_ns >= end_ns:
-            is_as_all_along = call.latency_ns <= 2 * self._slowest_in_fault[node, end_ns]
-            outlasted_fault = not is_as_all_along and self.is_affected(call)
-            if not is_as_all_along and not outlasted_fault:
+        if end_ns is not None and self._may_have_waited_for(call, end_ns):
+            if self.is_affected(call):
+                outlasted_fault = True
+            else:
                 counted_at_ns = end_ns  # It was due so late that it says nothing about the fault.
         phase, side = self.phases.phase(counted_at_ns), self.phases.side(node, counted_at_ns)
         return Sample(call, time_ns, weight, phase, side or "", outlasted_fault)
+
+    def _may_have_waited_for(self, call: Call, fault_end_ns: int) -> bool:
+        """Return whether an answer came after a fault, and took far longer than any from that node during it."""
+        if not call.in_time or call.ended_ns < fault_end_ns:
+            return False
+        return call.latency_ns > 2 * self._slowest_in_fault[call.invoked.node, fault_end_ns]
 
     def _fault_end_after(self, time_ns: int) -> int | None:
         """Return when the next fault ends, if one is active at this time."""
@@ -168,7 +179,8 @@ def availability_windows(recording: Recording, count: int, side: str = "", node:
         for number in range(bisect_right(edges, sample.time_ns) - 1, min(count, bisect_left(edges, until_ns))):
             overlap = min(until_ns, edges[number + 1]) - max(sample.time_ns, edges[number])
             due[number] += overlap
-            available[number] += overlap * sample.is_available(Slice(sample.phase))
+            if sample.is_available(Slice(sample.phase)):
+                available[number] += overlap
     return [Window(edges[i], edges[i + 1], available[i] / due[i] if due[i] else None) for i in range(count)]
 
 

@@ -1,12 +1,12 @@
 """Leadership as the nodes reported it: elections, times with two leaders, and the writes of old leaders."""
 
 from dataclasses import replace
-from typing import Any, ClassVar
+from typing import ClassVar, NotRequired, TypedDict
 
 from chaosctl.history.event_types.elections import WorkWritten
 from chaosctl.history.events import events_of
 from chaosctl.history.leadership import LeaderTerm, known_until_ns, leaders_between
-from chaosctl.history.phases import ALL
+from chaosctl.history.phases import ALL, Occurrence, Span
 from chaosctl.history.suspicions import overlaps
 from chaosctl.metrics.metric import PHASES, Observed, Value, counts_by_phase
 
@@ -43,8 +43,10 @@ class DualLeaderTime:
         known = [replace(term, end_ns=known_until_ns(observed.recording, term)) for term in observed.terms]
         values = []
         for phase in PHASES:
-            if spans := [run] if phase == ALL else observed.phases.spans(phase):
-                certain_ns, possible_ns = (_dual_ns(terms, run, spans) for terms in (known, observed.terms))
+            spans = [run] if phase == ALL else observed.phases.spans(phase)
+            if spans:
+                certain_ns = _dual_ns(known, run, spans)
+                possible_ns = _dual_ns(observed.terms, run, spans)
                 extra = {"at_least": True} if certain_ns < possible_ns else {}
                 values.append(Value(certain_ns / 1e9, 1, phase, extra=extra))
         return values
@@ -64,13 +66,14 @@ class LeaderConvergenceTime:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return the longest time; nothing if no partition ended."""
-        ended = [one for one in observed.phases.occurrences if one.row.cuts and one.end_ns < observed.phases.end_ns]
-        if not ended or observed.recording.declared.leader_event is None:
+        phases = observed.phases
+        healed = [fault for fault in phases.occurrences if fault.row.cuts and fault.end_ns < phases.end_ns]
+        if not healed or observed.recording.declared.leader_event is None:
             return []
-        each = [{"fault": partition.row.name} | _convergence(observed, partition.end_ns) for partition in ended]
-        worst = max(each, key=lambda one: one["seconds"])
-        at_least = {"at_least": True} if worst.get("at_least") else {}
-        return [Value(worst["seconds"], len(each), extra={"each": each} | at_least)]
+        convergences = [_convergence(observed, partition) for partition in healed]
+        slowest = max(convergences, key=lambda convergence: convergence["seconds"])
+        at_least = {"at_least": True} if slowest.get("at_least") else {}
+        return [Value(slowest["seconds"], len(convergences), extra={"each": convergences} | at_least)]
 
 
 class FencedWrites:
@@ -107,22 +110,47 @@ class DamagingWrites:
         return counts_by_phase(observed, times, len(writes))
 
 
-def _dual_ns(terms: list[LeaderTerm], run: tuple[int, int], spans: list[tuple[int, int]]) -> int:
+def _dual_ns(terms: list[LeaderTerm], run: Span, spans: list[Span]) -> int:
+    """Return the time within `spans` in which more than one node led."""
     dual = [(start, end) for start, end, leaders in leaders_between(terms, *run) if leaders > 1]
     return sum(end - start for start, end in overlaps(dual, spans))
 
 
-def _convergence(observed: Observed, healed_ns: int) -> dict[str, Any]:
+class _Convergence(TypedDict):
+    """An entry of `extra.each`. It has `leader` if exactly one remained, otherwise `at_least`."""
+
+    fault: str
+    seconds: float
+    stepped_down: list[str]
+    leader: NotRequired[str]
+    at_least: NotRequired[bool]
+
+
+def _convergence(observed: Observed, partition: Occurrence) -> _Convergence:
     """Return how long after a partition one leader remained, which one, and which nodes stepped down."""
+    terms, healed_ns = observed.terms, partition.end_ns
+    until_ns = _next_disruption_ns(observed, healed_ns)
+    spans = leaders_between(terms, healed_ns, until_ns)
+    converged_ns = max((end for _, end, leaders in spans if leaders != 1), default=healed_ns)
+    stepped_down = {term.node for term in terms if term.is_over and healed_ns < term.end_ns <= converged_ns}
+    entry = _Convergence(
+        fault=partition.row.name, seconds=(converged_ns - healed_ns) / 1e9, stepped_down=sorted(stepped_down)
+    )
+    if converged_ns == until_ns:
+        entry["at_least"] = True
+    else:
+        entry["leader"] = next(term.node for term in terms if term.start_ns <= converged_ns < term.end_ns)
+    return entry
+
+
+def _next_disruption_ns(observed: Observed, healed_ns: int) -> int:
+    """Return from when a healed partition is no longer the cause of changes in leadership.
+
+    That is the next partition, the next fault that starts under a single leader, or the end of the run.
+    """
     until_ns = observed.phases.end_ns
-    for fault in observed.phases.occurrences:  # Do not charge this partition with the effects of a later fault.
-        leading = sum(term.start_ns < fault.start_ns <= term.end_ns for term in observed.terms)
-        if fault.start_ns > healed_ns and (fault.row.cuts or leading == 1):
+    for fault in observed.phases.occurrences:
+        leaders = sum(term.start_ns < fault.start_ns <= term.end_ns for term in observed.terms)
+        if fault.start_ns > healed_ns and (fault.row.cuts or leaders == 1):
             until_ns = min(until_ns, fault.start_ns)
-    spans = leaders_between(observed.terms, healed_ns, until_ns)
-    since_ns = max([end for _, end, leaders in spans if leaders != 1], default=healed_ns)
-    stepped_down = {term.node for term in observed.terms if term.is_over and healed_ns < term.end_ns <= since_ns}
-    found = {"seconds": (since_ns - healed_ns) / 1e9, "stepped_down": sorted(stepped_down)}
-    if since_ns == until_ns:
-        return found | {"at_least": True}
-    return found | {"leader": next(term.node for term in observed.terms if term.start_ns <= since_ns < term.end_ns)}
+    return until_ns

@@ -32,20 +32,7 @@ class DetectTime:
         """Return the longest time; nothing if there was nothing to detect."""
         if crashes := list(_crash_detections(observed)):
             return [longest(crashes, mean_s=sum(crash.seconds for crash in crashes) / len(crashes))]
-        elections_ns = [row.time for row in observed.events("became_candidate", "election_started")]
-        suspicions = events_of(observed.recording, Suspected)
-        found = []
-        for term, faults in _faults_by_term(observed):
-            takeover = _takeover(observed, term, faults)
-            times = sorted(elections_ns + [event.time for event in suspicions if event.of == term.node])
-            # A fault that the leader survived can be detected only while it is the latest one and active.
-            for fault in faults:
-                until_ns = min([fault.end_ns, *(later.start_ns for later in faults if later.start_ns > fault.start_ns)])
-                if takeover is not None and takeover.fault is fault:
-                    until_ns = takeover.interval.end_ns
-                if detected := [time for time in times if fault.start_ns < time <= until_ns]:
-                    found.append(_Reaction(fault, Interval(fault.start_ns, min(detected))))
-        return _slowest(found)
+        return _slowest(list(_leader_detections(observed)))
 
 
 class TakeoverTime:
@@ -77,8 +64,8 @@ class MistakeRate:
     def measure(self, observed: Observed) -> list[Value]:
         """Return a rate per phase; nothing without monitors."""
         return [
-            Value(one.mistakes * 1e9 / one.watched_ns, 1, one.phase, extra={"mistakes": one.mistakes})
-            for one in _accuracies(observed)
+            Value(sums.mistakes * 1e9 / sums.watched_ns, 1, sums.phase, extra={"mistakes": sums.mistakes})
+            for sums in _accuracies(observed)
         ]
 
 
@@ -95,12 +82,30 @@ class QueryAccuracy:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return a share per phase; nothing without monitors."""
-        return [Value(1 - one.wrong_ns / one.watched_ns, 1, one.phase) for one in _accuracies(observed)]
+        return [Value(1 - sums.wrong_ns / sums.watched_ns, 1, sums.phase) for sums in _accuracies(observed)]
 
 
 class _Reaction(NamedTuple):
+    """A fault, and the time from its start until it was detected or a node took over."""
+
     fault: Occurrence
     interval: Interval
+
+
+def _leader_detections(observed: Observed) -> Iterator[_Reaction]:
+    """Yield the time from each fault that hit a leader to the first suspicion or election, if there was one."""
+    elections_ns = [row.time for row in observed.events("became_candidate", "election_started")]
+    suspicions = events_of(observed.recording, Suspected)
+    for term, faults in _faults_by_term(observed):
+        takeover = _takeover(observed, term, faults)
+        times = elections_ns + [event.time for event in suspicions if event.of == term.node]
+        for fault in faults:
+            if takeover is not None and takeover.fault is fault:
+                until_ns = takeover.interval.end_ns
+            else:  # A fault that the leader survived can be detected only while it is the latest one and active.
+                until_ns = min([fault.end_ns, *(later.start_ns for later in faults if later.start_ns > fault.start_ns)])
+            if detected := [time for time in times if fault.start_ns < time <= until_ns]:
+                yield _Reaction(fault, Interval(fault.start_ns, min(detected)))
 
 
 def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[Occurrence]]]:
@@ -114,12 +119,14 @@ def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[Occur
 
 def _hits(row: FaultRow, leader: str, nodes: tuple[str, ...]) -> bool:
     """Return whether a fault targets the leader, or leaves it without a majority."""
-    if not row.cuts and not row.groups:
+    if row.cuts:
+        unreachable = {node for cut in row.cuts if leader in cut for node in cut if node != leader}
+    elif row.groups:
+        unreachable = {node for group in row.groups if leader not in group for node in group}
+    else:
         return leader in row.targets
-    lost = {other for cut in row.cuts if leader in cut for other in cut if other != leader}
-    for group in row.groups if not row.cuts else ():
-        lost.update(group if leader not in group else ())
-    return 2 * (len(nodes) - len(lost.intersection(nodes))) <= len(nodes)
+    reachable = len(nodes) - len(unreachable.intersection(nodes))
+    return 2 * reachable <= len(nodes)
 
 
 def _takeover(observed: Observed, term: LeaderTerm, faults: list[Occurrence]) -> _Reaction | None:
@@ -145,18 +152,20 @@ def _takeover(observed: Observed, term: LeaderTerm, faults: list[Occurrence]) ->
 
 
 def _slowest(reactions: list[_Reaction]) -> list[Value]:
-    each = [
+    """Return the longest reaction time, with all reactions in `extra.each`."""
+    entries = [
         {"fault": fault.row.name, "occurrence": fault.row.occurrence, "seconds": interval.seconds}
         | ({"at_least": True} if interval.is_open else {})
         for fault, interval in reactions
     ]
-    return [longest([reaction.interval for reaction in reactions], each=each)] if reactions else []
+    return [longest([reaction.interval for reaction in reactions], each=entries)] if reactions else []
 
 
 def _crash_detections(observed: Observed) -> Iterator[Interval]:
     """Yield how long each monitor took for each crash, except where the node restarted first."""
     for watch in watches_of(observed.recording):
-        for down_ns, up_ns in (span for span in watch.down if overlaps([span], watch.watching) == [span]):
+        fully_watched = [span for span in watch.down if overlaps([span], watch.watching) == [span]]
+        for down_ns, up_ns in fully_watched:
             since_ns = next((start for start, end in watch.suspecting if start < up_ns <= end), None)
             if since_ns is not None:
                 yield observed.interval(down_ns, since_ns)

@@ -15,6 +15,22 @@ from chaosctl.history.records import Event
 PHASES = (ALL, BEFORE, FAULTS, AFTER)
 
 
+class Metric(Protocol):
+    """A metric, named in the registry; its docstring is what `chaosctl list` says of it.
+
+    `better` is "higher", "lower" or "" (a count that is neither); `dimensions` those of phase, side, f, node it has.
+    For `validate`, it may also have `needs` (see experiment/measurable.py) and `types`, its values of `extra.type`.
+    A metric of damage, which no delay causes in a correct system, sets `depends_on_time = False`.
+    """
+
+    unit: ClassVar[str]
+    better: ClassVar[str]
+    dimensions: ClassVar[tuple[str, ...]]
+
+    def measure(self, observed: "Observed") -> "list[Value]":
+        """Return the metric's values; an empty list if the run cannot show it."""
+
+
 class Observed:
     """A recording with its phases: the input of every metric."""
 
@@ -63,22 +79,6 @@ class Value:
     f: str = ""
     node: str = ""
     extra: dict[str, Any] = field(default_factory=dict)
-
-
-class Metric(Protocol):
-    """A metric, named in the registry; its docstring is what `chaosctl list` says of it.
-
-    `better` is "higher", "lower" or "" (a count that is neither); `dimensions` those of phase, side, f, node it has.
-    For `validate`, it may also have `needs` (see experiment/measurable.py) and `types`, its values of `extra.type`.
-    A metric of damage, which no delay causes in a correct system, sets `depends_on_time = False`.
-    """
-
-    unit: ClassVar[str]
-    better: ClassVar[str]
-    dimensions: ClassVar[tuple[str, ...]]
-
-    def measure(self, observed: Observed) -> list[Value]:
-        """Return the metric's values; an empty list if the run cannot show it."""
 
 
 class Interval(NamedTuple):

@@ -8,7 +8,7 @@ hide writes that do not, and one side would hide the other.
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from chaosctl.history.calls import Call
 from chaosctl.history.phases import ALL, BEFORE, Phases, Side, Span
@@ -33,11 +33,11 @@ class LongestUnavailability:
         outages = _outages_by_slice(demand)
         values = []
         for part, samples in demand.by_slice.items():
-            found = outages[part._replace(phase=ALL)]
+            spans = outages[part._replace(phase=ALL)]
             if part.phase != ALL:
-                found = _clipped(found, demand.phases.spans(part.phase))
-            start_ns, end_ns = max(found, key=lambda span: span[1] - span[0], default=(0, 0))
-            extra = {"end_ns": end_ns} if part == Slice() and found else {}
+                spans = _clipped(spans, demand.phases.spans(part.phase))
+            start_ns, end_ns = max(spans, key=lambda span: span[1] - span[0], default=(0, 0))
+            extra = {"end_ns": end_ns} if part == Slice() and spans else {}
             values.append(Value((end_ns - start_ns) / 1e9, len(samples), *part, extra))
         return values
 
@@ -70,8 +70,8 @@ class RecoveryTime:
             for calls in groups
         ]
         is_unobserved = demand.calls[-1].due_ns < faults[-1][1]
-        extra = {"at_least": True} if is_unobserved or not all(is_over for _, is_over in recoveries) else {}
-        return [Value(max(time_ns for time_ns, _ in recoveries) / 1e9, len(faults), extra=extra)]
+        extra = {"at_least": True} if is_unobserved or not all(recovery.is_over for recovery in recoveries) else {}
+        return [Value(max(recovery.length_ns for recovery in recoveries) / 1e9, len(faults), extra=extra)]
 
 
 def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Span]]:
@@ -85,11 +85,11 @@ def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Span]]:
         calls = [call for call in demand.calls if call.invoked.f == f]
         outages[Slice(f=f)] = _outages(demand, calls)
         groups = {side.nodes for side in demand.phases.sides}
-        of_group = {nodes: _outages(demand, [one for one in calls if one.invoked.node in nodes]) for nodes in groups}
+        of_group = {nodes: _outages(demand, [call for call in calls if call.invoked.node in nodes]) for nodes in groups}
         for side in demand.phases.sides:
-            found = _caused_by(side, of_group[side.nodes], demand.phases)
+            of_side = _caused_by(side, of_group[side.nodes], demand.phases)
             for part in (Slice(f=f, side=side.name), Slice(side=side.name), Slice(f=f)):
-                outages[part] += found
+                outages[part] += of_side
         outages[Slice()] += outages[Slice(f=f)]
     return outages
 
@@ -118,7 +118,12 @@ def _caused_by(side: Side, outages: list[Span], phases: Phases) -> list[Span]:
     return begun + _clipped(outages, [(side.start_ns, side.end_ns)])
 
 
-def _recovery(demand: Demand, calls: list[Call], fault_end_ns: int, next_fault_ns: int | None) -> tuple[int, bool]:
+class _Recovery(NamedTuple):
+    length_ns: int
+    is_over: bool
+
+
+def _recovery(demand: Demand, calls: list[Call], fault_end_ns: int, next_fault_ns: int | None) -> _Recovery:
     """Return for how long (ns) one operation at one node was affected after a fault, and whether that ended."""
     until_ns = demand.phases.end_ns + 1 if next_fault_ns is None else next_fault_ns
     first, last = (bisect_left(calls, time_ns, key=lambda call: call.due_ns) for time_ns in (fault_end_ns, until_ns))
@@ -129,7 +134,7 @@ def _recovery(demand: Demand, calls: list[Call], fault_end_ns: int, next_fault_n
     answered = next((call for call in after if call.in_time and call.due_ns >= recovered_ns), None)
     if answered is not None and demand.is_affected(answered):
         recovered_ns = min(answered.ended_ns, until_ns)
-    return recovered_ns - fault_end_ns, answered is not None or not failed
+    return _Recovery(recovered_ns - fault_end_ns, is_over=answered is not None or not failed)
 
 
 def _serves(demand: Demand, f: str, node: str) -> bool:

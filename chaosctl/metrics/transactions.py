@@ -14,7 +14,7 @@ from chaosctl.history.events import events_of
 from chaosctl.history.transactions import transactions_of
 from chaosctl.metrics.metric import PHASES, Interval, Observed, Value, longest, shares_by_phase
 
-UNTOLD = "untold"
+NO_CAUSE = "untold"
 """The cause of an abort for which the node reported none."""
 
 CAUSES = (
@@ -26,7 +26,7 @@ CAUSES = (
     "check-back",
     "coordinator-recovery",
     "heuristic-decision",
-    UNTOLD,
+    NO_CAUSE,
 )
 
 
@@ -148,11 +148,11 @@ def _decisions(observed: Observed) -> list[_Decision]:
     decisions: dict[str, _Decision] = {}
     recording = observed.recording
     for event in (*events_of(recording, Decided), *events_of(recording, HeuristicDecision, Presumed)):
-        cause = (event.cause or UNTOLD) if event.decision == "abort" else ""
+        cause = (event.cause or NO_CAUSE) if event.decision == "abort" else ""
         decisions.setdefault(event.gid, _Decision(event.time, cause))
     for refusal in events_of(recording, StepRefused):
         if (decision := decisions.get(refusal.gid)) and not decision.cause:
-            decisions[refusal.gid] = decision._replace(cause=refusal.cause or UNTOLD)
+            decisions[refusal.gid] = decision._replace(cause=refusal.cause or NO_CAUSE)
     return list(decisions.values())
 
 
