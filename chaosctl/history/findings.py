@@ -159,6 +159,12 @@ class Findings(msgspec.Struct, kw_only=True):
     """The effect of a busy machine, if it changed a result or chaosctl could not keep the rate."""
 
     @property
+    def violated(self) -> list[str]:
+        """The names of the failed checks, then the metrics of the failed thresholds."""
+        checks = [name for name, check in self.checks.items() if check.valid == "fail"]
+        return checks + [threshold.metric for threshold in self.thresholds if threshold.valid == "fail"]
+
+    @property
     def has_suspected_check(self) -> bool:
         """Whether a check found something that may be a bug. Another run cannot clear that."""
         return any(check.is_suspected for check in self.checks.values())

@@ -84,17 +84,7 @@ def summary(experiment: str, results: Sequence[Result | Died]) -> Baseline:
 
 def save(baseline: Baseline, path: Path) -> None:
     """Write a baseline as JSON with one line per seed and per metric, so that its diffs are readable."""
-    fields = []
-    for key, value in msgspec.to_builtins(baseline).items():
-        if isinstance(value, dict):
-            text = (
-                "{" + ",".join(f"\n    {json.dumps(name)}: {json.dumps(row)}" for name, row in value.items()) + "\n  }"
-            )
-        elif isinstance(value, list):
-            text = "[" + ",".join(f"\n    {json.dumps(row)}" for row in value) + "\n  ]"
-        else:
-            text = json.dumps(value)
-        fields.append(f'  "{key}": {text}')
+    fields = [f'  "{key}": {_json_by_line(value)}' for key, value in msgspec.to_builtins(baseline).items()]
     write_text(path, "{\n" + ",\n".join(fields) + "\n}\n")
 
 
@@ -158,6 +148,15 @@ def changes(
         change for name in names if (change := _metric_change(name, before, now, allowed, alpha)) is not None
     ]
     return sorted(differences, key=lambda change: (not change.is_worse, -_relative_size(change)))
+
+
+def _json_by_line(value: object) -> str:
+    """Encode a top-level value as JSON, with each of its entries on a line of its own."""
+    if isinstance(value, dict):
+        return "{" + ",".join(f"\n    {json.dumps(name)}: {json.dumps(row)}" for name, row in value.items()) + "\n  }"
+    if isinstance(value, list):
+        return "[" + ",".join(f"\n    {json.dumps(row)}" for row in value) + "\n  ]"
+    return json.dumps(value)
 
 
 def _changed_keys(before: Any, now: Any, path: KeyPath) -> Iterator[KeyPath]:
@@ -235,7 +234,6 @@ def _verdict_changes(before: Baseline, now: Baseline, alpha: float) -> Iterator[
 def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, alpha: float) -> Change | None:
     """Return how a metric changed, or None if every seed has the same value as before."""
     metric, phase, *slices = name.split("/")
-    definition = load(metric)
     old, new = (_sample(name, side, len(now.seeds)) for side in (before, now))
     if old == new:
         return None
@@ -247,22 +245,28 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
         seed=0,
         before=median(old.values()) if old else None,
         now=median(new.values()) if new else None,
-        unit=definition.unit,
+        unit=load(metric).unit,
     )
     lost, gained = [seed for seed in old if seed not in new], [seed for seed in new if seed not in old]
     if not old or 2 * len(lost) > len(old):
         why = f"{len(lost)} of {len(old)} seeds no longer have a value" if old else "had no value before"
         is_worse = bool(old) and signed_rank_p_value([1] * len(lost) + [-1] * len(gained)) <= alpha
         return replace(change, seed=(lost or gained)[0], why=why, is_worse=is_worse)
-    sign = -1 if definition.better == "higher" else 1
+    return _rated(change, old, new, tolerance, alpha)
+
+
+def _rated(change: Change, old: Sample, new: Sample, tolerance: float, alpha: float) -> Change:
+    """Add the worst seed to a change, and mark it as worse if it exceeds the tolerance and is significant."""
+    sign = -1 if load(change.what).better == "higher" else 1  # Makes a positive difference mean worse.
     worse_by = {seed: sign * (new[seed] - old[seed]) for seed in old if seed in new}
     worst = max(worse_by, key=worse_by.__getitem__)
     change = replace(change, seed=worst, seed_before=old[worst], seed_now=new[worst])
     old_median, new_median = median(old.values()), median(new.values())
-    allowed = (tolerance if definition.unit == "share" else tolerance * abs(old_median)) + 1e-9
+    allowed = (tolerance if change.unit == "share" else tolerance * abs(old_median)) + 1e-9
     if sign * (new_median - old_median) <= allowed:
         return change
-    if not is_significantly_higher(*((new, old) if sign > 0 else (old, new)), alpha):
+    higher, lower = (new, old) if sign > 0 else (old, new)
+    if not is_significantly_higher(higher, lower, alpha):
         return replace(change, spread=(min(old.values()), max(old.values())))
     return replace(change, is_worse=True)
 

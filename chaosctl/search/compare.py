@@ -151,9 +151,7 @@ def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job
                 continue
             if result.interrupted:
                 raise KeyboardInterrupt
-            needed = (
-                min(MAX_AUTO_SLOWDOWN, slowdown_needed(result.recording)) if result.exit_code == ExitCode.UNKNOWN else 0
-            )
+            needed = _slowdown_for_verdict(result)
             # A failure or a suspected finding may not happen again, so it is never discarded.
             has_finding = has_finding or result.verdict.verdict == "fail" or result.verdict.has_suspected_check
             if may_restart and needed > comparison.slowdown and not has_finding:
@@ -194,6 +192,11 @@ def _column_folder(comparison: Comparison, number: int, folder: Path) -> Path:
     return folder / f"{number + 1}-{safe_name('-'.join(comparison.columns[number].label))}"
 
 
+def _slowdown_for_verdict(result: RunResult) -> float:
+    """Return the slowdown that an unknown run needs to get a verdict, or 0 for any other run."""
+    return min(MAX_AUTO_SLOWDOWN, slowdown_needed(result.recording)) if result.exit_code == ExitCode.UNKNOWN else 0
+
+
 def _jobs(comparison: Comparison) -> Iterator[Job]:
     texts = [dump(column.experiment) for column in comparison.columns]
     for seed in comparison.seeds:
@@ -209,8 +212,7 @@ def _outcome(job: Job, result: RunResult) -> Outcome:
         as_expected=verdict.as_expected,
         why=verdict.why,
         is_suspected=verdict.is_suspected,
-        violated=[name for name, check in verdict.checks.items() if check.valid == "fail"]
-        + [threshold.metric for threshold in verdict.thresholds if threshold.valid == "fail"],
+        violated=verdict.violated,
         checked=(
             *(name for name, check in verdict.checks.items() if check.valid != "unknown"),
             *(threshold.metric for threshold in verdict.thresholds if threshold.valid != "unknown"),

@@ -21,12 +21,7 @@ from chaosctl.history.search_documents import (
     CompareDocument,
 )
 from chaosctl.metrics import METRICS, load
-from chaosctl.search.compare import (
-    WINDOWS,
-    Column,
-    Comparison,
-    Outcome,
-)
+from chaosctl.search.compare import WINDOWS, Column, Comparison, Outcome
 from chaosctl.search.statistics import ALPHA, Sample, bootstrap_interval, is_significantly_higher
 
 SCHEMA = 1

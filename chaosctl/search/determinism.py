@@ -11,7 +11,6 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from itertools import tee
 from random import Random
-from typing import Any
 
 import msgspec
 
@@ -79,8 +78,8 @@ def _compare_traces(seed: int, left: bytes | Died, right: bytes | Died) -> Diffe
     if left == right:
         return None
     first, second = (zlib.decompress(trace).decode().split("\n") for trace in (left, right))
-    index = next((i for i, pair in enumerate(zip(first, second, strict=False)) if len({*pair}) > 1), None)
-    index = min(len(first), len(second)) if index is None else index
+    shared = min(len(first), len(second))
+    index = next((i for i in range(shared) if first[i] != second[i]), shared)
     places = dict.fromkeys(_place(lines, index) for lines in (first, second))
     differing = [lines[index] if index < len(lines) else "nothing more" for lines in (first, second)]
     return Difference(seed, " against ".join(places), differing[0], differing[1], first[index - 1] if index else "")
@@ -125,7 +124,7 @@ def _trace_draws(lines: list[str]) -> Iterator[None]:
 class _TracingRandom(Random):
     """Reports every draw. All other methods of `Random` call one of these two."""
 
-    on_draw: Callable[[Any], None]
+    on_draw: Callable[[float], None]
 
     def random(self) -> float:
         value = super().random()

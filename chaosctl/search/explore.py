@@ -10,7 +10,7 @@ the experiment's own faults.
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import asdict, dataclass, field
 from itertools import islice
@@ -21,9 +21,7 @@ from chaosctl.errors import ExitCode
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.folder import below, safe_name, write_text
-from chaosctl.history.search_documents import (
-    ExploreDocument,
-)
+from chaosctl.history.search_documents import ExploreDocument
 from chaosctl.node.seeds import stream
 from chaosctl.search.pool import Died, Pool
 from chaosctl.search.schedules import (
@@ -60,7 +58,7 @@ class Breadth:
 class Workers(Protocol):
     """Runs attempts, as a `Pool` does."""
 
-    def run(self, jobs: Iterable[Attempt], seconds: float | None = None) -> Iterator[tuple[Attempt, Outcome | Died]]:
+    def run(self, jobs: Iterable[Attempt], seconds: float | None = None) -> Generator[tuple[Attempt, Outcome | Died]]:
         """Yield each job with its result in order of completion, for at most `seconds`."""
 
 
@@ -70,6 +68,14 @@ class Coverage:
 
     tried: int = 0
     total: int = 0
+
+
+@dataclass
+class SiteCounts:
+    """How many schedules with a fault at one site were tried, and how many of them failed."""
+
+    tried: int = 0
+    failed: int = 0
 
 
 @dataclass(frozen=True)
@@ -104,8 +110,7 @@ class Exploration:
     """The number of other schedules without a verdict, by reason."""
     died: list[str] = field(default_factory=list)
     """A description of each schedule that crashed its worker."""
-    sites: dict[str, tuple[int, int]] = field(default_factory=dict)
-    """For each site, how many schedules were tried and how many failed."""
+    sites: dict[str, SiteCounts] = field(default_factory=dict)
     excluded_from_pairs: set[PlacedFault] = field(default_factory=set)
     wall_s: float = 0.0
     cpu_s: float = 0.0
@@ -123,11 +128,13 @@ class Exploration:
         if self.died:
             return ExitCode.RUN_ERROR
         failures = [example.violated for example in self.counterexamples]
-        failures += [self.baseline.violated] if self.baseline.violated else []
+        if self.baseline.violated:
+            failures.append(self.baseline.violated)
         expect = self.experiment.expect
         if expect.verdict == "fail":
-            is_reproduced = any(set(expect.violates) <= set(violated) for violated in failures)
-            return ExitCode.PASSED if is_reproduced else ExitCode.UNKNOWN if self.suspected else ExitCode.REGRESSED
+            if any(set(expect.violates) <= set(violated) for violated in failures):
+                return ExitCode.PASSED
+            return ExitCode.UNKNOWN if self.suspected else ExitCode.REGRESSED
         if failures:
             return ExitCode.REGRESSED
         unknown = sum(self.unknown.values())
@@ -150,11 +157,11 @@ class Exploration:
         """Sort the counterexamples: fewest faults first, then earliest."""
         order = {place: number for number, (_, place) in enumerate(self.baseline.places)}
 
-        def length(counterexample: Counterexample) -> tuple[int, list[int], Schedule]:
+        def sort_key(counterexample: Counterexample) -> tuple[int, list[int], Schedule]:
             schedule = counterexample.schedule
             return len(schedule), [order.get(fault.place, len(order)) for fault in schedule], schedule
 
-        self.counterexamples.sort(key=length)
+        self.counterexamples.sort(key=sort_key)
 
     def take(self, schedule: Schedule, outcome: Outcome | Died) -> None:
         """Record the outcome of a schedule."""
@@ -162,8 +169,10 @@ class Exploration:
         coverage.tried += 1
         has_failed = isinstance(outcome, Outcome) and outcome.verdict == "fail"
         for site in {fault.place.site for fault in schedule}:
-            tried, failed = self.sites.get(site, (0, 0))
-            self.sites[site] = tried + 1, failed + has_failed
+            counts = self.sites.setdefault(site, SiteCounts())
+            counts.tried += 1
+            if has_failed:
+                counts.failed += 1
         if isinstance(outcome, Died):
             self.died.append(f"{describe_schedule(schedule, self.durations)}: {outcome}")
         else:
@@ -259,12 +268,17 @@ def as_document(exploration: Exploration, files: Mapping[Schedule, Path]) -> Exp
             for example in exploration.counterexamples
         ],
         "sites": [
-            {"site": site, "schedules": exploration.sites[site][0], "counterexamples": exploration.sites[site][1]}
-            for site in dict.fromkeys(
-                [*(place.site for _, place in exploration.baseline.places), *sorted(exploration.sites)]
-            )
-            if site in exploration.sites
+            {"site": site, "schedules": counts.tried, "counterexamples": counts.failed}
+            for site, counts in _sites_in_order(exploration).items()
         ],
+    }
+
+
+def _sites_in_order(exploration: Exploration) -> dict[str, SiteCounts]:
+    """Order the sites as the run without faults reached them. Those that only a fault leads to come last."""
+    reached = [place.site for _, place in exploration.baseline.places]
+    return {
+        site: exploration.sites[site] for site in [*reached, *sorted(exploration.sites)] if site in exploration.sites
     }
 
 
@@ -294,6 +308,7 @@ class _Search:
             self._progress(self._exploration)
 
     def _outcomes(self, schedules: Iterable[Schedule], occurrences: int) -> Iterator[tuple[Schedule, Outcome | Died]]:
+        """Run schedules within the bounds. With `occurrences`, runs only collect places and use none of the limit."""
         exploration, limit = self._exploration, self._breadth.limit
         remaining = None if limit is None or occurrences else max(0, limit - exploration.tried)
         jobs = (
@@ -304,7 +319,7 @@ class _Search:
         seconds = self._breadth.seconds
         if seconds is not None:
             seconds = max(0.0, seconds - (time.perf_counter() - self._started))
-        with closing(self._workers.run(jobs, seconds)) as results:  # type: ignore[type-var]  # Both are generators.
+        with closing(self._workers.run(jobs, seconds)) as results:
             for job, outcome in results:
                 exploration.wall_s = time.perf_counter() - self._started
                 yield job.schedule, outcome

@@ -16,7 +16,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import islice
 from multiprocessing.connection import Connection, wait
-from typing import Any, Generic, TypeVar, cast
+from multiprocessing.process import BaseProcess
+from typing import Any, Generic, TypeVar
 
 from chaosctl.errors import ChaosctlError, RunError, explained
 
@@ -89,11 +90,15 @@ class Pool(Generic[J, R]):
         for _ in range(self._worker_count - len(self._workers)):
             self._workers.append(self._start())
         for worker in self._workers:
-            if not worker.batch:
-                retry, worker.crashes = retries.popleft() if retries else (None, 0)
-                worker.batch = list(islice(waiting, self._batch_size)) if retry is None else [retry]
-                if worker.batch:
-                    worker.send_batch()
+            if worker.batch:
+                continue
+            if retries:
+                job, worker.crashes = retries.popleft()
+                worker.batch = [job]
+            else:
+                worker.batch, worker.crashes = list(islice(waiting, self._batch_size)), 0
+            if worker.batch:
+                worker.send_batch()
         return any(worker.batch for worker in self._workers)
 
     def _collect(self, worker: "_Worker[J]", retries: deque[tuple[J, int]]) -> Iterator[tuple[J, R | Died]]:
@@ -109,9 +114,8 @@ class Pool(Generic[J, R]):
             else:
                 yield batch[0], Died.of_status(status)
         else:
-            self._batch_size = max(
-                1, min(MAX_BATCH_JOBS, 2 * self._batch_size, int(TARGET_BATCH_S * len(batch) / (elapsed_s + 1e-9)))
-            )
+            ideal_size = int(TARGET_BATCH_S * len(batch) / (elapsed_s + 1e-9))
+            self._batch_size = max(1, min(ideal_size, 2 * self._batch_size, MAX_BATCH_JOBS))
             yield from zip(batch, results, strict=True)
 
     def _start(self) -> "_Worker[J]":
@@ -140,7 +144,7 @@ def cores() -> int:
 class _Worker(Generic[J]):
     """A worker process and its current batch. `crashes` counts the workers that this batch has already crashed."""
 
-    process: Any
+    process: BaseProcess
     connection: "Connection[Any, Any]"
     batch: list[J] = field(default_factory=list)
     crashes: int = 0
@@ -156,7 +160,7 @@ class _Worker(Generic[J]):
         """Wait for a worker that has closed its pipe, and return its exit status."""
         self.process.join(EXIT_TIMEOUT_S)
         self.kill()
-        return cast("int | None", self.process.exitcode)
+        return self.process.exitcode
 
     def kill(self) -> None:
         self.process.kill()

@@ -70,7 +70,8 @@ class Reduction:
             if isinstance(value_at(self.best, path), list):
                 self._remove_chunks(path)
         for path in DEFAULTS:
-            self._try_value(path, type(value_at(self.best, path[:-1])).model_fields[str(path[-1])].get_default())
+            table, key = value_at(self.best, path[:-1]), str(path[-1])
+            self._try_value(path, type(table).model_fields[key].get_default())
         for number in range(len(self.best.faults)):
             self._try_value(("faults", number, "every"), None)
             self._try_value(("faults", number, "count"), None)
@@ -83,6 +84,14 @@ class Reduction:
                 self._lower(("faults", number, *path), 0.0)
         return self.best is not before
 
+    def script(self, steps: list[Step]) -> None:
+        """Replace the generated workload with a script, so that single operations can be removed."""
+        scripted = self.best.workload.model_copy(update={"script": steps, "rate": None})
+        smaller = self.best.model_copy(update={"workload": scripted})
+        if self._fails(smaller):
+            self.lowered["workload.rate"] = _text(self.best.workload.rate), "a script"
+            self.best = smaller
+
     def _remove_chunks(self, path: KeyPath) -> None:
         size = len(value_at(self.best, path))
         while size:
@@ -91,9 +100,8 @@ class Reduction:
                 chunk = entries[begin : begin + size]
                 remaining = entries[:begin] + entries[begin + size :]
                 smaller = with_value(self.best, path, remaining)
-                if (remaining or path != SCRIPT) and self._fails(
-                    smaller
-                ):  # An empty script means a generated workload.
+                is_empty_script = path == SCRIPT and not remaining  # That would mean a generated workload.
+                if not is_empty_script and self._fails(smaller):
                     self.best = smaller
                     self.removed.setdefault(str(path[-1]), []).extend(map(_text, chunk))
                 else:
@@ -106,7 +114,8 @@ class Reduction:
         if isinstance(value, list | None) or _size(value) <= minimum:
             return
         failing, passing = _size(value), minimum
-        for candidate in range(int(minimum), int(minimum) + MAX_LINEAR_TRIES) if isinstance(value, int) else (minimum,):
+        smallest = range(int(minimum), int(minimum) + MAX_LINEAR_TRIES) if isinstance(value, int) else (minimum,)
+        for candidate in smallest:
             if candidate < failing and self._try_value(path, _as_type_of(value, candidate)):
                 return
             passing = candidate
@@ -115,14 +124,6 @@ class Reduction:
                 failing = middle
             else:
                 passing = middle
-
-    def script(self, steps: list[Step]) -> None:
-        """Replace the generated workload with a script, so that single operations can be removed."""
-        scripted = self.best.workload.model_copy(update={"script": steps, "rate": None})
-        smaller = self.best.model_copy(update={"workload": scripted})
-        if self._fails(smaller):
-            self.lowered["workload.rate"] = _text(self.best.workload.rate), "a script"
-            self.best = smaller
 
     def _try_value(self, path: KeyPath, value: Any) -> bool:
         """Set a key if the experiment still fails with the new value, and return whether it did."""
@@ -153,15 +154,15 @@ def with_value(table: Any, path: KeyPath, value: Any) -> Any:
     return table.model_copy(update={step: with_value(getattr(table, step), rest, value)})
 
 
-def _size(value: Any) -> float:
+def _size(value: Range | float) -> float:
     return value.high if isinstance(value, Range) else float(value)
 
 
-def _as_type_of(value: Any, size: float) -> Any:
+def _as_type_of(value: Range | float, size: float) -> Range | float:
     return Range(size, size) if isinstance(value, Range) else type(value)(size)
 
 
-def _midpoint(passing: float, failing: float, value: Any) -> float | None:
+def _midpoint(passing: float, failing: float, value: Range | float) -> float | None:
     """Return the next value to try, or None if bisection is finished."""
     if isinstance(value, int):
         middle = (passing + failing) // 2
@@ -182,4 +183,6 @@ def _text(value: Any, *, is_time: bool = False) -> str:
         return duration_text(value)
     if isinstance(value, Range):
         return duration_text(value.low) if value.low == value.high else f"{value.low:g}s to {value.high:g}s"
-    return toml_value(as_written(value)) if isinstance(value, Table) else "none" if value is None else str(value)
+    if isinstance(value, Table):
+        return toml_value(as_written(value))
+    return "none" if value is None else str(value)

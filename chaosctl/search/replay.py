@@ -57,9 +57,8 @@ def replay(folder: Path) -> Replay:
     with TemporaryDirectory(prefix="chaosctl-replay-") as results:
         replayed = run_in_simulation(plan, Path(results)).folder
         assert replayed is not None, "a run into a folder has one"
-        divergences = [
-            found for name in COMPARED_FILES if (found := _first_divergence(name, folder, replayed)) is not None
-        ]
+        by_file = (_first_divergence(name, folder, replayed) for name in COMPARED_FILES)
+        divergences = [divergence for divergence in by_file if divergence is not None]
         if not divergences:
             return Replay(None, [])
         first = min(divergences, key=lambda divergence: divergence.time_ns)

@@ -5,7 +5,6 @@ changed, the old results are discarded.
 """
 
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
@@ -48,7 +47,7 @@ class SeedsLog:
             raise cannot_write(self._path, error) from error
 
 
-def _decode_or_none(line: bytes) -> Any:
+def _decode_or_none(line: bytes) -> object:
     try:
         return msgspec.json.decode(line)
     except msgspec.DecodeError:

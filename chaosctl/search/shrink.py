@@ -19,15 +19,10 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, Step
 from chaosctl.history.folder import below, safe_name, write_text
 from chaosctl.history.records import Operation
-from chaosctl.history.search_documents import (
-    ShrinkDocument,
-)
+from chaosctl.history.search_documents import ShrinkDocument
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import judge_in_simulation, run_slow_enough, simulate_to_verdict
-from chaosctl.search.reduction import (
-    Reduction,
-)
-from chaosctl.verdict.decide import RunVerdict
+from chaosctl.search.reduction import Reduction
 
 ATTEMPTS = 3
 """Runs of a real system per proposal."""
@@ -70,52 +65,7 @@ def shrink(
     experiment: Experiment, seed: int, budget: Budget, progress: Callable[[Shrunk], None] = lambda _: None
 ) -> Shrunk:
     """Return the smallest failing experiment found. Raises BadInput if the original does not fail with `seed`."""
-    started = time.perf_counter()
-    is_real = experiment.system.is_yours
-    run, attempts = (_run_on_processes, ATTEMPTS) if is_real else (_simulate, 1)
-    plan = _plan(experiment.model_copy(update={"seed": seed}))
-    if not is_real:
-        plan = simulate_to_verdict(plan, None).plan
-    for _ in range(attempts):
-        violated, why, _steps = run(plan)
-        if violated:
-            break
-    else:
-        where = f"in {attempts} runs" if is_real else "in simulation"
-        raise BadInput(f"{experiment.name}: no check fails {where} with seed {seed}: {why}")
-    shrunk = Shrunk(_starting_point(plan, violated), violated, why)
-
-    def fails(smaller: Experiment) -> bool:
-        try:
-            plan = _plan(load(dump(smaller), catalogue()))
-        except BadInput:
-            return False
-        majority, votes = attempts // 2 + 1, {True: 0, False: 0}  # A single failure may be chance.
-        while max(votes.values()) < majority:
-            votes[shrunk.violated <= run_within_budget(plan).violated] += 1
-        return votes[True] == majority
-
-    def run_within_budget(plan: Plan) -> _Outcome:
-        shrunk.wall_s = time.perf_counter() - started
-        if shrunk.runs >= budget.runs or shrunk.wall_s > budget.seconds:
-            raise _BudgetSpentError
-        shrunk.runs += 1
-        progress(shrunk)
-        return run(plan)
-
-    reduction = Reduction(shrunk.experiment, fails)
-    try:
-        while reduction.once():
-            if not is_real and not reduction.best.workload.script:
-                reduction.script(_simulate(_plan(reduction.best)).steps)
-    except (_BudgetSpentError, KeyboardInterrupt):
-        shrunk.is_cut_short = True
-    shrunk.experiment, shrunk.removed, shrunk.lowered = reduction.best, reduction.removed, reduction.lowered
-    confirmations = [run(_plan(shrunk.experiment)) for _ in range(CONFIRMATIONS if is_real else 1)]
-    reasons = [why for violated, why, _ in confirmations if shrunk.violated <= violated]
-    shrunk.why = (reasons or [shrunk.why])[0]
-    shrunk.confirmed = len(reasons) if is_real else None
-    return shrunk
+    return _Shrinker(experiment.model_copy(update={"seed": seed}), budget, progress).run()
 
 
 def write_file(shrunk: Shrunk, results: Path) -> Path:
@@ -160,6 +110,75 @@ class _Outcome(NamedTuple):
     steps: list[Step]
 
 
+class _Shrinker:
+    """Runs the proposals of a `Reduction` within a budget. Creating it reproduces the original failure."""
+
+    def __init__(self, experiment: Experiment, budget: Budget, progress: Callable[[Shrunk], None]) -> None:
+        self._started = time.perf_counter()
+        self._budget, self._progress = budget, progress
+        self._is_real = experiment.system.is_yours
+        self._run_plan = _run_on_processes if self._is_real else _simulate
+        self._attempts = ATTEMPTS if self._is_real else 1
+        self._shrunk = self._reproduce(experiment)
+
+    def run(self) -> Shrunk:
+        shrunk = self._shrunk
+        reduction = Reduction(shrunk.experiment, self._still_fails)
+        try:
+            while reduction.once():
+                if not self._is_real and not reduction.best.workload.script:
+                    reduction.script(_simulate(_plan(reduction.best)).steps)
+        except (_BudgetSpentError, KeyboardInterrupt):
+            shrunk.is_cut_short = True
+        shrunk.experiment, shrunk.removed, shrunk.lowered = reduction.best, reduction.removed, reduction.lowered
+        self._confirm()
+        return shrunk
+
+    def _reproduce(self, experiment: Experiment) -> Shrunk:
+        plan = _plan(experiment)
+        if not self._is_real:
+            plan = simulate_to_verdict(plan, None).plan  # A verdict may need more time than the file allows.
+        for _ in range(self._attempts):
+            outcome = self._run_plan(plan)
+            if outcome.violated:
+                return Shrunk(_starting_point(plan, outcome.violated), outcome.violated, outcome.why)
+        where = f"in {self._attempts} runs" if self._is_real else "in simulation"
+        raise BadInput(f"{experiment.name}: no check fails {where} with seed {experiment.seed}: {outcome.why}")
+
+    def _still_fails(self, proposal: Experiment) -> bool:
+        """Return whether a proposal is valid, and fails like the original in a majority of its attempts."""
+        try:
+            plan = _plan(load(dump(proposal), catalogue()))
+        except BadInput:
+            return False
+        majority = self._attempts // 2 + 1
+        failures = passes = 0
+        while max(failures, passes) < majority:
+            if self._shrunk.violated <= self._run_within_budget(plan).violated:
+                failures += 1
+            else:
+                passes += 1
+        return failures == majority
+
+    def _run_within_budget(self, plan: Plan) -> _Outcome:
+        shrunk = self._shrunk
+        shrunk.wall_s = time.perf_counter() - self._started
+        if shrunk.runs >= self._budget.runs or shrunk.wall_s > self._budget.seconds:
+            raise _BudgetSpentError
+        shrunk.runs += 1
+        self._progress(shrunk)
+        return self._run_plan(plan)
+
+    def _confirm(self) -> None:
+        """Run the final experiment again, to record why and how often it fails."""
+        shrunk = self._shrunk
+        outcomes = [self._run_plan(_plan(shrunk.experiment)) for _ in range(CONFIRMATIONS if self._is_real else 1)]
+        failures = [outcome for outcome in outcomes if shrunk.violated <= outcome.violated]
+        if failures:
+            shrunk.why = failures[0].why
+        shrunk.confirmed = len(failures) if self._is_real else None
+
+
 def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
     """Make the grace period explicit so that it can shrink, and drop the thresholds that were met."""
     expect = plan.experiment.expect
@@ -181,7 +200,7 @@ def _simulate(plan: Plan) -> _Outcome:
     invocations = [row for row in recording.operations if row.type == "invoke" and not row.final]
     end_ns = recording.declared.load_end_ns
     steps = [_step(row) for row in invocations if row.time < end_ns]
-    return _Outcome(_violated(verdict), verdict.why, steps)
+    return _Outcome(frozenset(verdict.violated), verdict.why, steps)
 
 
 def _run_on_processes(plan: Plan) -> _Outcome:
@@ -193,12 +212,7 @@ def _run_on_processes(plan: Plan) -> _Outcome:
             return _Outcome(frozenset(), str(error), [])
     if finished.interrupted:
         raise KeyboardInterrupt
-    return _Outcome(_violated(finished.verdict), finished.verdict.why, [])
-
-
-def _violated(verdict: RunVerdict) -> frozenset[str]:
-    names = [name for name, check in verdict.checks.items() if check.valid == "fail"]
-    return frozenset(names + [threshold.metric for threshold in verdict.thresholds if threshold.valid == "fail"])
+    return _Outcome(frozenset(finished.verdict.violated), finished.verdict.why, [])
 
 
 def _step(row: Operation) -> Step:

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
 from random import Random
-from typing import Any
 
 from chaosctl.catalogue import catalogue, load_pattern
 from chaosctl.errors import BadInput
@@ -24,6 +23,9 @@ from chaosctl.faults.node_faults import Operator
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.node.seeds import stream
 from chaosctl.node.vocabulary import message_types
+
+FieldChanges = dict[str, object]
+"""New values for the fields of a fault, by field name."""
 
 KEEP_PROBABILITIES = (0.15, 0.3, 0.5)
 """Each seed picks one of these as its probability of keeping a fault. Faults without a start time always stay."""
@@ -76,18 +78,11 @@ def swarmed(experiment: Experiment, seed: int) -> Experiment:
             changes["target"] = node
         if isinstance(fault, LinkFault) and not _is_active_from_start(fault) and random.random() < P_NARROW:
             changes |= _narrowed(fault, node, types, random)
-        if fault.after is not None and fault.after not in names:
-            changes |= {"after": None, "at": fault.at or Range(0.0, 0.0)}  # Its predecessor was dropped.
-        if changes.get("after", fault.after) is None and (fault.at or "at" in changes):
-            if fault.when is None:
-                changes["at"] = times.draw()
-                if fault.kind == "crash" and not experiment.system.is_yours and random.random() < P_CRASH_AT_POINT:
-                    changes["when"] = When(point=EVERY_POINT, nth=random.randint(1, MAX_POINTS_AHEAD))
-            elif fault.when.point == EVERY_POINT:
-                changes |= {
-                    "at": times.draw(),
-                    "when": When(point=EVERY_POINT, nth=random.randint(1, MAX_POINTS_AHEAD)),
-                }
+        if fault.after is not None and fault.after not in names:  # Its predecessor was dropped.
+            changes |= {"after": None, "at": fault.at or Range(0.0, 0.0)}
+            changes |= _start(fault, experiment, times, random)
+        elif fault.after is None and fault.at:
+            changes |= _start(fault, experiment, times, random)
         drawn.append(fault.model_copy(update=changes))
     expect = experiment.expect.model_copy(update={"thresholds": []})
     return experiment.model_copy(update={"faults": drawn, "expect": expect, "stepwise": False})
@@ -150,9 +145,20 @@ class _StartTimes:
         return Range(at, at)
 
 
-def _strength(fault: FaultTable, random: Random) -> dict[str, Any]:
+def _start(fault: FaultTable, experiment: Experiment, times: _StartTimes, random: Random) -> FieldChanges:
+    """Return the field changes for a random start. A fault with a specific trigger keeps its start."""
+    if fault.when is not None and fault.when.point != EVERY_POINT:
+        return {}
+    changes: FieldChanges = {"at": times.draw()}
+    can_crash_at_point = fault.kind == "crash" and not experiment.system.is_yours
+    if fault.when is not None or (can_crash_at_point and random.random() < P_CRASH_AT_POINT):
+        changes["when"] = When(point=EVERY_POINT, nth=random.randint(1, MAX_POINTS_AHEAD))
+    return changes
+
+
+def _strength(fault: FaultTable, random: Random) -> FieldChanges:
     """Return random new values for a fault's durations and other numbers, by field name."""
-    changes: dict[str, Any] = {}
+    changes: FieldChanges = {}
     for name in type(fault).model_fields:
         value = getattr(fault, name)
         if isinstance(value, Range) and name != "at":
@@ -167,11 +173,11 @@ def _strength(fault: FaultTable, random: Random) -> dict[str, Any]:
     return changes
 
 
-def _narrowed(fault: LinkFault, node: str, types: Sequence[str], random: Random) -> dict[str, Any]:
+def _narrowed(fault: LinkFault, node: str, types: Sequence[str], random: Random) -> FieldChanges:
     """Return the field changes that aim a fault at one message type, one node, or both."""
     if fault.match is not None or fault.message is not None or fault.target is not None:
         return {}
-    changes: dict[str, Any] = {}
+    changes: FieldChanges = {}
     affects_clients = any(means_clients(word) for word in (fault.source, fault.dest) if isinstance(word, str))
     by_type, by_node = random.choice(((True, False), (False, True), (True, True)))
     if by_type and types and not affects_clients:

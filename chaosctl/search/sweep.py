@@ -18,10 +18,7 @@ from typing import Any, Protocol
 from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.search_documents import (
-    SeedGroup,
-    SweepDocument,
-)
+from chaosctl.history.search_documents import SeedGroup, SweepDocument
 from chaosctl.metrics import METRICS, load
 from chaosctl.search.pool import Died
 from chaosctl.search.seeds_log import SeedsLog

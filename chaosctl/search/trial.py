@@ -146,13 +146,11 @@ def _result(trial: Trial, run: RunResult, wall_s: float) -> Result:
         if event.event in counts:
             counts[event.event] += 1
         leaders += event.event == recording.declared.leader_event
-    violated = [name for name, check in verdict.checks.items() if check.valid == "fail"]
-    violated += [threshold.metric for threshold in verdict.thresholds if threshold.valid == "fail"]
     return Result(
         seed=trial.seed,
         verdict=str(verdict.verdict),
         as_expected=verdict.as_expected,
-        violated=violated,
+        violated=verdict.violated,
         why=verdict.why,
         is_suspected=verdict.is_suspected,
         metrics=flat(run.metrics),

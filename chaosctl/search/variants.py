@@ -47,17 +47,10 @@ def variants(
     """
     dimensions = [_experiments(experiments)]
     if commands:
-        names = ["old", "new", *(f"new {number}" for number in range(2, len(commands)))]
-        overrides = [f"{program}={_argv(text)}" for text in commands]
-        dimensions.append([Variant("", (override,), (name,)) for name, override in zip(names, overrides, strict=False)])
+        dimensions.append(_commands(commands, program))
     if broken:
-        broken_variants = [Variant("", (f'system.broken="{name}"', *EXPECT_FAILURE), (name,)) for name in broken]
-        dimensions.append([Variant("", (), (CORRECT,)), *broken_variants])
-    keys = [text.partition("=")[0].strip() for text in varied]
-    suffix_counts = Counter(key.rpartition(".")[2] for key in keys)
-    for key, text in zip(keys, varied, strict=True):
-        label = key if suffix_counts[key.rpartition(".")[2]] > 1 else key.rpartition(".")[2]
-        dimensions.append([Variant("", (f"{key}={value}",), (f"{label}={value}",)) for value in _values(text)])
+        dimensions.append(_correct_and_broken(broken))
+    dimensions += _varied_keys(varied)
     return [_combine(parts) for parts in product(*dimensions)]
 
 
@@ -66,6 +59,31 @@ def _experiments(names: Sequence[str]) -> list[Variant]:
     stems = Counter(Path(name).stem for name in names)
     labels = [Path(name).stem if stems[Path(name).stem] == 1 else name.removesuffix(".toml") for name in names]
     return [Variant(name, (), (label,) if len(names) > 1 else ()) for name, label in zip(names, labels, strict=True)]
+
+
+def _commands(commands: Sequence[str], key: str) -> list[Variant]:
+    labels = ["old", "new", *(f"new {number}" for number in range(2, len(commands)))]
+    return [_choice(label, f"{key}={_argv(command)}") for label, command in zip(labels, commands, strict=False)]
+
+
+def _correct_and_broken(names: Sequence[str]) -> list[Variant]:
+    return [_choice(CORRECT), *(_choice(name, f'system.broken="{name}"', *EXPECT_FAILURE) for name in names)]
+
+
+def _varied_keys(varied: Sequence[str]) -> list[list[Variant]]:
+    """Return one dimension per key. Labels use only the last part of a key, unless that is ambiguous."""
+    keys = [text.partition("=")[0].strip() for text in varied]
+    suffixes = [key.rpartition(".")[2] for key in keys]
+    dimensions = []
+    for text, key, suffix in zip(varied, keys, suffixes, strict=True):
+        label = key if suffixes.count(suffix) > 1 else suffix
+        dimensions.append([_choice(f"{label}={value}", f"{key}={value}") for value in _values(text)])
+    return dimensions
+
+
+def _choice(label: str, *overrides: str) -> Variant:
+    """Return one value of a dimension. `_combine` supplies the experiment."""
+    return Variant(experiment="", overrides=overrides, label=(label,))
 
 
 def _values(text: str) -> list[str]:
