@@ -87,6 +87,6 @@ def _watcher(*, verbose: bool) -> Watcher | None:
         from chaosctl.reports.node_logs import follow  # noqa: PLC0415 - only needed with --verbose.
 
         return follow
-    from chaosctl.reports.live import tell_waiting, watch  # noqa: PLC0415 - simulation runs without it.
+    from chaosctl.reports.live import report_slow_start, watch  # noqa: PLC0415 - simulation runs without it.
 
-    return watch if sys.stderr.isatty() else tell_waiting
+    return watch if sys.stderr.isatty() else report_slow_start

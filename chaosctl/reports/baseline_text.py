@@ -7,7 +7,7 @@ from typing import NamedTuple
 from chaosctl.history.findings import BaselineComparison, Change
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import PHASES, SLICES, amount
-from chaosctl.text import align_table, printable
+from chaosctl.text import align_table, plural, printable
 
 MAX_METRICS = 10
 """Metrics that are shown; --json has them all."""
@@ -51,7 +51,7 @@ def what_got_worse(comparison: BaselineComparison, *, briefly: bool = False) -> 
     count = sum(change.what != "verdict" for change in _regressions(comparison))
     if briefly:
         others = count - (first.what != "verdict")
-        more = f" {others} other metric{'s' * (others > 1)} got worse." if others else ""
+        more = f" {others} other {plural(others, 'metric')} got worse." if others else ""
     else:
         more = f" In total, {count} metrics got worse." if count > 1 else ""
     return f"{_sentence(first)}{more}"
@@ -69,11 +69,11 @@ def rows(comparison: BaselineComparison) -> list[tuple[str, str, str, str]]:
 def not_shown(comparison: BaselineComparison) -> list[str]:
     """Return notes on omitted metrics, and on edits to the experiment that were not compared."""
     more = sum(change.what != "verdict" for change in _regressions(comparison)) - MAX_METRICS
-    notes = [f"{more} more metric{'s' * (more > 1)} got worse: --json shows all."] if more > 0 else []
+    notes = [f"{more} more {plural(more, 'metric')} got worse: --json shows all."] if more > 0 else []
     if comparison.not_compared:
-        keys = ", ".join(
-            [*comparison.not_compared[:MAX_KEYS], *(["..."] if len(comparison.not_compared) > MAX_KEYS else [])]
-        )
+        keys = ", ".join(comparison.not_compared[:MAX_KEYS])
+        if len(comparison.not_compared) > MAX_KEYS:
+            keys += ", ..."
         notes.append(f"The file has changed since the baseline was saved: {printable(keys)}.")
         notes.append("These changes were not compared. Today's code ran the experiment as it was saved.")
     if any(key.startswith("expect") for key in comparison.not_compared):
@@ -114,7 +114,9 @@ def _regressions(comparison: BaselineComparison) -> list[Change]:
     """Return one regression per metric, preferring that of the whole run to that of a phase or side."""
     worse = [change for change in comparison.changes if change.is_worse]
     whole = [change for change in worse if change.phase == "all" and not change.side]
-    chosen = {change.what: change for change in [*reversed(worse), *reversed(whole)]}
+    chosen: dict[str, Change] = {}
+    for change in whole + worse:
+        chosen.setdefault(change.what, change)
     return [change for change in worse if chosen[change.what] is change]
 
 

@@ -36,17 +36,25 @@ def causes(run: StoredRun) -> Iterator[str]:
         return
     if run.recording.declared.is_service and not run.verdict.as_expected:
         yield from _weaker_promises(run, run.verdict)
+    yield from _broadcast_storm(run)
+    checks = run.verdict.checks
+    may_lag = "counter-current" not in checks
+    if may_lag and any(checks[name].valid == "fail" for name in FINAL_READ_CHECKS if name in checks):
+        yield from _stale_final_reads(run, calls)
+    yield from _stderr_of_suspects(run, run.verdict)
+
+
+def _broadcast_storm(run: StoredRun) -> Iterator[str]:
     links = len(run.recording.declared.nodes) ** 2
     sent = value_of(run, "messages-per-operation")
-    if sent is not None and (sent.value or 0) > MAX_MESSAGES_PER_LINK * links:
-        rate = f"Nodes sent {brief(sent.value or 0, '')} messages per operation"
+    if sent is not None and sent.value is not None and sent.value > MAX_MESSAGES_PER_LINK * links:
+        rate = f"Nodes sent {brief(sent.value, '')} messages per operation"
         yield f"{rate}. They may pass on the same messages without end (a broadcast storm)."
-    may_lag = "counter-current" not in run.verdict.checks
-    if may_lag and any(
-        run.verdict.checks[name].valid == "fail" for name in FINAL_READ_CHECKS if name in run.verdict.checks
-    ):
-        yield from _stale_final_reads(run, calls)
-    suspects = {evidence.node for check in run.verdict.checks.values() for evidence in check.evidence}
+
+
+def _stderr_of_suspects(run: StoredRun, verdict: Findings) -> Iterator[str]:
+    """Quote the last error of each node that appears in the evidence or exited on its own."""
+    suspects = {evidence.node for check in verdict.checks.values() for evidence in check.evidence}
     suspects |= {event.node for event in runner_events(run.recording, "exited") if not event.fields.get("expected")}
     for node in run.recording.declared.nodes:
         if node in suspects and (line := _last_error(run, node)):

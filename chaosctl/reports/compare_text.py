@@ -6,16 +6,11 @@ differences refer to it.
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from textwrap import wrap
 
 from chaosctl.errors import ExitCode
-from chaosctl.history.search_documents import (
-    ColumnSummary,
-    ColumnValue,
-    ComparedMetric,
-    CompareDocument,
-)
+from chaosctl.history.search_documents import ColumnSummary, ColumnValue, ComparedMetric, CompareDocument
 from chaosctl.reports.markdown import escape
 from chaosctl.reports.symbols import UNICODE, Symbols
 from chaosctl.reports.words import PHASES, SLICES, Headline, amount, with_deadline
@@ -78,6 +73,10 @@ class Cell:
     difference: str = ""
     interval: str = ""
     rating: str = ""
+    is_missing: bool = False
+    is_partial: bool = False
+    """Whether only some of the seeds have a value."""
+    is_lower_bound: bool = False
 
     @property
     def parts(self) -> tuple[str, str, str, str]:
@@ -130,9 +129,9 @@ def render_markdown(document: CompareDocument, metrics: Collection[str] = (), *,
 def short_rows(document: CompareDocument, metrics: Collection[str]) -> Iterator[Row]:
     """Yield the rows of the short table: the verdicts, then one row per metric."""
     columns = document["columns"]
-    verdicts = [_verdicts(column) for column in columns]
-    yield Row("verdict", tuple(map(Cell, verdicts)))
-    if {*verdicts} != {"pass"}:
+    verdicts = [_verdict_cell(column) for column in columns]
+    yield Row("verdict", tuple(verdicts))
+    if any(_verdict_counts(column).keys() != {"pass"} for column in columns):
         yield Row("expected", tuple(Cell(column["expected"]) for column in columns))
     measurements = [
         measured for measured in shown(document["metrics"], metrics) if metrics or is_worth_showing(measured)
@@ -145,25 +144,23 @@ def short_rows(document: CompareDocument, metrics: Collection[str]) -> Iterator[
             deadlines = {column["deadline"] for column in columns if not measured["slice"]}
             name = with_deadline(printable(measured["metric"]), deadlines)
             label = ", ".join([name, *(SLICES.get(part, printable(part)) for part in measured["slice"])])
-            cells = (cell(value, measured["unit"], document["seeds"]).value for value in measured["values"])
-            yield Row(label, tuple(map(Cell, cells)), title)
+            cells = (_median_cell(value, measured["unit"], document["seeds"]) for value in measured["values"])
+            yield Row(label, tuple(cells), title)
 
 
 def short_legend(document: CompareDocument, table: Sequence[Row]) -> str:
     """Explain the notation that occurs in the short table."""
-    values = [cell.value for row in table for cell in row.cells]
-    notes = [f"Each value is the median of {document['seeds']} seeds."] if document["seeds"] > 1 else []
-    notes += ["-: not measured."] if "-" in values else []
-    notes += ["[n]: only n seeds have a value."] if any(value.endswith("]") for value in values) else []
-    notes += [">=: a lower bound."] if any(value.startswith(">= ") for value in values) else []
+    cells = [cell for row in table for cell in row.cells]
+    notes = []
+    if document["seeds"] > 1:
+        notes.append(f"Each value is the median of {document['seeds']} seeds.")
+    if any(cell.is_missing for cell in cells):
+        notes.append("-: not measured.")
+    if any(cell.is_partial for cell in cells):
+        notes.append("[n]: only n seeds have a value.")
+    if any(cell.is_lower_bound for cell in cells):
+        notes.append(">=: a lower bound.")
     return " ".join(notes)
-
-
-def _verdicts(column: ColumnSummary) -> str:
-    """Return a column's verdict, or a count per verdict if the seeds disagree."""
-    words = {"broken": "run error"}
-    counts = {words.get(word, word): number for word, number in column["verdicts"].items() if number}
-    return next(iter(counts), "-") if len(counts) < 2 else ", ".join(f"{n} {word}" for word, n in counts.items())
 
 
 def is_worth_showing(measured: ComparedMetric) -> bool:
@@ -244,33 +241,55 @@ def shown(measurements: Sequence[ComparedMetric], metrics: Collection[str]) -> I
     yield from sorted(usual, key=lambda row: order.index(row["metric"]))
 
 
+def cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:
+    """Format one column's value of a metric, with its difference. `seeds` is the number of seeds that ran."""
+    median = _median_cell(value, unit, seeds)
+    if value is None or "difference" not in value:
+        return median
+    return replace(median, difference=_difference(value, unit), interval=_interval(value, unit), rating=value["rating"])
+
+
+def _median_cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:
+    if value is None:
+        return Cell("-", is_missing=True)
+    is_partial = value["seeds"] < seeds
+    prefix = ">= " if value["at_least"] else ""
+    suffix = f" [{value['seeds']}]" if is_partial else ""
+    text = prefix + _short(value["median"], unit) + suffix
+    return Cell(text, is_partial=is_partial, is_lower_bound=value["at_least"])
+
+
+def _verdict_cell(column: ColumnSummary) -> Cell:
+    """Show a column's verdict, or a count per verdict if the seeds disagree."""
+    counts = _verdict_counts(column)
+    if not counts:
+        return Cell("-", is_missing=True)
+    if len(counts) == 1:
+        return Cell(next(iter(counts)))
+    return Cell(", ".join(f"{count} {verdict}" for verdict, count in counts.items()))
+
+
+def _verdict_counts(column: ColumnSummary) -> dict[str, int]:
+    labels = {"broken": "run error"}
+    return {labels.get(verdict, verdict): count for verdict, count in column["verdicts"].items() if count}
+
+
 def _median(value: ColumnValue | None) -> float | None:
     return None if value is None else value["median"]
 
 
 def _metric_rows(measurements: Sequence[ComparedMetric], metric: str, seeds: int) -> Iterator[Row]:
-    if len(measurements) > 1:
+    """Yield one row for a metric with a single measurement, or else a section with a row for each."""
+    is_section = len(measurements) > 1
+    if is_section:
         yield Row(metric)
     for measured in measurements:
-        label = (
-            ", ".join([PHASES.get(measured["phase"], measured["phase"]), *measured["slice"]])
-            if len(measurements) > 1
-            else metric
-        )
         cells = tuple(cell(value, measured["unit"], seeds) for value in measured["values"])
-        yield Row(printable(label), cells, metric if len(measurements) > 1 else "")
-
-
-def cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:
-    """Format one column's value of a metric. `seeds` is the number of seeds that ran."""
-    if value is None:
-        return Cell("-")
-    text = (">= " if value["at_least"] else "") + _short(value["median"], unit)
-    if value["seeds"] < seeds:
-        text += f" [{value['seeds']}]"
-    if "difference" not in value:
-        return Cell(text)
-    return Cell(text, _difference(value, unit), _interval(value, unit), value["rating"])
+        if is_section:
+            label = ", ".join([PHASES.get(measured["phase"], measured["phase"]), *measured["slice"]])
+            yield Row(printable(label), cells, title=metric)
+        else:
+            yield Row(printable(metric), cells)
 
 
 def _interval(value: ColumnValue, unit: str) -> str:
@@ -301,7 +320,9 @@ def _difference(value: ColumnValue, unit: str) -> str:
 
 
 def _signed(number: float) -> str:
-    return "~0" if abs(number) < 0.05 else f"{number:+.1f}" if abs(number) < 9.95 else f"{number:+,.0f}"
+    if abs(number) < 0.05:
+        return "~0"
+    return f"{number:+.1f}" if abs(number) < 9.95 else f"{number:+,.0f}"
 
 
 def _short(value: float, unit: str) -> str:
@@ -319,7 +340,7 @@ def _heads(columns: Sequence[ColumnSummary]) -> tuple[list[str], list[list[str]]
     heads = [[printable(part) for part in column["label"]] for column in columns]
     keys = []
     for line in range(max(map(len, heads))):
-        prefixes = {head[line].partition("=")[0] if "=" in "".join(head[line : line + 1]) else "" for head in heads}
+        prefixes = {head[line].partition("=")[0] if line < len(head) and "=" in head[line] else "" for head in heads}
         keys.append(prefixes.pop() if len(prefixes) == 1 else "")
         if keys[line]:
             for head in heads:

@@ -33,34 +33,47 @@ def draw(recording: Recording, cycle: Cycle) -> str:
     steps = cycle.steps[:MAX_TRANSACTIONS]
     texts = _box_labels(recording, {step.before for step in steps})
     numbers = {index: position for position, index in enumerate(dict.fromkeys(step.before for step in cycle.steps), 1)}
-    back = steps[-1]
     longest = max(len(text) for text in [*texts.values(), *(_edge_label(step) for step in cycle.steps), cycle.meaning])
     width = max(MIN_WIDTH, LEFT + 60 + CHAR_WIDTH * min(longest, MAX_LABEL_CHARS))
     bottom = TOP + len(steps) * (BOX_HEIGHT + GAP) - GAP
-    is_truncated = len(steps) < len(cycle.steps)
+    height = bottom + 50
     parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{bottom + 50}" '
-        f'viewBox="0 0 {width} {bottom + 50}" font-family="sans-serif" font-size="12" role="img">',
-        f'<rect width="{width}" height="{bottom + 50}" fill="#ffffff"/>',
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" '
+        f'viewBox="0 0 {width} {height}" font-family="sans-serif" font-size="12" role="img">',
+        f'<rect width="{width}" height="{height}" fill="#ffffff"/>',
         _text(10, 20, f"{cycle.name}: {cycle.meaning}", weight="bold"),
     ]
     for position, step in enumerate(steps):
         top = TOP + position * (BOX_HEIGHT + GAP)
-        parts += [
-            f'<rect x="{LEFT}" y="{top}" width="{width - LEFT - 20}" height="{BOX_HEIGHT}" rx="5" fill="#f1f3f4" '
-            'stroke="#5f6368"/>',
-            _text(LEFT + 10, top + 26, f"T{numbers[step.before]}  {texts.get(step.before, '')}"),
-        ]
+        parts += _box(f"T{numbers[step.before]}  {texts.get(step.before, '')}", top, width)
         if position < len(steps) - 1:
-            x, y = LEFT + 24, top + BOX_HEIGHT
-            parts += [*_arrow(f"M {x} {y} L {x} {y + GAP - 8}", x, y + GAP, step.kind, is_down=True)]
-            parts.append(_text(x + 14, y + 27, _edge_label(step), colour=COLOURS[step.kind]))
-    y = TOP + BOX_HEIGHT // 2
-    last = bottom - BOX_HEIGHT // 2
-    parts += _arrow(f"M {LEFT} {last} H 30 V {y} H {LEFT - 8}", LEFT, y, back.kind, is_down=False)
-    why = f"and so on, {len(cycle.steps)} transactions in all" if is_truncated else f"and back: {_edge_label(back)}"
-    parts.append(_text(30, bottom + 26, why, colour=COLOURS[back.kind]))
+            parts += _edge_down(step, top + BOX_HEIGHT)
+    parts += _edge_back(steps[-1], bottom, transactions=len(cycle.steps))
     return "\n".join([*parts, "</svg>"]) + "\n"
+
+
+def _box(label: str, top: int, picture_width: int) -> list[str]:
+    return [
+        f'<rect x="{LEFT}" y="{top}" width="{picture_width - LEFT - 20}" height="{BOX_HEIGHT}" rx="5" fill="#f1f3f4" '
+        'stroke="#5f6368"/>',
+        _text(LEFT + 10, top + 26, label),
+    ]
+
+
+def _edge_down(step: CycleStep, y: int) -> list[str]:
+    """Draw the labelled arrow from the box that ends at `y` to the next box."""
+    x = LEFT + 24
+    arrow = _arrow(f"M {x} {y} L {x} {y + GAP - 8}", x, y + GAP, step.kind, is_down=True)
+    return [*arrow, _text(x + 14, y + 27, _edge_label(step), colour=COLOURS[step.kind])]
+
+
+def _edge_back(step: CycleStep, bottom: int, transactions: int) -> list[str]:
+    """Draw the labelled arrow from the last box, which ends at `bottom`, to the first box."""
+    first_y, last_y = TOP + BOX_HEIGHT // 2, bottom - BOX_HEIGHT // 2
+    arrow = _arrow(f"M {LEFT} {last_y} H 30 V {first_y} H {LEFT - 8}", LEFT, first_y, step.kind, is_down=False)
+    is_truncated = transactions > MAX_TRANSACTIONS
+    label = f"and so on, {transactions} transactions in all" if is_truncated else f"and back: {_edge_label(step)}"
+    return [*arrow, _text(30, bottom + 26, label, colour=COLOURS[step.kind])]
 
 
 def _box_labels(recording: Recording, wanted: set[int]) -> dict[int, str]:

@@ -13,7 +13,7 @@ import msgspec
 from chaosctl.checkers import CHECKS, load
 from chaosctl.checkers.linearizable_evidence import MAX_EXPECTED_ANSWERS
 from chaosctl.errors import BadInput
-from chaosctl.history.calls import calls_of
+from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.findings import CheckResult, Evidence
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Phases
@@ -64,18 +64,23 @@ class Explanation(msgspec.Struct, frozen=True):
 
     def lines(self) -> Iterator[str]:
         """Yield everything but the name and the reason as plain lines."""
-        yield from [f"expected: {self.expected}"] if self.expected else []
+        if self.expected:
+            yield f"expected: {self.expected}"
         for step in self.steps:
             yield f"{step.time}  {step.text}".strip()
-        yield from [f"lost: {self.lost}"] if self.lost else []
-        yield from [f"fault: {self.fault}"] if self.fault else []
-        yield from [f"next: {self.next}"] if self.next else []
+        if self.lost:
+            yield f"lost: {self.lost}"
+        if self.fault:
+            yield f"fault: {self.fault}"
+        if self.next:
+            yield f"next: {self.next}"
 
 
 def evidence(run: StoredRun, symbols: Symbols) -> list[Explanation]:
     """Explain each check that did not pass, the most important first."""
     checks = run.verdict.checks if run.verdict is not None else {}
-    failed = in_report_order({n: c for n, c in checks.items() if c.valid == "fail"}, run.experiment.expect.violates)
+    failures = {name: check for name, check in checks.items() if check.valid == "fail"}
+    failed = in_report_order(failures, run.experiment.expect.violates)
     names = [*failed, *(name for name, check in checks.items() if check.valid not in ("pass", "fail"))]
     index = _RowIndex(run, symbols, [finding for name in names for finding in checks[name].evidence])
     return [_explain(run, name, checks[name], index) for name in names]
@@ -86,25 +91,29 @@ def _explain(run: StoredRun, name: str, check: CheckResult, index: "_RowIndex") 
     if all(finding.time_ns is not None for finding in findings):
         findings = sorted(findings, key=lambda finding: finding.time_ns or 0)
     findings = [finding for finding in findings if finding.text not in check.why]
-    shown = findings[:MAX_STEPS]
-    if len(findings) > MAX_STEPS and all(finding.time_ns is not None for finding in findings):
-        shown = [*findings[: MAX_STEPS - 2], *findings[-2:]]  # How it ended says more than what came in between.
-    lost = index.lost(findings) if check.valid == "fail" else None
+    has_failed = check.valid == "fail"
+    lost = index.lost(findings) if has_failed else None
     last_ns = _decisive_ns(run, findings)
+    transcript_end_ns = max(last_ns, lost.sent.time) if lost else last_ns
     return Explanation(
         name=printable(name),
         valid=check.valid,
         why=printable(check.why),
-        expected=_expected(name, check) if check.valid == "fail" else "",
-        steps=[index.step(finding) for finding in shown],
+        expected=_expected(name, check) if has_failed else "",
+        steps=[index.step(finding) for finding in _abridged(findings)],
         lost=index.lost_text(lost.sent, lost.occurrence) if lost else "",
         fault=_active_faults(run, findings, last_ns, lost.occurrence if lost else None),
-        next=_next_command(run, check, index, max(last_ns, lost.sent.time) if lost else last_ns)
-        if check.valid == "fail"
-        else "",
+        next=_next_command(run, check, index, transcript_end_ns) if has_failed else "",
         decisive_ns=last_ns,
         result=check,
     )
+
+
+def _abridged(findings: list[Evidence]) -> list[Evidence]:
+    """Keep MAX_STEPS findings. A sequence in time keeps its end, which says more than its middle."""
+    if len(findings) > MAX_STEPS and all(finding.time_ns is not None for finding in findings):
+        return findings[: MAX_STEPS - 2] + findings[-2:]
+    return findings[:MAX_STEPS]
 
 
 def _expected(name: str, check: CheckResult) -> str:
@@ -125,7 +134,9 @@ def _decisive_ns(run: StoredRun, findings: Sequence[Evidence]) -> int:
 def _active_faults(run: StoredRun, findings: Sequence[Evidence], last_ns: int, dropped_by: int | None) -> str:
     """Describe the faults that the findings name, else those active at `last_ns`, else the last one before it."""
     phases = Phases.of(run.recording)
-    named = {number for finding in findings for number in finding.faults} | ({dropped_by} - {None})
+    named = {number for finding in findings for number in finding.faults}
+    if dropped_by is not None:
+        named.add(dropped_by)
     if not phases.occurrences or not (last_ns or named):
         return ""
     active = [occurrence for occurrence in phases.occurrences if occurrence.row.occurrence in named]
@@ -160,8 +171,7 @@ class _RowIndex:
 
     def __init__(self, run: StoredRun, symbols: Symbols, findings: list[Evidence]) -> None:
         self._symbols = symbols
-        calls = [call[:2] for call in calls_of(run.recording)]
-        self._operations = {row.index: call for call in calls for row in call if row is not None}
+        self._operations = {row.index: call for call in calls_of(run.recording) for row in (call.invoked, call.last)}
         self._events = {event.id: event for event in run.recording.events if event.id}
         self._faults: dict[int, list[FaultRow]] = {}
         for fault in run.recording.faults:
@@ -171,7 +181,7 @@ class _RowIndex:
 
     def begin_ns(self, operations: Sequence[int], default: int) -> int:
         """Return when the first of these operations was invoked, or `default` if there is none."""
-        return min((self._operations[i][0].time for i in operations if i in self._operations), default=default)
+        return min((self._operations[i].invoked.time for i in operations if i in self._operations), default=default)
 
     @cached_property
     def _lost(self) -> list[LostMessage]:
@@ -180,10 +190,8 @@ class _RowIndex:
     def lost(self, findings: Sequence[Evidence]) -> LostMessage | None:
         """Return a dropped message that carried one of the updates in these findings."""
         calls = [self._operations[i] for finding in findings for i in finding.operations if i in self._operations]
-        updates = [
-            invoked for invoked, completed in calls if completed and completed.type == "ok" and _is_update(invoked)
-        ]
-        return lost_message(self._lost, updates, calls[-1][1] or calls[-1][0]) if updates else None
+        updates = [call.invoked for call in calls if call.outcome == "ok" and _is_update(call.invoked)]
+        return lost_message(self._lost, updates, calls[-1].last) if updates else None
 
     def lost_text(self, row: MessageRow, occurrence: int) -> str:
         faults = self._faults.get(occurrence)
@@ -195,9 +203,9 @@ class _RowIndex:
         """Format a finding and its rows. The time moves from the sentence to its own column."""
         when = "" if finding.time_ns is None else time_text(finding.time_ns)
         calls = [self._operations[i] for i in finding.operations if i in self._operations]
-        operations = {invoked.index: (invoked, completed) for invoked, completed in calls}
+        operations = {call.invoked.index: call for call in calls}
         rows = [
-            *_truncate(_operation_text(pair, self._symbols) for pair in operations.values()),
+            *_truncate(_operation_text(call, self._symbols) for call in operations.values()),
             *_truncate(_event_text(self._events[i]) for i in finding.events if i in self._events),
             *_truncate(self._message_text(self._messages[i]) for i in finding.messages if i in self._messages),
             *_truncate(_fault_text(self._faults[i]) for i in finding.faults if i in self._faults),
@@ -234,8 +242,8 @@ def _message_rows(run: StoredRun, wanted: set[int]) -> dict[int, list[MessageRow
     return rows
 
 
-def _operation_text(call: tuple[Operation, Operation | None], symbols: Symbols) -> str:
-    invoked, completed = call
+def _operation_text(call: Call, symbols: Symbols) -> str:
+    invoked, completed = call.invoked, call.completed
     begin = f"operation {invoked.index}: {time_text(invoked.time)} {invoked.client} at {invoked.node}: {invoked.f}"
     argument = "" if invoked.value is None else f" {value_text(invoked.value)}"
     if completed is None:

@@ -4,9 +4,7 @@ from collections.abc import Iterator
 from textwrap import fill
 
 from chaosctl.errors import ExitCode
-from chaosctl.history.search_documents import (
-    ExploreDocument,
-)
+from chaosctl.history.search_documents import ExploreDocument
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import Headline, search_headline
 from chaosctl.text import printable

@@ -10,7 +10,7 @@ from typing import Any
 from chaosctl.history.phases import Occurrence
 from chaosctl.history.records import FaultRow
 from chaosctl.reports.words import spaced, time_text
-from chaosctl.text import printable
+from chaosctl.text import plural, printable
 
 MAX_NAMES = 5
 """A sentence counts the nodes if there are more than this."""
@@ -47,47 +47,14 @@ SHAPES = {
 
 def sentence(occurrence: Occurrence, nodes: Sequence[str], end_ns: int, leader: str | None = None) -> str:
     """Describe one occurrence of a fault with its times. `end_ns` is the end of the run."""
-    row = occurrence.row
-    text = fault_clause(row, nodes, leader)
-    if (row.details.get("match") or {}).get("count"):
-        return f"{text}."  # The fault waited for its messages: when they came is in the transcript.
-    if row.kind in ("crash", "command") or occurrence.end_ns <= occurrence.start_ns:
-        return f"{text} at {time_text(occurrence.start_ns)}."
-    until = "the end of the run" if occurrence.end_ns >= end_ns else time_text(occurrence.end_ns)
-    return f"{text} from {time_text(occurrence.start_ns)} to {until}."
+    return f"{fault_clause(occurrence.row, nodes, leader)}{_times(occurrence, end_ns)}."
 
 
 def fault_clause(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> str:
-    """Describe a fault as a clause, without times or a full stop."""
-    targets, details = row.targets, row.details
-    who, were = names(targets, leader), "was" if len(targets) == 1 else "were"
-    match row.kind:
-        case "partition":
-            text = f"A {_partition(row, nodes, leader)}"
-        case "crash":
-            how = "stopped with SIGTERM" if details.get("signal") == "TERM" else "killed"
-            text = f"{who} {were} {how}{AFTER_CRASH.get(str(details.get('disk')), '')}"
-        case "pause":
-            text = f"{who} {were} paused"
-        case "stall":
-            text = f"One task of {who} was stalled"
-        case "operator":
-            text = f'An operator sent "{details.get("command", "")}" to {who.rstrip(",")}'
-        case "command":
-            text = f'The command "{" ".join(details.get("start", ()))}" ran'
-        case "disconnect":
-            text = f"{who} lost {'its' if len(targets) == 1 else 'their'} connections"
-        case "clock":
-            text = f"The clock{'' if len(targets) == 1 else 's'} of {who} {_clock(row, were)}"
-        case "disk":
-            text = f"The disk of {who} {DISKS.get(str(details.get('mode')), 'failed')}"
-        case "delay" | "loss" | "duplicate" | "reorder" | "bandwidth":
-            text = _messages(row, nodes, leader)
-        case "reset":
-            text = f"Connections{_between(row, nodes, leader)} were reset"
-        case _:
-            text = f'The fault "{row.name or row.kind}" was active'
-    return printable(text)
+    """Describe a fault as the start of a sentence, without times or a full stop."""
+    clause = _clause(row, nodes, leader)
+    starts_with_node_name = row.kind in ("crash", "pause", "disconnect")
+    return clause if starts_with_node_name else clause[:1].upper() + clause[1:]
 
 
 def fault_line(active: Sequence[Occurrence], nodes: Sequence[str], end_ns: int) -> str:
@@ -99,8 +66,8 @@ def fault_line(active: Sequence[Occurrence], nodes: Sequence[str], end_ns: int) 
 
 def counted(kind: str, count: int) -> str:
     """Return "1 crash", "8 crashes"."""
-    singular, plural = NOUNS.get(kind, (kind, f"{kind}s"))
-    return printable(f"{count} {singular if count == 1 else plural}")
+    singular, plural_form = NOUNS.get(kind, (kind, f"{kind}s"))
+    return printable(f"{count} {singular if count == 1 else plural_form}")
 
 
 def names(nodes: Sequence[str], leader: str | None = None) -> str:
@@ -112,6 +79,62 @@ def names(nodes: Sequence[str], leader: str | None = None) -> str:
     return printable(" and ".join(nodes) if len(nodes) == 2 else ", ".join(nodes))
 
 
+def _labelled(occurrence: Occurrence, nodes: Sequence[str], end_ns: int) -> str:
+    """Describe an occurrence with its kind and its name in the experiment file first."""
+    row = occurrence.row
+    if row.kind == "crash":
+        restarted = f", restarted at {time_text(occurrence.end_ns)}" if occurrence.end_ns < end_ns else ""
+        return f"crash of {names(row.targets)} at {time_text(occurrence.start_ns)}{restarted}"
+    label = row.kind if row.name in ("", row.kind) else row.kind + printable(f' "{row.name}"')
+    if row.kind == "partition":
+        return printable(_partition(row, nodes, subject=label)) + _times(occurrence, end_ns)
+    return f"{label}: {_clause(row, nodes)}{_times(occurrence, end_ns)}"
+
+
+def _times(occurrence: Occurrence, end_ns: int) -> str:
+    """Return " at 1.000 s" or " from 1.000 s to 2.000 s"."""
+    row = occurrence.row
+    if (row.details.get("match") or {}).get("count"):
+        return ""  # The fault waited for its messages: when they came is in the transcript.
+    if row.kind in ("crash", "command") or occurrence.end_ns <= occurrence.start_ns:
+        return f" at {time_text(occurrence.start_ns)}"
+    until = "the end of the run" if occurrence.end_ns >= end_ns else time_text(occurrence.end_ns)
+    return f" from {time_text(occurrence.start_ns)} to {until}"
+
+
+def _clause(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> str:
+    """Describe a fault as a clause that can stand in the middle of a sentence."""
+    targets, details = row.targets, row.details
+    who, were = names(targets, leader), "was" if len(targets) == 1 else "were"
+    match row.kind:
+        case "partition":
+            text = f"a {_partition(row, nodes, leader)}"
+        case "crash":
+            how = "stopped with SIGTERM" if details.get("signal") == "TERM" else "killed"
+            text = f"{who} {were} {how}{AFTER_CRASH.get(str(details.get('disk')), '')}"
+        case "pause":
+            text = f"{who} {were} paused"
+        case "stall":
+            text = f"one task of {who} was stalled"
+        case "operator":
+            text = f'an operator sent "{details.get("command", "")}" to {who.rstrip(",")}'
+        case "command":
+            text = f'the command "{" ".join(details.get("start", ()))}" ran'
+        case "disconnect":
+            text = f"{who} lost {'its' if len(targets) == 1 else 'their'} connections"
+        case "clock":
+            text = f"the {plural(len(targets), 'clock')} of {who} {_clock(row, were)}"
+        case "disk":
+            text = f"the disk of {who} {DISKS.get(str(details.get('mode')), 'failed')}"
+        case "delay" | "loss" | "duplicate" | "reorder" | "bandwidth":
+            text = _messages(row, nodes, leader)
+        case "reset":
+            text = f"connections{_between(row, nodes, leader)} were reset"
+        case _:
+            text = f'the fault "{row.name or row.kind}" was active'
+    return printable(text)
+
+
 def _clock(row: FaultRow, were: str) -> str:
     offset, drift = row.details.get("offset") or 0.0, row.details.get("drift") or 0.0
     parts = [f"{were} {abs(offset):g} s {'ahead' if offset > 0 else 'behind'}"] if offset else []
@@ -119,22 +142,22 @@ def _clock(row: FaultRow, were: str) -> str:
     return " and ".join(parts) or f"{were} wrong"
 
 
-def _partition(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> str:
+def _partition(row: FaultRow, nodes: Sequence[str], leader: str | None = None, subject: str = "partition") -> str:
     """Describe a partition of any shape, such as "partition isolated n2"."""
     shape = str(row.details.get("shape", ""))
     if shape in SHAPES:
-        return f"partition {SHAPES[shape].format(names(row.targets[:1]))}"
+        return f"{subject} {SHAPES[shape].format(names(row.targets[:1]))}"
     groups = sorted(row.groups or _sides(row, nodes), key=len)
     if len(groups) == 2 and len(groups[0]) == 1 < len(groups[1]):
-        return f"partition isolated {names(groups[0], leader)}"
+        return f"{subject} isolated {names(groups[0], leader)}"
     if len(groups) == 2:
-        return f"partition separated {', '.join(groups[0])} from {', '.join(groups[1])}"
+        return f"{subject} separated {', '.join(groups[0])} from {', '.join(groups[1])}"
     if groups:
-        return f"partition split the nodes into {' | '.join(', '.join(group) for group in groups)}"
+        return f"{subject} split the nodes into {' | '.join(', '.join(group) for group in groups)}"
     if shape == "one-way" and row.cuts:
         senders, receivers = (_sorted({link[end] for link in row.cuts}, nodes) for end in (0, 1))
-        return f"one-way partition blocked all messages{_direction(senders, receivers, nodes, leader)}"
-    return f"partition blocked {len({frozenset(link) for link in row.cuts})} links"
+        return f"one-way {subject} blocked all messages{_direction(senders, receivers, nodes, leader)}"
+    return f"{subject} blocked {len({frozenset(link) for link in row.cuts})} links"
 
 
 def _sides(row: FaultRow, nodes: Sequence[str]) -> list[list[str]]:
@@ -148,7 +171,8 @@ def _sides(row: FaultRow, nodes: Sequence[str]) -> list[list[str]]:
 
 def _direction(senders: Sequence[str], receivers: Sequence[str], nodes: Sequence[str], leader: str | None) -> str:
     """Return " from n1 to n2". An end that consists of all other nodes is omitted."""
-    others_receive, others_send = {*nodes} - {*senders} <= {*receivers}, {*nodes} - {*receivers} <= {*senders}
+    others_receive = set(nodes) - set(senders) <= set(receivers)
+    others_send = set(nodes) - set(receivers) <= set(senders)
     source = f" from {names(senders, leader)}" if senders and not (others_send and len(receivers) == 1) else ""
     dest = f" to {names(receivers, leader)}" if receivers and not (others_receive and len(senders) == 1) else ""
     return f"{source}{dest}"
@@ -158,13 +182,18 @@ def _messages(row: FaultRow, nodes: Sequence[str], leader: str | None) -> str:
     """Describe a link fault: which messages it affected, and how."""
     details = row.details
     match: dict[str, Any] = details.get("match") or {}
-    kind, count, share = details.get("message") or match.get("message"), match.get("count"), details.get("probability")
-    is_plural = count != 1
-    what = f"{printable(kind)!r} message".replace("'", '"') if kind else "message"
-    what = f"{f'{count} ' if is_plural and count else '' if is_plural else 'one '}{what}{'s' if is_plural else ''}"
-    what = f"{share * 100:g} % of the {what}" if isinstance(share, float) and share < 1 else what
-    text = f"{what}{_between(row, nodes, leader)} {'were' if is_plural else 'was'} {_effect(row)}"
-    return f"{text[:1].upper()}{text[1:]}"
+    message_type = details.get("message") or match.get("message")
+    count, share = match.get("count"), details.get("probability")
+    noun = f"{printable(message_type)!r} message".replace("'", '"') if message_type else "message"
+    if count == 1:
+        subject, verb = f"one {noun}", "was"
+    elif count:
+        subject, verb = f"{count} {noun}s", "were"
+    else:
+        subject, verb = f"{noun}s", "were"
+    if isinstance(share, float) and share < 1:
+        subject = f"{share * 100:g} % of the {subject}"
+    return f"{subject}{_between(row, nodes, leader)} {verb} {_effect(row)}"
 
 
 def _between(row: FaultRow, nodes: Sequence[str], leader: str | None) -> str:
@@ -214,21 +243,12 @@ def _endpoint(end: object, nodes: Sequence[str]) -> str:
     """Name a sender or receiver. A role stays a role, because the node that has it can change."""
     if isinstance(end, list):
         return names([str(node) for node in end])
-    return printable(f"the {end}" if end == "leader" else str(end) if end in nodes else f"{end} nodes")
+    if end == "leader":
+        return "the leader"
+    return printable(str(end) if end in nodes else f"{end} nodes")
 
 
 def _sorted(unsorted: Iterable[str], nodes: Sequence[str]) -> list[str]:
     """Sort names in the order of `nodes`, with other names last."""
     positions = {node: position for position, node in enumerate(nodes)}
     return sorted(unsorted, key=lambda name: (positions.get(name, len(positions)), name))
-
-
-def _labelled(occurrence: Occurrence, nodes: Sequence[str], end_ns: int) -> str:
-    row, text = occurrence.row, sentence(occurrence, nodes, end_ns).removesuffix(".")
-    if row.kind == "crash":
-        restarted = f", restarted at {time_text(occurrence.end_ns)}" if occurrence.end_ns < end_ns else ""
-        return f"crash of {names(row.targets)} at {time_text(occurrence.start_ns)}{restarted}"
-    name = printable(f' "{row.name}"') if row.name not in ("", row.kind) else ""
-    if row.kind == "partition":
-        return text.removeprefix("A ").replace("partition", f"partition{name}", 1)
-    return f"{row.kind}{name}: {text if text.startswith(tuple(row.targets)) else text[:1].lower() + text[1:]}"

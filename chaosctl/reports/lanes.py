@@ -8,10 +8,10 @@ from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from html import escape
-from typing import Any
+from typing import NamedTuple
 
 from chaosctl.checkers.objects import ANSWERING
-from chaosctl.history.calls import calls_of
+from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.findings import Contradiction
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
@@ -49,13 +49,21 @@ class Bar:
     note: str
 
 
+class FaultSpan(NamedTuple):
+    """A fault that was active from row `begin` to row `end`."""
+
+    name: str
+    begin: int
+    end: int
+
+
 @dataclass(frozen=True)
 class Picture:
-    """The content of a drawing: bars by client, faults as (name, first row, last row), row times, and legend lines."""
+    """The content of a drawing: bars by client, faults, the time of each row, and legend lines."""
 
     title: str
     lanes: dict[str, list[Bar]]
-    faults: list[tuple[str, int, int]]
+    faults: list[FaultSpan]
     times_ns: list[int]
     lines: list[str]
 
@@ -69,37 +77,28 @@ class Picture:
             room = (
                 xs[bar.begin] + CHAR_WIDTH * min(len(bar.text), MAX_LABEL_CHARS) + 14 for bar in ending.get(row, ())
             )
-            xs.append(max(xs[-1] + MIN_ROW_GAP, *room, 0))
+            xs.append(max([xs[-1] + MIN_ROW_GAP, *room]))
         return xs
 
 
 def picture_of(recording: Recording, contradiction: Contradiction, max_operations: int = MAX_OPERATIONS) -> Picture:
     """Select and label the operations that show a contradiction."""
     calls = _select(list(_calls(recording, contradiction)), contradiction, max_operations)
-    rows = sorted({row.index: row.time for call in calls for row in call if row is not None}.items())
+    rows = sorted({row.index: row.time for call in calls for row in (call.invoked, call.last)}.items())
     places = {index: position for position, (index, _time) in enumerate(rows)}
     effects = {effect.operation: (position, effect) for position, effect in enumerate(contradiction.order, 1)}
     lanes: dict[str, list[Bar]] = {}
-    for invoked, completed in calls:
+    for invoked, completed, _ in calls:
         end = places[completed.index] if completed is not None and completed.type == "ok" else None
         number, effect = effects.get(invoked.index, (0, None))
         text = _text(invoked, completed, contradiction.key)
         note = text + (f" leaves {effect.state}" if effect is not None else ", not in the last order that worked")
-        role = "stuck" if invoked.index == contradiction.stuck else "other"
-        role = "involved" if role == "other" and invoked.index in contradiction.involved else role
+        role = _role(invoked, contradiction)
         bar = Bar(places[invoked.index], end, f"{number}. {text}" if number else text, role, note)
         lanes.setdefault(invoked.client or f"process {invoked.process}", []).append(bar)
     times = [time for _index, time in rows]
     title = f"Operations on {contradiction.key}: no order explains the one in red"
     return Picture(title, lanes, list(_faults(recording, times)), times, list(_legend(contradiction)))
-
-
-def _legend(contradiction: Contradiction) -> Iterator[str]:
-    if contradiction.order:
-        yield f"Numbers: an order that explains the other operations. It ends with {contradiction.order[-1].state}."
-    if contradiction.instead:
-        yield f"The operation in red could have answered {' or '.join(contradiction.instead)}."
-    yield "Yellow: operations that contradict the one in red. Dashed: never answered."
 
 
 def draw(picture: Picture) -> str:
@@ -135,31 +134,43 @@ def draw(picture: Picture) -> str:
     return "\n".join([*parts, "</svg>"]) + "\n"
 
 
-def _calls(recording: Recording, contradiction: Contradiction) -> Iterator[tuple[Operation, Operation | None]]:
+def _legend(contradiction: Contradiction) -> Iterator[str]:
+    if contradiction.order:
+        yield f"Numbers: an order that explains the other operations. It ends with {contradiction.order[-1].state}."
+    if contradiction.instead:
+        yield f"The operation in red could have answered {' or '.join(contradiction.instead)}."
+    yield "Yellow: operations that contradict the one in red. Dashed: never answered."
+
+
+def _role(invoked: Operation, contradiction: Contradiction) -> str:
+    if invoked.index == contradiction.stuck:
+        return "stuck"
+    return "involved" if invoked.index in contradiction.involved else "other"
+
+
+def _calls(recording: Recording, contradiction: Contradiction) -> Iterator[Call]:
     """Yield the operations of the object up to the contradiction; an answer that came later is left out."""
     wanted = {effect.operation for effect in contradiction.order} | {*contradiction.involved, contradiction.stuck}
-    for invoked, completed, _ in calls_of(recording):
-        if invoked.index in wanted and invoked.index <= contradiction.until:
-            yield invoked, completed if completed and completed.index <= contradiction.until else None
+    for call in calls_of(recording):
+        if call.invoked.index in wanted and call.invoked.index <= contradiction.until:
+            yield call if call.last.index <= contradiction.until else call._replace(completed=None)
 
 
-def _select(
-    calls: list[tuple[Operation, Operation | None]], contradiction: Contradiction, max_operations: int
-) -> list[tuple[Operation, Operation | None]]:
+def _select(calls: list[Call], contradiction: Contradiction, max_operations: int) -> list[Call]:
     """Choose the calls to draw: half are the latest involved in the contradiction, and half the latest overall."""
-    involved = [call for call in calls if call[0].index in {*contradiction.involved, contradiction.stuck}]
-    kept = {call[0].index for call in (*involved[-max_operations // 2 :], *calls[-max_operations // 2 :])}
-    return [call for call in calls if call[0].index in kept]
+    involved = [call for call in calls if call.invoked.index in {*contradiction.involved, contradiction.stuck}]
+    kept = {call.invoked.index for call in (*involved[-max_operations // 2 :], *calls[-max_operations // 2 :])}
+    return [call for call in calls if call.invoked.index in kept]
 
 
-def _faults(recording: Recording, times: Sequence[int]) -> Iterator[tuple[str, int, int]]:
-    """Yield (name, first row, last row) for each fault that overlaps the row `times`."""
+def _faults(recording: Recording, times: Sequence[int]) -> Iterator[FaultSpan]:
+    """Yield each fault that overlaps the row `times`."""
     healed = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
     for row in recording.faults:
         if row.phase == "applied":
             begin, end = bisect_left(times, row.time), bisect_left(times, healed.get(row.occurrence, 1 << 62))
             if begin < len(times) and end > 0:
-                yield row.name or row.kind, begin, max(end, begin + 1)
+                yield FaultSpan(row.name or row.kind, begin, max(end, begin + 1))
 
 
 def _text(invoked: Operation, completed: Operation | None, key: str) -> str:
@@ -174,7 +185,7 @@ def _text(invoked: Operation, completed: Operation | None, key: str) -> str:
     return f"{invoked.f} = {value_text(answer)}"
 
 
-def _without_key(value: Any, key: str) -> Any:
+def _without_key(value: object, key: str) -> object:
     return value[1] if isinstance(value, list | tuple) and len(value) == 2 and str(value[0]) == key else value
 
 

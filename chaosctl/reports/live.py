@@ -35,11 +35,23 @@ async def watch(conductor: Conductor) -> None:
             live.update(screen.draw())
 
 
-async def tell_waiting(conductor: Conductor) -> None:
+async def report_slow_start(conductor: Conductor) -> None:
     """Print a notice if the nodes are slow to start. On a busy machine, a large cluster can take minutes."""
     await trio.sleep(LONG_START_S)
     if conductor.journal.zero_ns is None:
         print(f"Still starting: {_waiting(conductor)}.", file=sys.stderr, flush=True)
+
+
+def links_text(nodes: Sequence[str], cut: set[tuple[str, str]]) -> str:
+    """Describe blocked links as a partition, `n1 n2 ╫ n3`, or else one by one. A one-way block is `n1 ↛ n2`."""
+    severed = [pair for pair in combinations(nodes, 2) if pair in cut and pair[::-1] in cut]
+    sides = _sides(nodes, severed)
+    across = sum(len(left) * len(right) for left, right in combinations(sides, 2))
+    if cut and len(severed) == across and len(cut) == 2 * across:
+        return " ╫ ".join(" ".join(side) for side in sides)
+    both = [f"{left} ╫ {right}" for left, right in severed]
+    one_way = [f"{left} ↛ {right}" for left, right in sorted(cut) if (right, left) not in cut]
+    return ", ".join(both + one_way)
 
 
 def _waiting(conductor: Conductor) -> str:
@@ -54,15 +66,15 @@ class _Screen:
         self._width = width
         self._strip_width = max(10, width - len("availability   "))
         self._conductor = conductor
-        self._previous_counts = (0, 0)
+        self._ended = self._ok = 0
         self._strip: deque[float | None] = deque(maxlen=MAX_SAMPLES)
 
     def sample(self) -> None:
         """Record the availability of the operations that ended since the previous sample."""
         tally = self._conductor.clients.tally
         ended, ok = sum(tally.outcomes.values()), tally.answered
-        newly_ended, newly_ok = ended - self._previous_counts[0], ok - self._previous_counts[1]
-        self._previous_counts = (ended, ok)
+        newly_ended, newly_ok = ended - self._ended, ok - self._ok
+        self._ended, self._ok = ended, ok
         self._strip.append(newly_ok / newly_ended if newly_ended else None)
 
     def draw(self) -> Group:
@@ -125,18 +137,6 @@ class _Screen:
     def _faults(self) -> Text:
         active = self._conductor.schedule.active()
         return Text("faults         " + (", ".join(active) if active else "none"), style="red" if active else "dim")
-
-
-def links_text(nodes: Sequence[str], cut: set[tuple[str, str]]) -> str:
-    """Describe blocked links as a partition, `n1 n2 ╫ n3`, or else one by one. A one-way block is `n1 ↛ n2`."""
-    severed = [pair for pair in combinations(nodes, 2) if pair in cut and pair[::-1] in cut]
-    sides = _sides(nodes, severed)
-    across = sum(len(left) * len(right) for left, right in combinations(sides, 2))
-    if cut and len(severed) == across and len(cut) == 2 * across:
-        return " ╫ ".join(" ".join(side) for side in sides)
-    both = [f"{left} ╫ {right}" for left, right in severed]
-    one_way = [f"{left} ↛ {right}" for left, right in sorted(cut) if (right, left) not in cut]
-    return ", ".join(both + one_way)
 
 
 def _sides(nodes: Sequence[str], severed: Sequence[tuple[str, str]]) -> list[list[str]]:

@@ -37,7 +37,9 @@ def lost_messages(run: StoredRun) -> list[LostMessage]:
         for row in run.recording.messages():
             if row.status == "dropped" and row.faults and len(dropped) < MAX_DROPPED_MESSAGES:
                 dropped[row.id] = row.faults[-1]
-        for row in run.recording.messages() if dropped else ():
+        if not dropped:
+            return []
+        for row in run.recording.messages():
             if row.status == "sent" and row.id in dropped and row.process in nodes and row.dest in nodes:
                 body = msgspec.json.decode(row.body)
                 carried = {key: value for key, value in body.items() if key not in ENVELOPE}

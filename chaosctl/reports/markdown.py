@@ -1,6 +1,7 @@
 """Render a run as Markdown, for a pull request or the summary of a CI job. Untrusted text is escaped."""
 
 import re
+from collections.abc import Iterable
 
 from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.folder import StoredRun
@@ -43,24 +44,30 @@ def render_baseline(comparison: BaselineComparison) -> str:
     return "\n\n".join(blocks) + "\n"
 
 
+def escape(text: str) -> str:
+    """Escape the characters that have a meaning in Markdown or HTML."""
+    return _SPECIAL.sub(r"\\\1", text)
+
+
 def _report(run: StoredRun) -> str:
     story = story_of(run)
     blocks = [f"## {UNICODE.verdicts.get(story.word, '!')} {story.label}: {escape(story.name)} ({story.expectation})"]
     blocks.append("  \n".join(map(escape, [*story.reasons, f"Tested: {story.tested}"])))
     blocks += [escape(text) for text in (story.description, story.happened) if text]
-    steps = [f"| {' | '.join(map(escape, row))} |" for row in story.steps]
-    blocks += ["\n".join([steps[0], "|---|---:|---|---|", *steps[1:]])] if steps else []
+    if story.steps:
+        headings, *steps = map(_table_row, story.steps)
+        blocks.append("\n".join([headings, "|---|---:|---|---|", *steps]))
     blocks += map(escape, story.not_tried)
-    rows = [f"| {escape(metric.name)} | {escape(metric.value)} | {escape(metric.note)} |" for metric in story.metrics]
-    blocks += ["\n".join(["| Metric | Value | |", "|---|---:|---|", *rows])] if rows else []
+    if story.metrics:
+        rows = [_table_row([metric.name, metric.value, metric.note]) for metric in story.metrics]
+        blocks.append("\n".join(["| Metric | Value | |", "|---|---:|---|", *rows]))
     blocks += [*_evidence(run), _timeline(run), *_metrics(run)]
     blocks += _statements("Thresholds", summary.thresholds(run)) + _statements("Checks", summary.checks(run))
     return "\n\n".join([*blocks, *_problems(run)]) + "\n"
 
 
-def escape(text: str) -> str:
-    """Escape the characters that have a meaning in Markdown or HTML."""
-    return _SPECIAL.sub(r"\\\1", text)
+def _table_row(cells: Iterable[str]) -> str:
+    return f"| {' | '.join(map(escape, cells))} |"
 
 
 def _statements(title: str, statements: list[Statement]) -> list[str]:
@@ -90,20 +97,15 @@ def _metrics(run: StoredRun) -> list[str]:
         f"| | {' | '.join(phases)} |",
         "|---|" + "---:|" * len(phases),
     ]
-    return ["\n".join([*head, *(f"| {escape(row.name)} | {' | '.join(map(escape, row.values))} |" for row in rows)])]
+    return ["\n".join([*head, *(_table_row([row.name, *row.values]) for row in rows)])]
 
 
 def _evidence(run: StoredRun) -> list[str]:
-    return [
-        "\n".join(
-            [
-                f"### {UNICODE.verdicts.get(check.valid, '!')} {escape(check.name)}: {escape(check.why)}",
-                "",
-                *(f"- {escape(line)}" for line in check.lines()),
-            ]
-        )
-        for check in evidence(run, UNICODE)
-    ]
+    sections = []
+    for check in evidence(run, UNICODE):
+        heading = f"### {UNICODE.verdicts.get(check.valid, '!')} {escape(check.name)}: {escape(check.why)}"
+        sections.append("\n".join([heading, "", *(f"- {escape(line)}" for line in check.lines())]))
+    return sections
 
 
 def _problems(run: StoredRun) -> list[str]:

@@ -6,6 +6,7 @@ Everything is derived from the recording and its metrics. A sentence is omitted 
 from collections import Counter
 from collections.abc import Iterator
 from operator import itemgetter
+from typing import NamedTuple
 
 from chaosctl.history.findings import MeasuredValue
 from chaosctl.history.folder import StoredRun
@@ -13,7 +14,7 @@ from chaosctl.history.leadership import LeaderTerm, known_until_ns, leader_at, t
 from chaosctl.history.phases import FAULTS, MAJORITY, Occurrence, Phases
 from chaosctl.reports.fault_text import counted, fault_clause, names, sentence
 from chaosctl.reports.words import span_text, time_text
-from chaosctl.text import printable
+from chaosctl.text import plural, printable
 
 MAX_NARRATED_FAULTS = 3
 """With more faults than this, the summary only counts them by kind."""
@@ -36,12 +37,7 @@ def happened(run: StoredRun) -> str:
         return "No fault was active."
     if len(phases.occurrences) > MAX_NARRATED_FAULTS or _is_repeated(run, phases):
         sentences = [*_faults_counted(run, phases), *_takeovers_counted(run), *_outages(run, phases)]
-        last_crashes = [
-            fault for fault in phases.occurrences if fault.row.kind == "crash" and fault.end_ns >= phases.duration_ns
-        ]
-        sentences += [
-            f"{names(fault.row.targets)} {_restart(fault, phases)}." for fault in last_crashes if run.recording.complete
-        ]
+        sentences += _final_restarts(run, phases)
     else:
         timed = [*_faults(run, phases), *((_worst_outage_end(run, phases), text) for text in _outages(run, phases))]
         sentences = [text for _time_ns, text in sorted(timed, key=itemgetter(0))]
@@ -51,8 +47,10 @@ def happened(run: StoredRun) -> str:
 def value_of(run: StoredRun, metric: str, phase: str = "all", side: str = "") -> MeasuredValue | None:
     """Return a metric's value over all nodes and operations, or None if it has no sample."""
     measured = run.metrics.get(metric) if run.metrics else None
+    if measured is None:
+        return None
     wanted = phase, side, "", ""
-    for value in measured.values if measured is not None else ():
+    for value in measured.values:
         if (value.phase, value.side, value.f, value.node) == wanted and value.value is not None:
             return value
     return None
@@ -89,9 +87,9 @@ def _takeovers_counted(run: StoredRun) -> Iterator[str]:
 def _faults(run: StoredRun, phases: Phases) -> Iterator[TimedSentence]:
     """Describe each fault, the takeover that followed it, and the restart after a crash."""
     takeovers, terms = _takeovers(run), terms_of(run.recording)
-    idle = {row.occurrence for row in run.recording.faults if row.phase == "healed" and not row.touched}
+    ineffective = {row.occurrence for row in run.recording.faults if row.phase == "healed" and not row.touched}
     for fault in phases.occurrences:
-        if fault.row.occurrence in idle:
+        if fault.row.occurrence in ineffective:
             yield fault.start_ns, printable(f'Fault "{fault.row.name}" had no effect.')
             continue
         term = leader_at(terms, fault.start_ns)
@@ -115,51 +113,75 @@ def _restart(crash: Occurrence, phases: Phases) -> str:
     return f"stayed down until {ended}. chaosctl restarted {nodes} for the final reads"
 
 
-def _takeovers(run: StoredRun) -> dict[int, tuple[float, bool]]:
-    """Map each fault occurrence to its takeover time in seconds, and whether that is only a lower bound."""
+def _final_restarts(run: StoredRun, phases: Phases) -> Iterator[str]:
+    """Describe the crashes that lasted until the end of the workload."""
+    if not run.recording.complete:
+        return
+    for fault in phases.occurrences:
+        if fault.row.kind == "crash" and fault.end_ns >= phases.duration_ns:
+            yield f"{names(fault.row.targets)} {_restart(fault, phases)}."
+
+
+class _Takeover(NamedTuple):
+    """The time from a fault to the next leader. It is a lower bound if there was none."""
+
+    seconds: float
+    is_lower_bound: bool
+
+
+def _takeovers(run: StoredRun) -> dict[int, _Takeover]:
+    """Return the takeovers by the number of the fault occurrence that caused them."""
     value = value_of(run, "takeover-time")
     takeovers = value.extra.get("each", []) if value is not None else []
-    return {takeover["occurrence"]: (takeover["seconds"], bool(takeover.get("at_least"))) for takeover in takeovers}
+    return {
+        takeover["occurrence"]: _Takeover(takeover["seconds"], bool(takeover.get("at_least"))) for takeover in takeovers
+    }
 
 
 def _succession(
-    run: StoredRun, phases: Phases, fault: Occurrence, old: LeaderTerm, takeover: tuple[float, bool]
+    run: StoredRun, phases: Phases, fault: Occurrence, old: LeaderTerm, takeover: _Takeover
 ) -> Iterator[TimedSentence]:
     """Describe what happened to the leader that a fault hit, and who succeeded it."""
-    seconds, is_lower_bound = takeover
-    begin_ns = fault.start_ns + round(seconds * 1e9)
+    begin_ns = fault.start_ns + round(takeover.seconds * 1e9)
 
     def when(time_ns: int) -> str:
+        """Give a time relative to the fault, unless another fault has started since."""
         is_clear = not any(fault.start_ns < other.start_ns <= time_ns for other in phases.occurrences)
         return f"after {span_text((time_ns - fault.start_ns) / 1e9)}" if is_clear else f"at {time_text(time_ns)}"
 
     terms = terms_of(run.recording)
-    is_partition, kept_leading = fault.row.kind == "partition", _led_until(old, terms) >= fault.end_ns
-    if is_partition and not kept_leading and _stepped_down(run, old):
+    if fault.row.kind == "partition" and _led_until(old, terms) < fault.end_ns and _stepped_down(run, old):
         yield old.end_ns, printable(f"{old.node} stepped down {when(old.end_ns)}.")
-    if is_lower_bound:
+    if takeover.is_lower_bound:
         yield fault.start_ns, "No node became leader after that."
         return
     new = min((other for other in terms if other.start_ns > fault.start_ns), key=lambda other: other.start_ns)
-    if new.node == old.node:
-        yield begin_ns, printable(f"{new.node} became leader again {when(begin_ns)}.")
-    elif is_partition and kept_leading and known_until_ns(run.recording, old) < min(old.end_ns, fault.end_ns):
-        yield (
-            begin_ns,
-            printable(f"{new.node} took over {when(begin_ns)}. {old.node} could not be asked whether it led."),
-        )
-    elif is_partition and kept_leading and begin_ns < fault.end_ns:
-        is_other_side = any((old.node in group) != (new.node in group) for group in fault.row.groups)
-        yield begin_ns, printable(f"{old.node} kept leading{' its side' if is_other_side else ''}.")
-        took_over = "took over the other side" if is_other_side else "also became leader"
-        yield begin_ns, printable(f"{new.node} {took_over} {when(begin_ns)}.")
-    else:
-        yield begin_ns, printable(f"{new.node} took over {when(begin_ns)}.")
+    for text in _new_leader(run, fault, old, new, begin_ns, when(begin_ns)):
+        yield begin_ns, printable(text)
     later = [
         term for term in terms if new.end_ns <= term.start_ns < fault.end_ns and term.node not in (old.node, new.node)
     ]
     if later:
         yield later[-1].start_ns, printable(f"{later[-1].node} replaced {new.node} at {time_text(later[-1].start_ns)}.")
+
+
+def _new_leader(
+    run: StoredRun, fault: Occurrence, old: LeaderTerm, new: LeaderTerm, begin_ns: int, when: str
+) -> Iterator[str]:
+    """Say who became leader at `begin_ns`, and whether the old leader went on behind a partition."""
+    kept_leading = fault.row.kind == "partition" and _led_until(old, terms_of(run.recording)) >= fault.end_ns
+    if new.node == old.node:
+        yield f"{new.node} became leader again {when}."
+    elif kept_leading and known_until_ns(run.recording, old) < min(old.end_ns, fault.end_ns):
+        yield f"{new.node} took over {when}. {old.node} could not be asked whether it led."
+    elif not kept_leading or begin_ns >= fault.end_ns:
+        yield f"{new.node} took over {when}."
+    elif any((old.node in group) != (new.node in group) for group in fault.row.groups):
+        yield f"{old.node} kept leading its side."
+        yield f"{new.node} took over the other side {when}."
+    else:
+        yield f"{old.node} kept leading."
+        yield f"{new.node} also became leader {when}."
 
 
 def _led_until(term: LeaderTerm, terms: list[LeaderTerm]) -> int:
@@ -186,21 +208,22 @@ def _outages(run: StoredRun, phases: Phases) -> Iterator[str]:
     if share is not None and share.value == 0:
         yield "Clients got no successful answer during the faults."
         return
-    before, whole = (_outage(run, phase) for phase in ("before", "all"))
+    overall_s = _longest_outage_s(run, "all")
+    noticeable_s = max(MIN_OUTAGE_S, _longest_outage_s(run, "before"))
     if share is not None and share.value == 1:
-        if whole > max(MIN_OUTAGE_S, before):
-            yield f"Clients waited up to {span_text(whole)} for answers."
+        if overall_s > noticeable_s:
+            yield f"Clients waited up to {span_text(overall_s)} for answers."
         return
-    sides = {side: _outage(run, "all", side) for side in phases.named_sides}
-    if sides and whole <= max(sides.values()):
-        noticed = {side: span_text(seconds) for side, seconds in sides.items() if seconds > max(MIN_OUTAGE_S, before)}
+    sides = {side: _longest_outage_s(run, "all", side) for side in phases.named_sides}
+    if sides and overall_s <= max(sides.values()):
+        noticed = {side: span_text(seconds) for side, seconds in sides.items() if seconds > noticeable_s}
         outages = [f"for up to {span} on the {side} side" for side, span in noticed.items()]
         if len(outages) > len({*noticed.values()}):
             outages = [f"for up to {noticed[MAJORITY]} on both sides"]
         if outages:
             yield f"Clients got no successful answer{_worst_operation(run)} {' and '.join(outages)}."
-    elif whole > max(MIN_OUTAGE_S, before):
-        yield f"Clients got no successful answer{_worst_operation(run)} for up to {span_text(whole)}."
+    elif overall_s > noticeable_s:
+        yield f"Clients got no successful answer{_worst_operation(run)} for up to {span_text(overall_s)}."
 
 
 def _worst_operation(run: StoredRun) -> str:
@@ -215,10 +238,10 @@ def _worst_operation(run: StoredRun) -> str:
     return printable(f" to {' or '.join(sorted(worst))}") if len(worst) < len(by_f) else ""
 
 
-def _outage(run: StoredRun, phase: str, side: str = "") -> float:
+def _longest_outage_s(run: StoredRun, phase: str, side: str = "") -> float:
     """Return the longest time without a successful answer in seconds, or 0 if it was not measured."""
     longest = value_of(run, "longest-unavailability", phase, side)
-    return longest.value or 0 if longest is not None else 0
+    return (longest.value or 0) if longest is not None else 0
 
 
 def _worst_outage_end(run: StoredRun, phases: Phases) -> int:
@@ -235,7 +258,7 @@ def _losses(run: StoredRun, phases: Phases) -> Iterator[str]:
     if lost is None or not lost.value:
         return
     count = int(lost.value)
-    what = f"{count} acknowledged {_writes(count)}"
+    what = f"{count} acknowledged {plural(count, 'write')}"
     discards = [event for event in run.recording.events if event.event == "discarded"]
     if not discards:
         is_replaced = any(event.event == "replaced" for event in run.recording.events)
@@ -251,7 +274,3 @@ def _losses(run: StoredRun, phases: Phases) -> Iterator[str]:
     who = names(list(dict.fromkeys(nodes)))
     other = "the other side" if when and after[0].row.groups else "another node"
     yield f"{when}{who} adopted the data of {other} and discarded {what}."
-
-
-def _writes(count: int) -> str:
-    return "write" if count == 1 else "writes"

@@ -2,9 +2,7 @@
 
 from collections.abc import Iterator
 
-from chaosctl.history.search_documents import (
-    ShrinkDocument,
-)
+from chaosctl.history.search_documents import ShrinkDocument
 from chaosctl.text import printable
 
 MAX_ENTRIES = 6

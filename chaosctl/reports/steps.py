@@ -20,21 +20,25 @@ class StepRow(NamedTuple):
     recovery: str
 
 
+RESULTS = ("ok", "refused", "late", "failed", "indeterminate")
+"""What a client can see, in display order."""
+
 HEADINGS = StepRow("fault", "at", "clients saw", "afterwards")
 
 
 def step_rows(recording: Recording) -> Iterator[StepRow]:
     """Yield a row for each fault that had an effect."""
     ends = {str(event.fields.get("fault")): event for event in runner_events(recording, "step_ended")}
-    for fault in demand_of(recording).phases.occurrences if ends else ():
-        end, demand = ends.get(fault.row.name), demand_of(recording)
-        if end is None or fault.row.name in _idle(recording):
+    if not ends:
+        return
+    demand, ineffective = demand_of(recording), _without_traffic(recording)
+    for fault in demand.phases.occurrences:
+        end = ends.get(fault.row.name)
+        if end is None or fault.row.name in ineffective:
             continue
         calls = [call for call in demand.calls if fault.start_ns <= demand.charged_at(call) < end.time]
         counts = Counter(map(_result, calls))
-        results = [
-            f"{counts[word]} {word}" for word in ("ok", "refused", "late", "failed", "indeterminate") if counts[word]
-        ]
+        results = [f"{counts[word]} {word}" for word in RESULTS if counts[word]]
         recovery = "recovered within" if end.fields.get("has_recovered") else "not recovered after"
         yield StepRow(
             printable(fault.row.name),
@@ -46,24 +50,26 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
 
 def not_tried(recording: Recording) -> Iterator[str]:
     """Yield a sentence for each reason why faults or operations were left out."""
-    names: defaultdict[str, list[str]] = defaultdict(list)
+    faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
     for event in runner_events(recording, "not_tried"):
-        names[str(event.fields.get("why"))].append(str(event.fields.get("fault")))
-    for name in _idle(recording):
-        names["chaosctl saw no traffic between these nodes"].append(name)
-    for why, faults in names.items():
+        faults_by_reason[str(event.fields.get("why"))].append(str(event.fields.get("fault")))
+    for name in _without_traffic(recording):
+        faults_by_reason["chaosctl saw no traffic between these nodes"].append(name)
+    for why, faults in faults_by_reason.items():
         yield printable(f"Not tried: {', '.join(faults)} ({why.removesuffix('.')}).")
-    for event in runner_events(recording, "step_ended")[:1]:
-        for f in event.fields.get("held_back", ()):
+    if steps := runner_events(recording, "step_ended"):
+        for f in steps[0].fields.get("held_back", ()):
             yield printable(f"Not tried: {f} during faults. Availability there is that of the other operations.")
 
 
-def _idle(recording: Recording) -> list[str]:
+def _without_traffic(recording: Recording) -> list[str]:
     """Return the names of the faults that met no traffic."""
     return [row.name for row in recording.faults if recording.declared.is_stepwise and row.met_no_traffic]
 
 
 def _result(call: Call) -> str:
-    if call.is_answered:
-        return "late" if not call.in_time else "ok" if call.outcome == "ok" else "refused"
-    return "failed" if call.outcome == "fail" else "indeterminate"
+    if not call.is_answered:
+        return "failed" if call.outcome == "fail" else "indeterminate"
+    if not call.in_time:
+        return "late"
+    return "ok" if call.outcome == "ok" else "refused"

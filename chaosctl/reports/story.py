@@ -20,7 +20,7 @@ from chaosctl.reports.causes import causes
 from chaosctl.reports.run_summary import happened, value_of
 from chaosctl.reports.steps import HEADINGS, StepRow, not_tried, step_rows
 from chaosctl.reports.words import as_expected, bounds, brief, time_text
-from chaosctl.text import printable
+from chaosctl.text import plural, printable
 from chaosctl.verdict.machine import slowdown_advised
 from chaosctl.verdict.result import in_report_order
 
@@ -54,7 +54,17 @@ class Story(msgspec.Struct, frozen=True):
     """The faults of a stepwise run below a row of headings; empty for other runs."""
     not_tried: tuple[str, ...]
     metrics: tuple[Highlight, ...]
-    next: str
+    next_command: str
+
+    @property
+    def next_intro(self) -> str:
+        """The words before `next_command`."""
+        return "the evidence below, or " if self.word == "fail" else ""
+
+    @property
+    def next(self) -> str:
+        """What to do next, as plain text."""
+        return self.next_intro + self.next_command
 
     @property
     def tone(self) -> str:
@@ -84,7 +94,7 @@ def story_of(run: StoredRun, view: str = "--html") -> Story:
         steps=(HEADINGS, *steps) if steps else (),
         not_tried=tuple(not_tried(run.recording)),
         metrics=tuple(_highlights(run)),
-        next=_next(run, view),
+        next_command=_next_command(run, view),
     )
 
 
@@ -124,7 +134,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         case "unknown":
             yield from map(printable, findings.reasons[:MAX_REASONS] or [findings.why])
             if (more := len(findings.reasons) - MAX_REASONS) > 0:
-                yield f"{more} more reason{'s' if more > 1 else ''}: chaosctl report --json {run_argument(run)}"
+                yield f"{more} more {plural(more, 'reason')}: chaosctl report --json {run_argument(run)}"
         case _:
             yield _passed(findings)
     yield from map(printable, causes(run))
@@ -151,12 +161,14 @@ def _failures(run: StoredRun, failed: list[str]) -> Iterator[str]:
 
 
 def _passed(findings: Findings) -> str:
-    parts = []
-    for name, results in (("check", [*findings.checks.values()]), ("threshold", findings.thresholds)):
-        if results:
-            passed, verb = sum(result.valid == "pass" for result in results), "passed" if name == "check" else "met"
-            parts.append(f"{passed} of {len(results)} {name}{'' if len(results) == 1 else 's'} {verb}.")
-    return " ".join(parts)
+    sentences = []
+    if checks := findings.checks.values():
+        passed = sum(check.valid == "pass" for check in checks)
+        sentences.append(f"{passed} of {len(checks)} {plural(len(checks), 'check')} passed.")
+    if thresholds := findings.thresholds:
+        met = sum(threshold.valid == "pass" for threshold in thresholds)
+        sentences.append(f"{met} of {len(thresholds)} {plural(len(thresholds), 'threshold')} met.")
+    return " ".join(sentences)
 
 
 def _tested(run: StoredRun) -> str:
@@ -168,7 +180,9 @@ def _tested(run: StoredRun) -> str:
         version = versions.get("system", "") if isinstance(versions, dict) else ""
         subject, options = f"{subject} {version}".rstrip(), system.service.options
     tested = system_text(subject, system.broken, options, len(declared.nodes))
-    runtime = {"processes": "real processes"}.get(str(run.about.get("runtime")), str(run.about.get("runtime", "")))
+    runtime = str(run.about.get("runtime", ""))
+    if runtime == "processes":
+        runtime = "real processes"
     if (mechanism := run.about.get("mechanism")) in ("streams", "packets"):
         runtime = f"{runtime} over {mechanism}"
     slowdown = float(run.about.get("slowdown") or 1)
@@ -187,9 +201,7 @@ def _highlights(run: StoredRun) -> Iterator[Highlight]:
     thresholds = run.verdict.thresholds if run.verdict else []
     whole = {threshold.metric: threshold for threshold in thresholds if _scope(threshold) == ""}
     names = dict.fromkeys([*whole, *run.experiment.highlight])
-    candidates = [_highlight(run, "availability", whole.get("availability"))]
-    candidates += [_not_sent(run)]
-    candidates += [_stable_latency(run)]
+    candidates = [_highlight(run, "availability", whole.get("availability")), _not_sent(run), _stable_latency(run)]
     candidates += [
         _highlight(run, threshold.metric, threshold)
         for threshold in thresholds
@@ -200,23 +212,24 @@ def _highlights(run: StoredRun) -> Iterator[Highlight]:
 
 
 def _highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
+    """Format a metric with its threshold, if it has one. Return None if it has no value."""
     unit = _unit(run, name)
-    if threshold is None:
-        value = value_of(run, name)
-        number, is_lower_bound = (None, False) if value is None else (value.value, bool(value.extra.get("at_least")))
-    else:
+    notes = []
+    if threshold is not None:
         number, is_lower_bound = threshold.value, threshold.is_lower_bound
+        notes.append(f"threshold{_scope(threshold)}: {bounds(threshold.min, threshold.max, unit)}")
+    elif (measured := value_of(run, name)) is not None:
+        number, is_lower_bound = measured.value, bool(measured.extra.get("at_least"))
+        if name == "availability":
+            notes.append("of 1 operation" if measured.samples == 1 else _by_phase(run) or _start(run))
+    else:
+        return None
     if number is None:
         return None
-    notes = [f"threshold{_scope(threshold)}: {bounds(threshold.min, threshold.max, unit)}"] if threshold else []
-    if name == "availability" and not threshold:
-        is_one = (measured := value_of(run, name)) is not None and measured.samples == 1
-        notes.append("of 1 operation" if is_one else _by_phase(run) or _start(run))
     if run.verdict is not None and run.verdict.disturbance and depends_on_time(name):
-        notes = [f"disturbed{',' if any(notes) else ''}", *notes]
-    return Highlight(
-        printable(name), (">= " if is_lower_bound else "") + brief(number, unit), printable(" ".join(notes))
-    )
+        notes.insert(0, "disturbed," if any(notes) else "disturbed")
+    prefix = ">= " if is_lower_bound else ""
+    return Highlight(printable(name), prefix + brief(number, unit), printable(" ".join(notes)))
 
 
 def _not_sent(run: StoredRun) -> Highlight | None:
@@ -242,9 +255,10 @@ def _stable_latency(run: StoredRun) -> Highlight | None:
 
 def _scope(threshold: ThresholdResult) -> str:
     """Describe a threshold's scope, such as " on the minority side during faults". Empty for the whole run."""
-    what = f" for {threshold.f}" if threshold.f else f" for {threshold.type}" if threshold.type else ""
-    where = f" on the {threshold.side} side" if threshold.side in ("majority", "minority") else ""
-    where = where or (f" on {threshold.side}" if threshold.side else "")
+    subject = threshold.f or threshold.type
+    what = f" for {subject}" if subject else ""
+    side = f"the {threshold.side} side" if threshold.side in ("majority", "minority") else threshold.side
+    where = f" on {side}" if side else ""
     when = {"before": " before faults", "faults": " during faults", "after": " after faults"}.get(threshold.phase, "")
     return what + where + when
 
@@ -270,12 +284,18 @@ def _by_phase(run: StoredRun) -> str:
     parts = []
     for name, phase, side in sides if has_sides else phases:
         value = value_of(run, "availability", phase, side)
-        if value is not None and value.value is not None:
-            bound = required.get((phase, side)) or required.get(("all", side) if side else ("", ""))
-            notes = [_start(run) if phase == "before" else "", f"threshold: {bound}" if bound else ""]
-            parts.append(
-                f"{name} {brief(value.value, 'share')}" + (f" ({', '.join(filter(None, notes))})" if any(notes) else "")
-            )
+        if value is None or value.value is None:
+            continue
+        bound = required.get((phase, side))
+        if side and not bound:
+            bound = required.get(("all", side))
+        notes = []
+        if phase == "before" and (start := _start(run)):
+            notes.append(start)
+        if bound:
+            notes.append(f"threshold: {bound}")
+        text = f"{name} {brief(value.value, 'share')}"
+        parts.append(f"{text} ({', '.join(notes)})" if notes else text)
     if len(parts) < 2:
         return ""
     return ("during faults: " if has_sides else "") + ", ".join(parts)
@@ -292,9 +312,8 @@ def _unit(run: StoredRun, metric: str) -> str:
     return measured.unit if measured is not None else ""
 
 
-def _next(run: StoredRun, view: str) -> str:
-    """Return what to do next: a command, or where to look."""
+def _next_command(run: StoredRun, view: str) -> str:
+    """Return the command that repeats a disturbed run more slowly, or else shows more of the report."""
     if run.verdict is not None and run.verdict.verdict == "unknown" and (factor := slowdown_advised(run.recording)):
         return f"chaosctl run --slowdown {factor:g} {printable(shlex.quote(str(run.folder / EXPERIMENT)))}"
-    command = f"chaosctl report {view} {run_argument(run)}"
-    return f"the evidence below, or {command}" if run.verdict is not None and run.verdict.verdict == "fail" else command
+    return f"chaosctl report {view} {run_argument(run)}"

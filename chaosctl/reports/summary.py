@@ -1,6 +1,7 @@
 """The content of a report after its opening: checks, thresholds, metrics by phase, and problems."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 import msgspec
 
@@ -43,6 +44,13 @@ class MetricRow(msgspec.Struct, frozen=True):
     values: tuple[str, ...]
 
 
+class MetricTable(NamedTuple):
+    """Metrics with one column per phase."""
+
+    phases: tuple[str, ...]
+    rows: list[MetricRow]
+
+
 def checks(run: StoredRun) -> list[Statement]:
     """Return the result of each check, the worst first."""
     results = run.verdict.checks if run.verdict is not None else {}
@@ -63,26 +71,19 @@ def thresholds_of(run: StoredRun, results: Sequence[ThresholdResult]) -> list[St
     ]
 
 
-def metric_table(run: StoredRun, *, is_whole: bool) -> tuple[tuple[str, ...], list[MetricRow]]:
+def metric_table(run: StoredRun, *, is_whole: bool) -> MetricTable:
     """Return the phases and rows of the metrics table: the main metrics, or with `is_whole` all, also by side.
 
     Values per node and per operation are only in `--json`. A run without faults has a single phase.
     """
     phases = PHASES if any(row.phase == "applied" for row in run.recording.faults) else PHASES[-1:]
     measured = run.metrics or {}
-    rows = []
+    rows: list[MetricRow] = []
     for name in _all_metrics(measured) if is_whole else main_metrics(run):
         metric = measured[name]
         values = [value for value in metric.values if not value.f and not value.node and (is_whole or not value.side)]
-        slices = dict.fromkeys((value.side, str(value.extra.get("type", ""))) for value in values)
-        for side, kind in sorted(slices, key=_kind_order):
-            by_phase = {v.phase: v for v in values if v.side == side and str(v.extra.get("type", "")) == kind}
-            rows.append(
-                MetricRow(
-                    _row_name(run, name, kind, side), tuple(_cell(metric, by_phase.get(phase)) for phase in phases)
-                )
-            )
-    return phases, rows
+        rows += _metric_rows(run, name, metric, values, phases)
+    return MetricTable(phases, rows)
 
 
 def metrics_title(run: StoredRun) -> str:
@@ -97,10 +98,6 @@ def main_metrics(run: StoredRun) -> list[str]:
     return [name for name in dict.fromkeys([*first, *_all_metrics(measured)]) if name in measured][:MAX_METRICS]
 
 
-def _all_metrics(measured: Mapping[str, Measured]) -> list[str]:
-    return [*(name for name in METRICS if name in measured), *sorted(set(measured) - set(METRICS))]
-
-
 def thresholds_beside(run: StoredRun) -> dict[tuple[str, str], list[Statement]]:
     """Return the thresholds for each cell of the metrics table, keyed by row name and phase."""
     by_cell: dict[tuple[str, str], list[Statement]] = {}
@@ -110,12 +107,6 @@ def thresholds_beside(run: StoredRun) -> dict[tuple[str, str], list[Statement]]:
             statement = Statement(threshold.valid, label, bounds(threshold.min, threshold.max, _unit(run, threshold)))
             by_cell.setdefault((label, threshold.phase), []).append(statement)
     return by_cell
-
-
-def _row_name(run: StoredRun, metric: str, *slices: str | None) -> str:
-    """Return "operations, indeterminate" or "availability in 0.5 s, minority side"."""
-    named = with_deadline(metric, {run.recording.declared.timeout})
-    return printable(", ".join([named, *(SLICES.get(part, part) for part in slices if part)]))
 
 
 def problems(run: StoredRun) -> list[str]:
@@ -128,16 +119,38 @@ def problems(run: StoredRun) -> list[str]:
             lines.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
     by_node = run.about.get("problems") or {}
     if isinstance(by_node, dict):
-        for node, kinds in by_node.items():
-            shown = (
-                ", ".join(
-                    f"{'exited on its own' if kind == 'died' else kind} {count}x" for kind, count in kinds.items()
-                )
-                if isinstance(kinds, dict)
-                else kinds
-            )
-            lines.append(printable(f"{node}: {shown}"))
+        lines += [printable(f"{node}: {_problem_counts(counts)}") for node, counts in by_node.items()]
     return lines + [printable(text) for text in _first_of_each_problem(run)]
+
+
+def _metric_rows(
+    run: StoredRun, name: str, metric: Measured, values: Sequence[MeasuredValue], phases: Sequence[str]
+) -> Iterator[MetricRow]:
+    """Yield a row for each side and type among the values of one metric."""
+    slices: dict[tuple[str, str], dict[str, MeasuredValue]] = {}
+    for value in values:
+        by_phase = slices.setdefault((value.side, str(value.extra.get("type", ""))), {})
+        by_phase[value.phase] = value
+    for side, kind in sorted(slices, key=_kind_order):
+        cells = tuple(_cell(metric, slices[side, kind].get(phase)) for phase in phases)
+        yield MetricRow(_row_name(run, name, kind, side), cells)
+
+
+def _all_metrics(measured: Mapping[str, Measured]) -> list[str]:
+    return [*(name for name in METRICS if name in measured), *sorted(set(measured) - set(METRICS))]
+
+
+def _row_name(run: StoredRun, metric: str, *slices: str | None) -> str:
+    """Return "operations, indeterminate" or "availability in 0.5 s, minority side"."""
+    named = with_deadline(metric, {run.recording.declared.timeout})
+    return printable(", ".join([named, *(SLICES.get(part, part) for part in slices if part)]))
+
+
+def _problem_counts(counts: object) -> str:
+    """Format a node's problems from run.json, which is untrusted and may have any shape."""
+    if not isinstance(counts, dict):
+        return str(counts)
+    return ", ".join(f"{'exited on its own' if kind == 'died' else kind} {count}x" for kind, count in counts.items())
 
 
 def _first_of_each_problem(run: StoredRun) -> list[str]:
@@ -181,7 +194,8 @@ def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:
     if threshold.value is None:
         return printable(f"not measured, {required}" + (f": {threshold.why}" if threshold.why else ""))
     samples = "1 sample" if threshold.samples == 1 else f"{threshold.samples} samples"
-    return f"{'>= ' * threshold.is_lower_bound}{amount(threshold.value, unit)}, {required} ({samples})"
+    at_least = ">= " if threshold.is_lower_bound else ""
+    return f"{at_least}{amount(threshold.value, unit)}, {required} ({samples})"
 
 
 def _unit(run: StoredRun, threshold: ThresholdResult) -> str:

@@ -5,14 +5,11 @@ from textwrap import fill
 from typing import Any
 
 from chaosctl.experiment.values import toml_text
-from chaosctl.history.search_documents import (
-    SeedGroup,
-    SweepDocument,
-)
+from chaosctl.history.search_documents import SeedGroup, SweepDocument
 from chaosctl.reports.compare_text import COMMON, SPECIFIC
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import Headline, amount, search_headline
-from chaosctl.text import printable
+from chaosctl.text import plural, printable
 
 QUANTILES, NARROW_QUANTILES = ("min", "p5", "median", "p95", "max"), ("min", "median", "max")
 
@@ -95,7 +92,7 @@ def coverage(document: SweepDocument) -> Iterator[str]:
     if medians["hit"] is None:
         return
     nouns = {"hit": "fault", "lost": "lost message", "leaders": "new leader"}
-    counts = [f"{count:g} {noun}{'' if count == 1 else 's'}" for key, noun in nouns.items() if (count := medians[key])]
+    counts = [f"{count:g} {plural(count, noun)}" for key, noun in nouns.items() if (count := medians[key])]
     yield f"Median run: {', '.join(counts) or 'no fault'}"
     never = [printable(name) for name, event in document["sometimes"].items() if not event["seeds"]]
     if never and document["swarm"]:
@@ -111,7 +108,7 @@ def is_shown(name: str) -> bool:
     """Return whether the HTML report shows this key: a metric of the whole run, or of a partition's side."""
     metric, phase, *rest = name.split("/")
     if phase == "all":
-        return len(rest) == (metric == "operations")
+        return len(rest) == 1 if metric == "operations" else not rest  # Operations are always split by outcome.
     return phase == "faults" and rest in (["majority"], ["minority"])
 
 

@@ -21,10 +21,7 @@ from chaosctl.reports.evidence import Explanation, evidence
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import Story, run_argument, story_of
 from chaosctl.reports.symbols import Symbols, symbols_for
-from chaosctl.reports.text_timeline import (
-    legend,
-    timeline,
-)
+from chaosctl.reports.text_timeline import legend, timeline
 from chaosctl.text import printable
 
 STYLES = {"pass": "green", "fail": "bold red", "unknown": "yellow", "broken": "bold red"}
@@ -103,22 +100,34 @@ def _opening(run: StoredRun, symbols: Symbols, width: int, *, is_column: bool = 
     parts: list[RenderableType] = [_headline(story, symbols)]
     parts += [_indented(line, width) for line in (*story.reasons, f"Tested: {story.tested}")]
     parts += [Group("", _indented(text, width)) for text in (story.description, story.happened) if text]
-    steps = Table.grid(*(Column(overflow="fold") for _ in StepRow._fields), padding=(0, 2, 0, 0))
-    for row in story.steps:
-        steps.add_row(*map(Text, row), style="" if steps.row_count else "bold")
-    parts += ["", Padding(steps, (0, 0, 0, 2), expand=False)] if story.steps else []
+    if story.steps:
+        parts += ["", _steps_table(story)]
     parts += [_indented(line, width) for line in story.not_tried]
+    parts.append("")
+    if story.metrics:
+        parts.append(_highlights_table(story, width))
+    next_step = f"Next: {story.next}"
+    return Group(*parts, _indented(next_step, width) if is_column else _unbroken(f"  {next_step}"))
+
+
+def _steps_table(story: Story) -> RenderableType:
+    table = Table.grid(*(Column(overflow="fold") for _ in StepRow._fields), padding=(0, 2, 0, 0))
+    for row in story.steps:
+        table.add_row(*map(Text, row), style="" if table.row_count else "bold")
+    return Padding(table, (0, 0, 0, 2), expand=False)
+
+
+def _highlights_table(story: Story, width: int) -> RenderableType:
     table = Table.grid(padding=(0, 2, 0, 0))
     table.add_column(overflow="fold", no_wrap=width > MIN_TABLE_COLUMNS)
     table.add_column(overflow="fold", no_wrap=width > MIN_TABLE_COLUMNS)
     table.add_column(overflow="fold")
-    values = [(metric.name, metric.value) for metric in story.metrics]
-    room = width - 6 - sum(max((len(text) for text in column), default=0) for column in zip(*values, strict=True))
+    name_width = max(len(metric.name) for metric in story.metrics)
+    value_width = max(len(metric.value) for metric in story.metrics)
+    room = width - name_width - value_width - 6  # The indent and the two gaps.
     for metric in story.metrics:
         table.add_row(metric.name, metric.value, _wrapped(metric.note, room))
-    parts += ["", Padding(table, (0, 0, 0, 2), expand=False)] if story.metrics else [""]
-    next_step = f"Next: {story.next}"
-    return Group(*parts, _indented(next_step, width) if is_column else _unbroken(f"  {next_step}"))
+    return Padding(table, (0, 0, 0, 2), expand=False)
 
 
 def _unbroken(text: str, style: str = "") -> Text:
@@ -151,7 +160,8 @@ def _checks(run: StoredRun, symbols: Symbols, width: int, *, is_whole: bool) -> 
     for threshold in thresholds:
         style = _style(threshold.valid, is_expected=is_expected)
         parts.append(_statement(threshold.valid, f"threshold {threshold.name}", threshold.text, style, symbols, width))
-    parts += [""] if thresholds else []
+    if thresholds:
+        parts.append("")
     passed = [check.name for check in summary.checks(run) if check.valid == "pass"]
     if passed:
         sign = Text(f"{symbols.verdicts['pass']} ", style=STYLES["pass"])

@@ -11,11 +11,11 @@ from heapq import nsmallest
 from statistics import median
 
 from chaosctl.errors import BadInput
-from chaosctl.history.calls import calls_of
+from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.findings import CheckResult, Evidence
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Phases
-from chaosctl.history.records import MessageRow, Operation
+from chaosctl.history.records import MessageRow
 from chaosctl.reports.html.labels import Label, placed
 from chaosctl.reports.html.timeline import Band, Scale, bands, operation_text, outcome_of
 from chaosctl.reports.words import time_text
@@ -83,17 +83,16 @@ class Lamport:
     @property
     def kinds(self) -> set[str]:
         """The styles that occur in the diagram, for its legend."""
-        messages = {"thick" if arrow.is_named else "thin" for arrow in self.arrows} | {
-            arrow.status for arrow in self.arrows
-        }
-        return messages | {word for spot in self.spots for word in spot.kind.split()}
+        weights = {"thick" if arrow.is_named else "thin" for arrow in self.arrows}
+        statuses = {arrow.status for arrow in self.arrows}
+        return weights | statuses | {word for spot in self.spots for word in spot.kind.split()}
 
 
 @dataclass
 class _EvidenceRows:
     """The rows that a check's evidence names, and their times in nanoseconds."""
 
-    operations: dict[int, tuple[Operation, Operation | None]]
+    operations: dict[int, Call]
     events: set[str]
     messages: set[int]
     moments: list[int]
@@ -153,8 +152,8 @@ def _clusters(moments: list[int]) -> list[list[int]]:
     return groups
 
 
-def _is_inside(call: tuple[Operation, Operation | None], scale: Scale) -> bool:
-    invoked, completed = call
+def _is_inside(call: Call, scale: Scale) -> bool:
+    invoked, completed, _ = call
     return invoked.time <= scale.end_ns and (completed is None or completed.time >= scale.start_ns)
 
 
@@ -167,11 +166,11 @@ def _evidence_rows(run: StoredRun, check: CheckResult) -> _EvidenceRows:
     events = {name for finding in findings for name in finding.events[:MAX_EVIDENCE_ROWS]}
     messages = {number for finding in findings for number in finding.messages[:MAX_EVIDENCE_ROWS]}
     operations = {
-        call.invoked.index: call[:2]
+        call.invoked.index: call
         for call in calls_of(run.recording)
         if wanted_calls & {call.invoked.index, call.last.index}
     }
-    moments = [row.time for call in operations.values() for row in call if row is not None]
+    moments = [row.time for call in operations.values() for row in (call.invoked, call.completed) if row is not None]
     moments += [event.time for event in run.recording.events if event.id in events]
     moments += [finding.time_ns for finding in findings if finding.time_ns is not None]
     return _EvidenceRows(operations, events, set(sorted(messages)[:MAX_EVIDENCE_ROWS]), moments)
@@ -186,7 +185,7 @@ def _window(moments: list[int], end_ns: int) -> Scale:
 def _context_messages(run: StoredRun, scale: Scale, named: _EvidenceRows, moments: list[int]) -> tuple[set[int], int]:
     """Return the IDs of the context messages closest to the evidence, and the number of candidates."""
     total = 0
-    shown = {*run.recording.declared.nodes, *(invoked.client for invoked, _completed in named.operations.values())}
+    shown = {*run.recording.declared.nodes, *(call.invoked.client for call in named.operations.values())}
 
     def distances() -> Iterator[tuple[int, int]]:
         nonlocal total
@@ -201,19 +200,19 @@ def _context_messages(run: StoredRun, scale: Scale, named: _EvidenceRows, moment
 
 
 def _message_rows(run: StoredRun, wanted: set[int]) -> dict[int, list[MessageRow]]:
+    if not wanted:
+        return {}
     messages: dict[int, list[MessageRow]] = {}
-    for row in run.recording.messages() if wanted else ():
+    for row in run.recording.messages():
         if row.id in wanted:
             messages.setdefault(row.id, []).append(row)
     return {number: rows for number, rows in messages.items() if rows[0].status == "sent"}
 
 
-def _lanes(
-    run: StoredRun, messages: dict[int, list[MessageRow]], calls: dict[int, tuple[Operation, Operation | None]]
-) -> dict[str, float]:
+def _lanes(run: StoredRun, messages: dict[int, list[MessageRow]], calls: dict[int, Call]) -> dict[str, float]:
     """Return the y coordinate of each process: nodes first, then clients and services."""
     ends = {end for rows in messages.values() for end in (rows[0].process, rows[0].dest)}
-    ends |= {invoked.client for invoked, _completed in calls.values() if invoked.client}
+    ends |= {call.invoked.client for call in calls.values() if call.invoked.client}
     nodes = run.recording.declared.nodes
     order = [*nodes, *sorted(ends - set(nodes), key=lambda name: (len(name), name))]
     return {name: TOP + LANE_HEIGHT * index + LANE_HEIGHT / 2 for index, name in enumerate(order)}
@@ -228,26 +227,24 @@ def _arrows(
         y1, y2 = lanes[sent.process], lanes[sent.dest]
         route = f"message {number}: {sent.type} from {sent.process} to {sent.dest}, sent {time_text(sent.time)}"
         is_named = number in named.messages
-        steps: list[MessageRow | None] = [*rest] or [None]
+        steps: list[MessageRow | None] = [*rest] or [None]  # A duplicated message has several ends.
         for row in steps:
             if row is None:
-                x2, y, status, end = scale.end_ns, y2, "under-way", "not delivered before the run ended"
+                end_ns, status, end = scale.end_ns, "under-way", "not delivered before the run ended"
             elif row.status == "dropped":
-                x2, y, status = row.time, y2, "lost"
+                end_ns, status = row.time, "lost"
                 end = f"lost at {time_text(row.time)}: {row.why}"
             else:
                 status = "late" if row.time - sent.time > late_ns else "delivered"
-                x2, y, end = row.time, y2, f"{status} {time_text(row.time)}"
-            left, right = scale.x(sent.time), scale.x(x2)
+                end_ns, end = row.time, f"{status} {time_text(row.time)}"
+            left, right = scale.x(sent.time), scale.x(end_ns)
             if status == "lost":  # A message that was dropped at once still needs a visible arrow.
                 right = max(right, left + 14)
-            yield Arrow(left, y1, right, y, status, is_named, printable(sent.type, 16), printable(f"{route}, {end}"))
+            yield Arrow(left, y1, right, y2, status, is_named, printable(sent.type, 16), printable(f"{route}, {end}"))
 
 
-def _operations(
-    calls: dict[int, tuple[Operation, Operation | None]], lanes: dict[str, float], scale: Scale
-) -> Iterator[Spot]:
-    for invoked, completed in calls.values():
+def _operations(calls: dict[int, Call], lanes: dict[str, float], scale: Scale) -> Iterator[Spot]:
+    for invoked, completed, _ in calls.values():
         if invoked.client in lanes:
             left = scale.x(invoked.time)
             right = scale.x(scale.end_ns if completed is None else completed.time)

@@ -92,7 +92,8 @@ def latency_plot(recording: Recording, scale: Scale) -> LatencyPlot:
             groups.append(Points(result, label, len(calls), drawn))
     decades_ns = [10**power for power in range(low, high + 1)]
     ticks = [(y(ns), f"{ns / 1e6:g} ms" if ns < 10**9 else f"{ns / 1e9:g} s") for ns in decades_ns]
-    ticks += [(NOT_SENT_Y, "not sent")] if by_result["not-sent"] else []
+    if by_result["not-sent"]:
+        ticks.append((NOT_SENT_Y, "not sent"))
     timeout_ns = recording.declared.timeout * 1e9
     return LatencyPlot(groups, ticks, y(timeout_ns) if timeout_ns <= 10**high else None)
 
@@ -104,19 +105,26 @@ def availability_rows(recording: Recording, scale: Scale) -> list[tuple[str, lis
     nodes = [node for node in recording.declared.nodes if node in used]
     # All rows have the same windows, each long enough to hold a few operations of every node.
     wanted = max(MIN_WINDOWS, len(calls) // max(1, len(nodes)) // OPERATIONS_PER_WINDOW)
-    # Faults mostly begin at round times. With a round window length, an outage does not seem to precede its fault.
-    lengths_ns = (size * 10**power for power in range(12) for size in (10, 25, 50))
-    counts = (max(1, round(scale.end_ns / length_ns)) for length_ns in lengths_ns)
-    count = min(
-        (candidate for candidate in counts if candidate <= MAX_WINDOWS),
-        key=lambda candidate: abs(candidate - wanted),
-        default=1,
-    )
+    count = _window_count(scale.end_ns, wanted)
     rows = [(printable(node), _steps(availability_windows(recording, count, node=node), scale)) for node in nodes]
     if len(rows) > MAX_LANES:
-        rows.sort(key=lambda row: sum((step.share - 1) * step.width for step in row[1]))
+        rows.sort(key=lambda row: _unavailable_area(row[1]), reverse=True)
     whole = [("all nodes", _steps(availability_windows(recording, count), scale))] if len(rows) != 1 else []
     return whole + rows[:MAX_LANES]
+
+
+def _window_count(end_ns: int, wanted: int) -> int:
+    """Return the number of windows closest to `wanted` that gives them a round length.
+
+    Faults mostly begin at round times. With other lengths, an outage would seem to precede its fault.
+    """
+    lengths_ns = (size * 10**power for power in range(12) for size in (10, 25, 50))
+    counts = (max(1, round(end_ns / length_ns)) for length_ns in lengths_ns)
+    return min((count for count in counts if count <= MAX_WINDOWS), key=lambda count: abs(count - wanted), default=1)
+
+
+def _unavailable_area(steps: Sequence[Step]) -> float:
+    return sum((1 - step.share) * step.width for step in steps)
 
 
 def _result(call: Call) -> str:

@@ -227,7 +227,7 @@ def compare_page(document: CompareDocument, metrics: Sequence[str], runs: Mappin
     shown = compare_text.shown(document["metrics"], metrics)
     differing = [measured for measured in shown if compare_text.is_worth_showing(measured) and _differs(measured)]
     is_rated = any(value and value.get("rating") for measured in differing for value in measured["values"])
-    note = BOX_PLOT_NOTE + RATING_NOTE * is_rated
+    note = BOX_PLOT_NOTE + RATING_NOTE if is_rated else BOX_PLOT_NOTE
     pictures = [_box_plots(measured, heads[1:], "" if index else note) for index, measured in enumerate(differing)]
     lines = list(compare_text.column_notes(document))
     return _page(
@@ -320,12 +320,13 @@ def _seeds(seeds: Sequence[int]) -> str:
 
 
 def _distribution(name: str, measured: Mapping[str, Any]) -> Spread:
-    places = [measured[share] for share in ("min", "p5", "median", "p95", "max")]
+    quantiles = [measured[quantile] for quantile in ("min", "p5", "median", "p95", "max")]
     unit = measured["unit"]
-    low, text, high = (amount(measured[share], unit) for share in ("min", "median", "max"))
-    text += f" ({low} to {high})" if low != high else ""
-    end = _axis_end(max(places), unit)
-    return Spread(printable(sweep_text.label(name)), *_percentages(places, end), text, _axis(end, unit))
+    low, text, high = (amount(measured[quantile], unit) for quantile in ("min", "median", "max"))
+    if low != high:
+        text += f" ({low} to {high})"
+    end = _axis_end(max(quantiles), unit)
+    return Spread(printable(sweep_text.label(name)), *_percentages(quantiles, end), text, _axis(end, unit))
 
 
 def _axis_end(highest: float, unit: str) -> float:

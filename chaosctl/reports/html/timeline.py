@@ -40,7 +40,8 @@ class Scale:
         """Yield (x, label) for about ten round times."""
         span = max(1, self.end_ns - self.start_ns)
         step = next(size * 10**power for power in range(18) for size in (1, 2, 5) if span <= 12 * size * 10**power)
-        for time_ns in range(-(-self.start_ns // step) * step, self.end_ns + 1, step):
+        first_ns = (self.start_ns + step - 1) // step * step
+        for time_ns in range(first_ns, self.end_ns + 1, step):
             yield self.x(time_ns), f"{number(time_ns / 1e6)} ms" if step < 10**8 else f"{number(time_ns / 1e9)} s"
 
 
