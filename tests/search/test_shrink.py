@@ -13,6 +13,7 @@ from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
+from chaosctl.history.findings import CheckResult, Findings, Verdict
 from chaosctl.search.shrink import Budget, Shrunk, shrink, write_file
 
 PLANTED = """
@@ -127,7 +128,7 @@ def test_real_system_must_fail_in_most_attempts(monkeypatch) -> None:
     def run(plan, _results):
         is_chance = next(runs) % 4 == 0
         valid = "fail" if plan.experiment.duration >= 1 or is_chance else "pass"
-        verdict = SimpleNamespace(checks={"echo": SimpleNamespace(valid=valid)}, thresholds=[], why="wrong")
+        verdict = Findings(verdict=valid, checks={"echo": CheckResult(Verdict(valid), "wrong")}, why="wrong")
         return SimpleNamespace(interrupted=False, verdict=verdict)
 
     monkeypatch.setattr("chaosctl.search.shrink.run_slow_enough", run)
