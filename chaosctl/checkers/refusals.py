@@ -31,7 +31,8 @@ class RefusalsJustified:
         refusals = [event for event in events_of(recording, Decided) if event.cause == "business-refusal"]
         damage = events_of(recording, Damaged)
         if refusals and (damage or nodes_with_disk_loss(recording)):
-            return passed("Disks lost data, so the refusals could not be checked.")
+            # Not `untested`: a node that lost a deposit is right to refuse, and the loss is for other checks to judge.
+            return passed("Disks lost data, which can justify any refusal. None was compared with the balances.")
         calls = transfer_calls(recording)
         for refusal in refusals:
             candidates = _candidates(calls, refusal)

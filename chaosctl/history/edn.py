@@ -109,6 +109,8 @@ def _next(tokens: Iterator[_Token], after: _Token) -> _Token:
 
 def _value(token: _Token, tokens: Iterator[_Token], depth: int) -> Any:
     """Parse the value that starts with `token`."""
+    while token.kind == "tag":
+        token = _next(tokens, token)
     match token.kind:
         case "open":
             return _collection(token, tokens, depth)
@@ -116,8 +118,6 @@ def _value(token: _Token, tokens: Iterator[_Token], depth: int) -> Any:
             return _string(token)
         case "atom":
             return parse_atom(token.text)
-        case "tag":
-            return _value(_next(tokens, token), tokens, depth)
         case "character":
             name = token.text[1:]
             return CHARACTERS.get(name) or (chr(int(name[1:], 16)) if len(name) > 1 else name)

@@ -19,9 +19,12 @@ import tomli
 
 from chaosctl.errors import BadInput, Diagnostic, cannot_read, cannot_write
 from chaosctl.experiment.subject import service_text
+from chaosctl.history.event_types import MalformedEventError
+from chaosctl.history.event_types.runner import RunnerEvent
 from chaosctl.history.findings import BaselineComparison, Findings, Measured
 from chaosctl.history.recording import Recording, RunInfo
-from chaosctl.history.records import FaultRow, MessageRow, Operation, is_torn, read_events, read_rows
+from chaosctl.history.records import Event, FaultRow, MessageRow, Operation, is_torn, read_events, read_rows
+from chaosctl.node.messages import RUNNER
 
 FORMAT = 1
 """The version of the folder's layout, stored as `format` in run.json."""
@@ -179,6 +182,7 @@ def read_run(folder: Path) -> StoredRun:
         below(folder, name)
     about = _read_run_json(folder)
     recording = read_recording(folder, _convert(folder / RUN, about.get("declared"), RunInfo))
+    _validate_runner_events(folder / EVENTS, recording.events)
     torn = [name for name in (HISTORY, EVENTS, FAULTS, MESSAGES) if is_torn(folder / name)]
     recording.notes.extend(f"The last line of {name} is incomplete." for name in torn)
     recording.complete = not torn and bool(about.get("complete", False))
@@ -345,6 +349,17 @@ def _runs_in(experiment: Path) -> list[Path]:
 def _start_order(run: Path) -> tuple[str, int]:
     """Sort key: the start time in the folder's name, then the time at which the run ended."""
     return run.name.partition("Z-")[0], (run / RUN).lstat().st_mtime_ns
+
+
+def _validate_runner_events(file: Path, events: Sequence[Event]) -> None:
+    """Raise BadInput if an event of the runner does not fit its type. Verdicts and reports rely on their fields."""
+    types = RunnerEvent.subtypes()
+    for line, row in enumerate(events, 1):
+        if row.role == RUNNER and row.event in types:
+            try:
+                types[row.event].from_row(row)
+            except MalformedEventError as error:
+                raise BadInput([Diagnostic(str(file), line, 1, "", f"invalid {error}")]) from error
 
 
 def _read_run_json(folder: Path) -> dict[str, Any]:

@@ -131,7 +131,7 @@ def _is_porcupine_store(operations: list[Operation]) -> bool:
     gets = [row.value for row in operations if row.f == "get" and row.type == "ok"]
     if not {row.f for row in operations} <= {"get", "put", "append"}:
         return False
-    return all(value[1:] != [None] for value in gets)  # No get returned [key, null].
+    return all(isinstance(value, list) and value[1:] != [None] for value in gets)  # Each has a key, and is not null.
 
 
 def _from_json(builder: HistoryBuilder, text: str) -> Imported:

@@ -59,8 +59,8 @@ SIDES, OUTCOMES = {"majority", "minority"}, {"ok", "fail", "info"}
 GAP = 2
 LEGEND = (
     "Each value is the median of the seeds. Changes are relative to the first column; [ ] is their 95 % confidence"
-    " interval. Better and worse: significant at the 5 % level. [n]: only n seeds have a value. >: lasted to the end of"
-    " the run. For each phase and side of a metric, use --metric NAME."
+    " interval. Better and worse: significant at the 5 % level. [n]: only n seeds have a value. >=: lasted to the end"
+    " of the run. For each phase and side of a metric, use --metric NAME."
 )
 DETAILS_HINT = "To see changes with confidence intervals, and every check, add --all."
 

@@ -15,6 +15,7 @@ import trio
 from chaosctl import __main__ as way_in
 from chaosctl import cli
 from chaosctl.errors import BadInput, RunError, explained
+from chaosctl.node.messages import RUNNER
 from tests.conftest import ASK
 
 CRASHES = """from chaosctl.patterns.split_brain import Account
@@ -138,6 +139,21 @@ def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
         code, _, stderr = chaosctl(command, run)
         assert code == 2, command
         assert file in stderr
+
+
+@pytest.mark.parametrize(("event", "fields"), [("exited", {"bug": 1}), ("machine_busy", {})])
+def test_malformed_runner_event_is_an_input_error(event, fields, chaosctl, tmp_path):
+    (tmp_path / "ask.toml").write_text(ASK)
+    chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)
+    (file,) = tmp_path.glob("ask/*Z-*/events.jsonl")
+    lines = file.read_text().splitlines()
+    lines.append(json.dumps({"time": 1, "node": "n1", "role": RUNNER, "event": event, "fields": fields}))
+    file.write_text("\n".join(lines) + "\n")
+    for command in ("check", "report"):
+        code, _, stderr = chaosctl(command, file.parent)
+        assert code == 2, command
+        assert f"events.jsonl:{len(lines)}:" in stderr
+        assert event in stderr
 
 
 @pytest.mark.processes

@@ -288,3 +288,14 @@ def test_an_error_contains_no_control_characters(read):
     with pytest.raises(BadInput) as refused:
         read("{:process 0 :type :x :f \x1b[31m}")
     assert "\x1b" not in str(refused.value)
+
+
+def test_any_number_of_tags_is_dropped(read):
+    imported = read(EDN.replace(":value 1", ":value " + "#tag " * 5000 + "1"))
+    assert imported.recording.operations[0].value == 1
+
+
+@pytest.mark.parametrize("value", ["nil", "7", "{:a 1}"])
+def test_a_get_without_a_key_may_follow_rows_with_keys(read, value):
+    get = f"{{:process 1 :type :invoke :f :get}}\n{{:process 1 :type :ok :f :get :value {value}}}"
+    assert read(STORE + get).recording.operations[4].type == "ok"

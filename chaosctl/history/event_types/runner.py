@@ -9,6 +9,14 @@ class RunnerEvent(RecordedEvent):
 
     from_runner = True
 
+    @classmethod
+    def subtypes(cls) -> dict[str, type["RunnerEvent"]]:
+        """Return this type and all that derive from it, by event name."""
+        types = {str(cls.__struct_config__.tag): cls}
+        for subclass in cls.__subclasses__():
+            types |= subclass.subtypes()
+        return types
+
 
 # Nodes.
 
