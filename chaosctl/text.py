@@ -29,6 +29,11 @@ def shorten(text: str, limit: int) -> str:
     return text if len(text) <= limit else text[: limit - 3] + "..."
 
 
+def as_sentence(text: str) -> str:
+    """Add a full stop, unless the text ends with one or with a question mark."""
+    return text if text.endswith((".", "?")) else f"{text}."
+
+
 def plural(count: float, noun: str) -> str:
     """Return a regular noun in the form that follows `count`: "check" after 1, otherwise "checks"."""
     return noun if count == 1 else f"{noun}s"

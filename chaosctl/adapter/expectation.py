@@ -15,7 +15,12 @@ class Expectation(msgspec.Struct, frozen=True):
 
     shape: Shape
     written: list[Any] = []
-    may_be_missing: bool = True
+    after: str = ""
+    """An earlier operation whose value must be there by now."""
+
+    @property
+    def may_be_missing(self) -> bool:
+        return not self.after
 
     def __str__(self) -> str:
         return f"the written value {self.written[-1]}" if self.written else self.shape

@@ -28,6 +28,7 @@ from chaosctl.experiment.placeholders import as_text, fill, fill_text, placehold
 from chaosctl.masking import mask_bytes
 from chaosctl.node.messages import ErrorCode
 from chaosctl.systems.system import READ_ONLY, VALUE_FIELDS, Indeterminate, Node, Options, Refused, System
+from chaosctl.text import as_sentence
 
 BAD_REQUEST = frozenset({400, 401, 403, 404, 405, 406, 410, 411, 415, 422})
 """Statuses that a correct request does not get: the file is wrong, or the service is."""
@@ -139,13 +140,22 @@ class HttpService(System):
 
     def method_for(self, operation: dict[str, Any]) -> tuple[Callable[..., Any], list[Any]]:
         """Return the one method that sends all operations."""
-        if operation["type"] not in self.options.operations:
-            raise Refused(f"[system.service.operations] has no {operation['type']}", ErrorCode.NOT_SUPPORTED)
         return self._perform, [operation]
 
     def _perform(self, client: HttpClient, operation: dict[str, Any]) -> Any:
+        """Like `_exchange`. In the preflight, an error also says what to correct in the experiment file."""
+        try:
+            return self._exchange(client, operation)
+        except _Mismatch as mismatch:
+            if (preflight := operation.get("preflight")) is None:
+                raise
+            raise Refused(mismatch.explain(preflight.get("after", "")), mismatch.code) from mismatch
+
+    def _exchange(self, client: HttpClient, operation: dict[str, Any]) -> Any:
         """Send an operation and return its value. Raises Refused or Indeterminate, as in the table above."""
         name, preflight = operation["type"], operation.get("preflight")
+        if name not in self.options.operations:
+            raise _Mismatch(name, f"[system.service.operations] has no {name}")
         request = self.options.operations[name]
         values = self._operation_values(client, operation)
         response = self._send(client, request, values)
@@ -165,12 +175,12 @@ class HttpService(System):
                 value = None
 
         if preflight:
-            _check_preflight(request, document, value, summary, msgspec.convert(preflight, Expectation))
+            _check_preflight(name, request, document, value, summary, msgspec.convert(preflight, Expectation))
         if is_missing and name != "dequeue":  # An empty queue is no error.
             raise Refused(summary, ErrorCode.KEY_DOES_NOT_EXIST)
         if value is ABSENT:
             why = f'{summary} has no "{request.answer}"'
-            raise Refused(why, ErrorCode.NOT_SUPPORTED) if name in READ_ONLY else Indeterminate(why)
+            raise _Mismatch(name, why) if name in READ_ONLY else Indeterminate(why)
         return value
 
     def _operation_values(self, client: HttpClient, operation: dict[str, Any]) -> dict[str, Any]:
@@ -206,9 +216,9 @@ class HttpService(System):
         _check_success("login", request, document, self._values, summary)
         if (token := find(document, request.answer)) is ABSENT:
             hint = suggest(document, request.answer, lambda value: isinstance(value, str))
-            raise Refused(f'{summary} has no "{request.answer}".{hint}', ErrorCode.NOT_SUPPORTED)
+            raise _Mismatch("login", f'{summary} has no "{request.answer}".{hint}')
         if request.answer and not as_text(token).isprintable():
-            raise Refused(f"{summary}: the token has control characters", ErrorCode.NOT_SUPPORTED)
+            raise _Mismatch("login", f"{summary}: the token has control characters")
         return " ".join(as_text(token or "").split())
 
     def _send(
@@ -272,6 +282,25 @@ class HttpService(System):
         return fill_text(self.options.member, values)
 
 
+class _Mismatch(Refused):
+    """A request of the experiment file does not fit the service. `name` is its operation, or "login"."""
+
+    def __init__(self, name: str, why: str, *, status: int | None = None, has_hint: bool = False) -> None:
+        super().__init__(why, ErrorCode.NOT_SUPPORTED)
+        self._name, self._status, self._has_hint = name, status, has_hint
+
+    def explain(self, after: str) -> str:
+        """Return the error with the key to correct, and advice. For `after`, see `Expectation`."""
+        error = as_sentence(str(self))
+        if self._name == "login":
+            return f"system.service.{error}"  # These errors start with "login:".
+        if after and not self._has_hint:
+            error += f" Correct the path of `{self._name}` or `{after}`."
+        elif self._status == HTTPStatus.NOT_FOUND and self._name in ("read", "dequeue"):
+            error += " If nothing is there yet, set missing = 404."
+        return f"system.service.operations.{self._name}: {error}"
+
+
 def _path(request: Request, values: Mapping[str, Any]) -> str:
     return fill_text(request.path, values, partial(quote, safe=""))
 
@@ -288,7 +317,7 @@ def _check_status(name: str, request: Request, status: int, summary: str) -> Non
     if status in (*request.refused, *REDIRECTS, HTTPStatus.TOO_MANY_REQUESTS):
         raise Refused(summary)
     if status in BAD_REQUEST and status not in CONDITIONAL.get(name, ()):
-        raise Refused(summary, ErrorCode.NOT_SUPPORTED)
+        raise _Mismatch(name, summary, status=status)
     if status // 100 == 4 and status != HTTPStatus.REQUEST_TIMEOUT:
         raise Refused(summary, ErrorCode.PRECONDITION_FAILED)
     if status // 100 != 2:
@@ -319,7 +348,9 @@ def _matches(actual: Any, wanted: Any) -> bool:
     return actual is not ABSENT and as_text(actual) == as_text(wanted)
 
 
-def _check_preflight(request: Request, document: Any, value: Any, summary: str, expected: Expectation) -> None:
+def _check_preflight(
+    name: str, request: Request, document: Any, value: Any, summary: str, expected: Expectation
+) -> None:
     """Raise Refused with the likely `answer` if the value is not what the runner expects before the run."""
     if expected.fits(value) or (value is None and expected.may_be_missing):
         return
@@ -327,4 +358,4 @@ def _check_preflight(request: Request, document: Any, value: Any, summary: str, 
     hint = suggest(document, request.answer, expected.fits) if value is not None or request.missing == "absent" else ""
     if not hint and value is ABSENT and expected.may_be_missing:
         hint = ' If this answer means that nothing is there, set missing = "absent".'
-    raise Refused(f"{summary}: expected {expected} {place}.{hint}", ErrorCode.NOT_SUPPORTED)
+    raise _Mismatch(name, f"{summary}: expected {expected} {place}.{hint}", has_hint=bool(hint))

@@ -1,7 +1,7 @@
 """The `Check` protocol, and the helpers that checks share to qualify findings and to word evidence."""
 
 from collections.abc import Iterable
-from typing import Any, ClassVar, Protocol
+from typing import Any, ClassVar, Protocol, TypedDict, Unpack
 
 from chaosctl.checkers.values import encode
 from chaosctl.history.balances import Audit, Legs
@@ -81,16 +81,31 @@ def hosts_of(recording: Recording, role: str) -> tuple[str, ...]:
     return recording.declared.placement.get(role, recording.declared.nodes)
 
 
+class CitedRows(TypedDict, total=False):
+    """The fields of `Evidence` that refer to rows of the recording."""
+
+    operations: tuple[int, ...]
+    events: tuple[str, ...]
+    messages: tuple[int, ...]
+    faults: tuple[int, ...]
+
+
+def timed_evidence(text: str, time_ns: int, suffix: str = "", **rows: Unpack[CitedRows]) -> Evidence:
+    """Return evidence that reads "TEXT at 1.250 s", followed by `suffix`."""
+    untimed = f"{text}{suffix}".rstrip(",") if time_ns >= 0 else ""  # "during the start" explains a negative time.
+    return Evidence(f"{text} {at(time_ns)}{suffix}", time_ns=time_ns, untimed_text=untimed, **rows)
+
+
 def event_evidence(event: RecordedEvent, text: str) -> Evidence:
     """Cite an event. The text "voted for n1" becomes "n2 voted for n1 at 0.202 s"."""
     restarts = incarnation_of(event)
     node = f"{event.node} (after restart {restarts})" if restarts else event.node
-    return Evidence(f"{node} {text} {at(event.time)}", events=(event.id,) if event.id else (), time_ns=event.time)
+    return timed_evidence(f"{node} {text}", event.time, events=(event.id,) if event.id else ())
 
 
 def operation_evidence(operation: Operation, text: str) -> Evidence:
     """Cite a row of the history. Its time is appended to the text."""
-    return Evidence(f"{text} {at(operation.time)}", operations=(operation.index,), time_ns=operation.time)
+    return timed_evidence(text, operation.time, operations=(operation.index,))
 
 
 def audit_evidence(audit: Audit) -> Evidence:

@@ -23,8 +23,8 @@ from chaosctl.history.event_types.elections import (
 from chaosctl.history.event_types.runner import Exited, Killed
 from chaosctl.history.events import by_node, events_of, incarnation_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.liveness import suspected
-from chaosctl.verdict.machine import busy_machine, lost_ns
+from chaosctl.verdict.liveness import suspected_on_busy_machine
+from chaosctl.verdict.machine import lost_ns
 from chaosctl.verdict.result import CheckResult, Evidence, passed, violated
 
 
@@ -125,7 +125,7 @@ class LeasesDisjoint:
             duration_ns = until_ns - rival.time
             if until_ns - lease.time > lost_ns(recording, rival.time - duration_ns, until_ns):
                 return finding
-            suspicion = suspected(finding, busy_machine(recording))
+            suspicion = suspected_on_busy_machine(finding, recording)
         return suspicion or passed("No two nodes held the lease at the same time.", leases=leases)
 
 

@@ -6,13 +6,13 @@ a detector is before that is measured in `metrics.failover`.
 
 from typing import ClassVar
 
-from chaosctl.checkers.check import at, final_window_ns
+from chaosctl.checkers.check import final_window_ns, timed_evidence
 from chaosctl.history.recording import Recording
 from chaosctl.history.suspicions import Watch, overlaps, watches_of
 from chaosctl.verdict.advice import not_applicable
-from chaosctl.verdict.liveness import suspected
-from chaosctl.verdict.machine import busy_machine, lost_ns
-from chaosctl.verdict.result import CheckResult, Evidence, overdue, passed, violated
+from chaosctl.verdict.liveness import suspected_on_busy_machine
+from chaosctl.verdict.machine import lost_ns
+from chaosctl.verdict.result import CheckResult, overdue, passed, violated
 
 
 class StrongCompleteness:
@@ -44,7 +44,7 @@ class StrongCompleteness:
             missed_ns = until_ns - due_ns - sum(end - start for start, end in detected)
             if missed_ns >= lost_ns(recording, down_ns, until_ns):  # More than a busy machine explains.
                 return finding
-            suspicion = suspected(finding, busy_machine(recording))
+            suspicion = suspected_on_busy_machine(finding, recording)
         why = "Every node that stayed down was suspected by all running nodes."
         return suspicion or passed(why, pairs=len(watches), crashes=len(crashes))
 
@@ -64,13 +64,14 @@ class EventualAccuracy:
                 monitor, watched = watch.monitor, watch.watched
                 since_ns = next(start for start, end in watch.suspecting if start < end_ns <= end)
                 why = f"At the end, {monitor} still suspects {watched}, although {watched} is running."
-                text = f"{monitor} began to suspect {watched} {at(since_ns)}, and never trusted it again"
-                return overdue(why, Evidence(text, time_ns=since_ns), since_ns=since_ns, waits_for=(monitor, watched))
+                began = f"{monitor} began to suspect {watched}"
+                evidence = timed_evidence(began, since_ns, ", and never trusted it again")
+                return overdue(why, evidence, since_ns=since_ns, waits_for=(monitor, watched))
         return passed("At the end, every node trusted all running nodes.", pairs=len(watches))
 
 
 def _undetected_crash(watch: Watch, down_ns: int, due_ns: int, until_ns: int) -> CheckResult:
     when = f"from {due_ns / 1e9:.3f} s to {until_ns / 1e9:.3f} s"
     why = f"{watch.monitor} did not always suspect {watch.watched}, which was down, {when}."
-    text = f"{watch.watched} was down while {watch.monitor} was running, for longer than the grace period {at(down_ns)}"
-    return violated(why, Evidence(text, time_ns=down_ns))
+    text = f"{watch.watched} was down while {watch.monitor} was running, for longer than the grace period"
+    return violated(why, timed_evidence(text, down_ns))

@@ -11,7 +11,14 @@ from typing import ClassVar, NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.checkers.check import at, client_name, event_evidence, final_window_ns, hosts_of, operation_evidence
+from chaosctl.checkers.check import (
+    client_name,
+    event_evidence,
+    final_window_ns,
+    hosts_of,
+    operation_evidence,
+    timed_evidence,
+)
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.downtimes import down_at
 from chaosctl.history.event_types.elections import LeaderClaim, LeaderSeen, WorkWritten
@@ -128,7 +135,7 @@ class _Write(NamedTuple):
         text = f"the resource accepted write {self.position} of {self.holder} with token {self.token},"
         if isinstance(self.source, Operation):
             return operation_evidence(self.source, text)
-        return replace(event_evidence(self.source, text), text=f"{text} {at(self.source.time)}")
+        return timed_evidence(text, self.source.time, events=(self.source.id,) if self.source.id else ())
 
 
 def _judge_writes(recording: Recording) -> CheckResult:

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from chaosctl.checkers.check import at, operation_evidence, value_text
+from chaosctl.checkers.check import operation_evidence, timed_evidence, value_text
 from chaosctl.checkers.linearizable_models import Model
 from chaosctl.checkers.linearizable_plan import Step
 from chaosctl.checkers.linearizable_search import Linearization, SearchResult, search
@@ -146,10 +146,9 @@ def _evidence(key: Hashable, call: Call, end: int) -> Evidence:
     """Describe a call as it stood at row `end`, where the invalid prefix ends."""
     if call.outcome == "ok" and call.last.index <= end:
         return operation_evidence(call.last, call_text(call, key))
-    when = at(call.invoked.time)
-    text = f"{call_text(call, key, mark_unanswered=False)} {when}"
-    text += ", answered later" if call.outcome == "ok" else ", no answer"
-    return Evidence(text, operations=(call.invoked.index,), time_ns=call.invoked.time)
+    text = call_text(call, key, mark_unanswered=False)
+    suffix = ", answered later" if call.outcome == "ok" else ", no answer"
+    return timed_evidence(text, call.invoked.time, suffix, operations=(call.invoked.index,))
 
 
 def _stale_value_text(step: Step) -> str:

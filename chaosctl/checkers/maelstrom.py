@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable
 from typing import Any, ClassVar
 
-from chaosctl.checkers.check import at, count_text, missing_from_read, operation_evidence, value_text
+from chaosctl.checkers.check import count_text, missing_from_read, operation_evidence, timed_evidence, value_text
 from chaosctl.checkers.objects import who
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import key_of
@@ -244,7 +244,7 @@ def _crash_evidence(recording: Recording, node: str, after_ns: int) -> list[Evid
     """Cite the node's first crash after this time, if there was one."""
     for row in recording.faults:
         if row.phase == "applied" and row.kind == "crash" and node in row.targets and row.time > after_ns:
-            return [Evidence(f"{node} was killed {at(row.time)}", faults=(row.occurrence,), time_ns=row.time)]
+            return [timed_evidence(f"{node} was killed", row.time, faults=(row.occurrence,))]
     return []
 
 

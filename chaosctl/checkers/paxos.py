@@ -11,7 +11,7 @@ from typing import Any, ClassVar, NamedTuple, Self
 
 import msgspec
 
-from chaosctl.checkers.check import at, ballot_text, event_evidence, hosts_of, value_text
+from chaosctl.checkers.check import ballot_text, event_evidence, hosts_of, timed_evidence, value_text
 from chaosctl.history.event_types.consensus import Accepted, Ballot, Promised, ProposalEvent, Proposed, as_ballot
 from chaosctl.history.events import by_node, events_of, incarnation_of, key_of
 from chaosctl.history.recording import Recording
@@ -108,8 +108,8 @@ class _Promise(NamedTuple):
     def evidence(self) -> Evidence:
         report = "nothing" if self.ballot is None else f"{value_text(self.value)} under {ballot_text(self.ballot)}"
         promised = f"{self.acceptor} promised {ballot_text(self.round.ballot)}"
-        text = f"{promised} and reported {report}, delivered {at(self.delivered_ns)}"
-        return Evidence(text, messages=(self.message_id,), time_ns=self.delivered_ns)
+        text = f"{promised} and reported {report}, delivered"
+        return timed_evidence(text, self.delivered_ns, messages=(self.message_id,))
 
 
 class _Proposal(NamedTuple):
@@ -136,8 +136,8 @@ class _Proposal(NamedTuple):
             why = f"{proposed} under {ballot} with {count} of {quorum} required promises."
         else:
             why = f"{proposed} with ballot {ballot}, but no quorum of promises allows it."
-        text = f"{proposed} under ballot {ballot} {at(self.row.time)}"
-        sent = Evidence(text, messages=(self.row.id,), time_ns=self.row.time)
+        text = f"{proposed} under ballot {ballot}"
+        sent = timed_evidence(text, self.row.time, messages=(self.row.id,))
         return violated(why, *(promise.evidence() for promise in self.promises), sent)
 
 

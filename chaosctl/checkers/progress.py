@@ -8,7 +8,7 @@ from statistics import median
 from typing import ClassVar
 
 from chaosctl.checkers.answers import silence_in_simulation
-from chaosctl.checkers.check import at
+from chaosctl.checkers.check import timed_evidence
 from chaosctl.history.calls import calls_of
 from chaosctl.history.event_types.runner import (
     Exited,
@@ -76,15 +76,15 @@ def _became_ready(recording: Recording, event: RunnerEvent) -> bool:
 def _judge_exits(exits: list[Exited]) -> CheckResult:
     first, *others = exits[:MAX_EVIDENCE_LINES]
     advice = "" if first.was_starting else ' If nodes may exit, set system.on_exit = "restart".'
-    evidence = (Evidence(_exit_text(event), time_ns=event.time) for event in others)
-    return violated(f"{_exit_text(first)}.{advice}", *evidence, exits=len(exits))
+    evidence = (_exit_evidence(event) for event in others)
+    return violated(f"{_exit_evidence(first).text}.{advice}", *evidence, exits=len(exits))
 
 
-def _exit_text(event: Exited) -> str:
+def _exit_evidence(event: Exited) -> Evidence:
     again = " again" if event.incarnation else ""
     what = f"could not start{again}: it exited" if event.was_starting else "exited on its own"
     error = f": {event.error!r}" if event.error else ""
-    return f"{event.node} {what} {at(event.time)} with status {event.status}{error}"
+    return timed_evidence(f"{event.node} {what}", event.time, f" with status {event.status}{error}")
 
 
 def _hung_restart(recording: Recording) -> CheckResult | None:

@@ -16,11 +16,11 @@ import msgspec
 
 from chaosctl.checkers.check import (
     MAX_EXAMPLES,
-    at,
     client_name,
     event_evidence,
     missing_from_read,
     operation_evidence,
+    timed_evidence,
     value_text,
 )
 from chaosctl.history.calls import Call, answered, calls_of
@@ -31,7 +31,7 @@ from chaosctl.history.records import MessageRow
 from chaosctl.history.registers import KeyValue, final_values, kept_values, values_of
 from chaosctl.history.transactions import settled_by_ns
 from chaosctl.verdict.advice import no_answer, not_applicable, too_few
-from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, overdue, passed, violated
+from chaosctl.verdict.result import CheckResult, Rank, most_severe, overdue, passed, violated
 
 HANDOFF_MARGIN = 1.5
 """A hint may take this many times as long as the pattern's options imply."""
@@ -141,7 +141,7 @@ class HintsDelivered:
             if delivered_ns.get((node, replica, key), -1) < hint.time:
                 return overdue(
                     f"{node} confirmed that it keeps a write of key {key} for {replica}, but never delivered it.",
-                    Evidence(f"{node} received the write {at(hint.time)}", messages=(hint.id,), time_ns=hint.time),
+                    timed_evidence(f"{node} received the write", hint.time, messages=(hint.id,)),
                     since_ns=hint.time,
                     waits_for=(node, replica),
                     needs_ns=_handoff_ns(recording),

@@ -20,8 +20,8 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
 from chaosctl.history.stock_levels import had_level, stock_levels
 from chaosctl.verdict.advice import no_answer, not_applicable, too_few
-from chaosctl.verdict.liveness import suspected
-from chaosctl.verdict.machine import busy_machine, lost_ns
+from chaosctl.verdict.liveness import suspected_on_busy_machine
+from chaosctl.verdict.machine import lost_ns
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, violated
 
 FINAL_READS = ("books", "sales", "charges")
@@ -135,7 +135,7 @@ class SoftStateBounded:
                 margin_ns = lost_ns(recording, start_ns, end_ns)
                 if not had_level(levels, units, start_ns - margin_ns, end_ns + margin_ns):
                     return finding
-                suspicion = suspected(finding, busy_machine(recording))
+                suspicion = suspected_on_busy_machine(finding, recording)
         return suspicion or passed(f"No answer was older than {expiry_s:g} s.", answers=len(answers))
 
 

@@ -15,8 +15,8 @@ from chaosctl.history.event_types.business import Obeyed, Promoted, Serving, Tas
 from chaosctl.history.events import by_node, events_of
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import no_answer, too_few
-from chaosctl.verdict.liveness import suspected
-from chaosctl.verdict.machine import busy_machine, lost_ns
+from chaosctl.verdict.liveness import suspected_on_busy_machine
+from chaosctl.verdict.machine import lost_ns
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, violated
 
 
@@ -158,7 +158,7 @@ class RecoveryPoint:
             # On a busy machine, the runner may have read the event after answers that really came later.
             first_unknown_ns = earlier[leader.done].time
             may_be_late = lost_ns(recording, first_unknown_ns, leader.time) >= leader.time - first_unknown_ns
-            return suspected(finding, busy_machine(recording)) if may_be_late else finding
+            return suspected_on_busy_machine(finding, recording) if may_be_late else finding
         return passed("Every new leader knew all answered tasks.", served=len(leaders))
 
 

@@ -40,6 +40,8 @@ class Evidence(msgspec.Struct, frozen=True):
     time_ns: int | None = None
     node: str = ""
     """A node whose stderr may explain the finding."""
+    untimed_text: str = ""
+    """If `text` names the time: the sentence without it, for tables with a column of times."""
 
 
 class Effect(msgspec.Struct, kw_only=True):
@@ -124,6 +126,8 @@ class CheckResult(msgspec.Struct, frozen=True):
     """The check found something, but the run was too short or too disturbed to call it a failure."""
     more_time_s: dict[str, float] = {}
     """The value of `grace` or `settle` that clears or confirms the suspicion."""
+    disturbance: str = ""
+    """The effect of a busy machine, if that is why the result is unknown."""
 
 
 class ThresholdResult(msgspec.Struct, kw_only=True):
@@ -142,6 +146,8 @@ class ThresholdResult(msgspec.Struct, kw_only=True):
     samples: int = 0
     why: str = ""
     is_suspected: bool = False
+    disturbance: str = ""
+    """The effect of a busy machine, if that is why the result is unknown."""
 
 
 class Findings(msgspec.Struct, kw_only=True):
@@ -157,6 +163,8 @@ class Findings(msgspec.Struct, kw_only=True):
     thresholds: list[ThresholdResult] = []
     disturbance: str = ""
     """The effect of a busy machine, if it changed a result or chaosctl could not keep the rate."""
+    why_cites_disturbance: bool = False
+    """Whether `why` includes `disturbance`, so that reports need not repeat it."""
 
     @property
     def violated(self) -> list[str]:

@@ -200,7 +200,7 @@ class _RowIndex:
         return printable(f"{message}, dropped by {fault}")
 
     def step(self, finding: Evidence) -> Step:
-        """Format a finding and its rows. The time moves from the sentence to its own column."""
+        """Format a finding and its rows. The time has its own column."""
         when = "" if finding.time_ns is None else time_text(finding.time_ns)
         calls = [self._operations[i] for i in finding.operations if i in self._operations]
         operations = {call.invoked.index: call for call in calls}
@@ -210,8 +210,7 @@ class _RowIndex:
             *_truncate(self._message_text(self._messages[i]) for i in finding.messages if i in self._messages),
             *_truncate(_fault_text(self._faults[i]) for i in finding.faults if i in self._faults),
         ]
-        text = printable(finding.text)
-        return Step(when, text.replace(f" at {when}", "", 1).rstrip(",") if when else text, rows)
+        return Step(when, printable(finding.untimed_text or finding.text), rows)
 
     def _message_text(self, rows: list[MessageRow]) -> str:
         sent = next((row for row in rows if row.status == "sent"), None)

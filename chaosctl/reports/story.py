@@ -138,7 +138,8 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         case _:
             yield _passed(findings)
     yield from map(printable, causes(run))
-    if not any(findings.disturbance in reason for reason in (findings.why, *findings.reasons[:MAX_REASONS])):
+    is_shown = findings.why_cites_disturbance or findings.disturbance in findings.reasons[:MAX_REASONS]
+    if findings.disturbance and not is_shown:
         yield printable(f"Metrics are disturbed: they describe this machine. {findings.disturbance}")
 
 

@@ -16,6 +16,7 @@ from chaosctl.errors import RunError
 from chaosctl.experiment.model import Service
 from chaosctl.history.records import OWN_RULES, Operation
 from chaosctl.node.messages import ErrorCode, error_name
+from chaosctl.text import as_sentence
 from chaosctl.workloads.clients import Clients
 from chaosctl.workloads.key_value import KeyValueOptions
 from chaosctl.workloads.mergeable import Set
@@ -160,14 +161,15 @@ class Preflight:
             self._written.append(self._workload.request(invocation)[field])
         if self._requests:
             shape = self._shape(invocation.f)
-            expected = msgspec.to_builtins(Expectation(shape, self._written, may_be_missing=not after)) if shape else {}
+            expected = msgspec.to_builtins(Expectation(shape, self._written, after)) if shape else {}
             invocation = msgspec.structs.replace(invocation, extra={"preflight": expected})
         self.last = None
         self._clients.script(invocation)
         await self._finish()
         row = self.last
         if row is not None and row.error and row.error[0] == error_name(ErrorCode.NOT_SUPPORTED):
-            raise RunError(self._explain(row.f, row.error[1], after))
+            error = row.error[1]  # The adapter of an HTTP service names the key to correct itself.
+            raise RunError(f"system.service.kind: {as_sentence(error)}" if self._service.kind else error)
         return row
 
     def _follow_up(self, operation: str, value: Any) -> Invocation:
@@ -182,17 +184,3 @@ class Preflight:
         if operation in ("read", "dequeue") or (operation == "acquire" and self._requests[operation].answer):
             return "a number"
         return "a table of numbers" if operation == "audit" else None
-
-    def _explain(self, operation: str, error: str, after: str) -> str:
-        """Prefix an adapter's error with the key of the experiment file to correct, and add advice."""
-        if not error.endswith((".", "?")):
-            error += "."
-        if self._service.kind:
-            return f"system.service.kind: {error}"
-        if error.startswith("login:"):
-            return f"system.service.{error}"
-        if after and not error.endswith("?"):
-            error += f" Correct the path of `{operation}` or `{after}`."
-        elif "status 404" in error and operation in ("read", "dequeue"):
-            error += " If nothing is there yet, set missing = 404."
-        return f"{OPERATIONS}.{operation}: {error}"

@@ -7,7 +7,7 @@ every check that it names has failed.
 import gc
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
@@ -20,8 +20,8 @@ from chaosctl.history.recording import Recording
 from chaosctl.text import plural
 from chaosctl.verdict.advice import not_applicable
 from chaosctl.verdict.coverage import missing_need, reasons_for_unknown
-from chaosctl.verdict.liveness import decide_overdue, time_advice, time_needed_s
-from chaosctl.verdict.machine import busy_machine, disturbance, is_disturbed, rate_not_kept
+from chaosctl.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
+from chaosctl.verdict.machine import busy_machine, is_disturbed, rate_not_kept
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, Verdict, in_report_order, untested
 from chaosctl.verdict.thresholds import judge_thresholds
 
@@ -37,11 +37,12 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
     names = dict.fromkeys([*check_names, *expect.checks, *expect.violates])
     with _gc_paused():
         checks = {name: _run_check(name, recording, must_fail=name in expect.violates) for name in names}
-    checks = _with_common_advice(checks)
+    enough_for_all_s = time_needed_s(checks.values())
+    checks = {name: with_time_advice(check, enough_for_all_s) for name, check in checks.items()}
     thresholds = judge_thresholds(expect.thresholds, metrics, recording)
-    reasons = reasons_for_unknown(recording)
+    reasons = _coverage_reasons(recording)
     if not checks and not thresholds:
-        reasons.insert(0, "Nothing was checked. Name checks or thresholds in [expect].")
+        reasons.insert(0, _Reason("Nothing was checked. Name checks or thresholds in [expect]."))
     verdict = Verdict.worst(
         [
             *(result.valid for result in checks.values()),
@@ -54,17 +55,18 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
         reasons.insert(0, cause)
     exit_code, remark = _compare_with_expectation(expect, verdict, checks, thresholds)
     why = _why(verdict, ordered, thresholds, reasons)
-    all_reasons = [*reasons, *(check.why for check in checks.values()), *(threshold.why for threshold in thresholds)]
+    disturbance = _remark_on_machine(recording, [*reasons, *checks.values(), *thresholds])
     return Findings(
         verdict=verdict.value,
         expected=expect.verdict,
         as_expected=exit_code == ExitCode.PASSED,
         exit_code=int(exit_code),
-        why=f"{why.removesuffix('.')}. {remark}" if remark else why,
-        reasons=reasons,
+        why=f"{why.text.removesuffix('.')}. {remark.text}" if remark.text else why.text,
+        reasons=[reason.text for reason in reasons],
         checks=checks,
         thresholds=thresholds,
-        disturbance=_remark_on_machine(recording, all_reasons),
+        disturbance=disturbance,
+        why_cites_disturbance=bool(disturbance) and disturbance in (why.disturbance, remark.disturbance),
     )
 
 
@@ -74,7 +76,8 @@ def judge_check(name: str, recording: Recording, model: Model | None = None) -> 
     `model` is the data type, for OBJECT_CHECKS and QUEUE_CHECKS. By default they infer it from the operations.
     """
     with _gc_paused():
-        return _run_check(name, recording, model)
+        result = _run_check(name, recording, model)
+    return with_time_advice(result, result.more_time_s)
 
 
 def _run_check(name: str, recording: Recording, model: Model | None = None, *, must_fail: bool = False) -> CheckResult:
@@ -90,37 +93,40 @@ def _run_check(name: str, recording: Recording, model: Model | None = None, *, m
     result = replace(decide_overdue(result, recording), rank=getattr(check, "rank", Rank.PROTOCOL))
     if must_fail and result.valid is Verdict.PASS and (busy := busy_machine(recording)):
         # A broken variant may need an exact order of events to show its bug.
-        return untested(busy, Evidence(result.why)) if recording.declared.pattern or is_disturbed(recording) else result
+        is_sensitive = recording.declared.pattern or is_disturbed(recording)
+        if is_sensitive:
+            return replace(untested(busy, Evidence(result.why)), disturbance=busy)
     return result
 
 
-def _main_cause(recording: Recording, checks: Mapping[str, CheckResult]) -> str:
-    """Return the reason for an unknown verdict that goes before all others, or "" if there is none."""
+class _Reason(NamedTuple):
+    """A sentence of the verdict, and the effect of a busy machine that it cites, if any."""
+
+    text: str
+    disturbance: str = ""
+
+
+def _reason(label: str, result: CheckResult | ThresholdResult) -> _Reason:
+    return _Reason(f"{label}: {result.why}", result.disturbance)
+
+
+def _coverage_reasons(recording: Recording) -> list[_Reason]:
+    busy = busy_machine(recording)
+    return [_Reason(text, busy if text == busy else "") for text in reasons_for_unknown(recording)]
+
+
+def _main_cause(recording: Recording, checks: Mapping[str, CheckResult]) -> _Reason | None:
+    """Return the reason for an unknown verdict that goes before all others, if there is one."""
     for name, check in checks.items():
         if check.is_suspected:
-            return f"{name}: {check.why}"  # It may be a bug, so no other reason may hide it.
-    return recording.declared.timeout_advice if recording.complete else ""
+            return _reason(name, check)  # It may be a bug, so no other reason may hide it.
+    advice = recording.declared.timeout_advice
+    return _Reason(advice) if advice and recording.complete else None
 
 
-def _with_common_advice(checks: dict[str, CheckResult]) -> dict[str, CheckResult]:
-    """Make every suspected check name the time that is enough for all of them."""
-    advice = time_advice(time_needed_s(checks.values()))
-    return {
-        name: replace(check, why=check.why.replace(time_advice(check.more_time_s), advice))
-        if check.more_time_s
-        else check
-        for name, check in checks.items()
-    }
-
-
-def _remark_on_machine(recording: Recording, reasons: Sequence[str]) -> str:
-    """Return what the machine did if it is among the reasons for a result. A rate that was not kept is always shown."""
-    if remark := rate_not_kept(recording):
-        return remark
-    for remark in (disturbance(recording), busy_machine(recording)):
-        if remark and any(remark in reason for reason in reasons):
-            return remark
-    return ""
+def _remark_on_machine(recording: Recording, results: Sequence[_Reason | CheckResult | ThresholdResult]) -> str:
+    """Return what the machine did if it changed a result. A rate that was not kept is always shown."""
+    return rate_not_kept(recording) or next((result.disturbance for result in results if result.disturbance), "")
 
 
 @contextmanager
@@ -137,23 +143,25 @@ def _gc_paused() -> Iterator[None]:
 
 def _compare_with_expectation(
     expect: Expect, verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult]
-) -> tuple[ExitCode, str]:
+) -> tuple[ExitCode, _Reason]:
     """Return the exit code, and a remark if the expectation was not met."""
     failed = [name for name, result in checks.items() if result.valid is Verdict.FAIL]
     if (expected := Verdict(expect.verdict)) is not Verdict.FAIL:
-        return _exit_code(verdict, expected), ""
+        return _exit_code(verdict, expected), _Reason("")
     if not failed:
-        return (ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED), "A failure was expected."
+        return (ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED), _Reason(
+            "A failure was expected."
+        )
     if missed := [name for name in expect.violates if checks[name].valid is Verdict.PASS]:
-        return ExitCode.REGRESSED, f"{', '.join(missed)} should have failed, but did not."
+        return ExitCode.REGRESSED, _Reason(f"{', '.join(missed)} should have failed, but did not.")
     if undecided := [name for name in expect.violates if checks[name].valid is Verdict.UNKNOWN]:
-        return ExitCode.UNKNOWN, f"{undecided[0]} should have failed too: {checks[undecided[0]].why}"
+        return ExitCode.UNKNOWN, _reason(f"{undecided[0]} should have failed too", checks[undecided[0]])
     others = [name for name in failed if expect.violates and name not in expect.violates]
     remark = f"Also failed: {', '.join(others)}." if others else ""
     threshold_verdict = Verdict.worst([Verdict(threshold.valid) for threshold in thresholds])
     if threshold_verdict is not Verdict.PASS:
         remark = f"{remark} A threshold was not met.".strip()
-    return _exit_code(threshold_verdict, expected=Verdict.PASS), remark
+    return _exit_code(threshold_verdict, expected=Verdict.PASS), _Reason(remark)
 
 
 def _exit_code(verdict: Verdict, expected: Verdict) -> ExitCode:
@@ -163,11 +171,14 @@ def _exit_code(verdict: Verdict, expected: Verdict) -> ExitCode:
 
 
 def _why(
-    verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult], reasons: Sequence[str]
-) -> str:
+    verdict: Verdict,
+    checks: Mapping[str, CheckResult],
+    thresholds: Sequence[ThresholdResult],
+    reasons: Sequence[_Reason],
+) -> _Reason:
     """Return the first reason for the verdict. `checks` must be in report order."""
-    of_checks = [f"{name}: {result.why}" for name, result in checks.items() if result.valid is verdict]
-    of_thresholds = [f"{limit.metric}: {limit.why}" for limit in thresholds if limit.valid == verdict.value]
+    of_checks = [_reason(name, result) for name, result in checks.items() if result.valid is verdict]
+    of_thresholds = [_reason(limit.metric, limit) for limit in thresholds if limit.valid == verdict.value]
     match verdict:
         case Verdict.FAIL:
             return (of_checks + of_thresholds)[0]
@@ -175,4 +186,4 @@ def _why(
             return ([*reasons, *of_checks, *of_thresholds])[0]
         case _:
             counted = ((len(checks), "check", "passed"), (len(thresholds), "threshold", "met"))
-            return ", ".join(f"{count} {plural(count, noun)} {verb}" for count, noun, verb in counted if count)
+            return _Reason(", ".join(f"{count} {plural(count, noun)} {verb}" for count, noun, verb in counted if count))

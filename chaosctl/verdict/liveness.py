@@ -31,7 +31,10 @@ RESTART_NS = 1_000_000_000
 
 
 def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
-    """Return an overdue result as failed or as suspected, and any other result unchanged."""
+    """Return an overdue result as failed or as suspected, and any other result unchanged.
+
+    If the run was too short, the result has `more_time_s`, which `with_time_advice` puts into words.
+    """
     finding, declared = result.overdue, recording.declared
     if finding is None:
         return result
@@ -58,7 +61,7 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
         # If chaosctl itself falls behind, short delays add up: it carries each request several times.
         min_delay_ns = 0 if declared.pattern or rate_not_kept(recording) else MIN_DELAY_SHARE * needs_ns
         if had_ns - lost_ns(recording, start_ns, until_ns, min_delay_ns) < MIN_TIME_SHARE * needs_ns:
-            return suspected(result, busy_machine(recording))
+            return suspected_on_busy_machine(result, recording)
     return result
 
 
@@ -66,6 +69,17 @@ def suspected(result: CheckResult, reason: str) -> CheckResult:
     """Return a finding as unknown: it may be a bug, but `reason` can explain it too."""
     evidence = result.evidence or [Evidence(result.why)]
     return replace(result, valid=Verdict.UNKNOWN, why=f"{result.why} {reason}", evidence=evidence, is_suspected=True)
+
+
+def suspected_on_busy_machine(result: CheckResult, recording: Recording) -> CheckResult:
+    """Return a finding as suspected, because the delays of the machine can explain it."""
+    busy = busy_machine(recording)
+    return replace(suspected(result, busy), disturbance=busy)
+
+
+def with_time_advice(result: CheckResult, more_time_s: Mapping[str, float]) -> CheckResult:
+    """Append the advice to set these times, if the run was too short for this result."""
+    return replace(result, why=f"{result.why} {time_advice(more_time_s)}") if result.more_time_s else result
 
 
 def time_needed_s(results: Iterable[CheckResult]) -> dict[str, float]:
@@ -96,7 +110,7 @@ class _TimeLimit(NamedTuple):
 
 
 def _ended_early(result: CheckResult, reason: str, more_time_s: dict[str, float]) -> CheckResult:
-    return replace(suspected(result, f"{reason} {time_advice(more_time_s)}"), more_time_s=more_time_s)
+    return replace(suspected(result, reason), more_time_s=more_time_s)
 
 
 def _more_time(recording: Recording, until_ns: int, missing_ns: int) -> dict[str, float]:

@@ -23,7 +23,8 @@ def judge_thresholds(
     for result in results:
         if disturbance(recording) and _is_within_margin(result, recording):
             result.is_suspected = result.valid == Verdict.FAIL
-            result.valid, result.why = Verdict.UNKNOWN.value, disturbance(recording)
+            result.valid = Verdict.UNKNOWN.value
+            result.why = result.disturbance = disturbance(recording)
     return results
 
 

@@ -285,7 +285,9 @@ def test_a_run_without_faults_has_one_column_of_metrics(store):
 
 def test_evidence_does_not_repeat_the_time(store):
     written, verdict = failing()
-    verdict["checks"]["election-safety"]["evidence"] = [{"text": "n1 led at 4.500 s", "time_ns": 4_500_000_000}]
+    verdict["checks"]["election-safety"]["evidence"] = [
+        {"text": "n1 led at 4.500 s", "untimed_text": "n1 led", "time_ns": 4_500_000_000}
+    ]
     assert shown(store(written, verdict)).count("4.500 s") == 1
 
 
