@@ -102,7 +102,7 @@ def _judge_reads(recording: Recording) -> CheckResult:
     if len(reads) < len(answered(recording, "read")):
         return not_applicable(recording, "Some reads did not return all balances as whole numbers.")
     if declared.initial is not None or declared.initial_by_key:
-        expected = sum(declared.held_at_first(account) or 0 for account in reads[0].result)
+        expected = sum(declared.initial_value(account) or 0 for account in reads[0].result)
     elif len(reads) > 1:
         expected = sum(reads[0].result.values())
     else:

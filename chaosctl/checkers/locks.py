@@ -16,7 +16,7 @@ from msgspec import structs
 from chaosctl.checkers.check import operation_evidence
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import OWN_RULES, Operation
+from chaosctl.history.records import ORDINARY_REFUSALS, Operation
 from chaosctl.verdict.advice import too_few
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 
@@ -75,7 +75,7 @@ class FreeLockGranted:
         for call, following in zip_longest(acquires, acquires[1:]):
             if call.outcome != "fail":
                 holder = call
-            elif call.error in OWN_RULES:
+            elif call.error in ORDINARY_REFUSALS:
                 refused += 1
                 overlaps_next = following is not None and following.invoked.time <= call.last.time
                 if holder and busy_until_ns < call.invoked.time and not overlaps_next:
@@ -132,7 +132,7 @@ def _first_releases(recording: Recording) -> dict[str, Call]:
     """Return each owner's first release that may have reached the lock."""
     releases: dict[str, Call] = {}
     for call in calls_of(recording, "release"):
-        if call.outcome != "fail" or call.error in OWN_RULES:
+        if call.outcome != "fail" or call.error in ORDINARY_REFUSALS:
             releases.setdefault(_owner(call), call)
     return releases
 

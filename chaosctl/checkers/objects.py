@@ -71,9 +71,9 @@ def models_of(objects: Objects, model: Model, declared: RunInfo) -> dict[Any, Mo
         return dict.fromkeys(objects, model)
     if isinstance(model, MultiRegister):
         parts = (part for calls in objects.values() for call in calls for part in call.invoked.value or ())
-        keys = {hashable(part[1]): declared.held_at_first(part[1]) for part in parts}
+        keys = {hashable(part[1]): declared.initial_value(part[1]) for part in parts}
         return dict.fromkeys(objects, model.starting_with(keys))
-    initial = {key: declared.held_at_first(key) for key in objects}
+    initial = {key: declared.initial_value(key) for key in objects}
     return {key: model if value is None else model.starting_with(value) for key, value in initial.items()}
 
 
@@ -110,7 +110,7 @@ def recordings_of(recording: Recording, model: Model) -> dict[Any, Recording]:
         rows = [row for call in calls for row in call.rows]
         bare = [replace(row, value=row.value[1] if is_pair(row.value) else None) for row in rows]
         declared = recording.declared
-        info = replace(declared, initial=declared.held_at_first(key), initial_by_key={})
+        info = replace(declared, initial=declared.initial_value(key), initial_by_key={})
         by_key[key] = Recording(info, sorted(bare, key=lambda row: row.index), faults=recording.faults)
     return by_key
 

@@ -83,7 +83,7 @@ class RunInfo(msgspec.Struct, frozen=True):
         value = self.options.get(name, self.workload_options.get(name))
         return value if isinstance(value, int) else None
 
-    def held_at_first(self, key: Any) -> Any:
+    def initial_value(self, key: Any) -> Any:
         """Return an object's value before the first operation, or None if it is unknown."""
         return self.initial_by_key.get(str(key), self.initial)
 

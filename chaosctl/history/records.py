@@ -14,7 +14,7 @@ import msgspec
 from chaosctl.errors import BadInput, Diagnostic, cannot_read
 from chaosctl.node.messages import INDEFINITE, OUTAGES, ErrorCode, error_name
 
-OWN_RULES = frozenset(error_name(code) for code in ErrorCode if code not in INDEFINITE | OUTAGES)
+ORDINARY_REFUSALS = frozenset(error_name(code) for code in ErrorCode if code not in INDEFINITE | OUTAGES)
 """Errors with which a healthy system refuses an operation too, such as `abort`: they are no sign of an outage."""
 
 NOT_SENT = "not-sent"

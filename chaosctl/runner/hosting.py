@@ -70,12 +70,12 @@ def host_in_simulation(
     recorder: Recorder,
     ending: Ending,
     *,
-    points_told: bool = False,
+    report_points: bool = False,
     is_interruptible: bool = False,
 ) -> None:
     """Run `main` in a simulation and update `ending`.
 
-    `points_told` makes nodes report every named point. `is_interruptible` installs signal handlers, so it needs the
+    `report_points` makes nodes report every named point. `is_interruptible` installs signal handlers, so it needs the
     main thread. A simulation that exceeds its event limit is recorded as incomplete.
     """
     from chaosctl.node.node import Node
@@ -87,7 +87,7 @@ def host_in_simulation(
 
     async def root_task(runtime: Simulation) -> None:
         conductor = assemble(plan, runtime, recorder)
-        if points_told:
+        if report_points:
             for node in plan.nodes:
                 conductor.members.arm(node, ArmedPoint(EVERY_POINT, 0, "tell"))
         try:

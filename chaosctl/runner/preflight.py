@@ -14,7 +14,7 @@ import trio
 from chaosctl.adapter.expectation import Expectation, Shape
 from chaosctl.errors import RunError
 from chaosctl.experiment.model import Service
-from chaosctl.history.records import OWN_RULES, Operation
+from chaosctl.history.records import ORDINARY_REFUSALS, Operation
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.text import as_sentence
 from chaosctl.workloads.clients import Clients
@@ -146,7 +146,7 @@ class Preflight:
         """Return whether the service served an operation, after a pause if not. Raises RunError past the deadline."""
         row = await self._send(invocation)
         may_refuse = invocation.f != "release"  # Its owner has just acquired the lock.
-        if row is not None and (row.type == "ok" or (may_refuse and row.error and row.error[0] in OWN_RULES)):
+        if row is not None and (row.type == "ok" or (may_refuse and row.error and row.error[0] in ORDINARY_REFUSALS)):
             return True
         if trio.current_time() > self._deadline:
             error = row.error[-1] if row is not None and row.error else "net-timeout"

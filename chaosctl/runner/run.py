@@ -113,15 +113,15 @@ def _conclude(plan: Plan, folder: RunFolder | None, recorder: Recorder, ending: 
 
 
 def judge_in_simulation(
-    plan: Plan, *, messages_wanted: bool, points_told: bool = False
+    plan: Plan, *, messages_wanted: bool, report_points: bool = False
 ) -> tuple[Recording, RunVerdict]:
     """Simulate a plan in memory, and skip the metrics unless a threshold needs them. Searches use this fast path.
 
-    With `points_told`, nodes emit `point_reached` at every named point.
+    With `report_points`, nodes emit `point_reached` at every named point.
     """
     collect_previous_run()
     recorder, ending = Recorder.in_memory(messages_wanted=messages_wanted), Ending()
-    host_in_simulation(conduct, plan, recorder, ending, points_told=points_told)
+    host_in_simulation(conduct, plan, recorder, ending, report_points=report_points)
     recording = _recording(plan, recorder, ending, is_simulated=True)
     expect = plan.experiment.expect
     metrics = measure_all(recording) if expect.thresholds else {}

@@ -122,7 +122,7 @@ def try_schedule(attempt: Attempt) -> Outcome:
     needs_messages = bool(attempt.occurrences) or any("messages" in load_check(name).needs for name in plan.check_names)
     try:
         recording, verdict = judge_in_simulation(
-            plan, messages_wanted=needs_messages, points_told=bool(attempt.occurrences)
+            plan, messages_wanted=needs_messages, report_points=bool(attempt.occurrences)
         )
         for _ in range(MAX_EXTENSIONS):
             if longer := extended(plan, verdict):

@@ -25,7 +25,7 @@ from chaosctl.history.event_types.runner import (
 from chaosctl.history.events import events_of, node_events
 from chaosctl.history.leadership import leading_between
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import NOT_SENT, OWN_RULES, FaultRow
+from chaosctl.history.records import NOT_SENT, ORDINARY_REFUSALS, FaultRow
 from chaosctl.verdict.advice import advice_on_failures, not_applicable, too_few
 from chaosctl.verdict.machine import busy_machine
 from chaosctl.verdict.result import CheckResult
@@ -218,7 +218,7 @@ def _ended_between(recording: Recording, start_ns: int, end_ns: int) -> list[Cal
     """Return the operations that ended in an interval, except for refusals that a healthy system also gives."""
     invoked = [call for call in calls_of(recording) if call.invoked.time < end_ns]
     finished = _without_followers([call for call in invoked if call.completed and call.ended_ns < end_ns])
-    return [call for call in finished if call.ended_ns >= start_ns and call.error not in OWN_RULES]
+    return [call for call in finished if call.ended_ns >= start_ns and call.error not in ORDINARY_REFUSALS]
 
 
 def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:
