@@ -2,6 +2,12 @@
 
 A model is a deterministic state machine: `apply` returns the next state, or IMPOSSIBLE if the operation cannot have had
 its result in this state. verdict.json stores the class names.
+
+    Register().apply(1, "cas", (1, 2))  # 2
+    Register().apply(2, "read", 1)      # IMPOSSIBLE
+
+Only `operations` and `apply` are required. The other members of `Model` validate the input, let the search skip
+orders, or decide whether a history compared anything.
 """
 
 from collections.abc import Hashable
@@ -17,10 +23,11 @@ ANY_ANSWER: Any = object()
 """The result of an indeterminate operation, which matches every state."""
 
 
-EMPTY = (None, (), "")
+EMPTY_ANSWERS = (None, (), "")
 """Answers that even a system without storage would give."""
 
 READS, WRITES = ("r", "read"), ("w", "write")
+"""The spellings of the steps of a transaction."""
 
 
 class Model:
@@ -77,16 +84,16 @@ class Model:
         """Return whether the result shows the effect of an update, or None if the operation has no result."""
         if f == "cas":
             return True
-        return value not in EMPTY if f in self.answers else None
+        return value not in EMPTY_ANSWERS if f in self.answers else None
 
 
 class Register(Model):
     """One value with read, write and compare-and-set. The value of a cas is [old, new]."""
 
-    operations: ClassVar[frozenset[str]] = frozenset({"read", "write", "cas"})
-    reads: ClassVar[frozenset[str]] = frozenset({"read"})
-    answers: ClassVar[frozenset[str]] = reads
-    blind: ClassVar[frozenset[str]] = frozenset({"write"})
+    operations = frozenset({"read", "write", "cas"})
+    reads = frozenset({"read"})
+    answers = reads
+    blind = frozenset({"write"})
 
     def __init__(self, initial: Hashable = None) -> None:
         self.initial: Hashable = initial
@@ -109,8 +116,8 @@ class MultiRegister(Model):
     A key that was never written reads as null. The state is the set of (key, value) of all others.
     """
 
-    operations: ClassVar[frozenset[str]] = frozenset({"txn"})
-    answers: ClassVar[frozenset[str]] = operations
+    operations = frozenset({"txn"})
+    answers = operations
     is_initial_assumed: bool = False
     """Whether `initial` was inferred from the reads. Reads of these values then do not count as compared."""
 
@@ -120,58 +127,60 @@ class MultiRegister(Model):
     def apply(self, state: Any, f: str, value: Any) -> Any:
         """Return the state after a transaction, which sees what it has written itself."""
         values, written = dict(state), {}
-        for kind, key, part in value:
+        for kind, key, content in value:
             if kind in WRITES:
-                values[key] = written[key] = part
+                values[key] = written[key] = content
             elif kind not in READS:
                 raise ValueError(f"a transaction reads (r) and writes (w), and {kind!r} is neither")
-            elif part is not ANY_ANSWER and values.get(key) != part:
+            elif content is not ANY_ANSWER and values.get(key) != content:
                 return IMPOSSIBLE
         if not written:
             return state
         others = [pair for pair in state if pair[0] not in written]  # States share these pairs, to save memory.
-        return frozenset([*others, *((key, part) for key, part in written.items() if part is not None)])
+        return frozenset([*others, *((key, content) for key, content in written.items() if content is not None)])
 
     def accepts(self, f: str, value: Any) -> bool:
         return isinstance(value, list) and all(
-            isinstance(part, list) and len(part) == 3 and part[0] in (*READS, *WRITES) for part in value
+            isinstance(step, list) and len(step) == 3 and step[0] in (*READS, *WRITES) for step in value
         )
 
     def starting_with(self, value: Any) -> Model:
         """Take the initial values as a dict by key."""
         model = copy(self)
-        model.initial = frozenset((key, hashable(part)) for key, part in value.items() if part is not None)
+        model.initial = frozenset((key, hashable(content)) for key, content in value.items() if content is not None)
         return model
 
     def without_answer(self, argument: Any) -> Any:
         """Return the transaction with its writes, and reads that may have answered anything."""
-        return tuple((kind, key, part if kind in WRITES else ANY_ANSWER) for kind, key, part in argument)
+        return tuple((kind, key, content if kind in WRITES else ANY_ANSWER) for kind, key, content in argument)
 
     def is_update(self, f: str, value: Any) -> bool:
-        return any(kind in WRITES for kind, _key, _part in value)
+        return any(kind in WRITES for kind, _key, _content in value)
 
     def observes_update(self, f: str, value: Any) -> bool | None:
         """Return whether a read shows what another transaction wrote; its own writes prove nothing."""
         written: set[Any] = set()
         read = []
-        for kind, key, part in value:
+        for kind, key, content in value:
             if kind in WRITES:
                 written.add(key)
             elif key not in written:
-                read.append((key, part))
+                read.append((key, content))
+        if not read:
+            return None
         assumed = self.initial if self.is_initial_assumed else ()
-        return any(part[1] is not None and part not in assumed for part in read) if read else None
+        return any(content is not None and (key, content) not in assumed for key, content in read)
 
 
 class KeyValue(Model):
     """The text under one key, with get, put and append."""
 
-    accumulates: ClassVar[bool] = True
-    operations: ClassVar[frozenset[str]] = frozenset({"get", "put", "append"})
-    reads: ClassVar[frozenset[str]] = frozenset({"get"})
-    answers: ClassVar[frozenset[str]] = reads
-    blind: ClassVar[frozenset[str]] = frozenset({"put"})
-    resets: ClassVar[frozenset[str]] = frozenset({"put"})
+    accumulates = True
+    operations = frozenset({"get", "put", "append"})
+    reads = frozenset({"get"})
+    answers = reads
+    blind = frozenset({"put"})
+    resets = frozenset({"put"})
 
     def __init__(self, initial: Hashable = None) -> None:
         self.initial: Hashable = initial
@@ -187,16 +196,12 @@ class KeyValue(Model):
         return _text(answer).startswith(_text(state))
 
 
-def _text(value: Any) -> str:
-    return "" if value is None else str(value)
-
-
 class Counter(Model):
     """A number that is added to, and read; an increment without a number adds 1."""
 
-    operations: ClassVar[frozenset[str]] = frozenset({"add", "increment", "read"})
-    reads: ClassVar[frozenset[str]] = frozenset({"read"})
-    answers: ClassVar[frozenset[str]] = reads
+    operations = frozenset({"add", "increment", "read"})
+    reads = frozenset({"read"})
+    answers = reads
     initial: Hashable = 0
 
     def apply(self, state: Any, f: str, value: Any) -> Any:
@@ -214,7 +219,7 @@ class Counter(Model):
 class Mutex(Model):
     """A lock without an owner: acquires and releases must alternate."""
 
-    operations: ClassVar[frozenset[str]] = frozenset({"acquire", "release"})
+    operations = frozenset({"acquire", "release"})
     initial: Hashable = "free"
 
     def accepts(self, f: str, value: Any) -> bool:
@@ -227,7 +232,7 @@ class Mutex(Model):
         return "free" if state == "held" else IMPOSSIBLE
 
 
-LockState = tuple[Any, int, int | None]
+LockState = tuple[Hashable, int, int | None]
 """The holder, its number of unreleased acquires, and the highest fencing token so far."""
 
 
@@ -246,11 +251,13 @@ class OwnerAwareMutex(Mutex):
         is_holder = depth > 0 and (holder == owner or None in (holder, owner))
         if f == "release":
             return (holder if depth > 1 else None, depth - 1, highest) if is_holder else IMPOSSIBLE
-        if depth and not (self.is_reentrant and is_holder):
+        is_reentry = self.is_reentrant and is_holder
+        if depth > 0 and not is_reentry:
             return IMPOSSIBLE
-        if token is None or highest is None or token > highest or (depth and token == highest):
-            return owner, depth + 1, highest if token is None else token
-        return IMPOSSIBLE
+        if token is None:
+            return owner, depth + 1, highest
+        is_valid_token = highest is None or token > highest or (is_reentry and token == highest)
+        return (owner, depth + 1, token) if is_valid_token else IMPOSSIBLE
 
 
 class ReentrantMutex(OwnerAwareMutex):
@@ -262,8 +269,8 @@ class ReentrantMutex(OwnerAwareMutex):
 class Queue(Model):
     """A FIFO queue. A dequeue returns the oldest value, or null if the queue is empty."""
 
-    operations: ClassVar[frozenset[str]] = frozenset({"enqueue", "dequeue"})
-    answers: ClassVar[frozenset[str]] = frozenset({"dequeue"})
+    operations = frozenset({"enqueue", "dequeue"})
+    answers = frozenset({"dequeue"})
     initial: Hashable = ()
 
     def apply(self, state: Any, f: str, value: Any) -> Any:
@@ -284,11 +291,11 @@ class Queue(Model):
 class Set(Model):
     """Elements are added and removed; a read answers all of them, in any order."""
 
-    accumulates: ClassVar[bool] = True
-    operations: ClassVar[frozenset[str]] = frozenset({"add", "remove", "read"})
-    reads: ClassVar[frozenset[str]] = frozenset({"read"})
-    answers: ClassVar[frozenset[str]] = reads
-    resets: ClassVar[frozenset[str]] = frozenset({"remove"})
+    accumulates = True
+    operations = frozenset({"add", "remove", "read"})
+    reads = frozenset({"read"})
+    answers = reads
+    resets = frozenset({"remove"})
     initial: Hashable = frozenset()
 
     def apply(self, state: Any, f: str, value: Any) -> Any:
@@ -312,10 +319,10 @@ class Set(Model):
 class Log(Model):
     """Values are appended; a read answers the whole log, in order."""
 
-    accumulates: ClassVar[bool] = True
-    operations: ClassVar[frozenset[str]] = frozenset({"append", "read"})
-    reads: ClassVar[frozenset[str]] = frozenset({"read"})
-    answers: ClassVar[frozenset[str]] = reads
+    accumulates = True
+    operations = frozenset({"append", "read"})
+    reads = frozenset({"read"})
+    answers = reads
     initial: Hashable = ()
 
     def apply(self, state: Any, f: str, value: Any) -> Any:
@@ -345,3 +352,7 @@ MODELS: dict[str, type[Model]] = {
     "log": Log,
 }
 """Models by name, in the order in which `objects.model_of` tries them."""
+
+
+def _text(value: Any) -> str:
+    return "" if value is None else str(value)

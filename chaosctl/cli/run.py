@@ -1,7 +1,8 @@
 """`chaosctl run`: run experiments, record and print their results, and exit with the worst verdict."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -14,25 +15,26 @@ from chaosctl.cli.plans import load_plans, run_one
 from chaosctl.cli.report import print_run
 from chaosctl.errors import BadInput, ChaosctlError, ExitCode
 from chaosctl.experiment.library import find
+from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.folder import BASELINE, CommandRuns, read_run, save_command, write_json
 from chaosctl.runner.plan import Plan
+
+Simulate = Annotated[bool, typer.Option("--simulate", help="Run in simulation. The same seed gives the same result.")]
+Seed = Annotated[
+    int | None, typer.Option(min=0, metavar="NUMBER", help="Use this seed instead of the one in the file.")
+]
+Slowdown = Annotated[
+    float | None,
+    typer.Option(min=1, max=1000, metavar="FACTOR", help="Run slower by this factor. Default: chosen automatically."),
+]
 
 
 def run(
     experiments: Experiments,
     *,
-    simulate: Annotated[
-        bool, typer.Option("--simulate", help="Run in simulation. The same seed gives the same result.")
-    ] = False,
-    seed: Annotated[
-        int | None, typer.Option(min=0, metavar="NUMBER", help="Use this seed instead of the one in the file.")
-    ] = None,
-    slowdown: Annotated[
-        float | None,
-        typer.Option(
-            min=1, max=1000, metavar="FACTOR", help="Run slower by this factor. Default: chosen automatically."
-        ),
-    ] = None,
+    simulate: Simulate = False,
+    seed: Seed = None,
+    slowdown: Slowdown = None,
     overrides: Overrides = None,
     baseline: WithBaseline = False,
     results: Results = Path("results"),
@@ -47,17 +49,14 @@ def run(
 
     Example: chaosctl run raft-election/leader-crash
     """
-    if baseline:
-        from chaosctl.cli.baselines import compare_with_baseline, read_baselines  # noqa: PLC0415 - slow import.
-
     with recorded_command(results, " ".join(experiments)) as command:
         plans = load_plans(experiments, seed=seed, overrides=overrides or [], simulate=simulate)
         if slowdown is not None:
             _check_slowdown(plans, simulate=simulate)
-        baselines = read_baselines(experiments, overrides or []) if baseline else [None] * len(plans)
+        comparers = _baseline_comparers(experiments, overrides or []) if baseline else {}
 
         codes: list[ExitCode] = []
-        for name, plan, saved in zip(experiments, plans, baselines, strict=True):
+        for name, plan in zip(experiments, plans, strict=True):
             try:
                 result = run_one(plan, results, simulate=simulate, verbose=verbose, slowdown=slowdown)
             except ChaosctlError as error:
@@ -71,8 +70,8 @@ def run(
             command.add(result.folder)
 
             comparison = None
-            if saved is not None and not result.interrupted:
-                comparison = compare_with_baseline(*saved, name)
+            if baseline and not result.interrupted:
+                comparison = comparers[name]()
                 write_json(result.folder / BASELINE, comparison)
                 codes.append(exit_code_of(comparison))
 
@@ -97,6 +96,19 @@ def recorded_command(results: Path, name: str) -> Iterator[CommandRuns]:
         raise
     finally:
         save_command(results, command)
+
+
+def _baseline_comparers(names: Sequence[str], overrides: Sequence[str]) -> dict[str, Callable[[], BaselineComparison]]:
+    """Return for each experiment a function that compares it with its baseline.
+
+    The baselines are read now, so that a missing one raises BadInput before anything runs.
+    """
+    from chaosctl.cli.baselines import compare_with_baseline, read_baselines  # noqa: PLC0415 - slow to import.
+
+    return {
+        name: partial(compare_with_baseline, experiment, saved, name)
+        for name, (experiment, saved) in zip(names, read_baselines(names, overrides), strict=True)
+    }
 
 
 def _check_slowdown(plans: list[Plan], *, simulate: bool) -> None:

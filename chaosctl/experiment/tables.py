@@ -14,39 +14,17 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.model import (
     DISTRIBUTIONS,
-    Disk,
-    Expect,
-    Experiment,
     FaultTable,
     Latency,
-    Network,
-    System,
     Table,
-    Workload,
 )
-from chaosctl.experiment.suggestions import listing, misspelling, nearest, suggestion, unknown
-from chaosctl.experiment.toml_positions import KeyPath, path_text
-from chaosctl.experiment.type_hints import element, explain, members, wrong_type
+from chaosctl.experiment.suggestions import misspelling, nearest, unknown
+from chaosctl.experiment.table_errors import TableErrors, fields_by_key
+from chaosctl.experiment.toml_positions import KeyPath
+from chaosctl.experiment.type_hints import element, members, wrong_type
 from chaosctl.experiment.values import parse_duration, toml_value
 
 T = TypeVar("T", bound=Table)
-
-_MAIN_TABLES: dict[str, type[Table]] = {
-    "": Experiment,
-    "system": System,
-    "network": Network,
-    "disk": Disk,
-    "workload": Workload,
-    "expect": Expect,
-}
-"""The tables to search when a key appears in the wrong one."""
-
-_MISSING_MESSAGES = {
-    "name": 'is missing. Write name = "my-test" at the top of the file.',
-    "duration": 'is missing. Write duration = "10s" at the top of the file.',
-    "system": "is missing. Add a table [system].",
-}
-"""Messages for the required top-level keys."""
 
 
 class _Dispatched(NamedTuple):
@@ -64,25 +42,21 @@ class TableBuilder:
     def __init__(self, catalogue: Catalogue, diagnostics: Diagnostics, options: Mapping[str, Collection[str]]) -> None:
         self.catalogue = catalogue
         self.diagnostics = diagnostics
-        self.options = options
-        self.misplaced: set[str] = set()
-        """Top-level keys that were found inside a table. They are not reported as missing too."""
+        self.errors = TableErrors(catalogue, diagnostics, options)
 
     def build(self, model: type[T], raw: dict[str, Any], path: KeyPath = ()) -> T:
         """Build a table and report its errors. Invalid fields get their default, or None if they have none."""
         chosen, raw, is_known = self._dispatch(model, raw, path)
-        fields = _fields(chosen)
-        values = {}
-        raw = self._correct_keys(chosen, raw, path, list(fields)) if is_known else raw
-        for key in [key for key in raw if key in fields]:
-            child = self._build_value(fields[key], raw[key], (*path, key))
-            if child is not None:
-                values[key] = child
+        fields = fields_by_key(chosen)
+        if is_known:
+            raw = self.errors.correct_keys(chosen, raw, path, list(fields))
+        built = {key: self._build_value(fields[key], raw[key], (*path, key)) for key in raw if key in fields}
+        values = {key: value for key, value in built.items() if value is not None}
         try:
             return cast("T", chosen.model_validate(values))
         except ValidationError as errors:
-            invalid = {self._report_error(error, fields, raw, path) for error in errors.errors(include_url=False)}
-        return cast("T", _partial(chosen, {key: value for key, value in values.items() if key not in invalid}))
+            invalid = {self.errors.report(error, fields, raw, path) for error in errors.errors(include_url=False)}
+        return cast("T", _with_fallbacks(chosen, {key: value for key, value in values.items() if key not in invalid}))
 
     def _dispatch(self, model: type[Table], raw: dict[str, Any], path: KeyPath) -> _Dispatched:
         """Select the subclass of a tagged model. Other models stay as they are."""
@@ -101,17 +75,17 @@ class TableBuilder:
         key = str(path[-1])
         written = misspelling(key, raw)
         if written is not None:
-            raw = self._rename_key(raw, written, key, path[:-1])
-        word = raw.get(key)
-        if isinstance(word, str) and word in names:
-            return _Dispatched(load(word), raw, is_known=True)
-        if word is None:
+            raw = self.errors.rename_key(raw, written, key, path[:-1])
+        tag = raw.get(key)
+        if isinstance(tag, str) and tag in names:
+            return _Dispatched(load(tag), raw, is_known=True)
+        if tag is None:
             self.diagnostics.add(path, f"is missing. Valid: {', '.join(sorted(names))}.", at_key=True)
-        elif not isinstance(word, str):
-            self.diagnostics.add(path, wrong_type(str, (), word))
+        elif not isinstance(tag, str):
+            self.diagnostics.add(path, wrong_type(str, (), tag))
         else:
-            self.diagnostics.add(path, unknown(noun, word, names))
-        closest = nearest(word, names) if isinstance(word, str) else None
+            self.diagnostics.add(path, unknown(noun, tag, names))
+        closest = nearest(tag, names) if isinstance(tag, str) else None
         if closest is not None:
             return _Dispatched(load(closest), {**raw, key: closest}, is_known=True)
         return _Dispatched((FaultTable if key == "kind" else Latency), {**raw, key: ""}, is_known=False)
@@ -135,7 +109,7 @@ class TableBuilder:
         if not alone:
             return value
         if isinstance(value, list) and value and all(isinstance(item, dict) for item in value):
-            name = ".".join(str(part) for part in path if isinstance(part, str))
+            name = _header_name(path)
             self.diagnostics.add((*path, 0), f"must be one table, not a list. Write [{name}].", at_key=True)
             return self.build(model, value[0], (*path, 0))
         hint = ' such as { distribution = "constant", mean = "5ms" }' if model is Latency else ""
@@ -152,7 +126,7 @@ class TableBuilder:
         return self.build(Latency, {"distribution": "constant", "mean": value}, path)
 
     def _build_list(self, model: type[Table], value: Any, path: KeyPath) -> Any:
-        name = ".".join(str(part) for part in path if isinstance(part, str))
+        name = _header_name(path)
         if isinstance(value, dict):
             self.diagnostics.add(path, f"must be a list of tables. Write [[{name}]] with two brackets.", at_key=True)
             return [self.build(model, value, path)]
@@ -162,89 +136,13 @@ class TableBuilder:
         built = [self._build_table(model, item, (*path, number), alone=True) for number, item in enumerate(value)]
         return [item for item in built if item is not None]
 
-    def _correct_keys(self, model: type[Table], raw: dict[str, Any], path: KeyPath, keys: list[str]) -> dict[str, Any]:
-        """Report unknown keys. Return the table with misspelt keys corrected and the other unknown keys removed."""
-        corrected = {key: value for key, value in raw.items() if key in keys}
-        for key, value in raw.items():
-            if key in keys:
-                continue
-            closest = None if self._faults_with(model, key) else nearest(key, keys)
-            if closest is None or closest in corrected or (path and key in Experiment.model_fields):
-                self._report_unknown_key(model, key, path, keys)
-            else:
-                corrected = self._rename_key({**corrected, key: value}, key, closest, path)
-        return corrected
 
-    def _rename_key(self, raw: dict[str, Any], written: str, key: str, path: KeyPath) -> dict[str, Any]:
-        """Report a misspelt key and correct it, so that its value is validated too."""
-        problem = f"unknown key {toml_value(written)}.{suggestion(written, [key])}"
-        self.diagnostics.add((*path, written), problem, at_key=True)
-        self.diagnostics.misspelt[*path, key] = written
-        return {key if item == written else item: value for item, value in raw.items()}
-
-    def _report_unknown_key(self, model: type[Table], key: str, path: KeyPath, keys: list[str]) -> None:
-        """Report an unknown key, and name the table or fault to which it belongs, if any."""
-        owners = [name for name, owner in _MAIN_TABLES.items() if owner is not model and key in _fields(owner)]
-        owners += [f"{name}.options" for name, options in self.options.items() if key in options]
-        if "" in owners and path:
-            self.misplaced.add(key)
-            table = path_text(path) if isinstance(path[-1], int) else f"[{path_text(path)}]"
-            hint = f" It belongs to the top of the file, above the first [table], but is below {table}."
-        elif owners and nearest(key, keys) is None:
-            hint = f" It belongs to [{owners[0]}]."
-        elif faults := self._faults_with(model, key):
-            kind = model.model_fields["kind"].default
-            hint = f" It belongs to {listing(faults)}. For the keys of {kind}: chaosctl list faults {kind}"
-        else:
-            hint = suggestion(key, sorted(keys))
-        self.diagnostics.add((*path, key), f"unknown key {toml_value(key)}.{hint}", at_key=True)
-
-    def _faults_with(self, model: type[Table], key: str) -> list[str]:
-        """If `model` is a fault, return the kinds of faults that have this key."""
-        if not issubclass(model, FaultTable):
-            return []
-        return [name for name in self.catalogue.faults if key in self.catalogue.fault(name).model_fields]
-
-    def _report_error(
-        self, error: Mapping[str, Any], fields: dict[str, FieldInfo], raw: dict[str, Any], path: KeyPath
-    ) -> str:
-        """Report one of pydantic's errors. Return its key, or "" if it concerns the whole table."""
-        if not error["loc"]:
-            if not self.diagnostics.has_error_at(*path):  # Otherwise this is probably a follow-up error.
-                self.diagnostics.add(path, explain(error, None, ()), at_key=True)
-            return ""
-        key = str(error["loc"][0])
-        field = fields[key]
-        if error["type"] == "missing":
-            is_reported = key in raw or (not path and key in self.misplaced)
-            if not is_reported:
-                self.diagnostics.add((*path, key), "is missing." if path else _MISSING_MESSAGES[key], at_key=True)
-            return key
-        self._report_invalid_value(error, field, raw[key], (*path, key))
-        return key
-
-    def _report_invalid_value(self, error: Mapping[str, Any], field: FieldInfo, value: Any, path: KeyPath) -> None:
-        """Report an error in a field's value, at the innermost item of a list or table that it concerns."""
-        error_path, annotation = path, field.annotation
-        for step in error["loc"][1:]:
-            item_type = element(annotation, step)
-            if item_type is None or not isinstance(value, dict if isinstance(step, str) else list):
-                continue  # pydantic inserts the name of a union's member into the path.
-            error_path, annotation, value = (*error_path, step), item_type, value[step]
-        if self.diagnostics.has_error_at(*error_path) and error["type"] != "value_error":
-            return  # Already reported for another member of the union.
-        message = explain(error, annotation, field.metadata if error_path == path else ())
-        if len(members(annotation)) > 1 and error["type"] != "value_error":
-            message = wrong_type(annotation, field.metadata, value)
-        self.diagnostics.add(error_path, message)
+def _header_name(path: KeyPath) -> str:
+    """Return a table's name as in its TOML header, which has no list indexes."""
+    return ".".join(part for part in path if isinstance(part, str))
 
 
-def _fields(model: type[Table]) -> dict[str, FieldInfo]:
-    """Return the fields of a table by their keys in the file."""
-    return {field.alias or name: field for name, field in model.model_fields.items()}
-
-
-def _partial(model: type[Table], values: dict[str, Any]) -> Any:
+def _with_fallbacks(model: type[Table], values: dict[str, Any]) -> Any:
     """Construct a table from its valid `values`, with fallbacks for all other fields."""
     fields: dict[str, Any] = {}
     for name, field in model.model_fields.items():
@@ -258,7 +156,7 @@ def _fallback(field: FieldInfo) -> Any:
     kind = members(field.annotation)[0]
     if not field.is_required():
         return field.get_default(call_default_factory=True)
-    return _partial(kind, {}) if isinstance(kind, type) and issubclass(kind, Table) else None
+    return _with_fallbacks(kind, {}) if isinstance(kind, type) and issubclass(kind, Table) else None
 
 
 def _validated(field: FieldInfo, value: Any) -> Any:

@@ -5,10 +5,9 @@ each is in faults.jsonl before it is applied.
 """
 
 import os
-from collections import OrderedDict, defaultdict
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import TypeVar
 
 import msgspec
 
@@ -16,19 +15,15 @@ from chaosctl.errors import cannot_write
 from chaosctl.history.folder import EVENTS, FAULTS, HISTORY, MESSAGES, read_recording
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
+from chaosctl.history.seen_events import SeenEvents
+
+Row = TypeVar("Row")
 
 MAX_BUFFER_BYTES = 1 << 20
 """A file's buffer is flushed when it reaches this size."""
 
 ROWS_PER_BATCH = 32
 """Encoding rows in batches is about four times as fast as one by one."""
-
-
-MAX_REMEMBERED_IDS = 10_000
-"""Limit on the gaps in one incarnation's event numbers, and on ids of any other form."""
-
-MAX_NUMBER_DIGITS = 18
-"""An id with a longer number counts as one of another form."""
 
 
 class Recorder:
@@ -43,10 +38,10 @@ class Recorder:
         self._folder = folder
         self._seen_events = SeenEvents()
         self._files: list[RowsFile] = []
-        self._operations = self._rows(HISTORY)
-        self._events = self._rows(EVENTS)
-        self._faults = self._rows(FAULTS)
-        self._messages = self._rows(MESSAGES) if messages_wanted else []
+        self._operations: list[Operation] | RowsFile = self._open(HISTORY)
+        self._events: list[Event] | RowsFile = self._open(EVENTS)
+        self._faults: list[FaultRow] | RowsFile = self._open(FAULTS)
+        self._messages: list[MessageRow] | RowsFile = self._open(MESSAGES) if messages_wanted else []
         self.message: Callable[[MessageRow], None] = self._messages.append if messages_wanted else _ignore
 
     @classmethod
@@ -89,22 +84,19 @@ class Recorder:
     def recording(self, declared: RunInfo) -> Recording:
         """Return the rows so far, read back from the folder if there is one."""
         if self._folder is None:
-            kept = list(self._messages)
-            return Recording(declared, self._operations, self._events, self._faults, lambda: iter(kept))
+            operations, events = _in_memory(self._operations), _in_memory(self._events)
+            faults, messages = _in_memory(self._faults), _in_memory(self._messages).copy()
+            return Recording(declared, operations, events, faults, lambda: iter(messages))
         self.flush()
         return read_recording(self._folder, declared)
 
-    def _rows(self, name: str) -> Any:
+    def _open(self, name: str) -> "list[Row] | RowsFile":
         """Return a `RowsFile`, or a list if there is no folder."""
         if self._folder is None:
             return []
         file = RowsFile(self._folder / name)
         self._files.append(file)
         return file
-
-
-def _ignore(_row: MessageRow) -> None:
-    """Drop a row of the message log."""
 
 
 class RowsFile:
@@ -155,47 +147,10 @@ class RowsFile:
         self._rows.clear()
 
 
-class SeenEvents:
-    """Detects duplicate events in bounded memory. A node may send a durable event again after a restart.
-
-    Ids are `node/incarnation/number`. The numbers of one incarnation arrive almost in order, so it is enough to keep
-    the highest one and the gaps below it.
-    """
-
-    def __init__(self) -> None:
-        self._incarnations: defaultdict[str, _SeenNumbers] = defaultdict(_SeenNumbers)
-        self._other_ids: OrderedDict[str, None] = OrderedDict()
-
-    def is_new(self, event_id: str) -> bool:
-        """Return whether this id was not seen before, and remember it."""
-        incarnation, _, number = event_id.rpartition("/")
-        if incarnation and number.isascii() and number.isdecimal() and len(number) <= MAX_NUMBER_DIGITS:
-            return self._incarnations[incarnation].is_new(int(number))
-        if event_id in self._other_ids:
-            return False
-        self._other_ids[event_id] = None
-        if len(self._other_ids) > MAX_REMEMBERED_IDS:
-            self._other_ids.popitem(last=False)
-        return True
+def _ignore(_row: MessageRow) -> None:
+    """Drop a row of the message log."""
 
 
-class _SeenNumbers:
-    """The event numbers of one incarnation. If there are too many gaps, the oldest count as seen."""
-
-    __slots__ = ("_missing", "_next")
-
-    def __init__(self) -> None:
-        self._next = 0
-        self._missing: OrderedDict[int, None] = OrderedDict()
-
-    def is_new(self, number: int) -> bool:
-        if number < self._next:
-            was_missing = number in self._missing
-            self._missing.pop(number, None)
-            return was_missing
-        for skipped in range(max(self._next, number - MAX_REMEMBERED_IDS), number):
-            self._missing[skipped] = None
-        while len(self._missing) > MAX_REMEMBERED_IDS:
-            self._missing.popitem(last=False)
-        self._next = number + 1
-        return True
+def _in_memory(rows: list[Row] | RowsFile) -> list[Row]:
+    assert isinstance(rows, list), "a recorder without a folder has no files"
+    return rows

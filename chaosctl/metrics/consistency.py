@@ -1,6 +1,6 @@
 """Consistency as clients saw it: lost writes, stale reads, and the time until a write is visible everywhere.
 
-`history/visibility.py` compares reads with writes, in the same way for patterns, programs and servers. Events of the
+`history/visibility/` compares reads with writes, in the same way for patterns, programs and servers. Events of the
 nodes add what no read can show: messages that a broker dropped, and the steps of transfers and orders.
 """
 

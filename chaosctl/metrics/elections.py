@@ -1,10 +1,8 @@
-"""Leadership as the nodes reported it: elections, times with two leaders, and the writes of old leaders."""
+"""Leadership as the nodes reported it: elections, times with two leaders, and the return to one leader."""
 
 from dataclasses import replace
 from typing import ClassVar, NotRequired, TypedDict
 
-from chaosctl.history.event_types.elections import WorkWritten
-from chaosctl.history.events import events_of
 from chaosctl.history.leadership import LeaderTerm, known_until_ns, leaders_between
 from chaosctl.history.phases import ALL, Occurrence, Span
 from chaosctl.history.suspicions import overlaps
@@ -40,13 +38,14 @@ class DualLeaderTime:
         if observed.recording.declared.leader_event is None:
             return []
         run = (0, observed.phases.end_ns)
-        known = [replace(term, end_ns=known_until_ns(observed.recording, term)) for term in observed.terms]
+        # A silent leader may or may not still lead. `confirmed` ends its term when it last was known to.
+        confirmed = [replace(term, end_ns=known_until_ns(observed.recording, term)) for term in observed.terms]
         values = []
         for phase in PHASES:
             spans = [run] if phase == ALL else observed.phases.spans(phase)
             if spans:
-                certain_ns = _dual_ns(known, run, spans)
-                possible_ns = _dual_ns(observed.terms, run, spans)
+                certain_ns = _dual_leader_ns(confirmed, run, spans)
+                possible_ns = _dual_leader_ns(observed.terms, run, spans)
                 extra = {"at_least": True} if certain_ns < possible_ns else {}
                 values.append(Value(certain_ns / 1e9, 1, phase, extra=extra))
         return values
@@ -76,41 +75,7 @@ class LeaderConvergenceTime:
         return [Value(slowest["seconds"], len(convergences), extra={"each": convergences} | at_least)]
 
 
-class FencedWrites:
-    """Writes of old leaders that the resource refused."""
-
-    unit: ClassVar[str] = "writes"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = ("workload:fenced-work", "event:fenced")
-
-    def measure(self, observed: Observed) -> list[Value]:
-        """Return a count per phase; nothing if no write reached the resource."""
-        times = [event.time for event in observed.events("fenced")]
-        return counts_by_phase(observed, times, len(observed.events("written", "fenced")))
-
-
-class DamagingWrites:
-    """Writes of old leaders that the resource accepted."""
-
-    depends_on_time: ClassVar[bool] = False
-    unit: ClassVar[str] = "writes"
-    better: ClassVar[str] = "lower"
-    dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = ("workload:fenced-work", "event:written")
-
-    def measure(self, observed: Observed) -> list[Value]:
-        """Return per phase how many writes followed one with a higher fencing token."""
-        writes = sorted(events_of(observed.recording, WorkWritten), key=lambda event: event.position)
-        highest, times = 0, []
-        for write in writes:
-            if write.token < highest:
-                times.append(write.time)
-            highest = max(highest, write.token)
-        return counts_by_phase(observed, times, len(writes))
-
-
-def _dual_ns(terms: list[LeaderTerm], run: Span, spans: list[Span]) -> int:
+def _dual_leader_ns(terms: list[LeaderTerm], run: Span, spans: list[Span]) -> int:
     """Return the time within `spans` in which more than one node led."""
     dual = [(start, end) for start, end, leaders in leaders_between(terms, *run) if leaders > 1]
     return sum(end - start for start, end in overlaps(dual, spans))

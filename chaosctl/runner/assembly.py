@@ -14,6 +14,7 @@ from chaosctl.node.seeds import LazyRandom, stream
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.commands import Commands
 from chaosctl.runner.conductor import Conductor
+from chaosctl.runner.health import Health
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.lateness import Lateness
 from chaosctl.runner.listener import NodeListener
@@ -21,7 +22,7 @@ from chaosctl.runner.maelstrom_services import services
 from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.preflight import Preflight
-from chaosctl.runner.recovery import Health, Recovery
+from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
 from chaosctl.runner.router import Router
 from chaosctl.runner.run_folder import RunFolder

@@ -29,7 +29,7 @@ from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
-from chaosctl.verdict.coverage import STEADY_NS
+from chaosctl.verdict.steady_state import STEADY_NS
 from chaosctl.workloads.workload import Invocation
 
 RACERS = 4

@@ -1,13 +1,17 @@
-"""The usual reasons for an untested check, each with the change to the experiment that gives a result."""
+"""The usual reasons for an untested check or run, each with the change to the experiment that gives a result."""
 
 import math
 
-from chaosctl.history.calls import calls_of
+from chaosctl.history.calls import Call, calls_of
+from chaosctl.history.event_types.runner import NeverAsked
+from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.result import CheckResult, untested
 
 TIME_FACTOR = 4
 """Advice multiplies a time by this much, so that one more try is usually enough."""
+
+MAX_ERROR_CHARS = 200
 
 
 def too_few(recording: Recording, why: str, **counts: int) -> CheckResult:
@@ -40,6 +44,26 @@ def advice_on_failures(recording: Recording) -> str:
     if failed.error == "net-timeout":
         return _longer("workload.timeout", recording.declared.timeout)
     return f"Remove the cause of the error {failed.error}."
+
+
+def timeout_advice(recording: Recording) -> str:
+    return f'If answers take longer, set workload.timeout = "{5 * recording.declared.timeout:g}s".'
+
+
+def error_text(call: Call) -> str:
+    """Describe a failed operation, such as "read through n1: net-timeout"."""
+    error = ": ".join(str(part) for part in call.last.error or ["no answer"] if part)
+    return f"{call.invoked.f} through {call.last.node}: {error[:MAX_ERROR_CHARS]}"
+
+
+def unmatched_answers(recording: Recording) -> str:
+    """Return how many answers matched no request, and quote the first; empty if there was none."""
+    unmatched = events_of(recording, NeverAsked)
+    if not unmatched:
+        return ""
+    count = sum(row.why == "never-asked" for row in recording.messages()) or len(unmatched)
+    first = unmatched[0]
+    return f": {count} answers matched no request, first from {first.node}: {first.line}"
 
 
 def _longer(key: str, seconds: float) -> str:

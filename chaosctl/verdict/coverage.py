@@ -4,7 +4,7 @@ A run that did not cannot pass, whatever its checks say. It can still fail.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from math import ceil
 
 from chaosctl.checkers.check import at
@@ -15,34 +15,25 @@ from chaosctl.history.event_types.runner import (
     Exited,
     InboxFull,
     LimitReached,
-    NeverAsked,
     NoInitOk,
     PastNetwork,
     Problem,
     Ready,
     Started,
 )
-from chaosctl.history.events import events_of, node_events
-from chaosctl.history.leadership import leading_between
+from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import NOT_SENT, ORDINARY_REFUSALS, FaultRow
-from chaosctl.verdict.advice import advice_on_failures, not_applicable, too_few
+from chaosctl.history.records import NOT_SENT, FaultRow
+from chaosctl.verdict.advice import (
+    error_text,
+    timeout_advice,
+    unmatched_answers,
+)
 from chaosctl.verdict.machine import busy_machine
-from chaosctl.verdict.result import CheckResult
-
-STEADY_NS = 500_000_000
-"""The system must be steady for this long before the first fault."""
-
-FROM_THE_START_NS = 20_000_000
-"""A fault applied by then was there from the start: in real time nothing happens exactly at time 0."""
-
-STEADY_SHARE = 0.9
-"""Minimum share of the operations in that window that must have succeeded."""
+from chaosctl.verdict.steady_state import reasons_unsteady
 
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
-
-MAX_ERROR_CHARS = 200
 
 REPLY_TO_REQUEST = "Set in_reply_to to the msg_id of the request."
 
@@ -60,7 +51,7 @@ def reasons_for_unknown(recording: Recording) -> list[str]:
     The verdict shows the first one, so causes come before their consequences.
     """
     problems = [*_problems(recording)]
-    gaps = [*_nothing_finished(recording), *_ineffective_faults(recording), *_unsteady(recording)]
+    gaps = [*_nothing_finished(recording), *_ineffective_faults(recording), *reasons_unsteady(recording)]
     if not gaps:
         gaps = [*_never_succeeded(recording)]
     busy = busy_machine(recording) if problems or (gaps and _may_be_delayed(recording)) else ""
@@ -73,44 +64,6 @@ def reasons_for_unknown(recording: Recording) -> list[str]:
         *_incomplete(recording),
         *gaps,
     ]
-
-
-def missing_need(recording: Recording, needs: tuple[str, ...]) -> CheckResult | None:
-    """Return an untested result if the recording lacks something that a check needs."""
-    for need in needs:
-        kind, _, names = need.partition(":")
-        if not (why := _why_missing(recording, kind, names.split("|"))):
-            continue
-        if kind in ("messages", "quorum") or (kind == "events" and not recording.declared.pattern):
-            return not_applicable(recording, why)
-        return too_few(recording, why)
-    return None
-
-
-def _why_missing(recording: Recording, kind: str, names: list[str]) -> str:
-    """Explain that one of `Check.needs` is not met, or return "" if it is. Any one of `names` is enough."""
-    operations = recording.operations
-    match kind:
-        case "operations":
-            why = "" if operations else "Clients sent no operations."
-        case "f":
-            was_sent = any(row.f in names for row in operations)
-            why = "" if was_sent else f"Clients sent no {' or '.join(names)}."
-        case "ok":
-            has_succeeded = any(row.type == "ok" and row.f in names for row in operations)
-            why = "" if has_succeeded else f"No {' or '.join(names)} succeeded{_unmatched_answers(recording)}."
-        case "events":
-            quoted = " or ".join(f'"{name}"' for name in names)
-            why = "" if node_events(recording, *names) else f"No node reported the event {quoted}."
-        case "messages":
-            why = "The run kept no messages." if next(recording.messages(), None) is None else ""
-        case "quorum":
-            why = "The pattern declares no quorum." if recording.declared.quorum is None else ""
-        case "complete":
-            why = "" if recording.complete else "The recording is incomplete, so this check has no result."
-        case _:
-            raise KeyError(kind)
-    return why
 
 
 def _incomplete(recording: Recording) -> Iterator[str]:
@@ -133,18 +86,8 @@ def _nothing_finished(recording: Recording) -> Iterator[str]:
         hint = f" Set workload.rate = {rate} or more." if recording.complete else ""  # Else it was interrupted.
         yield f"Clients sent no operation.{hint}"
     elif not any(row.type in ("ok", "fail") for row in load):
-        unmatched = _unmatched_answers(recording)
-        yield f"No operation finished{unmatched}. {REPLY_TO_REQUEST if unmatched else _longer_timeout(recording)}"
-
-
-def _unmatched_answers(recording: Recording) -> str:
-    """Return how many answers matched no request, and quote the first; empty if there was none."""
-    unmatched = events_of(recording, NeverAsked)
-    if not unmatched:
-        return ""
-    count = sum(row.why == "never-asked" for row in recording.messages()) or len(unmatched)
-    first = unmatched[0]
-    return f": {count} answers matched no request, first from {first.node}: {first.line}"
+        unmatched = unmatched_answers(recording)
+        yield f"No operation finished{unmatched}. {REPLY_TO_REQUEST if unmatched else timeout_advice(recording)}"
 
 
 def _ineffective_faults(recording: Recording) -> Iterator[str]:
@@ -182,71 +125,6 @@ def _may_have_no_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     return rows[0].kind == "partition" and any(row.cuts for row in applied)
 
 
-def _unsteady(recording: Recording) -> Iterator[str]:
-    """Yield reasons if the system did not work in the last STEADY_NS before the first fault.
-
-    The time until the first success is start-up, and does not count. If the fault came during start-up by design, or
-    the network is always lossy, it is enough that the system worked at some time.
-    """
-    fault = min((row for row in recording.faults if row.phase == "applied"), key=lambda row: row.time, default=None)
-    if fault is None:
-        return
-    first_ok_ns = min((row.time for row in recording.operations if row.type == "ok"), default=0)
-    start_ns = max(fault.time - STEADY_NS, min(first_ok_ns, fault.time - 1))
-    ended = _ended_between(recording, start_ns, fault.time)
-    failed = [call for call in ended if call.outcome != "ok"]
-    successes = len(ended) - len(failed)
-
-    has_trigger = any(row.phase == "armed" and row.occurrence == fault.occurrence for row in recording.faults)
-    is_during_start = (fault.time <= FROM_THE_START_NS or has_trigger) and not successes
-    if is_during_start or (recording.declared.is_lossy and first_ok_ns < fault.time):
-        yield from _never_worked(recording)
-        return
-
-    when = f"in the 500 ms before the first fault {at(fault.time)}"
-    start_later = _start_later(recording, fault.time, first_ok_ns)
-    if not ended and _has_hung_operation(recording, fault.time):  # At a low rate, nothing may have been due.
-        yield f"No operation finished {when}. {start_later}"
-    if successes < STEADY_SHARE * len(ended):
-        advice = _longer_timeout(recording) if failed[-1].error == "net-timeout" else start_later
-        yield f"Only {successes} of {len(ended)} operations succeeded {when} ({_error_text(failed[-1])}). {advice}"
-    if recording.declared.leader_event is not None and not any(leading_between(recording, start_ns, fault.time - 1)):
-        yield f"No node led {when}. {start_later}"
-
-
-def _ended_between(recording: Recording, start_ns: int, end_ns: int) -> list[Call]:
-    """Return the operations that ended in an interval, except for refusals that a healthy system also gives."""
-    invoked = [call for call in calls_of(recording) if call.invoked.time < end_ns]
-    finished = _without_followers([call for call in invoked if call.completed and call.ended_ns < end_ns])
-    return [call for call in finished if call.ended_ns >= start_ns and call.error not in ORDINARY_REFUSALS]
-
-
-def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:
-    """Return whether an unsuccessful operation had been pending for more than STEADY_NS when the fault started."""
-    return any(
-        call.invoked.time < fault_ns - STEADY_NS and call.outcome != "ok" and call.ended_ns >= fault_ns
-        for call in calls_of(recording)
-    )
-
-
-def _start_later(recording: Recording, fault_ns: int, first_ok_ns: int) -> str:
-    """Advise how to let the system become steady before the first fault."""
-    if recording.declared.is_stepwise:  # The file may have no faults to move.
-        return "Reduce workload.rate, or let `ready` answer only when the node can serve."
-    return f'Start the faults later, such as at = "{ceil(max(2 * fault_ns, first_ok_ns) / 1e9) + 1}s".'
-
-
-def _without_followers(calls: list[Call]) -> list[Call]:
-    """Leave out the operations that a node always refused while another node served them."""
-    served = {(call.invoked.node, call.invoked.f) for call in calls if call.outcome == "ok"}
-    names = {f for _, f in served}
-    return [
-        call
-        for call in calls
-        if (call.invoked.node, call.invoked.f) in served or call.invoked.f not in names or call.error == "net-timeout"
-    ]
-
-
 def _never_succeeded(recording: Recording) -> Iterator[str]:
     """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
     calls = calls_of(recording)
@@ -254,14 +132,21 @@ def _never_succeeded(recording: Recording) -> Iterator[str]:
         tries = calls_of(recording, f)
         if len(tries) < MIN_TRIES and recording.declared.pattern:  # A script may send only what a fault must hit.
             continue
-        advice = f"Repair {f}, or leave it out in workload.options (chaosctl test: --without {f})."
-        if tries[0].error == "net-timeout":
-            advice = _longer_timeout(recording)
-        if len(tries) < MIN_TRIES and tries[0].error != "not-supported":
-            advice = f'Set duration = "{ceil(recording.declared.load_end_ns / 1e9 * 2 * MIN_TRIES / len(tries))}s".'
-        unmatched = _unmatched_answers(recording)
-        cause = f"{unmatched}. {REPLY_TO_REQUEST}" if unmatched else f" ({_error_text(tries[0])}). {advice}"
-        yield f"No {f} succeeded, of {len(tries)} sent{cause}"
+        why = f"No {f} succeeded, of {len(tries)} sent"
+        if unmatched := unmatched_answers(recording):
+            yield f"{why}{unmatched}. {REPLY_TO_REQUEST}"
+        else:
+            yield f"{why} ({error_text(tries[0])}). {_advice_on_tries(recording, tries)}"
+
+
+def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
+    """Advise how to make an operation succeed of which all these tries failed."""
+    f, error = tries[0].invoked.f, tries[0].error
+    if len(tries) < MIN_TRIES and error != "not-supported":
+        return f'Set duration = "{ceil(recording.declared.load_end_ns / 1e9 * 2 * MIN_TRIES / len(tries))}s".'
+    if error == "net-timeout":
+        return timeout_advice(recording)
+    return f"Repair {f}, or leave it out in workload.options (chaosctl test: --without {f})."
 
 
 def _may_be_delayed(recording: Recording) -> bool:
@@ -274,23 +159,6 @@ def _may_be_delayed(recording: Recording) -> bool:
     if recording.declared.pattern or not recording.operations:
         return True
     return any(call.error in ("net-timeout", NOT_SENT) for call in calls_of(recording))
-
-
-def _error_text(call: Call) -> str:
-    error = ": ".join(str(part) for part in call.last.error or ["no answer"] if part)
-    return f"{call.invoked.f} through {call.last.node}: {error[:MAX_ERROR_CHARS]}"
-
-
-def _longer_timeout(recording: Recording) -> str:
-    return f'If answers take longer, set workload.timeout = "{5 * recording.declared.timeout:g}s".'
-
-
-def _never_worked(recording: Recording) -> Iterator[str]:
-    if not any(row.type == "ok" for row in recording.operations):
-        yield f"No operation succeeded in the whole run. {advice_on_failures(recording)}".strip()
-    leader_event = recording.declared.leader_event
-    if leader_event is not None and not node_events(recording, leader_event):
-        yield "No node became leader in the whole run. Start the faults later."
 
 
 def _own_bugs(recording: Recording) -> Iterator[str]:

@@ -19,9 +19,10 @@ from chaosctl.history.findings import Findings, ThresholdResult
 from chaosctl.history.recording import Recording
 from chaosctl.text import plural
 from chaosctl.verdict.advice import not_applicable
-from chaosctl.verdict.coverage import missing_need, reasons_for_unknown
+from chaosctl.verdict.coverage import reasons_for_unknown
 from chaosctl.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
 from chaosctl.verdict.machine import busy_machine, is_disturbed, rate_not_kept
+from chaosctl.verdict.needs import missing_need
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, Verdict, in_report_order, untested
 from chaosctl.verdict.thresholds import judge_thresholds
 

@@ -3,7 +3,8 @@
 import pytest
 
 from chaosctl.history.records import MessageRow
-from chaosctl.verdict.coverage import missing_need, reasons_for_unknown
+from chaosctl.verdict.coverage import reasons_for_unknown
+from chaosctl.verdict.needs import missing_need
 from tests.checkers.stories import Story
 
 LEADS = {"leader_event": "became_leader", "stepped_down_event": "stepped_down"}

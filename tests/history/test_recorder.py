@@ -5,9 +5,10 @@ import pytest
 
 from chaosctl.errors import RunError
 from chaosctl.history import recorder as recorder_module
-from chaosctl.history.recorder import MAX_REMEMBERED_IDS, ROWS_PER_BATCH, Recorder, RowsFile, SeenEvents
+from chaosctl.history.recorder import ROWS_PER_BATCH, Recorder, RowsFile
 from chaosctl.history.recording import RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
+from chaosctl.history.seen_events import MAX_REMEMBERED_IDS, SeenEvents
 
 DECLARED = RunInfo("x", ("n1",), "p", {}, {}, "w", {}, 1, None, None, 1.0, 1.0, 1, 2)
 

@@ -1,0 +1,50 @@
+"""The signs that a write is lost and not merely late, for all data types."""
+
+from collections import defaultdict
+
+from chaosctl.history.calls import calls_of
+from chaosctl.history.downtimes import NEVER
+from chaosctl.history.events import key_of
+from chaosctl.history.phases import end_of, occurrences
+from chaosctl.history.recording import Recording
+from chaosctl.history.visibility.accesses import Read, Write, hash_keys
+
+
+def missed_by_final_reads(reads: list[Read]) -> set[Write]:
+    """Return the writes that a node's final read missed, and that the node did not return when asked again."""
+    missed: defaultdict[tuple[str, str], set[Write]] = defaultdict(set)
+    for read in (read for read in reads if read.call.invoked.final):
+        place, shown = (read.call.invoked.node, read.key), hash_keys(read.values)
+        missed[place] = {write for write in missed[place] if write.value not in shown}.union(read.missed)
+    return set().union(*missed.values())
+
+
+def vanished_writes(reads: list[Read]) -> dict[Write, list[Read]]:
+    """Return the writes that reads missed after the last read that returned them, each with these reads."""
+    last_seen = {(read.key, value): read.begun for read in reads for value in hash_keys(read.values)}
+    vanished: defaultdict[Write, list[Read]] = defaultdict(list)
+    for read in reads:
+        for write in read.missed:
+            if last_seen.get((write.key, write.value), -1) < read.begun:
+                vanished[write].append(read)
+    return vanished
+
+
+def rolled_back(recording: Recording, vanished: dict[Write, list[Read]], reads: list[Read]) -> set[Write]:
+    """Return the writes that vanished on every node after a crash."""
+    nodes = {read.call.last.node for read in reads}
+    crashes = [fault.end_ns for fault in occurrences(recording, end_of(recording)) if fault.row.kind == "crash"]
+    lost = set()
+    for write, missing in vanished.items():
+        restart_ns = min((time for time in crashes if time > write.call.invoked.time), default=NEVER)
+        if nodes == {read.call.last.node for read in missing if read.call.ended_ns >= restart_ns}:
+            lost.add(write)
+    return lost
+
+
+def unread_nodes(recording: Recording) -> set[str]:
+    """Return the nodes that answered no attempt of some final read."""
+    finals = [call for call in calls_of(recording) if call.invoked.final]
+    asked = [(call.invoked.node, call.invoked.f, key_of(call.invoked.value)) for call in finals]
+    done = {request for request, call in zip(asked, finals, strict=True) if call.outcome == "ok"}
+    return {node for node, _, _ in set(asked) - done}

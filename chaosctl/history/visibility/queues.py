@@ -1,0 +1,61 @@
+"""What the consumers of queues and logs miss. Each read returns only a part of the messages."""
+
+from bisect import bisect_left
+
+from chaosctl.history.calls import answered, calls_of
+from chaosctl.history.downtimes import NEVER
+from chaosctl.history.recording import Recording
+from chaosctl.history.visibility.accesses import (
+    ONLY_KEY,
+    Read,
+    Visibility,
+    Write,
+    acknowledged_before,
+    acknowledged_between,
+    acknowledged_by_key,
+    hash_key,
+    hash_keys,
+    keyed_writes,
+)
+from chaosctl.history.visibility.losses import missed_by_final_reads
+
+
+def of_queue(recording: Recording) -> Visibility:
+    """A dequeue that finds nothing misses the waiting messages, unless unanswered dequeues may have taken them all."""
+    writes = [Write(call, ONLY_KEY, hash_key(call.invoked.value)) for call in answered(recording, "enqueue")]
+    reads = [
+        Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in answered(recording, "dequeue")
+    ]
+    taken = {hash_key(value): read.begun for read in reversed(reads) for value in read.values}
+    unanswered = [call.invoked.index for call in calls_of(recording, "dequeue") if call.outcome == "info"]
+    acknowledged, since = acknowledged_by_key(writes)[ONLY_KEY], -1
+    waiting: list[Write] = []
+    empty_reads = [read for read in reads if not read.values]
+    for read in empty_reads:
+        waiting += acknowledged_between(acknowledged, since, read.begun)
+        since = read.begun
+        waiting = [write for write in waiting if taken.get(write.value, NEVER) > since]
+        missed = [write for write in waiting if taken.get(write.value, NEVER) > read.call.last.index]
+        read.missed = missed if len(missed) > bisect_left(unanswered, read.call.last.index) else []
+    missing = {write for write in writes if write.value not in taken}
+    lost = missing.intersection(waiting)
+    if len(lost) <= len(unanswered):  # Each unanswered dequeue may have taken one.
+        lost = set()
+    return Visibility(writes, reads, lost, is_exact=lost == missing)
+
+
+def of_logs(recording: Recording) -> Visibility:
+    """A poll may stop early. It misses the messages that it skips, or all from its offset on if it returns none."""
+    writes = keyed_writes(recording, "send")
+    by_key, reads = acknowledged_by_key(writes), []
+    offsets = {write: write.call.result for write in writes}
+    for call in answered(recording, "poll"):
+        for key, first in call.invoked.value.items():
+            log = call.result.get(key, [])
+            read = Read(call, key, [message for _, message in log])
+            last = max((offset for offset, _ in log), default=NEVER)
+            shown = hash_keys(read.values)
+            earlier = acknowledged_before(by_key[key], call)
+            read.missed = [write for write in earlier if first <= offsets[write] <= last and write.value not in shown]
+            reads.append(read)
+    return Visibility(writes, reads, missed_by_final_reads(reads))
