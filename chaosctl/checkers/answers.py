@@ -105,6 +105,7 @@ class _Request:
 
 
 def _delivered_requests(recording: Recording) -> list[_Request]:
+    """Return the requests of clients that reached a node, each with the time of its first answer."""
     nodes = set(recording.declared.nodes)
     in_transit: dict[int, _Request] = {}
     by_msg_id: dict[tuple[str, int | None], _Request] = {}
@@ -114,7 +115,7 @@ def _delivered_requests(recording: Recording) -> list[_Request]:
             delivered.append(in_transit.pop(row.id))
             delivered[-1].read_ns = row.time
         elif row.status != "sent" or (row.dest in nodes and row.process in nodes):
-            continue
+            continue  # Neither a request nor an answer.
         elif row.dest in nodes and row.in_reply_to is None:
             by_msg_id[row.process, row.msg_id] = in_transit[row.id] = _Request(row.dest, row.type, row.time)
         elif (request := by_msg_id.get((row.dest, row.in_reply_to))) and request.answered_ns is None:

@@ -210,7 +210,9 @@ def _faults(options: Options) -> list[TomlTable]:
     The last window ends with the workload.
     """
     faults = _untimed_faults(options)
-    slots, interval = 2 * len(faults), _interval(options, faults)
+    if not faults:
+        return []
+    slots, interval = 2 * len(faults), _interval(options, faults)  # Each fault has a gap and a window.
     if slots * interval > options.time_limit * ROUNDING_TOLERANCE:
         raise BadInput(
             f"--nemesis-interval: {', '.join(fault['name'] for fault in faults)} take {duration_text(interval)} each,"
@@ -244,16 +246,16 @@ def _interval(options: Options, faults: list[TomlTable]) -> float:
 
 @dataclass(frozen=True)
 class _Window:
-    """A fault's recurring window: it starts at `begin` seconds, lasts `step` seconds, and has the period `every`."""
+    """A fault's recurring window: it starts at `begin` seconds, lasts `length` seconds, and has the period `every`."""
 
     begin: float
-    step: float
+    length: float
     every: str
 
 
 def _timed_fault(fault: TomlTable, window: _Window) -> TomlTable:
     """Return the fault with a random length that covers at least its window."""
-    lengths = _random_range(*(share * window.step for share in LENGTH_FACTORS))
+    lengths = _random_range(*(share * window.length for share in LENGTH_FACTORS))
     return fault | {"at": duration_text(window.begin), "every": window.every, "duration": lengths}
 
 
@@ -262,15 +264,15 @@ def _timed_crashes(fault: TomlTable, window: _Window) -> list[TomlTable]:
 
     Quick restarts expose IDs that are derived from the start time. The outage exposes senders that stop retrying.
     """
-    gap = min(MIN_KILL_GAP_S, window.step / 6)
-    kills = [max(share * window.step, number * gap) for number, share in enumerate((*RESTART_SHARES, OUTAGE_SHARE))]
+    gap = min(MIN_KILL_GAP_S, window.length / 6)
+    kills = [max(share * window.length, number * gap) for number, share in enumerate((*RESTART_SHARES, OUTAGE_SHARE))]
     begins = [duration_text(round(window.begin + kill, 3)) for kill in kills]
-    downtime = _random_range(0.0, min(MAX_QUICK_RESTART_S, RESTART_SHARES[1] * window.step / 2))
+    downtime = _random_range(0.0, min(MAX_QUICK_RESTART_S, RESTART_SHARES[1] * window.length / 2))
     restarts = [
         {"name": f"{fault['name']}-restarted-{number}", "at": at, "restart_after": downtime}
         for number, at in enumerate(begins[:-1], 1)
     ]
-    rest = window.step - kills[-1]
+    rest = window.length - kills[-1]
     outage = {"at": begins[-1], "restart_after": _random_range(*(share * rest for share in LENGTH_FACTORS))}
     return [fault | {"every": window.every} | table for table in [*restarts, outage]]
 

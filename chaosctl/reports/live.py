@@ -47,7 +47,8 @@ def links_text(nodes: Sequence[str], cut: set[tuple[str, str]]) -> str:
     severed = [pair for pair in combinations(nodes, 2) if pair in cut and pair[::-1] in cut]
     sides = _sides(nodes, severed)
     across = sum(len(left) * len(right) for left, right in combinations(sides, 2))
-    if cut and len(severed) == across and len(cut) == 2 * across:
+    is_partition = len(severed) == across and len(cut) == 2 * across  # Exactly the links between sides, both ways.
+    if cut and is_partition:
         return " ╫ ".join(" ".join(side) for side in sides)
     both = [f"{left} ╫ {right}" for left, right in severed]
     one_way = [f"{left} ↛ {right}" for left, right in sorted(cut) if (right, left) not in cut]
@@ -130,13 +131,18 @@ class _Screen:
             if share is None:
                 text.append("·", style="dim")
             else:
-                style = "green" if share > 0.99 else "yellow" if share > 0 else "red"
-                text.append(LEVELS[max(1, round(share * 8))], style=style)
+                text.append(LEVELS[max(1, round(share * (len(LEVELS) - 1)))], style=_colour(share))
         return text
 
     def _faults(self) -> Text:
         active = self._conductor.schedule.active()
         return Text("faults         " + (", ".join(active) if active else "none"), style="red" if active else "dim")
+
+
+def _colour(availability: float) -> str:
+    if availability > 0.99:
+        return "green"
+    return "yellow" if availability > 0 else "red"
 
 
 def _sides(nodes: Sequence[str], severed: Sequence[tuple[str, str]]) -> list[list[str]]:

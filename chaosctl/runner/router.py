@@ -30,6 +30,9 @@ MAX_QUOTED_BYTES = 200
 MAX_JSON_DEPTH = 100
 """Deeper nesting could overflow the stack of code that walks a message recursively."""
 
+_LINE = b'{"src":"%b","dest":"%b","body":%b}'
+"""An envelope around a body that is already encoded."""
+
 _BRACKET = re.compile(rb'"(?:[^"\\]|\\.)*"|(?P<open>[\[{])|(?P<close>[\]}])')
 """Also matches whole strings, so that the brackets in them are skipped."""
 
@@ -116,7 +119,7 @@ class Router:
 
     def client_sent(self, client: str, dest: str, body: dict[str, Any]) -> None:
         raw = _encode(body)
-        line = b'{"src":"%b","dest":"%b","body":%b}' % (client.encode(), dest.encode(), raw)
+        line = _LINE % (client.encode(), dest.encode(), raw)
         header = Header(type=body["type"], msg_id=body.get("msg_id"))
         self._send(client, Envelope(client, dest, msgspec.Raw(raw)), header, line)
 
@@ -162,6 +165,7 @@ class Router:
             )
 
     def _send(self, process: str, envelope: Envelope, header: Header, line: bytes) -> None:
+        """Log a message, show it to the triggers, and let the network decide what becomes of it."""
         self.count += 1
         now_ns = self._runtime.now_ns()
         message = Message(self.count, process, envelope.dest, header.type, len(line))
@@ -188,6 +192,7 @@ class Router:
         self._journal.message(row)
 
     def _dispatch(self, message: Message, delivery: Delivery, line: bytes, now_ns: int) -> None:
+        """Carry out the network's decision: hold the message, drop it, or schedule the arrival of each copy."""
         if delivery.held:
             self._held[message.id] = line
             return
@@ -203,6 +208,7 @@ class Router:
                 self._runtime.call_at(due_ns, arrive, self.network.rank(message, due_ns))
 
     def _arrive(self, message: Message, line: bytes, delivery: Delivery, now_ns: int | None = None) -> None:
+        """Deliver a message that is due, unless its link was cut while it was in transit."""
         now_ns = self._runtime.now_ns() if now_ns is None else now_ns
         occurrence = self.network.is_cut(message, now_ns)
         if occurrence is not None:
@@ -267,7 +273,7 @@ class Router:
         msg_id = request.get("msg_id")
         reply = self.services[service].answer(envelope.src, request)
         raw = msgspec.Raw(_encode(reply if msg_id is None else reply | {"in_reply_to": msg_id}))
-        answer = b'{"src":"%b","dest":"%b","body":%b}' % (service.encode(), envelope.src.encode(), bytes(raw))
+        answer = _LINE % (service.encode(), envelope.src.encode(), bytes(raw))
         header = Header(type=str(reply["type"]), in_reply_to=msg_id if isinstance(msg_id, int) else None)
         self._send(service, Envelope(service, envelope.src, raw), header, answer)
         return ""

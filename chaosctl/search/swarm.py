@@ -182,15 +182,17 @@ def _narrowed(fault: LinkFault, node: str, types: Sequence[str], random: Random)
     by_type, by_node = random.choice(((True, False), (False, True), (True, True)))
     if by_type and types and not affects_clients:
         changes["message"] = random.choice(types)
-    free = [end for end in ("dest", "source") if getattr(fault, end) in (None, "all")]
-    if by_node and free:
-        changes[free[0] if len(free) == 1 or random.random() < 0.5 else free[1]] = node
+    open_ends = [end for end in ("dest", "source") if getattr(fault, end) in (None, "all")]
+    if by_node and open_ends:
+        takes_first = len(open_ends) == 1 or random.random() < 0.5
+        changes[open_ends[0] if takes_first else open_ends[1]] = node
     if hasattr(fault, "probability"):
         changes["probability"] = 1.0
     is_timed = isinstance(fault, Delay) and (fault.latency is not None or fault.amount is not None)
     if is_timed and not affects_clients:  # A client gives up after its timeout, and nodes may ignore what comes later.
-        late = NARROW_DELAY_S.low * (NARROW_DELAY_S.high / NARROW_DELAY_S.low) ** random.random()
-        changes |= {"latency": None, "amount": Range(0.0, late)}
+        # Log-uniform, so that each order of magnitude is equally likely.
+        longest_s = NARROW_DELAY_S.low * (NARROW_DELAY_S.high / NARROW_DELAY_S.low) ** random.random()
+        changes |= {"latency": None, "amount": Range(0.0, longest_s)}
     return changes
 
 
