@@ -2,6 +2,8 @@
 
 import pytest
 
+from chaosctl.history.records import Event
+from chaosctl.node.messages import RUNNER
 from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
 
@@ -61,3 +63,13 @@ def test_refusal_without_a_request_is_ignored():
     story = Story(REFUSED, options={"accounts": 3, "balance": 100})
     story.call("transfer", 600, 700, "fail:abort", value={"from": "a0", "to": "a1", "amount": 1})
     assert judge_check("refusals-justified", story.recording()).valid == "pass"
+
+
+def test_lost_data_justifies_any_refusal():
+    story = Story(REFUSED, options={"accounts": 3, "balance": 100})
+    story.call("transfer", 400, 600, "fail:abort", value={"from": "a0", "to": "a1", "amount": 1})
+    recording = story.recording()
+    recording.events.insert(0, Event(time=1, node="n2", role=RUNNER, event="started", fields={"wiped": True}))
+    result = judge_check("refusals-justified", recording)
+    assert result.valid == "pass"
+    assert "None was compared" in result.why

@@ -325,3 +325,8 @@ def test_runs_on_processes_are_kept_below_the_comparison(ask):
     first, second = json.loads(ran.stdout)["columns"]
     assert "1-nodes-1" in first["runs"][0]
     assert "2-nodes-2" in second["runs"][0]
+
+
+def test_detailed_legend_explains_the_sign_of_a_lower_bound():
+    document = as_document(compared([outcome(0)], [outcome(0)]))
+    assert ">=:" in render(document, UNICODE, 80, details=True)
