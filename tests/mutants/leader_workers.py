@@ -182,7 +182,13 @@ LEADER_WORKERS = (
     Mutant(
         "leader-workers",
         "believes-its-clock",
-        (Edit("ForwardClock.now", "self.passed += max(now - self.last, 0.0)", "self.passed += now - self.last"),),
+        (
+            Edit(
+                "ForwardClock.now",
+                "self._elapsed += max(now - self._last_reading, 0.0)",
+                "self._elapsed += now - self._last_reading",
+            ),
+        ),
         "no-task-lost",
         "leader-workers/clock-set-back",
     ),
