@@ -150,11 +150,9 @@ def _earlier_twins(updates: list[Pending]) -> dict[int, int] | None:
     return twins
 
 
+# This is not a method of `Plan`, because the reference cycle would delay freeing a large plan.
 def _return_points(steps: Sequence[Step], transitions: Transitions, bits: list[int]) -> Iterator[ReturnPoint]:
-    """Yield the return points in order, and append each step's bit to `bits`.
-
-    This is not a method of `Plan`, because the reference cycle would delay freeing a large plan.
-    """
+    """Yield the return points in order, and append each step's bit to `bits`."""
     read_names, blind_names = transitions.model.reads, transitions.model.blind
     kinds: dict[tuple[str, Any], tuple[int, int]] = {}
     pending: list[tuple[int, int]] = []  # A heap of (row of the return, position in `steps`).
