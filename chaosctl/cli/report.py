@@ -26,7 +26,7 @@ def report(
     save_baseline: Annotated[
         bool, typer.Option("--save-baseline", help="Simulate the experiments RUNS and save a baseline for each.")
     ] = False,
-    show_all: Annotated[bool, typer.Option("--all", help="Show all metrics, not only eight.")] = False,
+    show_all: Annotated[bool, typer.Option("--all", help="Show all metrics, not only the main ones.")] = False,
     start: Annotated[
         str | None, typer.Option("--from", metavar="TIME", help="Start the transcript at this time: 1500ms.")
     ] = None,

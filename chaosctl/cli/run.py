@@ -38,7 +38,7 @@ def run(
     overrides: Overrides = None,
     baseline: WithBaseline = False,
     results: Results = Path("results"),
-    show_all: Annotated[bool, typer.Option("--all", help="Show all metrics, not only eight.")] = False,
+    show_all: Annotated[bool, typer.Option("--all", help="Show all metrics, not only the main ones.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run.")] = False,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Show what nodes write to stderr.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only the verdict.")] = False,

@@ -234,7 +234,7 @@ def find_runs(names: Sequence[str], results: Path) -> list[Path]:
 
 def save_command(results: Path, command: CommandRuns) -> None:
     """Record the runs and errors of a command. A single run needs no record, since it is the newest."""
-    if not results.is_dir():
+    if not results.is_dir() or not os.access(results, os.W_OK):  # The run has reported that.
         return
     if command.errors or len(command.runs) > 1:
         write_json(results / LAST_COMMAND, msgspec.structs.replace(command, newest=_newest_name(results)))

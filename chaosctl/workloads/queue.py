@@ -5,7 +5,7 @@ from itertools import count
 from random import Random
 from typing import Any
 
-from chaosctl.workloads.workload import Invocation, Options, Outcome, Workload
+from chaosctl.workloads.workload import Invocation, Options, Outcome, Share, Workload
 
 MAX_DRAINS = 30
 """Maximum number of extra final dequeues while messages may be left. A single one could come too early."""
@@ -17,7 +17,7 @@ MAX_DELIVERIES = 20
 class QueueOptions(Options, frozen=True):
     """What clients do. All other operations enqueue a message."""
 
-    dequeues: float = 0.55
+    dequeues: Share = 0.55
     """Share of dequeues. With more than half, the queue stays short."""
 
     def shares(self) -> dict[str, float]:

@@ -46,7 +46,7 @@ def test_the_documentation_has_seven_short_pages():
     read = [page.read_text("utf-8") for page in english if page.name != "reference.md"]
     # Generated tables and the reference are looked up, not read.
     texts = [write_tables.TABLE.sub("", write_findings.TABLE.sub("", text)) for text in read]
-    assert sum(len(re.findall(r"[^\s|%]+", text)) for text in texts) <= 8_000
+    assert sum(len(re.findall(r"[^\s|%]+", text)) for text in texts) <= 9_000
 
 
 def test_claims_have_the_same_verdict_in_both_languages():

@@ -32,8 +32,11 @@ os.execvp("python3", ["python3", program, *options])
 
 IN_CI = (
     "duration=4s",
-    "workload.rate=50",
-    'faults=[{ kind = "partition", shape = "isolate", target = "n1", at = "500ms", duration = "2s" }]',
+    "workload.rate=25",
+    "workload.clients=3",  # With patient clients, and only three, a slow machine is not overloaded.
+    "workload.max_clients=3",
+    "workload.timeout=5s",
+    'faults=[{ kind = "partition", shape = "isolate", target = "n1", at = "500ms", duration = "3s" }]',
 )
 """One isolation in place of the default plan, which `make conformance` waits for."""
 
