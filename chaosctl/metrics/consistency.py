@@ -47,8 +47,8 @@ class LostWrites:
         visibility = visibility_of(recording)
         if not visibility.lost and not any(read.call.invoked.final for read in visibility.reads):
             return []
-        samples = sum(write.call.outcome == "ok" for write in visibility.writes)
-        times = [write.call.ended_ns for write in visibility.lost if write.call.outcome == "ok"]  # Others: dirty reads.
+        samples = sum(write.call.outcome == "ok" or write in visibility.lost for write in visibility.writes)
+        times = [write.call.ended_ns for write in visibility.lost]
         return counts_by_phase(observed, times, samples, at_least=not visibility.is_exact)
 
 

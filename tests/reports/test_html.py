@@ -189,6 +189,7 @@ def test_dark_mode_is_not_printed(opened, store):
     assert grounds == ["rgba(255, 255, 255, 1)", "rgba(22, 24, 28, 1)", "rgba(255, 255, 255, 1)"]
 
 
+@pytest.mark.conformance
 def test_large_run_stays_small_and_opens_quickly(opened):
     recording = Recording(declare())
     for number in range(100_000):

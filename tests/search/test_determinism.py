@@ -54,7 +54,7 @@ def test_pattern_without_leak_passes():
     assert set(differences(LEAKY.replace('broken = "{leak}"', ""), 4, traced_leaky).values()) == {None}
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_built_in_experiment_is_deterministic():
     """In two processes with other hash seeds, each seed cold in one and warm in the other, faults as shipped."""
     paths = SHIPPED if IS_FULL else SAMPLE

@@ -68,7 +68,7 @@ def test_all_single_faults_take_effect_and_pass() -> None:
     assert done.exit_code == ExitCode.PASSED
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_pairs_pass_and_reach_recovery() -> None:
     here = Here()
     done = explored(breadth=Breadth(pairs=True, limit=500), here=here)

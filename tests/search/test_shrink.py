@@ -108,7 +108,7 @@ def test_a_run_that_does_not_fail_is_not_shrunk() -> None:
         shrink(planted("system.nodes=3", "duration=50ms", "faults=[]"), 1, Budget())
 
 
-@pytest.mark.thorough
+@pytest.mark.conformance
 def test_command_prints_the_resulting_file(tmp_path: Path) -> None:
     file = tmp_path / "planted.toml"
     file.write_text(PLANTED, encoding="utf-8")

@@ -1,7 +1,5 @@
 """What the reads of sets and lists miss. A read returns all elements, so it shows exactly which writes it lacks."""
 
-from collections.abc import Hashable
-
 from chaosctl.history.calls import answered, calls_of
 from chaosctl.history.downtimes import NEVER
 from chaosctl.history.event_types.business import TaskAccepted
@@ -24,12 +22,11 @@ from chaosctl.history.visibility.losses import missed_by_final_reads, rolled_bac
 
 
 def of_growing_set(recording: Recording) -> Visibility:
-    """As in Jepsen's set-full, an element that a read has returned must stay, even if its add was not answered."""
+    """Only an acknowledged element can be lost. One that was merely read and then vanished is a dirty read."""
     adds = [call for call in calls_of(recording) if call.invoked.f != "read"]
     writes = [Write(call, ONLY_KEY, hash_key(call.invoked.value)) for call in adds]
     reads = [Read(call, ONLY_KEY, as_list(call.result)) for call in answered(recording, "read")]
     result = _collections(writes, reads)
-    result.lost |= _undone_adds(writes, reads)
     unread = unread_nodes(recording)  # They may still have what they acknowledged.
     result.lost = {write for write in result.lost if write.call.last.node not in unread}
     return result
@@ -106,18 +103,3 @@ def _collections(writes: list[Write], reads: list[Read]) -> Visibility:
         earlier = acknowledged_before(by_key[read.key], read.call)
         read.missed = [write for write in earlier if write.value not in shown]
     return Visibility(writes, reads, missed_by_final_reads(reads))
-
-
-def _undone_adds(writes: list[Write], reads: list[Read]) -> set[Write]:
-    """Return the indeterminate adds that a read returned and a later final read lacks."""
-    indeterminate = {write.value: write for write in writes if write.call.outcome == "info"}
-    if not indeterminate:
-        return set()
-    undone: set[Hashable] = set()
-    returned: set[Hashable] = set()
-    for read in reads:
-        if read.call.invoked.final:
-            undone |= returned - hash_keys(read.values)
-        else:
-            returned |= indeterminate.keys() & hash_keys(read.values)
-    return {indeterminate[value] for value in undone}
