@@ -104,7 +104,7 @@ def _cell(value: dict[str, Any] | None, unit: str) -> str:
     if value is None:
         return "-"
     text = amount(float(f"{value['median']:.3g}"), unit)
-    return f"> {text}" if value["at_least"] else text
+    return f">= {text}" if value["at_least"] else text
 
 
 def write(page: Path, word: str) -> None:
