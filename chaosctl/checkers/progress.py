@@ -21,7 +21,8 @@ from chaosctl.history.event_types.runner import (
 )
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.advice import advice_on_failures
+from chaosctl.verdict.advice import advice_on_failures, timeout_advice
+from chaosctl.verdict.liveness import suspected
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, overdue, passed, untested, violated
 
 MAX_EVIDENCE_LINES = 6
@@ -113,12 +114,20 @@ def _outage(recording: Recording) -> CheckResult | None:
     ]
     if advice := _timeout_advice(recording) or _overload_advice(recording):
         return untested(f"{why} {advice}", *evidence)
+    if worst.is_required and worst.error == "net-timeout" and _was_never_answered(recording, worst.kind):
+        # Nothing shows that clients wait long enough even for a healthy system.
+        return suspected(untested(why, *evidence), recording.declared.timeout_advice or timeout_advice(recording))
     why += f' If it needs longer, set recovery_timeout = "{max(1, round(4 * outage.timeout_ns / 1e9))}s".'
     if not worst.is_required:
         return untested(why, *evidence)
     # The timeout is generous, so a busy machine may take half of it. A node that is still down is itself the finding.
     needs_ns = outage.timeout_ns // 2
     return overdue(why, *evidence, since_ns=outage.since_ns, waits_for=(), needs_ns=needs_ns, until_ns=outage.time)
+
+
+def _was_never_answered(recording: Recording, kind: str) -> bool:
+    """Return whether no operation of this kind got an answer. If the history has none, all operations count."""
+    return not any(call.is_answered for call in calls_of(recording, kind) or calls_of(recording))
 
 
 def _overload_advice(recording: Recording) -> str:

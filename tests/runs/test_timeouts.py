@@ -46,6 +46,16 @@ def test_the_suggested_timeouts_work(simulate, tmp_path):
     assert simulate(text, overrides=better).verdict == "pass"
 
 
+@pytest.mark.parametrize(("latency", "timeout"), [("100ms", "150ms"), ("100ms", "300ms"), ("1ms", "3ms")])
+def test_impatient_clients_do_not_fail_a_correct_pattern(simulate, latency, timeout):
+    """An operation takes at least two round trips, so none is answered in time."""
+    text, common = far_apart("quorum-register"), [f"network.latency={latency}", "grace=2s"]
+    run = simulate(text, overrides=[*common, f"workload.timeout={timeout}"])
+    assert run.verdict == "unknown"
+    better = re.findall(r'workload.timeout = "(.+?)"', run.why)[0]
+    assert simulate(text, overrides=[*common, f"workload.timeout={better}"]).verdict == "pass"
+
+
 def test_only_explicit_timeouts_are_saved():
     given = dump(plan_of(far_apart("raft"), overrides=["workload.timeout=1s"]).experiment)
     assert plan_of(given).experiment.workload.timeout == 1
