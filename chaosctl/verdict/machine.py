@@ -18,6 +18,9 @@ MAX_SERIAL_MESSAGES = 10
 MIN_SERVED_SHARE = 0.6
 """With late messages, a pattern still serves this share of its usual load. See `runtimes.delays.MAX_LATENESS_RATIO`."""
 
+HARMLESS_DELAY_SHARE = 0.1
+"""A delay below this share of the clients' timeout makes the answers of your own system slower, but none fails."""
+
 MAX_LOST_SHARE = 0.05
 """If delays take more of a run than this, its metrics cannot be compared with those of other runs."""
 
@@ -41,7 +44,8 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
     """
     declared = recording.declared
     spans = Phases.of(recording).spans(phase)
-    disturbed_ns = sum(lost_ns(recording, *span) for span in spans)
+    min_delay_ns = HARMLESS_DELAY_SHARE * declared.timeout * 1e9 if unit == "share" and not declared.pattern else 0
+    disturbed_ns = sum(lost_ns(recording, *span, min_delay_ns) for span in spans)
     disturbed_share = disturbed_ns / max(1, sum(end - start for start, end in spans))
     late_ns = MAX_SERIAL_MESSAGES * max((event.mean_ns for event in events_of(recording, MessagesLate)), default=0)
     lag_ns = 0.0
