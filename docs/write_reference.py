@@ -28,6 +28,8 @@ TABLES: dict[str, type[BaseModel]] = {
     "`[system.service]`": model.Service,
     "`[system.service.operations]`": model.Operations,
     "A request of a service": model.Request,
+    "`[system.services.NAME]`": model.Component,
+    "An operation of an application": model.Action,
     "`[network]`": model.Network,
     "`[[network.links]]`": model.LinkRule,
     "`[disk]`": model.Disk,
@@ -37,6 +39,7 @@ TABLES: dict[str, type[BaseModel]] = {
     "`when`": model.When,
     "`match`": model.Match,
     "`[expect]`": model.Expect,
+    "`[expect.effects]` and `[expect.pending]`": model.EffectQuery,
     "`[[expect.thresholds]]`": model.Threshold,
 }
 INTRODUCTION = """# Reference

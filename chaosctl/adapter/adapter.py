@@ -24,6 +24,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from chaosctl.adapter.driver import FILE, Instructions, SystemDriver
+from chaosctl.adapter.query import QueryRequest
 from chaosctl.errors import REFUSED
 from chaosctl.events import TERMINATED
 from chaosctl.linux.namespaces import enter
@@ -32,7 +33,7 @@ from chaosctl.linux.process_tree import descendants
 from chaosctl.masking import mask
 from chaosctl.node.host import SETTINGS_VARIABLE, read_settings
 from chaosctl.node.messages import RUNNER, ErrorCode
-from chaosctl.systems.system import READ_ONLY, VALUE_FIELDS, Indeterminate, Refused, System
+from chaosctl.systems.system import READ_ONLY, Indeterminate, Refused, System
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.adapter.adapter import main; main()"
 """Uses the runner's import path. With `-m`, a module in the node's data folder could shadow one of ours."""
@@ -78,6 +79,8 @@ def main() -> None:
     for message in map(msgspec.json.decode, sys.stdin.buffer):
         if message["src"] != RUNNER:
             threads.submit(_perform, driver, message, output.answer, time.monotonic() + instructions.timeout)
+        elif message["body"]["type"] == "query":
+            threads.submit(driver.answer_query, msgspec.convert(message["body"], QueryRequest))
         elif message["body"]["type"] == "terminate":
             stopping.set()
             threading.Thread(target=_terminate, args=(programs, output.report), daemon=True).start()
@@ -175,6 +178,7 @@ def _perform(driver: SystemDriver, message: Body, answer: Callable[[Body, Body],
     """Do one operation and answer it. An error says whether the operation may have happened."""
     operation = message["body"]
     name = operation["type"]
+    field = driver.system.value_field(name)
     try:
         if time.monotonic() > deadline:
             raise Refused("no connection was free within the timeout")
@@ -186,7 +190,7 @@ def _perform(driver: SystemDriver, message: Body, answer: Callable[[Body, Body],
         answer(message, {"type": "error", "code": int(code), "text": mask(str(error))})
     else:
         try:
-            answer(message, {"type": f"{name}_ok"} | ({VALUE_FIELDS[name]: value} if name in VALUE_FIELDS else {}))
+            answer(message, {"type": f"{name}_ok"} | ({field: value} if field else {}))
         except TypeError as error:
             _abort(f"{name} of the system description returned a value that is not JSON: {error}")
 

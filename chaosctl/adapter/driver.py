@@ -12,10 +12,11 @@ from typing import Any, NoReturn
 
 import msgspec
 
+from chaosctl.adapter.query import QueryRequest, QueryResult
 from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.experiment.placeholders import as_literal
 from chaosctl.linux.programs import find_program
-from chaosctl.masking import expand
+from chaosctl.masking import expand, mask
 from chaosctl.node.messages import ErrorCode
 from chaosctl.registry import load
 from chaosctl.systems.system import LEADER_EVENTS, OWN_FILE, Indeterminate, Node, Refused, System, load_system
@@ -46,6 +47,8 @@ class Instructions(msgspec.Struct):
     start_timeout: float
     timeout: float
     has_leader: bool = False
+    system_class: str = HTTP_SERVICE
+    """The `System` to load if there is no `kind`."""
 
 
 class SystemDriver:
@@ -53,7 +56,7 @@ class SystemDriver:
 
     def __init__(self, instructions: Instructions, abort: Callable[[str], NoReturn] = sys.exit) -> None:
         kind = instructions.kind
-        system: type[System] = load_system(kind) if kind else load(HTTP_SERVICE)
+        system: type[System] = load_system(kind) if kind else load(instructions.system_class)
         options = msgspec.convert(expand(instructions.options, str if kind else as_literal), system.Options)
         node = msgspec.structs.replace(instructions.node, password=expand(instructions.node.password))
         self._clients: list[Any] = []
@@ -94,6 +97,18 @@ class SystemDriver:
             if self._user_file and refused.is_ambiguous and operation["type"] in ("cas", "acquire", "transfer"):
                 raise Refused(f"{refused}; if this is no outage, add ErrorCode.PRECONDITION_FAILED") from refused
             raise
+
+    def answer_query(self, query: QueryRequest) -> None:
+        """Run a query, and write its result to the file that the runner waits for."""
+        try:
+            values = self._call(self._probe_clients, self.system.query, expand(query.source), query.answer)
+            rows = [value.decode(errors="replace") if isinstance(value, bytes) else value for value in values]
+            result = QueryResult([mask(str(row)) for row in rows if row is not None])
+        except (Refused, Indeterminate) as error:
+            result = QueryResult(error=mask(str(error)))
+        unfinished = Path(f"{query.file}.part")
+        unfinished.write_bytes(msgspec.json.encode(result))
+        unfinished.rename(query.file)
 
     def watch_leader(self, report: Callable[[str, int], None]) -> NoReturn:
         """Report when this node begins or ceases to lead, with the term."""
@@ -144,7 +159,9 @@ class SystemDriver:
         """Abort on a programming error. Turn any other exception except Refused into Indeterminate."""
         try:
             yield
-        except (Refused, Indeterminate):
+        except (Refused, Indeterminate) as error:
+            if not may_fail:
+                self._abort(str(error))
             raise
         except Exception as error:
             text = self._describe(error, method)

@@ -87,6 +87,13 @@ class HttpClient:
                 self._idle[origin].append(connection)
         return Response(response.status, content, response.headers.get("Location"))
 
+    def with_timeout(self, timeout_s: float) -> "HttpClient":
+        """Return a client with another timeout, which shares the cookies of this one."""
+        self.close()  # A single-threaded server must be free for it.
+        other = HttpClient(timeout_s, self._ca_file, self._hostname)
+        other._cookies, other.cookie_values = self._cookies, self.cookie_values
+        return other
+
     def close(self) -> None:
         """Close all idle connections."""
         with self._lock:

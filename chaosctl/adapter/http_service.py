@@ -191,6 +191,15 @@ class HttpService(System):
             values["key"] = prefix * MAX_KEYS + key if isinstance(key, int) else f"{key}-{prefix}"
         return values
 
+    def _send_checked(self, client: HttpClient, request: Request, values: Mapping[str, Any]) -> tuple[Any, str]:
+        """Return the body of a success, and a summary for messages. Raises Refused or Indeterminate otherwise."""
+        response = self._send(client, request, values)
+        document = parse(response.body)
+        summary = f"{request.method} {_path(request, values)}: {self._describe(response)}"
+        _check_status("", request, response.status, summary)
+        _check_success("", request, document, values, summary)
+        return document, summary
+
     def _log_in(self, client: HttpClient) -> dict[str, str]:
         """Return the value of `{token}`, after a login if there is no valid one. Raises Refused."""
         if (request := self.options.login) is None:

@@ -54,14 +54,15 @@ def _http_options(service: Service, node: Node, network: TcpProxy | Packets, key
     unchanged = {"start", "folder", "environment", "member", "headers", "ca_file", "tls_name"}
     return service.model_dump(include=unchanged, exclude_none=True) | {
         "ready": service.endpoints[node.names.index(node.name)] if service.endpoints else service.ready,
-        "operations": {name: _request(request) for name, request in service.operations.given().items()},
-        "login": service.login and _request(service.login),
-        "leader": service.leader and _request(service.leader),
+        "operations": {name: request_options(request) for name, request in service.operations.given().items()},
+        "login": service.login and request_options(service.login),
+        "leader": service.leader and request_options(service.leader),
         "proxies": {place.inside: place.outside for (name, _), place in network.places.items() if name != node.name},
         "key_prefix": key_prefix,
     }
 
 
-def _request(request: Request) -> dict[str, Any]:
+def request_options(request: Request) -> dict[str, Any]:
+    """Return the fields of `http_service.Request`."""
     ((method, path),) = request.methods().items()
     return {"method": method.upper(), "path": path} | request.model_dump(exclude={method}, exclude_defaults=True)

@@ -48,6 +48,7 @@ CHECKS: dict[str, str] = {
     "progress": "chaosctl.checkers.progress:Progress",
     "answers": "chaosctl.checkers.answers:Answers",
     "durable-answers": "chaosctl.checkers.answers:DurableAnswers",
+    "effects": "chaosctl.checkers.effects:Effects",
     "echo": "chaosctl.checkers.maelstrom:Echo",
     "unique-ids": "chaosctl.checkers.maelstrom:UniqueIds",
     "set-full": "chaosctl.checkers.maelstrom:SetFull",

@@ -14,7 +14,7 @@ import typer
 from chaosctl.errors import BadInput
 from chaosctl.experiment.credentials import tables_with_secrets
 from chaosctl.experiment.dump import as_written
-from chaosctl.experiment.model import Experiment, FaultTable, Service
+from chaosctl.experiment.model import Component, Experiment, FaultTable, Service
 from chaosctl.experiment.service import mechanism, needing_packets
 from chaosctl.experiment.suggestions import nearest
 from chaosctl.experiment.toml_positions import path_text
@@ -32,12 +32,20 @@ def resolve_programs(experiment: Experiment, path: Path, *, simulate: bool) -> E
     Raises BadInput if a program, an environment variable or a required Linux feature is missing.
     """
     system = experiment.system
+    if simulate and system.services:
+        raise BadInput(
+            f"{path}: system.services: an application cannot be simulated or explored. "
+            f"To try faults at each of its services and links, use: chaosctl run {path}"
+        )
     key, noun = ("service", "service") if system.service else ("command", "node")
     if simulate:
         raise BadInput(f"{path}: system.{key}: your own {noun} cannot be simulated. Run without --simulate.")
     _require_variables(experiment, path)
     if system.command:
         system = system.model_copy(update={"command": _resolve_command(system.command, path, "system.command")})
+    if system.services:
+        services = {name: _resolve_component(service, path, name) for name, service in system.services.items()}
+        system = system.model_copy(update={"services": services})
     if system.service:
         system = system.model_copy(update={"service": _resolve_service(system.service, path)})
     _require_system(experiment, path)
@@ -63,7 +71,8 @@ def _require_namespaces(experiment: Experiment, path: Path) -> None:
     if mechanism(experiment) == "packets" and (reason := why_not()):
         place = next(needing_packets(experiment), ("system", "service", "network"))
         raise BadInput(f"{path}: {path_text(place)}: needs a network for each node, but {reason}")
-    if system.service and system.service.kind and mechanism(experiment) == "streams" and (reason := why_not()):
+    has_servers = any(service and service.kind for service in (system.service, *system.services.values()))
+    if has_servers and mechanism(experiment) == "streams" and (reason := why_not()):
         typer.echo(f"Other users of this machine can connect to {system.subject} during the run: {reason}", err=True)
 
 
@@ -91,18 +100,32 @@ def _resolve_service(service: Service, path: Path) -> Service:
         resolved["ca_file"] = ca_file = str((path.parent / service.ca_file).absolute())
         if not os.path.isfile(ca_file):
             raise BadInput(f"{path}: system.service.ca_file: no such file: {ca_file}.")
+    return service.model_copy(update=resolved | _resolve_start(service, path, "system.service"))
+
+
+def _resolve_component(service: Component, path: Path, name: str) -> Component:
+    from chaosctl.adapter.servers import SERVERS  # noqa: PLC0415 - only applications need it.
+
+    if service.kind and (missing := SERVERS[service.kind].missing()):
+        raise BadInput(f"{path}: system.services.{name}.kind: {service.kind} is not installed. Run: {missing}")
+    return service.model_copy(update=_resolve_start(service, path, f"system.services.{name}"))
+
+
+def _resolve_start(service: Service | Component, path: Path, key: str) -> dict[str, object]:
+    """Return `start` and `folder` with absolute paths. `key` names the service's table in errors."""
+    resolved: dict[str, object] = {}
     if service.start and service.folder == "{data}":
-        resolved["start"] = _installed_program(service.start, path, "system.service.start")
+        resolved["start"] = _installed_program(service.start, path, f"{key}.start")
     elif service.start:
         base = path.parent if path.is_file() else Path()
         folder = (base / (service.folder or "")).absolute()
         if not os.path.isdir(folder):
-            raise BadInput(f"{path}: system.service.folder: no such folder: {folder}.")
-        located = _installed_program(_with_absolute_paths(service.start, [folder]), path, "system.service.start")
+            raise BadInput(f"{path}: {key}.folder: no such folder: {folder}.")
+        located = _installed_program(_with_absolute_paths(service.start, [folder]), path, f"{key}.start")
         # Only the program and its script are looked for. In `npm start`, a file called start means nothing.
         count = 2 if _script_of(located) else 1
         resolved |= {"start": [*located[:count], *service.start[count:]], "folder": str(folder)}
-    return service.model_copy(update=resolved)
+    return resolved
 
 
 def _resolve_fault(fault: FaultTable, path: Path, key: str) -> FaultTable:

@@ -41,11 +41,12 @@ def hide_secrets(data: dict[str, Any]) -> None:
 
 def tables_with_secrets(data: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the tables of a parsed file in which `${NAME}` has a meaning."""
-    system, faults = data.get("system"), data.get("faults")
-    service = system.get("service") if isinstance(system, dict) else None
+    places = {"system": ("service", "services", "environment"), "expect": ("effects", "pending")}
+    tables = [data[name].get(key) for name, keys in places.items() if isinstance(data.get(name), dict) for key in keys]
+    faults = data.get("faults")
     fault_tables = [fault for fault in faults if isinstance(fault, dict)] if isinstance(faults, list) else []
     commands = [fault for fault in fault_tables if fault.get("kind") == "command"]
-    return [*commands, service] if isinstance(service, dict) else commands
+    return [*commands, *(table for table in tables if isinstance(table, dict))]
 
 
 def _with_references(value: Any, key: str = "") -> Any:

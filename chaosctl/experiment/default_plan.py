@@ -38,7 +38,7 @@ class DefaultPlan(NamedTuple):
     left_out: dict[str, str]
 
 
-class _Step(NamedTuple):
+class Step(NamedTuple):
     """A fault before it has a start time. `keys` are the other keys of its table."""
 
     name: str
@@ -53,13 +53,16 @@ def default_plan(
 ) -> DefaultPlan:
     """Return the plan for these nodes. A long `duration_s` stretches it, and a short one leaves faults out."""
     late_s = min(timeout_s + 0.5, MAX_DELAY_S)  # Long enough for clients to time out.
-    steps: list[_Step] = []
+    steps: list[Step] = []
     if len(nodes) > 1:
         steps += _network_faults(list(nodes), late_s)
-    steps.append(_Step(f"pause-{nodes[0]}", 4, max(FAILOVER_S, late_s), {"kind": "pause", "target": nodes[0]}))
+    steps.append(Step(f"pause-{nodes[0]}", 4, max(FAILOVER_S, late_s), {"kind": "pause", "target": nodes[0]}))
     steps += _crashes(nodes, promises)
-    left_out = _inapplicable_faults(nodes, promises)
+    return fit_steps(steps, _inapplicable_faults(nodes, promises), duration_s)
 
+
+def fit_steps(steps: list[Step], left_out: dict[str, str], duration_s: float | None) -> DefaultPlan:
+    """Give each step its time. Those that do not fit into `duration_s` move to `left_out`."""
     needed_s = START_S
     for step in sorted(steps, key=lambda step: step.priority):
         if duration_s is None or round(needed_s + step.length_s + CALM_S, 3) <= duration_s:
@@ -84,7 +87,7 @@ def _inapplicable_faults(nodes: Sequence[str], promises: Collection[str]) -> dic
     return reasons
 
 
-def _schedule(steps: Sequence[_Step], stretch: float) -> list[dict[str, Any]]:
+def _schedule(steps: Sequence[Step], stretch: float) -> list[dict[str, Any]]:
     """Return the steps as consecutive fault tables, with all times multiplied by `stretch`."""
     faults = []
     at_s = START_S
@@ -95,13 +98,13 @@ def _schedule(steps: Sequence[_Step], stretch: float) -> list[dict[str, Any]]:
     return faults
 
 
-def _network_faults(nodes: list[str], late_s: float) -> Iterator[_Step]:
+def _network_faults(nodes: list[str], late_s: float) -> Iterator[Step]:
     # One direction at a time: a request arrives and takes effect, but its answer is lost or late.
     first, *others = nodes
     for name, priority, senders, receivers in ((first, 2, [first], others), ("others", 6, others, nodes)):
         ends = {"from": senders, "to": receivers}
-        yield _Step(f"reset-from-{name}", priority, RESET_S, {"kind": "reset", **ends})
-        yield _Step(
+        yield Step(f"reset-from-{name}", priority, RESET_S, {"kind": "reset", **ends})
+        yield Step(
             f"delay-from-{name}", priority, late_s, {"kind": "delay", "amount": _rounded_duration(late_s), **ends}
         )
     # Every node is on the smaller side once, and so the leader is too.
@@ -109,21 +112,21 @@ def _network_faults(nodes: list[str], late_s: float) -> Iterator[_Step]:
         group = nodes[number::MAX_PARTITIONS]
         keys = {"kind": "partition", "groups": [group, ["rest"]]}
         priority, length_s = (5, FAILOVER_S) if number else (1, FAILOVER_S + 1)
-        yield _Step(f"isolate-{'-'.join(group[:3])}", priority, length_s, keys)
+        yield Step(f"isolate-{'-'.join(group[:3])}", priority, length_s, keys)
 
 
-def _crashes(nodes: Sequence[str], promises: Collection[str]) -> Iterator[_Step]:
+def _crashes(nodes: Sequence[str], promises: Collection[str]) -> Iterator[Step]:
     if "no-durability" in promises:
         return
-    yield _Step(f"crash-{nodes[0]}", 3, FAILOVER_S / 2, {"kind": "crash", "target": nodes[0]})
+    yield Step(f"crash-{nodes[0]}", 3, FAILOVER_S / 2, {"kind": "crash", "target": nodes[0]})
     if len(nodes) > 1:
-        yield _Step(f"crash-{nodes[-1]}", 6, RESTART_S, {"kind": "crash", "target": nodes[-1]})
+        yield Step(f"crash-{nodes[-1]}", 6, RESTART_S, {"kind": "crash", "target": nodes[-1]})
     everything = {"kind": "crash", "target": "all"}
-    yield _Step("crash-all", 0, RESTART_S, everything)
+    yield Step("crash-all", 0, RESTART_S, everything)
     if "no-fsync" in promises:
-        yield _Step("crash-all-again", 0, RESTART_S, everything)
+        yield Step("crash-all-again", 0, RESTART_S, everything)
     else:
-        yield _Step("power-cut", 0, RESTART_S, everything | {"disk": POWER_CUT})
+        yield Step("power-cut", 0, RESTART_S, everything | {"disk": POWER_CUT})
 
 
 def _rounded_duration(seconds: float) -> str:

@@ -64,7 +64,7 @@ def draw_schedule(experiment: Experiment, *, width: int = 80, glyphs: Glyphs = U
 
 def _caption(experiment: Experiment) -> str:
     system, workload = experiment.system, experiment.workload
-    subject = system.subject if system.service else system.pattern or " ".join(system.command or [])
+    subject = system.subject if system.has_services else system.pattern or " ".join(system.command or [])
     variant = f" ({system.broken})" if system.broken else ""
     nodes, steps = len(system.node_names()), len(workload.script)
     load = f"{steps} scripted operations" if steps else f"{workload.clients or ''} clients".lstrip()

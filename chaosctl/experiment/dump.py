@@ -16,7 +16,7 @@ _TAG_KEYS = ("kind", "distribution")
 def dump(experiment: Experiment) -> str:
     """Return TOML that loads as an equal experiment."""
     # A service without the key `faults` would get the default plan when it is loaded again.
-    lines = ["faults = []"] if experiment.system.service is not None and not experiment.faults else []
+    lines = ["faults = []"] if experiment.system.has_services and not experiment.faults else []
     _write(as_written(experiment), (), lines)
     return "\n".join(lines).lstrip("\n") + "\n"
 
@@ -31,7 +31,7 @@ def as_written(table: Table) -> dict[str, Any]:
         if name in _TAG_KEYS and value is not None:
             result[key] = value
         elif name in nested and value != field.get_default():
-            result[key] = as_written(value) if isinstance(value, Table) else [as_written(item) for item in value]
+            result[key] = _nested_as_written(value)
         elif name == "options" and isinstance(table, Configured) and value:
             result[key] = table.written_options()
         elif key in scalars:
@@ -39,7 +39,14 @@ def as_written(table: Table) -> dict[str, Any]:
     return result
 
 
+def _nested_as_written(value: Table | list[Table] | dict[str, Table]) -> Any:
+    if isinstance(value, dict):
+        return {name: as_written(table) for name, table in value.items()}
+    return as_written(value) if isinstance(value, Table) else [as_written(table) for table in value]
+
+
 def _holds_tables(value: Any) -> bool:
+    value = list(value.values()) if isinstance(value, dict) else value
     return isinstance(value, Table) or (isinstance(value, list) and any(isinstance(item, Table) for item in value))
 
 

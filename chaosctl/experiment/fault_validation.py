@@ -117,9 +117,9 @@ def _check_supported(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         diagnostics.add((*path, "kind"), "needs your own nodes or service. Built-in patterns have other faults.")
     if getattr(fault, "disk", None) == POWER_CUT and system.command:
         diagnostics.add((*path, "disk"), f'"{POWER_CUT}" needs a service or a pattern.')
-    if getattr(fault, "signal", None) == "TERM" and system.service is None:
+    if getattr(fault, "signal", None) == "TERM" and not system.has_services:
         diagnostics.add((*path, "signal"), '"TERM" needs a service.')
-    if fault.kind == "reset" and system.service is None:
+    if fault.kind == "reset" and not system.has_services:
         diagnostics.add((*path, "kind"), "needs a service: these nodes have no connections. Use a loss.")
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from chaosctl.errors import BadInput
+from chaosctl.experiment.application_validation import check_application
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.credentials import hide_secrets
 from chaosctl.experiment.diagnostics import Diagnostics
@@ -84,6 +85,7 @@ def _check_semantics(scope: Scope) -> None:
     check_network(scope)
     check_workload(scope)
     check_service(scope)
+    check_application(scope)
     check_faults(scope)
     check_expect(scope)
     for number, step in enumerate(scope.experiment.workload.script):

@@ -53,14 +53,14 @@ def _is_met(scope: Scope, need: str) -> bool:
     pattern, experiment = scope.pattern, scope.experiment
     kind, _, name = need.partition(":")
     if kind == "event":  # A user's program may report any event, a server reports none.
-        return name in event_names(pattern.all_role_classes()) if pattern else experiment.system.service is None
+        return name in event_names(pattern.all_role_classes()) if pattern else not experiment.system.has_services
     return {
         "workload": name == scope.workload,
         "fault": bool(experiment.faults),
         "partition": any(fault.kind == "partition" for fault in experiment.faults),
         "leader": pattern.leader_event is not None if pattern else scope.has_leader,
         "pattern": pattern is not None,
-        "messages": experiment.system.service is None,
+        "messages": not experiment.system.has_services,
         "election-messages": pattern is not None and bool(pattern.election_messages),
     }[kind]
 

@@ -10,7 +10,7 @@ from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
-from chaosctl.experiment.subject import service_text, system_text
+from chaosctl.experiment.subject import APPLICATION_TEXT, service_text, system_text
 from chaosctl.experiment.values import Duration, Moment, Range, duration_text
 
 
@@ -259,6 +259,47 @@ class Service(Table):
         return service_text(self.start, self.endpoints, self.kind)
 
 
+class Action(Request):
+    """An operation of an application: a request with any name.
+
+    Its effects appear under `{id}`, a new UUID. If the application chooses the ID, `answer` says where that is.
+    """
+
+    retries: int = Field(0, ge=0, le=10)
+    """How often a client repeats the request after an error or a timeout: with the same `{id}`, at the next replica."""
+
+
+class Component(Table):
+    """One service of an application: your program, or a server. Its name is a target for faults.
+
+    It has the placeholders of `[system.service]`. Also, `{db:5432}` is the address of the service `db`, and
+    `{db:5432|port}` is the port alone. Servers start first, then the `once` programs in order, then all others.
+    """
+
+    kind: Literal["postgresql", "mariadb", "redis", "rabbitmq"] | None = None
+    """In place of `start`: `postgresql`, `mariadb`, `redis` or `rabbitmq`."""
+    start: list[str] | None = Field(None, min_length=1)
+    """Program and arguments, without a shell. The program must stay in the foreground."""
+    once: bool = False
+    """The program runs to its end before the others start, as a migration does."""
+    replicas: int = Field(1, ge=1, le=20)
+    """Number of nodes. Those of `api` are called `api-1`, `api-2` and so on. A single one is called `api`."""
+    folder: str | None = None
+    """Where the program starts. Default: the folder of the experiment file."""
+    environment: dict[str, str] = {}
+    """More environment variables of this program."""
+    ready: str | None = None
+    """Address that answers 2xx when the program can serve. Without it, a program is ready at its first connection."""
+    operations: dict[str, Action] = {}
+    """The requests that clients send, by name. They go to the host and port of `ready`."""
+    headers: dict[str, str] = {}
+    """Headers of every request."""
+    login: Request | None = None
+    """Sent to each replica before its first operation, and after a status 401. Its `answer` becomes `{token}`."""
+    start_timeout: Duration = 60.0
+    """Longest time until it is ready, or with `once` until it ends."""
+
+
 class System(Configured):
     """What is tested: a built-in pattern, your own node or your own service."""
 
@@ -268,6 +309,10 @@ class System(Configured):
     """Your own node: program and arguments, without a shell."""
     service: Service | None = None
     """Your own service, in `[system.service]`."""
+    services: dict[str, Component] = {}
+    """Your own application: its programs, databases and brokers, by name."""
+    environment: dict[str, str] = {}
+    """With `services`: environment variables of all programs."""
     nodes: int | list[str] = 3
     """How many nodes, or a list of their names."""
     broken: str | None = None
@@ -287,15 +332,49 @@ class System(Configured):
         """What is tested, in a few words: the pattern, or the user's program."""
         if self.service is not None:
             return self.service.subject
+        if self.services:
+            return APPLICATION_TEXT
         return self.pattern or f"your node {' '.join(self.command or ())}".strip()
 
     @property
     def is_yours(self) -> bool:
         """Whether the nodes are external programs and not a built-in pattern."""
-        return self.command is not None or self.service is not None
+        return self.command is not None or self.has_services
+
+    @property
+    def has_services(self) -> bool:
+        """Whether each node runs beside an adapter: there is one service, or an application of several."""
+        return self.service is not None or bool(self.services)
+
+    @property
+    def start_timeout(self) -> float:
+        """Seconds that a node may need to become ready, including the `once` programs that it waits for."""
+        if self.service is not None:
+            return self.service.start_timeout
+        once_s = sum(service.start_timeout for service in self.services.values() if service.once)
+        return once_s + max((service.start_timeout for service in self.services.values()), default=0)
+
+    def replicas(self) -> dict[str, list[str]]:
+        """Return the nodes of each service of an application. A `once` program is no node."""
+        return {
+            name: [f"{name}-{i + 1}" for i in range(service.replicas)] if service.replicas > 1 else [name]
+            for name, service in self.services.items()
+            if not service.once
+        }
+
+    def operations(self) -> dict[str, Action]:
+        """Return the operations of all services of an application."""
+        return {name: action for service in self.services.values() for name, action in service.operations.items()}
+
+    def start_order(self) -> list[list[str]]:
+        """Return the nodes in groups that start one after the other: an application's servers, then all others."""
+        servers = [name for name, service in self.services.items() if service.kind]
+        return [servers, [node for node in self.node_names() if node not in servers]]
 
     def node_names(self) -> list[str]:
         """Return n1..nN, or the names that the file gives."""
+        if self.services:
+            return [node for nodes in self.replicas().values() for node in nodes]
         return [f"n{i + 1}" for i in range(self.nodes)] if isinstance(self.nodes, int) else list(self.nodes)
 
 
@@ -528,6 +607,44 @@ class Threshold(Table):
     """Highest allowed value: a number, or with a unit, such as "50ms"."""
 
 
+QUERY_SOURCES = ("sql", "redis", "queue", "get", "command")
+
+
+class Query(Table):
+    """Reads from an application, with one of `sql`, `redis`, `queue`, `get` and `command`."""
+
+    sql: str | None = None
+    """A query with one column, for PostgreSQL or MariaDB."""
+    redis: list[str] | None = Field(None, min_length=1)
+    """A command for Redis, such as `["LLEN", "celery"]`."""
+    queue: str | None = None
+    """For pending work: a queue of RabbitMQ. Messages count until a consumer acknowledges them."""
+    get: str | None = None
+    """Path of a GET request to a program. The answer is JSON, with all values on one page."""
+    answer: str = ""
+    """With `get`: where the values are, such as `"payments.*.order_id"`. Default: the whole answer."""
+    command: list[str] | None = Field(None, min_length=1)
+    """A command that prints one value per line. It gets the folder and environment of a program."""
+    service: str | None = None
+    """The service to ask, if several could answer. Default for a `command`: the first program."""
+
+    def sources(self) -> dict[str, str | list[str]]:
+        """Return each way to read that the file names; a checked query has one."""
+        return {key: source for key in QUERY_SOURCES if (source := getattr(self, key)) is not None}
+
+
+class EffectQuery(Query):
+    """An effect is a query that lists the ID of an operation each time that the effect has happened.
+
+    A query in `[expect.pending]` returns one number instead, and has no `times` and no `operation`.
+    """
+
+    times: Literal["exactly-once", "at-least-once"] = "exactly-once"
+    """`at-least-once` allows duplicates."""
+    operation: str | None = None
+    """The operation that has this effect. Default: all."""
+
+
 class Expect(Table):
     """The expected result. It decides about the exit code."""
 
@@ -539,6 +656,14 @@ class Expect(Table):
     """Checks besides those of the pattern. For your own service or program, the default depends on the workload."""
     promise: str | list[str] = []
     """If your service promises less: `eventual`, `cache`, `at-least-once`, `no-fsync`, `no-durability`, or a list."""
+    effects: dict[str, EffectQuery] = {}
+    """For an application: what each acknowledged operation must cause, by name."""
+    outcomes: dict[str, list[str]] = {}
+    """Alternative sets of effects, such as `refunded = ["payment", "refund"]`. Default: one set of all effects."""
+    pending: dict[str, Query] = {}
+    """Queries that count all unfinished work. If they stay at 0 for the `settle` time, a missing effect is lost."""
+    deadline: Duration | None = Field(None, gt=0)
+    """Time after the end of the workload at which a missing effect is lost, even if work is pending."""
     thresholds: list[Threshold] = []
     """Bounds for metrics."""
     runtimes: list[Literal["processes", "simulation"]] = ["processes", "simulation"]

@@ -14,6 +14,9 @@ WITHOUT_PORT = ("data", "name", "number")
 
 BASE64 = "base64"
 
+PORT = "port"
+"""`{db:5432|port}` is an address without its host."""
+
 _PLACEHOLDER = re.compile(
     r"\{(?P<escaped>\{[\w:|]+\})\}"
     r"|(?<!\$)\{(?P<name>(?P<word>[A-Za-z_]\w*)(?::(?P<port>[0-9]+))?)(?:\|(?P<encoding>\w+))?\}"
@@ -36,6 +39,8 @@ def fill_text(template: str, values: Mapping[str, Any], escape: Callable[[str], 
         if match["name"] not in values:
             return match["escaped"] or match[0]
         text = as_text(values[match["name"]])
+        if match["encoding"] == PORT:
+            return text.rpartition(":")[2]
         return escape(b64encode(text.encode()).decode() if match["encoding"] else text)
 
     return _PLACEHOLDER.sub(replace, template)

@@ -12,7 +12,10 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.meanings import meanings
 from chaosctl.experiment.model import (
     DISTRIBUTIONS,
+    Action,
+    Component,
     Disk,
+    EffectQuery,
     Expect,
     Experiment,
     FaultTable,
@@ -21,6 +24,7 @@ from chaosctl.experiment.model import (
     Match,
     Network,
     Operations,
+    Query,
     Request,
     Service,
     Step,
@@ -34,12 +38,13 @@ from chaosctl.experiment.values import Duration
 REFERENCE = "#/$defs/{model}"
 
 TABLES = (System, Service, Operations, Request, Network, LinkRule, Disk, Workload, Step, When, Match, Expect, Threshold)
+APPLICATION_TABLES = (Component, Action, Query, EffectQuery)
 
 
 def schema(catalogue: Catalogue) -> dict[str, Any]:
     """Return the schema, with the catalogue's names as the valid patterns, faults, workloads and metrics."""
     faults = {name: catalogue.fault(name) for name in catalogue.faults}
-    models: list[type[BaseModel]] = [Experiment, *TABLES, FaultTable, *faults.values()]
+    models: list[type[BaseModel]] = [Experiment, *TABLES, *APPLICATION_TABLES, FaultTable, *faults.values()]
     models += [Latency, *DISTRIBUTIONS.values()]
     references, generated = models_json_schema([(model, "validation") for model in models], ref_template=REFERENCE)
     definitions = cast("dict[str, Any]", _without_defaults(generated["$defs"]))

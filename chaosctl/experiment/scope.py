@@ -12,7 +12,7 @@ import msgspec
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
-from chaosctl.experiment.model import Experiment, Service, is_client, means_clients
+from chaosctl.experiment.model import Experiment, System, is_client, means_clients
 from chaosctl.experiment.suggestions import misspelling, nearest, unknown
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.node.messages import RUNNER
@@ -79,7 +79,7 @@ class Scope(msgspec.Struct, frozen=True):
     ) -> "Scope":
         system, pattern, kind = experiment.system, selection.pattern, selection.workload
         system_class = find_system(system.service.kind if system.service else None, catalogue)
-        nodes_invalid = diagnostics.has_error_at("system", "nodes")
+        nodes_invalid = any(diagnostics.has_error_at("system", key) for key in ("nodes", "services"))
         return cls(
             experiment=experiment,
             catalogue=catalogue,
@@ -87,9 +87,9 @@ class Scope(msgspec.Struct, frozen=True):
             pattern=pattern,
             nodes=None if nodes_invalid else tuple(dict.fromkeys(name for name in system.node_names() if name)),
             roles=_roles(pattern, experiment),
-            messages=_messages(pattern, system.service),
+            messages=_messages(pattern, system),
             workload=kind,
-            operations=catalogue.workload_operations(kind) if kind else None,
+            operations=tuple(system.operations()) or (catalogue.workload_operations(kind) if kind else None),
             has_leader=system_class.has_leader() if system_class else bool(system.service and system.service.leader),
         )
 
@@ -201,7 +201,7 @@ class Scope(msgspec.Struct, frozen=True):
     def _check_leader(self, word: str, path: KeyPath) -> None:
         if self.has_leader:
             return
-        if self.roles == ():
+        if self.pattern is None and self.roles is not None:
             service = self.experiment.system.service
             advice = 'Name a node, or "random".'
             if service is not None:
@@ -220,7 +220,7 @@ class Scope(msgspec.Struct, frozen=True):
         if self.nodes is None or self.roles is None:
             return
         if word not in self.nodes and word not in self.roles:
-            candidates = [*self.nodes, *self.roles, *keywords]
+            candidates = list(dict.fromkeys([*self.nodes, *self.roles, *keywords]))
             if nearest(word, SERVICES):
                 candidates += SERVICES
             self.diagnostics.add(path, unknown(noun, word, candidates))
@@ -238,19 +238,20 @@ def find_system(kind: Any, catalogue: Catalogue) -> Any:
 
 
 def _roles(pattern: Pattern | None, experiment: Experiment) -> tuple[str, ...] | None:
-    """Return the pattern's roles, () for the user's own nodes, or None if the system is invalid."""
+    """Return the roles of a pattern or the services of an application, if any. None if the system is invalid."""
     if pattern is not None:
         return tuple(pattern.roles)
-    return () if experiment.system.is_yours else None
+    return tuple(experiment.system.replicas()) if experiment.system.is_yours else None
 
 
-def _messages(pattern: Pattern | None, service: Service | None) -> tuple[str, ...] | None:
+def _messages(pattern: Pattern | None, system: System) -> tuple[str, ...] | None:
     """Return the message types that a trigger can wait for, or None if they are unknown."""
     if pattern is not None:
         return message_types(tuple(pattern.roles.values()))
-    if service is None or service.operations is None or service.kind is not None:
+    service = system.service
+    operations = service.operations.given() if service and service.operations else system.operations()
+    if not operations:
         return None
-    operations = service.operations.given()
     return (*operations, *(f"{name}_ok" for name in operations), "error")
 
 

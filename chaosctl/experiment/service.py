@@ -50,7 +50,7 @@ def mechanism(experiment: Experiment) -> str:
     """Return how nodes communicate: "message" through the runner, or for a service "streams" or "packets"."""
     service = experiment.system.service
     if service is None:
-        return "message"
+        return "streams" if experiment.system.services else "message"
     return service.network or ("packets" if any(needing_packets(experiment)) else "streams")
 
 

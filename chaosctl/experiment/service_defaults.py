@@ -11,8 +11,9 @@ from typing import Any
 
 import msgspec
 
+from chaosctl.experiment import application
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.default_plan import DEFAULT_RATE, default_plan
+from chaosctl.experiment.default_plan import DEFAULT_RATE, DefaultPlan, default_plan
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.experiment.promises import promised_checks
@@ -29,12 +30,14 @@ def add_defaults(data: dict[str, Any], catalogue: Catalogue, diagnostics: Diagno
     """Add defaults to `data` in place: the checks of a node, or the workload, checks and faults of a service."""
     system = data.get("system")
     service = system.get("service") if isinstance(system, dict) else None
-    if not isinstance(system, dict) or not (isinstance(service, dict) or "command" in system):
+    if not isinstance(system, dict) or not (isinstance(service, dict) or {"command", "services"} & set(system)):
         return
     workload, expect = data.setdefault("workload", {}), data.setdefault("expect", {})
     if not isinstance(workload, dict) or not isinstance(expect, dict) or isinstance(workload.get("kind"), list | dict):
         return
-    if isinstance(service, dict):
+    if "services" in system:
+        _add_application_defaults(data, diagnostics)
+    elif isinstance(service, dict):
         _add_service_defaults(data, catalogue, diagnostics)
     else:
         expect.setdefault("checks", list(CHECKS.get(str(workload.get("kind")), ())))
@@ -92,6 +95,19 @@ def _add_system_defaults(data: dict[str, Any], system_class: Any) -> None:
             system.setdefault("nodes", 1)
 
 
+def _add_application_defaults(data: dict[str, Any], diagnostics: Diagnostics) -> None:
+    system, workload = data["system"], data["workload"]
+    if "nodes" in system:
+        diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
+    system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection, and rely on a restart.
+    workload |= {"kind": application.WORKLOAD, "hang_up": True, "rate": application.DEFAULT_RATE} | workload
+    if "faults" not in data and "script" not in workload and isinstance(system["services"], dict):
+        timeout_s = _seconds_or_none(workload.get("timeout")) or CLIENT_TIMEOUT_S
+        plan = application.application_plan(system, timeout_s, _seconds_or_none(data.get("duration")))
+        _use_plan(data, plan, diagnostics)
+    data.setdefault("duration", "30s")
+
+
 def _isolation_level(workload: str, service: Mapping[str, Any], system: Any) -> Iterator[str]:
     """Yield the check for the system's isolation level, if the workload uses transactions."""
     if system and workload.startswith("txn-"):
@@ -126,15 +142,21 @@ def _add_default_plan(data: dict[str, Any], promises: list[str], diagnostics: Di
     are_valid = isinstance(names, list) and names and all(isinstance(name, str) for name in names)
     timeout_s = _seconds_or_none(workload.get("timeout")) or CLIENT_TIMEOUT_S
     plan = default_plan(names if are_valid else ["n1"], timeout_s, promises, _seconds_or_none(data.get("duration")))
-    if not plan.faults:
-        diagnostics.add(("duration",), "is too short for any default fault. Remove it, or write faults = [].")
-    data["faults"] = plan.faults if are_valid else []
-    data.setdefault("duration", duration_text(plan.duration_s))
+    _use_plan(data, plan, diagnostics)
+    if not are_valid:
+        data["faults"] = []
     workload.setdefault("rate", DEFAULT_RATE)
-    if data.setdefault("stepwise", True):
-        data.setdefault("grace", "0s")  # The last step has waited for the recovery.
     if workload.get("kind") == "g-counter" and "counter-current" in str(data["expect"].get("checks")):
         data.setdefault("settle", "0s")
+
+
+def _use_plan(data: dict[str, Any], plan: DefaultPlan, diagnostics: Diagnostics) -> None:
+    if not plan.faults:
+        diagnostics.add(("duration",), "is too short for any default fault. Remove it, or write faults = [].")
+    data["faults"] = plan.faults
+    data.setdefault("duration", duration_text(plan.duration_s))
+    if data.setdefault("stepwise", True):
+        data.setdefault("grace", "0s")  # The last step has waited for the recovery.
 
 
 def _seconds_or_none(value: Any) -> float | None:

@@ -9,7 +9,7 @@ from typing import Any
 
 from chaosctl.experiment.model import METHODS, FaultTable, Match, Operations, Request, Service
 from chaosctl.experiment.options import check_options, reject_dates
-from chaosctl.experiment.placeholders import BASE64, WITH_PORT, WITHOUT_PORT, placeholders
+from chaosctl.experiment.placeholders import BASE64, PORT, WITH_PORT, WITHOUT_PORT, placeholders
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.experiment.scope import Scope, find_system, is_own_file
 from chaosctl.experiment.service import USES, affects_clients, needing_packets
@@ -51,6 +51,11 @@ def _check_network(scope: Scope, service: Service) -> None:
             )
         elif service.network == "streams":
             scope.diagnostics.add(setting, 'needs network = "packets" in [system.service].', at_key=True)
+    check_traffic(scope)
+
+
+def check_traffic(scope: Scope) -> None:
+    """Report the link rules and faults that cannot affect the traffic of services."""
     for number, rule in enumerate(scope.experiment.network.links):
         if rule.duplicate and rule.is_of_clients:
             scope.diagnostics.add(("network", "links", number, "duplicate"), _NO_DUPLICATES, at_key=True)
@@ -59,7 +64,10 @@ def _check_network(scope: Scope, service: Service) -> None:
 def _check_plan(scope: Scope) -> None:
     """Check that promises fit the workload, and that `stepwise` faults can run one at a time."""
     experiment, diagnostics = scope.experiment, scope.diagnostics
-    if experiment.system.service is None:
+    if experiment.system.services and experiment.expect.promise:
+        diagnostics.add(("expect", "promise"), "needs [system.service]. Set `times` of an effect.", at_key=True)
+        return
+    if not experiment.system.has_services:
         if experiment.stepwise:
             diagnostics.add(("stepwise",), "needs [system.service].", at_key=True)
         if experiment.expect.promise:
@@ -109,21 +117,26 @@ def _check_templates(scope: Scope, service: Service, path: KeyPath) -> None:
     """Check the placeholders and addresses outside of the operations."""
     diagnostics = scope.diagnostics
     for key in ("start", "folder", "ready", "environment"):
-        _check_placeholders(scope, getattr(service, key), (), (*path, key))
+        check_placeholders(scope, getattr(service, key), (), (*path, key))
     if use := USES.get(scope.experiment.workload.kind or ""):
         fields = {field for name in service.operations.given() for field in use.fields.get(name, ())}
-        _check_placeholders(scope, service.headers, (*sorted(fields), "id", *_login_fields(scope)), (*path, "headers"))
+        check_placeholders(scope, service.headers, (*sorted(fields), "id", *_login_fields(scope)), (*path, "headers"))
     if service.login and not diagnostics.has_error_at(*path, "login"):
-        _check_request(scope, service.login, (), (*path, "login"))
+        check_request(scope, service.login, (), (*path, "login"))
     if service.leader and not diagnostics.has_error_at(*path, "leader"):
-        _check_request(scope, service.leader, _login_fields(scope), (*path, "leader"))
+        check_request(scope, service.leader, _login_fields(scope), (*path, "leader"))
     for match in placeholders(service.member):
         if match["name"] not in (words := ("address", "name", "number")):
             diagnostics.add((*path, "member"), f"unknown placeholder {match[0]}.{suggestion(match['word'], words)}")
-    if service.ready is not None and not re.match(r"https?://\{(listen|self):[0-9]+\}(/|$)", service.ready):
-        diagnostics.add((*path, "ready"), 'must be an address such as "http://{listen:8080}/health".')
+    check_ready(scope, service.ready, (*path, "ready"))
     if "{address}" not in service.member:
         diagnostics.add((*path, "member"), 'must contain {address}, such as "{name}=http://{address}".')
+
+
+def check_ready(scope: Scope, ready: str | None, path: KeyPath) -> None:
+    """Check that `ready` is an address of the node itself."""
+    if ready is not None and not re.match(r"https?://\{(listen|self):[0-9]+\}(/|$)", ready):
+        scope.diagnostics.add(path, 'must be an address such as "http://{listen:8080}/health".')
 
 
 def _check_endpoints(scope: Scope, service: Service, path: KeyPath) -> None:
@@ -173,22 +186,22 @@ def _check_operations(scope: Scope, operations: Operations, path: KeyPath) -> No
         if name not in use.fields:
             scope.diagnostics.add((*path, name), f"{kind} has no such operation. Remove it.", at_key=True)
         else:
-            _check_request(scope, request, (*use.fields[name], "id", *_login_fields(scope)), (*path, name))
+            check_request(scope, request, (*use.fields[name], "id", *_login_fields(scope)), (*path, name))
     optional = {name for name in use.optional if not scope.experiment.workload.options.get(name)}
     for name in use.fields:
         if name not in given and name not in optional:
             scope.diagnostics.add(path, f"{name} is missing: clients of {kind} use it.", at_key=True)
 
 
-def _check_request(scope: Scope, request: Request, fields: tuple[str, ...], path: KeyPath) -> None:
+def check_request(scope: Scope, request: Request, fields: tuple[str, ...], path: KeyPath) -> None:
     if len(request.methods()) != 1:
         scope.diagnostics.add(path, f"needs exactly one of {', '.join(METHODS)}.", at_key=True)
     for method, target in request.methods().items():
         if not target.startswith("/"):
             scope.diagnostics.add((*path, method), 'must be a path, such as "/kv/{key}".')
-        _check_placeholders(scope, target, tuple(field for field in fields if field != "token"), (*path, method))
+        check_placeholders(scope, target, tuple(field for field in fields if field != "token"), (*path, method))
     for key in ("body", "headers", "success"):
-        _check_placeholders(scope, getattr(request, key), fields, (*path, key))
+        check_placeholders(scope, getattr(request, key), fields, (*path, key))
         reject_dates(getattr(request, key), (*path, key), scope.diagnostics)
     if (encoding := request.answer.partition("|")[2]) not in ("", BASE64):
         scope.diagnostics.add((*path, "answer"), unknown("encoding", encoding, (BASE64,)))
@@ -198,18 +211,22 @@ def _check_request(scope: Scope, request: Request, fields: tuple[str, ...], path
         scope.diagnostics.add((*path, "same"), "needs at least two places to compare.")
 
 
-def _check_placeholders(scope: Scope, template: Any, fields: tuple[str, ...], path: KeyPath) -> None:
+def check_placeholders(scope: Scope, template: Any, fields: tuple[str, ...], path: KeyPath) -> None:
     """Check that each placeholder is well-formed, and names one of `fields` or a property of the node."""
     if isinstance(template, dict | list):
         for key, value in template.items() if isinstance(template, dict) else enumerate(template):
-            _check_placeholders(scope, value, fields, (*path, key))
+            check_placeholders(scope, value, fields, (*path, key))
         return
     valid = (*fields, *WITH_PORT, *WITHOUT_PORT)
     for match in placeholders(template):
         word = match["word"]
-        if word == "token" and word not in valid:
+        if addresses := [field for field in fields if field.startswith(f"{word}:")]:
+            if match["name"] not in addresses or match["encoding"] not in (None, PORT):
+                scope.diagnostics.add(path, f"write {{{addresses[0]}}}, or {{{addresses[0]}|{PORT}}} for the port.")
+        elif word == "token" and word not in valid:
             scope.diagnostics.add(path, "{token} needs `login`, and belongs in a header or body: paths end up in logs.")
         elif word not in valid:
+            word = match["name"] if any(field.endswith(f":{match['port']}") for field in fields) else word
             literal = "" if nearest(word, valid) else f" For the text itself, write {{{match[0]}}}."
             scope.diagnostics.add(path, f"unknown placeholder {{{word}}}.{suggestion(word, valid)}{literal}")
         elif (word in WITH_PORT) != bool(match["port"]):

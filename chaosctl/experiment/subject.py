@@ -6,6 +6,8 @@ from typing import Any
 
 from chaosctl.experiment.values import toml_text
 
+APPLICATION_TEXT = "your application"
+
 
 def system_text(system: str, broken: str | None, options: Mapping[str, Any], nodes: int) -> str:
     """Describe a system with its settings, such as "split-brain (rule none), 5 nodes"."""

@@ -59,7 +59,7 @@ class TableErrors:
         for key, value in raw.items():
             if key in keys:
                 continue
-            closest = None if self._faults_with(model, key) else nearest(key, keys)
+            closest = None if self._faults_with(model, key) or self._is_option(key, path) else nearest(key, keys)
             if closest is None or closest in corrected or (path and key in Experiment.model_fields):
                 self._report_unknown_key(model, key, path, keys)
             else:
@@ -81,7 +81,7 @@ class TableErrors:
             self.misplaced.add(key)
             table = path_text(path) if isinstance(path[-1], int) else f"[{path_text(path)}]"
             hint = f" It belongs to the top of the file, above the first [table], but is below {table}."
-        elif owners and nearest(key, keys) is None:
+        elif owners and (self._is_option(key, path) or nearest(key, keys) is None):
             hint = f" It belongs to [{owners[0]}]."
         elif faults := self._faults_with(model, key):
             kind = model.model_fields["kind"].default
@@ -89,6 +89,10 @@ class TableErrors:
         else:
             hint = suggestion(key, sorted(keys))
         self.diagnostics.add((*path, key), f"unknown key {toml_value(key)}.{hint}", at_key=True)
+
+    def _is_option(self, key: str, path: KeyPath) -> bool:
+        """Return whether a key is an option of this table. Then it is misplaced, and not misspelt."""
+        return key in self.options.get(path_text(path), ())
 
     def _faults_with(self, model: type[Table], key: str) -> list[str]:
         """If `model` is a fault, return the kinds of faults that have this key."""

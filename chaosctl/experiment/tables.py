@@ -98,6 +98,10 @@ class TableBuilder:
                 return self._build_table(member, value, path, alone=len(members(field.annotation)) == 1)
             if isinstance(item_type, type) and issubclass(item_type, Table):
                 return self._build_list(item_type, value, path)
+            entry_type = element(member, "")
+            if isinstance(entry_type, type) and issubclass(entry_type, Table) and isinstance(value, dict):
+                built = {key: self._build_table(entry_type, value[key], (*path, key), alone=True) for key in value}
+                return {key: table for key, table in built.items() if table is not None}
         return value
 
     def _build_table(self, model: type[Table], value: Any, path: KeyPath, *, alone: bool) -> Any:

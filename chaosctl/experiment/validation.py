@@ -41,6 +41,7 @@ def check_system(scope: Scope) -> None:
     system, diagnostics, pattern = scope.experiment.system, scope.diagnostics, scope.pattern
     names = scope.catalogue.patterns
     given = [key for key in ("pattern", "command", "service") if getattr(system, key) is not None]
+    given += ["services"] if system.services else []
     if len(given) > 1:
         problem = "a system has a pattern, a command or a service, and only one of them."
         diagnostics.add(("system", given[1]), problem, at_key=True)

@@ -206,12 +206,14 @@ class Reset(LinkFault):
     """Resets TCP connections between nodes of a service: each one that is used, and each new one."""
 
     kind: Literal["reset"] = "reset"
+    probability: float = Field(1.0, gt=0, le=1)
+    """Chance of a reset each time that a connection carries data. Below 1, it can hit the middle of a transaction."""
 
     def impose(self, effect: Effect) -> None:
         """Affect only TCP traffic. Client requests pass the network as single messages, without a connection."""
         concerns = effect.concerns
         effect.concerns = lambda source, dest, message_type: message_type == OPAQUE and concerns(source, dest, OPAQUE)
-        effect.reset = True
+        effect.reset = self.probability
 
 
 class Bandwidth(LinkFault):

@@ -18,7 +18,7 @@ import msgspec
 import tomli
 
 from chaosctl.errors import BadInput, Diagnostic, cannot_read, cannot_write
-from chaosctl.experiment.subject import service_text
+from chaosctl.experiment.subject import APPLICATION_TEXT, service_text
 from chaosctl.history.event_types import MalformedEventError
 from chaosctl.history.event_types.runner import RunnerEvent
 from chaosctl.history.findings import BaselineComparison, Findings, Measured
@@ -57,11 +57,14 @@ class SystemText(msgspec.Struct):
     broken: str = ""
     command: list[str] = []
     service: ServiceText | None = None
+    services: dict[str, ServiceText] = {}
     options: dict[str, Any] = {}
 
     @property
     def yours(self) -> str:
         """The user's program, in a few words."""
+        if self.services:
+            return APPLICATION_TEXT
         if self.service is not None:
             return service_text(self.service.start, self.service.endpoints, self.service.kind)
         return f"your node {' '.join(self.command)}".strip()

@@ -125,6 +125,7 @@ class TcpProxy:
 
     async def _serve(self, port: "ProxyPort", owners: Owners, links: "_Links", stream: trio.SocketStream) -> None:
         """Forward one connection until both sides have closed it, or it is reset."""
+        links.network.connected.add(port.node)
         client = _Endpoint(stream, await self._nodes_behind(stream, port, owners, links))
         try:
             upstream = self._loopback.new_socket()

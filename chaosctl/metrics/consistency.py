@@ -10,6 +10,7 @@ from typing import ClassVar
 
 from chaosctl.history.calls import Call, answered
 from chaosctl.history.deliveries import acknowledged_messages, lost_messages
+from chaosctl.history.effects import final_reading, final_traces
 from chaosctl.history.event_types.business import Settled
 from chaosctl.history.event_types.transactions import Damaged, Repaired
 from chaosctl.history.events import events_of
@@ -35,11 +36,16 @@ class LostWrites:
     unit: ClassVar[str] = "writes"
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
-    needs: ClassVar[tuple[str, ...]] = (f"{READ_AT_THE_END}|event:message_acknowledged",)
+    needs: ClassVar[tuple[str, ...]] = (f"{READ_AT_THE_END}|workload:application|event:message_acknowledged",)
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return a count per phase; nothing if no final read was answered."""
         recording = observed.recording
+        if final := final_reading(recording):
+            traces = [trace for trace in final_traces(recording) if trace.is_acknowledged]
+            times = [trace.attempt.row.time for trace in traces if trace.attempt and trace.is_incomplete]
+            is_known = traces and (final.is_conclusive or not times)  # An application's effects may only be late.
+            return counts_by_phase(observed, times, len(traces)) if is_known else []
         if messages := acknowledged_messages(recording):
             return counts_by_phase(
                 observed, [lost.acknowledgement.time for lost in lost_messages(recording)], len(messages)

@@ -46,6 +46,8 @@ class Network:
         self._effects: list[Effect] = []
         self._cuts: list[Effect] = []
         self._packets: PacketNetwork | None = None
+        self.connected: set[str] = set()
+        """The nodes that have received a connection through the TCP proxy."""
         self.power_cuts: Counter[str] = Counter()
         """How often each node's machine has lost power."""
 
@@ -153,7 +155,7 @@ class Network:
         cutting = [effect for effect in effects if effect.cut]
         if cutting:
             return Delivery((), "cut", tuple(self._count_affected(effect) for effect in cutting))
-        if resetting := [effect for effect in effects if effect.reset]:
+        if resetting := [effect for effect in effects if effect.reset and self._random.random() < effect.reset]:
             return Delivery((), RESET, tuple(self._count_affected(effect) for effect in resetting))
         holding = next((effect for effect in effects if effect.held), None)
         if holding is not None:
@@ -257,8 +259,8 @@ class Effect:
     occurrence: int = 0
     cut: bool = False
     """Drop all messages, including those in transit."""
-    reset: bool = False
-    """Drop all messages and reset their connections."""
+    reset: float = 0.0
+    """Probability that a message is dropped and its connection is reset."""
     loss: float = 0.0
     """Probability that a message is lost."""
     duplicate: float = 0.0

@@ -33,8 +33,10 @@ def causes(run: StoredRun) -> Iterator[str]:
     if refused:
         yield f"Not tested, because the program does not support it: {', '.join(refused)}."
     if run.verdict.verdict == "pass":
+        if effects := run.verdict.checks.get("effects"):
+            yield effects.why  # It says how long chaosctl waited for late duplicates.
         return
-    if run.recording.declared.is_service and not run.verdict.as_expected:
+    if run.recording.declared.is_service and not run.verdict.as_expected and "effects" not in run.verdict.checks:
         yield from _weaker_promises(run, run.verdict)
     yield from _broadcast_storm(run)
     checks = run.verdict.checks

@@ -129,7 +129,9 @@ def _clause(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> s
         case "delay" | "loss" | "duplicate" | "reorder" | "bandwidth":
             text = _messages(row, nodes, leader)
         case "reset":
-            text = f"connections{_between(row, nodes, leader)} were reset"
+            text = f"connections{_between(row, nodes, leader)} were reset" + " at random" * (
+                "probability" in row.details
+            )
         case _:
             text = f'the fault "{row.name or row.kind}" was active'
     return printable(text)

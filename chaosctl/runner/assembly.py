@@ -11,6 +11,7 @@ from chaosctl.history.recorder import Recorder
 from chaosctl.history.records import FaultRow, Operation
 from chaosctl.network.network import Network
 from chaosctl.node.seeds import LazyRandom, stream
+from chaosctl.runner.application import Application
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.commands import Commands
 from chaosctl.runner.conductor import Conductor
@@ -22,6 +23,7 @@ from chaosctl.runner.maelstrom_services import services
 from chaosctl.runner.members import Members
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.preflight import Preflight
+from chaosctl.runner.queries import Queries
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
 from chaosctl.runner.router import Router
@@ -78,14 +80,19 @@ def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no
     finish_operations = partial(_finish_operations, clock, clients)
     if service is not None:
         wire.preflight = Preflight(service, plan.workload, clients, finish_operations)
+    application = None
+    if experiment.system.services:
+        queries = Queries(plan, members, clock)
+        application = Application(plan, queries, clients, control.router.network, journal, clock, finish_operations)
+        clients.on_outcome.append(application.saw_outcome)
 
-    health = Health(plan.workload, all_serve=plan.pattern is not None)
+    health = Health(plan.workload, all_serve=plan.pattern is not None or application is not None)
     recovery = Recovery(health, clients, plan.workload, stream(plan.seed, "recovery"), clock.now_ns, finish_operations)
     timer = RecoveryTimer(plan.recovery_timeout, members, journal)
 
     timed_faults = [] if experiment.stepwise else experiment.faults
     schedule = Schedule(timed_faults, control, partial(_record_fault, plan, journal, health), plan.faults_end_ns)
-    steps = Steps(plan, schedule, recovery, timer, members, journal, clock, why_no_power_cut)
+    steps = Steps(plan, schedule, recovery, timer, members, journal, clock, application, why_no_power_cut)
     lateness = Lateness(plan, journal.runtime, journal)
     return Conductor(
         plan=plan,
@@ -103,6 +110,7 @@ def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no
         recovery_timer=timer,
         lateness=lateness,
         preflight=wire.preflight,
+        application=application,
         steps=steps if experiment.stepwise else None,
     )
 
@@ -112,7 +120,7 @@ def _connect(conductor: Conductor, runtime: Runtime) -> None:
     router.clients = conductor.clients
     router.services = services(LazyRandom(conductor.plan.seed, "services"))
     router.listener = conductor.listener
-    conductor.clients.on_outcome = conductor.recovery.health.saw_outcome
+    conductor.clients.on_outcome.append(conductor.recovery.health.saw_outcome)
     conductor.members.on_start = conductor.schedule.saw_start
     runtime.on_line = router.node_wrote
     runtime.on_problem = router.node_garbled
@@ -122,7 +130,7 @@ def _connect(conductor: Conductor, runtime: Runtime) -> None:
 def _handle_exit(conductor: Conductor, name: str, incarnation: int, status: int) -> None:
     owner = conductor.servers if name in conductor.servers.names else conductor.members
     owner.exited(name, incarnation, status)
-    if status or not conductor.plan.experiment.system.service:  # An adapter that exits with 0 has answered everything.
+    if status or not conductor.plan.experiment.system.has_services:  # An adapter that exits with 0 has answered all.
         conductor.clients.node_died(name)
 
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from chaosctl.errors import RunError
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import stream
+from chaosctl.runner.application import Application
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.commands import Commands
 from chaosctl.runner.journal import Journal
@@ -58,6 +59,8 @@ class Conductor:
     lateness: Lateness
     preflight: Preflight | None
     """Only for a service."""
+    application: Application | None
+    """Only for `[system.services]`."""
     steps: Steps | None
     """Only for a stepwise run."""
 
@@ -74,10 +77,13 @@ class Conductor:
         without the missing nodes.
         """
         await self.servers.start_all()
-        await self.members.start_all()
-        is_service = self.plan.experiment.system.service is not None
-        if not self.members.is_any_up() or (is_service and self.members.not_ready):
-            raise RunError(self._why_not_ready())
+        system = self.plan.experiment.system
+        for nodes in filter(None, system.start_order()):
+            await self.members.start_all(nodes)
+            if not self.members.is_any_up() or (system.has_services and self.members.not_ready):
+                raise RunError(self._why_not_ready())
+        if self.application is not None:
+            await self.application.preflight()
         if self.preflight is not None:
             await self.preflight.run(stream(self.plan.seed, "trial"))
         self.journal.begin()
@@ -119,8 +125,11 @@ class Conductor:
 
     async def send_final_reads(self) -> None:
         """Let the system settle, then send the last operations of the history."""
-        await self.clock.sleep(self._settle_ns())
-        await self.recovery_timer.run(self.recovery.read_finally)
+        if self.application is not None:
+            await self.application.read_finally()
+        else:
+            await self.clock.sleep(self._settle_ns())
+            await self.recovery_timer.run(self.recovery.read_finally)
         self.journal.close_history()
 
     async def wait_for_writes(self) -> None:

@@ -38,7 +38,7 @@ def host_on_processes(
     from chaosctl.runtimes.supervisor import Supervisor, remove_data
 
     interrupts = Interrupts(ending)
-    temporary = plan.nodes if plan.experiment.system.service else ()  # A service may write hundreds of MB in each run.
+    temporary = plan.nodes if plan.experiment.system.has_services else ()  # A service may write hundreds of MB.
 
     async def root_task() -> None:
         with interrupts.cancellable():

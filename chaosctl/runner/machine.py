@@ -34,7 +34,15 @@ def connect_service(plan: Plan, folder: RunFolder) -> Iterator["TcpProxy | Packe
 
     The ports are known only now, so this also writes the instructions for each node's adapter.
     """
-    service = plan.experiment.system.service
+    system, service = plan.experiment.system, plan.experiment.system.service
+    if system.services:
+        from chaosctl.adapter import application  # noqa: PLC0415 - only applications need it.
+
+        with application.make_proxy(system) as proxy:
+            data = {node: Path(folder.data_directory(node)) for node in plan.nodes}
+            application.write_instructions(system, plan.experiment.workload.timeout, proxy, data)
+            yield proxy
+        return
     if service is None:
         yield None
         return

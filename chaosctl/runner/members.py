@@ -110,9 +110,9 @@ class Members:
         """How long a node may take to answer init."""
         return INIT_TIMEOUT_NS + self._launch.start_timeout_ns
 
-    async def start_all(self) -> None:
-        """Start every node, and wait until each is up or listed in `not_ready`."""
-        for name in self.names:
+    async def start_all(self, names: list[str]) -> None:
+        """Start these nodes, and wait until each is up or listed in `not_ready`."""
+        for name in names:
             self.start(name)
         while not self.are_settled():
             await self._readiness_changed.wait()
@@ -157,8 +157,9 @@ class Members:
             self._readiness_changed.set()
 
     def are_settled(self) -> bool:
-        """Return whether every node is up or has failed to start."""
-        return all(member.state == "up" or name in self.not_ready for name, member in self.members.items())
+        """Return whether every node that was started is up or has failed to start."""
+        started = (member for member in self.members.values() if member.incarnation >= 0)
+        return all(member.state == "up" or member.name in self.not_ready for member in started)
 
     def is_any_starting(self) -> bool:
         """Return whether an external node, which may start slowly, can still answer init in time."""

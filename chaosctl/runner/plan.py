@@ -19,6 +19,7 @@ from chaosctl.node.pattern import Backend, BrokerSync, Options, Pattern, server_
 from chaosctl.runner.members import LaunchConfig
 from chaosctl.systems.system import DEFAULT_FAILURE_TIMEOUT_S, LEADER_EVENTS, System, load_system
 from chaosctl.verdict.machine import SCRIPT
+from chaosctl.workloads.application import ApplicationWorkload
 from chaosctl.workloads.workload import Workload
 
 MAX_SCRIPT_DELAY_S = 0.005
@@ -198,7 +199,7 @@ class Plan:
     def loses_power(self) -> bool:
         """Whether a fault cuts the power of a service."""
         cuts = any(getattr(fault, "disk", None) == POWER_CUT for fault in self.experiment.faults)
-        return cuts and self.experiment.system.service is not None
+        return cuts and self.experiment.system.has_services
 
     def launch_config(
         self,
@@ -232,15 +233,15 @@ class Plan:
             leader_event=leader_event,
             stepped_down_event=stepped_down_event,
             restarts_by_itself=system.on_exit == "restart",
-            start_timeout_ns=round(system.service.start_timeout * 1e9) if system.service else 0,
-            is_service=system.service is not None,
+            start_timeout_ns=round(system.start_timeout * 1e9),
+            is_service=system.has_services,
             greeting=self.workload.greeting,
         )
 
     def _command(self) -> tuple[str, ...] | None:
         """Return the argv of every node; None for a built-in pattern."""
         system = self.experiment.system
-        if system.service is not None:
+        if system.has_services:
             from chaosctl.adapter.adapter import command  # noqa: PLC0415 - only services need it.
 
             return command()
@@ -271,7 +272,7 @@ class Plan:
             end_ns=end_ns,
             tolerates_exits=system.on_exit == "restart",
             is_lossy=bool(self.experiment.network.loss) or any(link.loss for link in self.experiment.network.links),
-            is_service=self.experiment.system.service is not None,
+            is_service=self.experiment.system.has_services,
             is_stepwise=self.experiment.stepwise,
             promises=self.experiment.expect.promises,
             election_messages=pattern.election_messages if pattern else (),
@@ -308,6 +309,8 @@ def check_names(experiment: Experiment, pattern: Pattern | None) -> tuple[str, .
     """Return the checks of a run without duplicates: the implicit ones, and those that the file names."""
     expect = experiment.expect
     names = [*expect.checks, *expect.violates]
+    if expect.effects:
+        names.insert(0, "effects")
     if pattern is not None:
         names = [*pattern.checks, "durable-answers", "progress", *names]
     elif names or expect.thresholds:
@@ -326,9 +329,11 @@ def make_plan(
     Raises BadInput if the workload rejects a scripted value, which the loader cannot check.
     """
     nodes = experiment.system.node_names()
-    hosts = pattern.place(nodes, experiment.system.roles) if pattern else experiment.system.roles
+    hosts = pattern.place(nodes, experiment.system.roles) if pattern else experiment.system.replicas()
     placement = {role: tuple(names) for role, names in hosts.items()}
     served = placement[pattern.serving_role] if pattern and pattern.serving_role else tuple(nodes)
+    if services := experiment.system.services:
+        served = tuple(node for name, replicas in placement.items() if services[name].operations for node in replicas)
     kind = experiment.workload.kind or (pattern.workloads[0] if pattern else "")
     workload_class = workload(kind)
     inherited = {}
@@ -336,6 +341,8 @@ def make_plan(
         pattern_options = pattern.options(**experiment.system.options)
         inherited = {name: getattr(pattern_options, name) for name in workload_class.Options.of_pattern}
     instance = workload_class(workload_class.Options(**(inherited | experiment.workload.options)), served, placement)
+    if isinstance(instance, ApplicationWorkload):
+        instance.declare(services)
     _check_script(experiment, instance)
     return Plan(
         experiment=experiment,

@@ -5,24 +5,28 @@
 In a race, clients send conflicting operations at the same moment. During the hold they keep back the operations in
 `Workload.held_back`, so a queue has a backlog and a lock has an owner when the fault comes.
 
-The load keeps its rate throughout, so a slow recovery counts against availability. All other operations are
-probes: checks see them, and metrics do not.
+The load keeps its rate until all nodes serve, so a slow recovery counts against availability. All other
+operations are probes: checks see them, and metrics do not.
 """
 
 from collections.abc import Sequence
+from functools import partial
 from itertools import cycle
 from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
 
-from chaosctl.experiment.default_plan import default_plan
+from chaosctl.experiment.application import application_plan
+from chaosctl.experiment.default_plan import DefaultPlan, default_plan
+from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.fault_validation import POWER_CUT
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
 from chaosctl.history.records import Unserved
 from chaosctl.node.messages import RUNNER
+from chaosctl.runner.application import Application
 from chaosctl.runner.clock import POLL_NS, RunClock
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.members import Members
@@ -47,7 +51,8 @@ SHED_AFTER_NS = 3_000_000_000
 """A node that still fails after this time gets only probes. Otherwise an overloaded one would look broken for good."""
 
 MAX_OVERTIME_NS = 20_000_000_000
-"""When recoveries have taken this long, the default plan skips to its last faults, so that it ends within a minute."""
+"""When recoveries have taken this long, the default plan skips to its last faults, so that it ends within a minute.
+An application gets all its faults: each one tests another service."""
 
 
 class Steps(msgspec.Struct):
@@ -60,6 +65,7 @@ class Steps(msgspec.Struct):
     members: Members
     journal: Journal
     clock: RunClock
+    application: Application | None
     why_no_power_cut: str
     """Why this machine cannot cut the power of a disk; empty if it can."""
 
@@ -67,9 +73,7 @@ class Steps(msgspec.Struct):
         """Run all faults while the load goes on. Record those that were not tried."""
         experiment, random = self.plan.experiment, self.recovery.random
         names = fault_names(experiment.faults)
-        default = default_plan(
-            self.plan.nodes, experiment.workload.timeout, experiment.expect.promises, experiment.duration
-        )
+        default = self._default_plan()
         is_default = names == [fault["name"] for fault in default.faults]
         if is_default:
             for name, why in default.left_out.items():
@@ -79,7 +83,7 @@ class Steps(msgspec.Struct):
             length = fault.length()
             assert length is not None, "the loader requires an end of each stepwise fault"
             calm_ns = max(0, round(fault.at.draw(random) * 1e9) - planned_ns) if fault.at else 0
-            is_late = self.clock.now_ns() - planned_ns > MAX_OVERTIME_NS
+            is_late = self.application is None and self.clock.now_ns() - planned_ns > MAX_OVERTIME_NS
             planned_ns += calm_ns + round(length.high * 1e9)
             if is_default and is_late and fault.target != "all":
                 self._skip(name, "earlier recoveries took too long")
@@ -102,6 +106,12 @@ class Steps(msgspec.Struct):
             changes |= {"name": "crash-again", "disk": "keep"}
         return fault.model_copy(update=changes)
 
+    def _default_plan(self) -> DefaultPlan:
+        experiment, timeout_s = self.plan.experiment, self.plan.experiment.workload.timeout
+        if self.application is not None:
+            return application_plan(as_written(experiment.system), timeout_s, experiment.duration)
+        return default_plan(self.plan.nodes, timeout_s, experiment.expect.promises, experiment.duration)
+
     async def _step(self, fault: FaultTable) -> bool:
         """Run one fault, and return whether the system recovered."""
         workload, clients = self.plan.workload, self.recovery.clients
@@ -117,7 +127,10 @@ class Steps(msgspec.Struct):
         workload.preserve()
         shed_ns, health = self.clock.now_ns() + SHED_AFTER_NS, self.recovery.health
         clients.is_shed = lambda operation, node: self.clock.now_ns() > shed_ns and health.is_failing(operation, node)
+        ended_ns = self.clock.now_ns()
         has_recovered = await self.timer.run(self._recover)
+        if has_recovered and self.application is not None:
+            has_recovered = await self.timer.run(partial(self.application.wait_for_new_effects, ended_ns))
         workload.is_holding, clients.is_shed = False, None
         held_back = sorted(workload.held_back)
         self.journal.event(RUNNER, "step_ended", fault=fault.name, has_recovered=has_recovered, held_back=held_back)

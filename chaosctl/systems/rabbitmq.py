@@ -56,19 +56,12 @@ class RabbitMq(System):
             (folder / "plugins").write_text("[].")
             (folder / "definitions.json").write_text(json.dumps(_definitions()))
             (folder / "rabbitmq.conf").write_text("\n".join(self._settings()) + "\n")
-        variables = {
-            "HOME": folder,
+        variables = folder_variables(folder) | {
             "RABBITMQ_NODENAME": self._name(self.node.name),
             "RABBITMQ_USE_LONGNAME": "true",
-            "RABBITMQ_CONF_ENV_FILE": "/dev/null",
-            "RABBITMQ_CONFIG_FILE": folder / "rabbitmq.conf",
-            "RABBITMQ_ENABLED_PLUGINS_FILE": folder / "plugins",
-            "RABBITMQ_MNESIA_BASE": folder / "mnesia",
-            "RABBITMQ_LOG_BASE": folder,
-            "RABBITMQ_LOGS": "-",
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS,
         }
-        return [["env", *(f"{name}={value}" for name, value in variables.items()), str(_program())]]
+        return [["env", *(f"{name}={value}" for name, value in variables.items()), str(server_program())]]
 
     def _settings(self) -> list[str]:
         members = enumerate(self.node.names, 1)
@@ -127,11 +120,24 @@ class RabbitMq(System):
     @classmethod
     def version(cls) -> str:
         """Read the version from the installation path, because running the program would start a server."""
-        match = VERSION.search(str(_program()))
+        match = VERSION.search(str(server_program()))
         return match[0] if match else ""
 
 
-def _program() -> Path:
+def folder_variables(folder: Path) -> dict[str, str]:
+    """Return the environment variables that keep all files of a server in one folder."""
+    return {
+        "HOME": str(folder),
+        "RABBITMQ_CONF_ENV_FILE": "/dev/null",
+        "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
+        "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "plugins"),
+        "RABBITMQ_MNESIA_BASE": str(folder / "mnesia"),
+        "RABBITMQ_LOG_BASE": str(folder),
+        "RABBITMQ_LOGS": "-",
+    }
+
+
+def server_program() -> Path:
     """Return the program itself. Debian's command is a wrapper that changes the user."""
     return (Path(find_program("rabbitmq-server")).resolve().parent / "rabbitmq-server").resolve()
 

@@ -156,6 +156,14 @@ class System:
             raise Refused(f"{type(self).__name__} has no method {operation['type']}", ErrorCode.NOT_SUPPORTED)
         return method, [value for name, value in operation.items() if name not in ("type", "msg_id")]
 
+    def value_field(self, operation: str) -> str | None:
+        """Return the field of the answer that holds an operation's value, or None if it has no value."""
+        return VALUE_FIELDS.get(operation)
+
+    def query(self, client: Any, source: Any, answer: str) -> list[Any]:
+        """Return the values of a query in `[expect]`. Only the services of an application implement this."""
+        raise NotImplementedError
+
     @classmethod
     def has_leader(cls) -> bool:
         """Return whether the class implements `term_led`."""

@@ -27,4 +27,5 @@ WORKLOADS: dict[str, str] = {
     "txn-list-append": "chaosctl.workloads.txn:TxnListAppend",
     "txn-rw-register": "chaosctl.workloads.txn:TxnRwRegister",
     "shop": "chaosctl.workloads.shop:Shop",
+    "application": "chaosctl.workloads.application:ApplicationWorkload",
 }

@@ -30,6 +30,9 @@ from chaosctl.workloads.workload import Invocation, Outcome, Workload
 RETRY_PAUSE_NS = 5_000_000
 """A client that is refused without a hint waits this long before it tries the next node."""
 
+BACKOFF_NS = 200_000_000
+"""The nth retry of an operation waits n times as long."""
+
 MAX_LAG_NS = 100_000_000
 """If chaosctl gets to an operation later than this after it was due, it has not kept the rate."""
 
@@ -117,7 +120,7 @@ class Clients:
         self.probes = 0
         """Probes beside the load that have not ended."""
         self.unanswered_finals: list[Invocation] = []
-        self.on_outcome: Callable[[Invocation, str, int, Operation], None] = lambda *_: None
+        self.on_outcome: list[Callable[[Invocation, str, int, Operation], None]] = []
         """Called with each operation that was sent, the node that was asked first, when, and how it ended."""
         self.is_shed: Callable[[Invocation, str], bool] | None = None
         """Returns whether a node is known to fail an operation of the load, which then fails without being sent."""
@@ -372,13 +375,23 @@ class Clients:
         assert client.invocation is not None, "only an operation under way can end"
         client.timer.cancel()
         asked, sent_ns = client.invocation.node or client.home, client.deadline_ns - self._timeout_ns
-        self.on_outcome(client.invocation, asked, sent_ns, self._record_outcome(client, outcome))
+        row = self._record_outcome(client, outcome)
+        for observer in self.on_outcome:
+            observer(client.invocation, asked, sent_ns, row)
+        if self._is_loading and not row.is_answer and (retry := self._workload.retry(client.invocation)):
+            self._schedule_retry(retry, client.home)
         client.invocation = None
         client.msg_id += 1  # A late reply to this operation must not match the next one.
         if outcome.type == "info":
             client.process, client.msg_id = next(self._processes), 0
             self._by_id[client.id] = client
         self._continue(client)
+
+    def _schedule_retry(self, invocation: Invocation, home: str) -> None:
+        """Send an operation again after a pause. Metrics count only the first attempt, so retries hide no outage."""
+        retry = msgspec.structs.replace(invocation, probe=True, retries=invocation.retries + 1)
+        due = Due(retry, self._wire.now_ns() + retry.retries * BACKOFF_NS)
+        self._wire.call_at(due.time_ns, lambda: self._submit(due, home) if self._is_loading else None)
 
     def _waiting_for(self, node: str) -> list[Client]:
         return [client for client in self._clients if client.invocation is not None and client.node == node]
@@ -396,7 +409,7 @@ class Clients:
         """Record how an operation ended, and queue the final reads that follow from it."""
         invocation = client.invocation
         assert invocation is not None, "only an operation under way can end"
-        if invocation.probe:
+        if invocation.probe and not invocation.retries:
             self.probes -= 1
         following = self._workload.ended(invocation, outcome)
         value = outcome.value if outcome.type == "ok" else invocation.value

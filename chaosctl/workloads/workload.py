@@ -50,6 +50,8 @@ class Invocation(msgspec.Struct, frozen=True):
     """More fields of the request, which the history does not record."""
     probe: bool = False
     """Whether it is sent in addition to the workload. Metrics ignore probes."""
+    retries: int = 0
+    """How often it has been sent before."""
 
 
 class Outcome(msgspec.Struct, frozen=True):
@@ -152,6 +154,10 @@ class Workload:
     def kind_of(self, invocation: Invocation) -> str:
         """Return the name under which an operation must work again after a fault."""
         return invocation.f
+
+    def retry(self, invocation: Invocation) -> Invocation | None:
+        """Return the operation to send after this one got an error or no answer, or None to give up."""
+        return None
 
     def greeting(self, node: str) -> dict[str, Any] | None:
         """Return a message body, without msg_id, that a node must answer after each start, before any operation."""

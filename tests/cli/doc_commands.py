@@ -24,6 +24,7 @@ SETS_UP = "installs chaosctl, as CI itself has done"
 NOT_RUN = {
     "make demo": "has a test of its own",
     "chaosctl list faults corrupt": "test_docs_extend.py runs it where this fault is registered",
+    "chaosctl run examples/shop/dual-write.toml": "needs servers; tests/systems/test_application.py runs it",
     "make test": "is what runs this test",
     "pip install .": SETS_UP,
     "pip install git+REPOSITORY-URL": SETS_UP,

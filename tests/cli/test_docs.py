@@ -40,13 +40,13 @@ def test_links_resolve(page):
     assert [link for link in links if "://" not in link and not (page.parent / link).exists()] == []
 
 
-def test_the_documentation_has_seven_short_pages():
+def test_the_documentation_has_eight_short_pages():
     english = [page for page in PAGES if page.name != "results.zh.md"]
-    assert len(english) == 7
+    assert len(english) == 8
     read = [page.read_text("utf-8") for page in english if page.name != "reference.md"]
     # Generated tables and the reference are looked up, not read.
     texts = [write_tables.TABLE.sub("", write_findings.TABLE.sub("", text)) for text in read]
-    assert sum(len(re.findall(r"[^\s|%]+", text)) for text in texts) <= 9_000
+    assert sum(len(re.findall(r"[^\s|%]+", text)) for text in texts) <= 9_800
 
 
 def test_claims_have_the_same_verdict_in_both_languages():

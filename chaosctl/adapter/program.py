@@ -1,0 +1,148 @@
+"""One replica of a program in `[system.services]`: an HTTP service, or a worker without a port."""
+
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Mapping
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from chaosctl.adapter.http_client import HttpClient
+from chaosctl.adapter.http_service import HttpOptions, HttpService, Request
+from chaosctl.adapter.json_paths import find, parse, suggest
+from chaosctl.adapter.query import MAX_QUERY_S
+from chaosctl.experiment.placeholders import fill, fill_text
+from chaosctl.linux.process_tree import descendants
+from chaosctl.node.messages import ErrorCode
+from chaosctl.systems.system import Indeterminate, Refused
+
+ONCE_DONE = Path("../../../once.done")
+"""Appears in the run's folder when all `once` programs have succeeded. Relative to a node's data folder."""
+
+MAX_SILENT_START_S = 5.0
+"""A worker counts as ready after this time in any case. Its connections may be too short to be seen."""
+
+POLL_S = 0.05
+
+
+class Command(msgspec.Struct, frozen=True):
+    """A program that runs to its end. Errors call it `name`."""
+
+    name: str
+    words: list[str]
+    folder: str | None
+    environment: Mapping[str, str]
+    timeout_s: float
+
+
+class ProgramOptions(HttpOptions, frozen=True):
+    """The keys of `experiment.model.Component` for one replica. `ready` is empty for a worker."""
+
+    addresses: dict[str, str] = msgspec.field(default_factory=dict)
+    """The values of placeholders such as `{db:5432}`."""
+    once: list[Command] = msgspec.field(default_factory=list)
+    once_node: str = ""
+    """The node that runs the `once` programs. The others wait for it."""
+
+
+class Program(HttpService):
+    """Starts the program, sends it operations of any name, and runs `get` and `command` queries."""
+
+    Options = ProgramOptions
+    options: ProgramOptions
+
+    def start(self) -> list[list[str]]:
+        """Return the command of the program, after the `once` programs have ended. Raises Refused if one fails."""
+        done = Path(os.path.normpath(self.node.folder / ONCE_DONE))
+        while self.options.once and not done.exists():
+            if self.node.name == self.options.once_node:
+                for command in self.options.once:
+                    sys.stderr.write(self._run(command))
+                done.touch()
+            time.sleep(POLL_S)
+        self._started_s = time.monotonic()
+        return super().start()
+
+    def is_ready(self, client: HttpClient) -> bool:
+        """Ask `ready`. A program without it is ready when it listens or connects."""
+        if self.options.ready:
+            return super().is_ready(client)
+        return _has_tcp_socket() or time.monotonic() - self._started_s > MAX_SILENT_START_S
+
+    def value_field(self, operation: str) -> str:  # noqa: ARG002 - all operations return their ID.
+        return "id"
+
+    def query(self, client: HttpClient, source: Any, answer: str) -> list[Any]:
+        """Return the lines that a command prints, or the values in the answer to a GET request."""
+        if isinstance(source, list):
+            command = Command(source[0], source, self.options.folder, self.options.environment, MAX_QUERY_S)
+            return [line.strip() for line in self._run(command).splitlines() if line.strip()]
+        fields = self._values | self._log_in(client)
+        with closing(client.with_timeout(MAX_QUERY_S)) as slow_client:
+            response = self._send(slow_client, Request("GET", source), fields)
+        summary = f"GET {source}: {self._describe(response)}"
+        if response.status // 100 != 2:
+            raise Refused(summary)
+        list_path, _, item_path = (part.strip(".") for part in answer.partition("*"))
+        found = find(parse(response.body), list_path)
+        values = [find(item, item_path) for item in found] if isinstance(found, list) else [found]
+        if not isinstance(found, list | int) or not all(map(_is_id, values)):
+            raise Refused(f'{summary} has no IDs or number at "{answer}". Set `answer`, such as "orders.*.id".')
+        return values
+
+    def _perform(self, client: HttpClient, operation: dict[str, Any]) -> str:
+        """Send an operation, and return the ID under which its effects must appear."""
+        request = self.options.operations[operation["type"]]
+        values = self._operation_values(client, operation)
+        document, summary = self._send_checked(client, request, values)
+        found = find(document, request.answer) if request.answer else operation["id"]
+        if not _is_id(found):
+            why = f'{summary} has no ID at "{request.answer}".{suggest(document, request.answer, _is_id)}'
+            raise Refused(why, ErrorCode.NOT_SUPPORTED) if "preflight" in operation else Indeterminate(why)
+        return str(found)
+
+    def _node_values(self) -> dict[str, Any]:
+        return super()._node_values() | self.options.addresses
+
+    def _run(self, command: Command) -> str:
+        """Return what a command prints. Its stderr goes to this node's log. Raises Refused if it fails."""
+        try:
+            result = subprocess.run(
+                [fill_text(word, self._values) for word in command.words],
+                cwd=fill(command.folder, self._values),
+                env=os.environ | {name: fill_text(text, self._values) for name, text in command.environment.items()},
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                errors="replace",
+                timeout=command.timeout_s,
+                check=False,
+            )
+        except subprocess.TimeoutExpired as error:
+            raise Refused(f"{command.name} did not end within {command.timeout_s:g} s.") from error
+        except OSError as error:
+            raise Refused(f"{command.name} cannot start: {error.strerror}.") from error
+        sys.stderr.write(result.stderr)
+        if result.returncode:
+            lines = (result.stdout + result.stderr).strip().splitlines() or ["no output"]
+            errors = [line for line in lines if "error" in line.lower() and not line.startswith(" ")]
+            raise Refused(f"{command.name} failed with status {result.returncode}: {(errors or lines)[-1]}")
+        return result.stdout
+
+
+def _is_id(value: Any) -> bool:
+    return type(value) in (int, str)
+
+
+def _has_tcp_socket() -> bool:
+    """Return whether a process that this adapter started listens or is connected."""
+    tables = [path.read_text() for path in (Path("/proc/net/tcp"), Path("/proc/net/tcp6")) if path.exists()]
+    sockets = {f"socket:[{row.split()[9]}]" for table in tables for row in table.splitlines()[1:]}
+    for pid in descendants(os.getpid()):
+        with suppress(OSError):  # The process may exit, or close a file.
+            if any(str(file.readlink()) in sockets for file in Path(f"/proc/{pid}/fd").iterdir()):
+                return True
+    return False

@@ -1,0 +1,171 @@
+"""The databases and brokers of an application: single servers that start empty, and answer its queries.
+
+The application is under test, so each server syncs what it acknowledges, and otherwise keeps its usual behaviour.
+None needs a password: they run in a private network.
+"""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+from typing import Any, ClassVar
+
+from chaosctl.adapter.query import MAX_QUERY_S
+from chaosctl.linux.programs import find_program
+from chaosctl.linux.users import make_data, make_folder, run_as
+from chaosctl.systems import mariadb, postgresql, rabbitmq
+from chaosctl.systems.system import Refused, System
+
+# ruff: noqa: PLC0415, ARG002 - drivers are optional dependencies, and only HTTP queries have an `answer`.
+
+HOST = "127.0.0.1"
+
+APP = "app"
+"""The name of the database and of its owner."""
+
+
+class Server(System):
+    """A server whose first port is for clients."""
+
+    def port(self, number: int | None = None) -> int:
+        """Return the real port for a default port number."""
+        return int(self.node.listen(number or self.ports[0]).rpartition(":")[2])
+
+
+class SqlServer(Server):
+    """A server with a DB-API client in autocommit mode, so that each query sees the latest data."""
+
+    def query(self, client: Any, source: Any, answer: str) -> list[Any]:
+        with client.cursor() as cursor:
+            cursor.execute(source)
+            if len(cursor.description or ()) != 1:
+                raise Refused("the query must return exactly one column.")
+            return [value for (value,) in cursor.fetchall()]
+
+
+class PostgreSql(SqlServer):
+    """`postgresql://app@{db:5432}/app`."""
+
+    programs = postgresql.PostgreSql.programs
+    drivers = postgresql.PostgreSql.drivers
+    ports = (postgresql.PORT,)
+
+    def start(self) -> list[list[str]]:
+        data = Path(self.node.folder, "postgresql", "data")
+        if not data.exists():
+            make_folder(data.parent, "postgres")
+            postgresql.initdb(data)
+            single_user = [find_program("postgres"), "--single", "-F", "-D", str(data), "postgres"]
+            statements = f"CREATE ROLE {APP} LOGIN CREATEDB\nCREATE DATABASE {APP} OWNER {APP}\n"
+            make_data(data.parent, "postgres", single_user, statements)
+            (data / "pg_hba.conf").write_text(f"host all {APP} all trust\n")
+        settings = {
+            "listen_addresses": HOST,
+            "port": str(self.port()),
+            "unix_socket_directories": "",
+            "max_connections": "300",
+        }
+        return [[*run_as("postgres"), *postgresql.server_command(data, settings)]]
+
+    def connect(self) -> Any:
+        import psycopg
+
+        return psycopg.connect(host=HOST, port=self.port(), user=APP, dbname=APP, autocommit=True, connect_timeout=5)
+
+
+class MariaDb(SqlServer):
+    """`mysql://app@{db:3306}/app`."""
+
+    programs = mariadb.PROGRAMS
+    drivers = mariadb.DRIVERS
+    ports = (mariadb.PORT,)
+
+    def start(self) -> list[list[str]]:
+        data = Path(self.node.folder, "mariadb")
+        server = [find_program("mariadbd"), *mariadb.folder_options(data), *mariadb.SETTINGS]
+        if not data.exists():
+            mariadb.install_db(data)
+            statements = (
+                "FLUSH PRIVILEGES;\n"  # Loads the grant tables, which bootstrap mode skips.
+                f"CREATE DATABASE {APP} CHARACTER SET utf8mb4;\n"
+                f"CREATE USER {APP}@'%';\n"
+                f"GRANT ALL ON {APP}.* TO {APP}@'%';\n"
+            )
+            make_data(data, "mysql", [*server, "--bootstrap"], statements)
+        address = [f"--bind-address={HOST}", f"--port={self.port()}", "--socket=", "--skip-name-resolve"]
+        return [[*run_as("mysql"), *server, *address]]
+
+    def connect(self) -> Any:
+        import pymysql
+
+        return pymysql.connect(host=HOST, port=self.port(), user=APP, database=APP, autocommit=True, ssl_disabled=True)
+
+
+class Redis(Server):
+    """`redis://{broker:6379}`."""
+
+    programs: ClassVar[dict[str, str]] = {"redis-server": "redis-server"}
+    drivers: ClassVar[dict[str, str]] = {"redis": "'chaosctl[brokers]'"}
+    ports = (6379,)
+
+    def start(self) -> list[list[str]]:
+        durable = ["--dir", self.node.folder, "--appendonly", "yes", "--appendfsync", "always", "--save", ""]
+        return [["redis-server", "--bind", HOST, "--port", str(self.port()), *durable]]
+
+    def connect(self) -> Any:
+        import redis
+
+        client = redis.Connection(host=HOST, port=self.port(), socket_timeout=MAX_QUERY_S)
+        client.connect()
+        return client
+
+    def is_ready(self, client: Any) -> bool:
+        return bool(self.query(client, ["DBSIZE"], ""))  # Fails while Redis loads its data.
+
+    def query(self, client: Any, source: Any, answer: str) -> list[Any]:
+        client.send_command(*source)
+        result = client.read_response()
+        return list(result) if isinstance(result, list | set) else [result]
+
+
+class RabbitMq(Server):
+    """`amqp://{broker:5672}`, with RabbitMQ's default user."""
+
+    programs = rabbitmq.RabbitMq.programs
+    drivers = rabbitmq.RabbitMq.drivers
+    ports = rabbitmq.RabbitMq.ports
+
+    def start(self) -> list[list[str]]:
+        folder = Path(self.node.folder)
+        (folder / "plugins").write_text("[].")
+        (folder / "rabbitmq.conf").write_text(f"listeners.tcp.1 = {HOST}:{self.port()}\nlog.console.level = warning\n")
+        self.environment = rabbitmq.folder_variables(folder) | {
+            "ERL_EPMD_ADDRESS": HOST,
+            "ERL_EPMD_PORT": str(self.port(rabbitmq.EPMD_PORT)),
+            "RABBITMQ_DIST_PORT": str(self.port(rabbitmq.PEER_PORT)),
+            "RABBITMQ_NODENAME": "rabbit@localhost",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+S 1:1 -kernel inet_dist_use_interface {127,0,0,1}",
+            "RABBITMQ_CTL_ERL_ARGS": "+S 1:1",
+        }
+        return [[str(rabbitmq.server_program())]]
+
+    def connect(self) -> Any:
+        from amqp import Connection
+
+        connection = Connection(f"{HOST}:{self.port()}")
+        connection.connect()
+        return connection
+
+    def query(self, client: Any, source: Any, answer: str) -> list[Any]:
+        """Return the length of a queue. AMQP itself would not count messages that a consumer has yet to acknowledge."""
+        program = str(rabbitmq.server_program().with_name("rabbitmqctl"))
+        command = [program, "list_queues", "name", "messages", "--formatter=json"]
+        variables = {**os.environ, **self.environment}
+        output = subprocess.check_output(command, stdin=subprocess.DEVNULL, env=variables, timeout=MAX_QUERY_S)
+        lengths = {queue["name"]: queue["messages"] for queue in json.loads(output)}
+        if source not in lengths:
+            raise Refused(f'there is no queue "{source}". Queues: {", ".join(lengths) or "none"}.')
+        return [lengths[source]]
+
+
+SERVERS: dict[str, type[Server]] = {"postgresql": PostgreSql, "mariadb": MariaDb, "redis": Redis, "rabbitmq": RabbitMq}

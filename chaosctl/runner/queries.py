@@ -1,0 +1,72 @@
+"""Runs the queries of `[expect.effects]` and `[expect.pending]`, each in the adapter of the service that it asks.
+
+Only adapters are inside the application's network. Queries and results bypass the faults, and are no operations of the
+history. A result comes back in a file, because it may be longer than a line of the node protocol.
+"""
+
+from itertools import count
+from pathlib import Path
+
+import msgspec
+
+from chaosctl.adapter.query import MAX_QUERY_S, QueryRequest, QueryResult
+from chaosctl.errors import RunError
+from chaosctl.experiment.application import services_for
+from chaosctl.experiment.model import Query
+from chaosctl.history.effects import Reading
+from chaosctl.runner.clock import RunClock
+from chaosctl.runner.members import Members
+from chaosctl.runner.plan import Plan
+
+
+class Queries:
+    """Reads the effects and the pending work of an application."""
+
+    def __init__(self, plan: Plan, members: Members, clock: RunClock) -> None:
+        self._plan, self._members, self._clock = plan, members, clock
+        self._existing: dict[str, set[str]] = {}
+        self._numbers = count()
+
+    async def ignore_existing_ids(self) -> None:
+        """Leave the current IDs, such as seed data, out of later readings. Raises RunError if a query fails."""
+        reading = await self.read(with_pending=False)  # A queue may not exist before its first message.
+        if reading.error:
+            raise RunError(reading.error)
+        self._existing = {effect: set(ids) for effect, ids in reading.effects.items()}
+
+    async def read(self, *, with_pending: bool = True) -> Reading:
+        """Run all queries. Pending work comes first, so that work which ends meanwhile is seen in one or the other."""
+        expect, reading = self._plan.experiment.expect, Reading()
+        for name, query in expect.pending.items() if with_pending else ():
+            result = await self._ask(query)
+            if result.error or len(result.rows) != 1 or not result.rows[0].isdecimal():
+                why = result.error or f"must return one number, not {str(result.rows)[:60]}."
+                return Reading(error=f"expect.pending.{name}: {why}")
+            reading.pending[name] = int(result.rows[0])
+        for name, effect in expect.effects.items():
+            result = await self._ask(effect)
+            if result.error:
+                return Reading(error=f"expect.effects.{name}: {result.error}")
+            reading.effects[name] = sorted(row for row in result.rows if row not in self._existing.get(name, ()))
+        return reading
+
+    async def _ask(self, query: Query) -> QueryResult:
+        service = query.service or services_for(query, self._plan.experiment.system)[0]
+        node = next(filter(self._members.is_listening, self._plan.placement[service]), None)
+        if node is None:
+            return QueryResult(error=f"{service} is down.")
+        file = Path(self._members.directory(node)).with_name(f"query-{next(self._numbers)}.json")
+        (source,) = query.sources().values()
+        self._members.tell(node, msgspec.to_builtins(QueryRequest(source, query.answer, str(file))))
+        await self._clock.wait_while(
+            lambda: not file.exists() and self._members.is_listening(node), timeout_ns=round(MAX_QUERY_S * 1e9)
+        )
+        return _take_result(file) or QueryResult(error=f"{node} did not answer.")
+
+
+def _take_result(file: Path) -> QueryResult | None:
+    if not file.exists():
+        return None
+    result = msgspec.json.decode(file.read_bytes(), type=QueryResult)
+    file.unlink()
+    return result

@@ -1,0 +1,101 @@
+"""The check `effects` and the final wait: duplicates fail at once, and late is not lost."""
+
+import msgspec
+import pytest
+
+from chaosctl.history.effects import Contract, FinalReading, Reading
+from chaosctl.history.records import Event
+from chaosctl.metrics import measure_all
+from chaosctl.runner.application import FinalWait
+from chaosctl.verdict.decide import judge_check
+from tests.checkers.stories import Story
+
+SECOND = 10**9
+EFFECTS = ["paid", "shipped", "refunded"]
+SAGA = {"done": ["paid", "shipped"], "compensated": ["paid", "refunded"]}
+
+
+def recording(listed, ending="idle", pending=0, *, answers="", error=""):
+    """Clients sent a and b with success, and c without an answer. `listed` has the IDs of the three effects."""
+    story = Story().call("order", 5, 6, "info:net-timeout", value="c")
+    for key, result in zip("ab", answers or "ab", strict=True):
+        story.call("order", 1, 2, value=key, result=result)
+    contract = Contract(EFFECTS, ["paid", "refunded"], SAGA, has_id_in_answer=bool(answers))
+    effects = dict(zip(EFFECTS, map(list, listed.split("/")), strict=True))
+    reading = Reading(effects, {} if pending is None else {"queue": pending}, error)
+    final = msgspec.to_builtins(FinalReading({"order": contract}, reading, ending, 20 * SECOND, 25 * SECOND))
+    result = story.recording()
+    result.events.append(
+        Event(time=25 * SECOND, node="runner", event="effects_read", role="runner", fields={"final": final})
+    )
+    return result
+
+
+@pytest.mark.parametrize(
+    ("listed", "answers", "valid"),
+    [
+        pytest.param("ab/ab/", "", "pass", id="unacknowledged and absent"),
+        pytest.param("abc/ac/b", "", "pass", id="done or compensated"),
+        pytest.param("ab/aab/", "", "pass", id="at least once"),
+        pytest.param("aab/ab/", "", "fail", id="paid twice"),
+        pytest.param("abcc/abc/", "", "fail", id="unacknowledged and paid twice"),
+        pytest.param("a/a/", "", "fail", id="lost"),
+        pytest.param("//", "", "fail", id="empty tables"),
+        pytest.param("abc/ab/", "", "fail", id="unacknowledged and half done"),
+        pytest.param("ab/ab/b", "", "fail", id="done and compensated"),
+        pytest.param("123/123/", "12", "pass", id="the answer with an ID was lost"),
+        pytest.param("123/12/", "12", "fail", id="an unknown ID is half done"),
+        pytest.param("1234/1234/", "12", "fail", id="more IDs than operations"),
+        pytest.param("1/1/", "11", "fail", id="one ID for two operations"),
+    ],
+)
+def test_each_id_needs_one_outcome(listed, answers, valid):
+    assert judge_check("effects", recording(listed, answers=answers)).valid == valid
+
+
+@pytest.mark.parametrize(
+    ("listed", "ending", "pending", "valid"),
+    [
+        ("ab/a/", "timeout", 1, "unknown"),
+        ("ab/a/", "timeout", None, "unknown"),
+        ("ab/a/", "backlog", 1, "unknown"),
+        ("ab/a/", "deadline", 1, "fail"),
+        ("ab/ab/", "timeout", 1, "unknown"),
+        ("aab/ab/", "timeout", 1, "fail"),
+    ],
+)
+def test_late_is_not_lost(listed, ending, pending, valid):
+    result = judge_check("effects", recording(listed, ending, pending))
+    assert result.valid == valid
+    assert "does not fit" not in result.why
+
+
+def test_a_failed_query_proves_nothing():
+    assert judge_check("effects", recording("//", "deadline", error="db is down")).valid == "unknown"
+
+
+def test_lost_writes_counts_only_what_is_acknowledged_and_not_merely_late():
+    def lost(ending):
+        values = measure_all(recording("abc/a/", ending)).get("lost-writes", {}).get("values", [])
+        return [value["value"] for value in values if value["phase"] == "all"]
+
+    assert (lost("idle"), lost("timeout")) == ([1], [])
+
+
+@pytest.mark.parametrize(
+    ("pending", "incomplete", "deadline", "expected"),
+    [
+        pytest.param(lambda _: 0, 1, 0, (5, "idle"), id="idle"),
+        pytest.param(lambda now: int(now == 3), 0, 0, (9, "idle"), id="work comes back"),
+        pytest.param(lambda now: max(0, 100 - now), 0, 0, (105, "idle"), id="shrinking backlog"),
+        pytest.param(lambda _: 1, 1, 0, (35, "timeout"), id="stuck"),
+        pytest.param(None, 0, 0, (35, "timeout"), id="duplicates may still come"),
+        pytest.param(lambda _: 0, 1, 60, (60, "deadline"), id="the whole deadline"),
+        pytest.param(lambda now: 100 - now, 1, 60, (60, "backlog"), id="overloaded"),
+    ],
+)
+def test_the_final_wait_ends_early_only_if_nothing_is_pending(pending, incomplete, deadline, expected):
+    wait = FinalWait(0, settle_ns=5 * SECOND, timeout_ns=30 * SECOND, deadline_ns=deadline * SECOND)
+    readings = (Reading(pending={"queue": pending(now)} if pending else {}) for now in range(200))
+    endings = ((now, wait.ending(reading, incomplete, now * SECOND)) for now, reading in enumerate(readings))
+    assert next((now, ending) for now, ending in endings if ending) == expected

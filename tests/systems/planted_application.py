@@ -1,0 +1,65 @@
+"""A shop that chooses its own IDs, with files for tables. Usage: migrate | api PORT | bank PORT | worker.
+
+The worker pays each order at the bank, and repeats that after an error. With BUG=twice, the bank then charges again.
+With BUG=stuck, the worker hangs instead. With BUG=drops, it skips the order.
+"""
+
+import json
+import os
+import socket
+import sys
+import time
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+
+BUG, ROLE = os.environ.get("BUG"), sys.argv[1]
+
+
+def rows(table):
+    return Path(table).read_text().split()
+
+
+def insert(table, value):
+    with Path(table).open("a") as file:
+        file.write(f"{value}\n")
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        backlog = len(rows("orders")) - len(rows("handled"))
+        self.answer({"payments": [{"order": row} for row in rows("payments")], "backlog": backlog})
+
+    def do_POST(self):
+        table, key = ("orders", f"o-{self.path[1:]}") if ROLE == "api" else ("payments", self.path[1:])
+        if key not in rows(table) or (BUG, ROLE) == ("twice", "bank"):
+            insert(table, key)
+        self.answer({"order": key})
+
+    def answer(self, body):
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps(body).encode())
+
+
+def pay(order):
+    try:
+        with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"]))) as bank:
+            bank.sendall(f"POST /{order} HTTP/1.0\r\n\r\n".encode())
+            return bank.makefile().read()
+    except OSError:
+        time.sleep(3600 if BUG == "stuck" else 0.1)
+        return BUG == "drops"
+
+
+if ROLE == "migrate":
+    for name in ("orders", "handled", "payments"):
+        Path(name).touch(exist_ok=False)
+elif ROLE == "worker":
+    connection = socket.create_server(("127.0.0.1", 0))  # Shows chaosctl that the worker has started.
+    while True:
+        waiting = rows("orders")[len(rows("handled")) :]
+        if waiting and pay(waiting[0]):
+            insert("handled", waiting[0])
+        time.sleep(0.02)
+else:
+    HTTPServer(("127.0.0.1", int(sys.argv[2])), Handler).serve_forever()
