@@ -16,6 +16,7 @@ from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import RunResult, run_in_simulation
+from chaosctl.verdict.machine import disturbance
 
 # A shell without job control starts background jobs with SIGINT ignored, and child processes inherit that.
 # Tests that interrupt a run would then hang.
@@ -97,7 +98,7 @@ class Run:
     @property
     def as_expected(self) -> bool:
         """Whether the run ended as its file expects. Skips the test if the machine was too busy to tell."""
-        if self.verdict == "unknown" and (why := self.finished.verdict.disturbance):
+        if self.verdict == "unknown" and (why := disturbance(self.finished.recording)):
             pytest.skip(why)
         return self.finished.verdict.as_expected
 

@@ -5,6 +5,7 @@ send probes: operations of the workload, to the nodes that have not shown it yet
 """
 
 from collections.abc import Awaitable, Callable, Iterator
+from itertools import chain, cycle
 from random import Random
 
 import msgspec
@@ -17,6 +18,9 @@ from chaosctl.workloads.workload import Invocation, Outcome, Workload
 
 MAX_DRAWS = 100
 """The workload chooses operations at random. This many are drawn in search of the kind to probe."""
+
+PARALLEL_ROUNDS = 2
+"""After this many rounds, every second one has a single probe: concurrent writes may deadlock each other for ever."""
 
 OTHER_PROBE_SHARE = 0.25
 """While an operation is refused, this share of its probes is of any kind, which may fulfil its precondition."""
@@ -79,9 +83,12 @@ class Recovery(msgspec.Struct, frozen=True):
     async def _probe(self, routes: Callable[[], list[Route]], timeout_ns: int, *, may_write: bool) -> list[Unserved]:
         deadline_ns, pauses = self.now_ns() + timeout_ns, _backoff()
         self.health.is_probing = True
+        is_solo_round = chain([False] * PARALLEL_ROUNDS, cycle([True, False]))
         while (pending := routes()) and self.now_ns() < deadline_ns:
             asked = list(dict.fromkeys([*pending, *self.health.successors(pending)]))
             self.random.shuffle(asked)
+            if may_write and next(is_solo_round):
+                asked = asked[:1]
             for route in asked:
                 self._send_probe(route, may_write=may_write)
             await self.pause(next(pauses))

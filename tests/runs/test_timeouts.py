@@ -84,3 +84,10 @@ def test_a_run_does_not_wait_for_a_time_that_means_never(option):
 def test_a_latency_without_a_finite_mean_gives_a_finite_run():
     heavy = 'network.latency={ distribution = "pareto", min = "1ms", alpha = 1 }'
     assert plan_of(far_apart("raft"), overrides=[heavy]).grace < 10
+
+
+def test_probes_that_deadlock_each_other_do_not_fail_a_correct_system(simulate):
+    """Here any two transfers at the same time end in a lock timeout."""
+    overrides = ["system.options.backend=embedded", 'expect.runtimes=["simulation"]', "workload.options.audits=0"]
+    run = simulate("two-phase-commit/postgresql-deadlock", overrides=overrides)
+    assert run.verdict == "pass", run.why
