@@ -12,6 +12,7 @@ from hypothesis import HealthCheck, settings
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.cli.plans import run_one
+from chaosctl.errors import ExitCode
 from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS
 from chaosctl.runner.plan import Plan, make_plan
@@ -98,7 +99,7 @@ class Run:
     @property
     def as_expected(self) -> bool:
         """Whether the run ended as its file expects. Skips the test if the machine was too busy to tell."""
-        if self.verdict == "unknown" and (why := disturbance(self.finished.recording)):
+        if self.finished.exit_code == ExitCode.UNKNOWN and (why := disturbance(self.finished.recording)):
             pytest.skip(why)
         return self.finished.verdict.as_expected
 
