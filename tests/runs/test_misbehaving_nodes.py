@@ -238,7 +238,7 @@ def test_a_forwarded_message_is_only_a_remark(run_nodes):
 
 
 def test_a_flood_is_counted_and_its_first_lines_are_kept(run_nodes):
-    run = run_nodes("burst", "n2", duration="600ms", grace="1s")
+    run = run_nodes("burst", "n2", duration="600ms", grace="1s", recovery_timeout="60s")
     assert 3 < problem_counts(run)["n2"]["malformed-line"] <= BURST  # The run may end before it has read them all.
     assert len(problem_events(run, "malformed-line")) == 3
     assert run.outcomes("echo")[-1] == "ok"

@@ -90,7 +90,7 @@ def test_a_search_into_a_read_only_folder_is_a_run_error(in_mount):
 
 def test_a_flood_of_output_does_not_grow_the_runners_memory(program):
     quiet = _peak_bytes(program, experiment("", duration="500ms"))
-    flooded = _peak_bytes(program, experiment("flood", "n2", duration="500ms"))
+    flooded = _peak_bytes(program, experiment("flood", "n2", duration="500ms", recovery_timeout="60s"))
     assert flooded - quiet < FLOOD * len(FLOOD_LINE) / 10
 
 
