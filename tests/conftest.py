@@ -1,5 +1,6 @@
 """Fixtures for whole runs: an experiment goes in, and a verdict and metrics come out."""
 
+import gc
 import os
 import signal
 from collections.abc import Callable, Iterable
@@ -174,3 +175,14 @@ def on_processes(tmp_path: Path) -> Callable[..., Run]:
         return Run(run_one(plan_of(text_of(experiment), seed, overrides), tmp_path, simulate=False, slowdown=slowdown))
 
     return run
+
+
+@pytest.fixture(autouse=True)
+def _short_garbage_collections(request):
+    """Hide pytest's many objects from the collector: a pass over them would stall a run in real time."""
+    if not request.node.get_closest_marker("processes"):
+        yield
+        return
+    gc.freeze()
+    yield
+    gc.unfreeze()

@@ -8,6 +8,7 @@ import pytest
 from chaosctl.catalogue import catalogue
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
+from chaosctl.verdict.machine import rate_not_kept
 from tests.runs import asks_service
 
 EXPERIMENT = """
@@ -49,7 +50,9 @@ def run(request):
 
 def test_an_isolated_service_is_unavailable_until_the_partition_heals(run):
     seen = run(EXPERIMENT + ALONE)
-    assert seen.verdict == "pass"
+    assert seen.as_expected, seen.why
+    if why := rate_not_kept(seen.finished.recording):
+        pytest.skip(why)
     before, during, after = (seen.metric("availability", phase=phase) for phase in ("before", "faults", "after"))
     assert during < min(before, after) / 2
 
