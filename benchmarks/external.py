@@ -117,7 +117,7 @@ def broadcast(program: str) -> list[Row]:
     with tempfile.TemporaryDirectory() as folder:
         finished = run(text, folder)
         recording = finished.recording
-        nodes = set(recording.declared.nodes)
+        nodes = set(recording.info.nodes)
         invoked = sum(row.type == "invoke" for row in recording.operations)
         ends = {row.id: {row.process, row.dest} for row in recording.messages() if row.status == "sent"}
         sent = sum(end <= nodes for end in ends.values())

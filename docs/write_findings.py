@@ -83,7 +83,7 @@ def _options(experiment: Experiment) -> dict[str, Any]:
 def _faults(folder: Path) -> str:
     """Return what the faults of a run did, each kind once."""
     run = read_run(ROOT / folder)
-    clauses = [fault_clause(one.row, run.recording.declared.nodes) for one in Phases.of(run.recording).occurrences]
+    clauses = [fault_clause(one.row, run.recording.info.nodes) for one in Phases.of(run.recording).occurrences]
     return "; ".join(dict.fromkeys(clauses)) or "none"
 
 

@@ -84,7 +84,7 @@ class StatementOrder:
     needs: ClassVar[tuple[str, ...]] = ("f:statement", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        opening, statements = recording.declared.int_option("opening"), _final_statements(recording)
+        opening, statements = recording.info.int_option("opening"), _final_statements(recording)
         if not statements:
             return too_few(recording, "No client received a final statement.")
         if opening is None:
@@ -107,7 +107,7 @@ class NeverOverdrawn:
     needs: ClassVar[tuple[str, ...]] = ("ok:withdraw",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        opening = recording.declared.int_option("opening")
+        opening = recording.info.int_option("opening")
         if opening is None:
             return not_applicable(recording, "The opening balance is not declared.")
         deposits = [call for call in calls_of(recording, "deposit") if call.outcome != "fail"]
@@ -152,9 +152,9 @@ def _acknowledged_entries(recording: Recording) -> list[Call]:
 
 
 def _required_replicas(recording: Recording) -> int:
-    if recording.declared.options.get("rule") == "none":
+    if recording.info.options.get("rule") == "none":
         return 1
-    return (len(recording.declared.nodes) + 1) // 2  # Half of the nodes are enough if they include the tie-breaker.
+    return (len(recording.info.nodes) + 1) // 2  # Half of the nodes are enough if they include the tie-breaker.
 
 
 def _inconsistent_statements(statements: list[_Statement], longest: _Statement) -> Iterator[CheckResult]:

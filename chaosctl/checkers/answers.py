@@ -76,7 +76,7 @@ def silence_in_simulation(recording: Recording) -> CheckResult | None:
     This is stricter than `Answers`: a node must not wait for others forever, so requests during network faults count.
     They do not count during a fault of the node itself, or if the client gave up before the node read them.
     """
-    if not recording.declared.is_simulated:
+    if not recording.info.is_simulated:
         return None
     disturbed: dict[str, list[Span]] = defaultdict(list)
     for fault in occurrences(recording, NEVER):
@@ -85,11 +85,11 @@ def silence_in_simulation(recording: Recording) -> CheckResult | None:
                 disturbed[node].append((fault.start_ns, NEVER if fault.row.kind == "stall" else fault.end_ns))
     for node, downtimes in downtimes_of(recording).items():
         disturbed[node] += [(down.died_ns, down.ready_ns) for down in downtimes if down.is_death]
-    timeout_ns = round(recording.declared.timeout * 1e9)
+    timeout_ns = round(recording.info.timeout * 1e9)
     requests = [request for request in _delivered_requests(recording) if request.read_ns < request.sent_ns + timeout_ns]
     # The node may wait for others as long as the client waits for it, or until its own long timeouts are over.
-    allowed_ns = 2 * timeout_ns + round(recording.declared.extra_recovery_s * 1e9)
-    ignored = _ignored_by_worst_node(requests, allowed_ns, recording.declared.end_ns, disturbed)
+    allowed_ns = 2 * timeout_ns + round(recording.info.extra_recovery_s * 1e9)
+    ignored = _ignored_by_worst_node(requests, allowed_ns, recording.info.end_ns, disturbed)
     return _silence(recording, ignored, "it was running") if ignored else None
 
 
@@ -106,7 +106,7 @@ class _Request:
 
 def _delivered_requests(recording: Recording) -> list[_Request]:
     """Return the requests of clients that reached a node, each with the time of its first answer."""
-    nodes = set(recording.declared.nodes)
+    nodes = set(recording.info.nodes)
     in_transit: dict[int, _Request] = {}
     by_msg_id: dict[tuple[str, int | None], _Request] = {}
     delivered: list[_Request] = []
@@ -126,7 +126,7 @@ def _delivered_requests(recording: Recording) -> list[_Request]:
 def _ignored_without_faults(recording: Recording, requests: list[_Request]) -> list[_Request]:
     if any(row.why == "loss" for row in recording.messages()):
         return []  # A node may wait for a message that the network lost.
-    disturbed = dict.fromkeys(recording.declared.nodes, _disturbed_spans(recording, requests))
+    disturbed = dict.fromkeys(recording.info.nodes, _disturbed_spans(recording, requests))
     return _ignored_by_worst_node(requests, MAX_ANSWER_NS, max(row.time for row in recording.operations), disturbed)
 
 
@@ -196,5 +196,5 @@ def _silence(recording: Recording, ignored: list[_Request], although: str) -> Ch
         since_ns=first.sent_ns,
         waits_for=(),
         needs_ns=0,  # Only requests that had enough time count as ignored.
-        until_ns=max(recording.declared.end_ns, recording.operations[-1].time),
+        until_ns=max(recording.info.end_ns, recording.operations[-1].time),
     )

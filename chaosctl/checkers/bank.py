@@ -134,7 +134,7 @@ def _compare(recording: Recording, legs: Legs, calls: list[Call], group: list[Tr
         if len(acknowledged) > complete + len(may_commit):
             return violated(why, *evidence)
         since_ns = min(max(branch.last.time for branch in transaction.branches.values()) for transaction in may_commit)
-        return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.declared.nodes)
+        return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
 
     refused = [call for call in calls if call.outcome == "fail"]
     begun = [transaction for transaction in group if transaction.all(Committed)]

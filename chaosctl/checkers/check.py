@@ -49,14 +49,14 @@ class Check(Protocol):
 
 def missing_from_read(recording: Recording, read: Call, since_ns: int, finding: CheckResult) -> CheckResult:
     """Turn a finding into `overdue`: a final read lacks an update from `since_ns` that may still arrive."""
-    declared = recording.declared
+    info = recording.info
     return overdue(
         finding.why,
         *finding.evidence,
         since_ns=min(since_ns, read.invoked.time),
-        waits_for=declared.nodes,
-        needs_ns=declared.settle_needed_ns,
-        until_ns=max(read.invoked.time, declared.end_ns + 1),
+        waits_for=info.nodes,
+        needs_ns=info.settle_needed_ns,
+        until_ns=max(read.invoked.time, info.end_ns + 1),
         **finding.counts,
     )
 
@@ -73,12 +73,12 @@ def final_window_ns(recording: Recording) -> int:
 
     A single instant could fall into a change of leaders. The window takes at most half of the grace period.
     """
-    return min(MAX_FINAL_WINDOW_NS, round(recording.declared.grace * 1e9 / 2))
+    return min(MAX_FINAL_WINDOW_NS, round(recording.info.grace * 1e9 / 2))
 
 
 def hosts_of(recording: Recording, role: str) -> tuple[str, ...]:
     """Return the nodes that have a role; all nodes if the experiment does not place it."""
-    return recording.declared.placement.get(role, recording.declared.nodes)
+    return recording.info.placement.get(role, recording.info.nodes)
 
 
 class CitedRows(TypedDict, total=False):

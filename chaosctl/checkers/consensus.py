@@ -69,7 +69,7 @@ class LearnedIsChosen:
     needs: ClassVar[tuple[str, ...]] = ("events:accepted", "quorum", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        quorum = recording.declared.quorum
+        quorum = recording.info.quorum
         assert quorum is not None, "guaranteed by `needs`"
         tally = _Tally(recording)
         learned = 0
@@ -122,13 +122,13 @@ class _Tally:
 def _choices(recording: Recording) -> Iterator[_Choice]:
     for learned in events_of(recording, Learned, ChosenSeen):
         yield _Choice(learned.slot, learned.value, [learned])
-    if recording.declared.workload == SINGLE_DECREE_WORKLOAD:
+    if recording.info.workload == SINGLE_DECREE_WORKLOAD:
         yield from (_Choice(0, call.result, [call.last]) for call in calls_of(recording) if call.result is not None)
-    if recording.declared.quorum is not None:
+    if recording.info.quorum is not None:
         tally = _Tally(recording)
         for accepted in events_of(recording, Accepted):
             tally.add(accepted)
-        for quorum in tally.quorums(recording.declared.quorum):
+        for quorum in tally.quorums(recording.info.quorum):
             yield _Choice(quorum[0].slot, quorum[0].value, quorum)
 
 

@@ -98,11 +98,11 @@ class LocalConservation:
 
 def _judge_reads(recording: Recording) -> CheckResult:
     """Every read of all accounts must have the declared total, or else the total of the first read."""
-    reads, declared = balance_reads(recording), recording.declared
+    reads, info = balance_reads(recording), recording.info
     if len(reads) < len(answered(recording, "read")):
         return not_applicable(recording, "Some reads did not return all balances as whole numbers.")
-    if declared.initial is not None or declared.initial_by_key:
-        expected = sum(declared.initial_value(account) or 0 for account in reads[0].result)
+    if info.initial is not None or info.initial_by_key:
+        expected = sum(info.initial_value(account) or 0 for account in reads[0].result)
     elif len(reads) > 1:
         expected = sum(reads[0].result.values())
     else:
@@ -172,7 +172,7 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
         return untested(f"{why} But dead letters are pending: {', '.join(sorted(dead)[:MAX_EXAMPLES])}. {REDELIVER}")
     idle_since_ns = last_activity_ns(recording)
     since_ns = min(idle_since_ns[gid] for gid in stuck if gid not in dead)
-    return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.declared.nodes)
+    return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
 
 
 def _audited_changes(replays: list[Replay], unit: str) -> Counter[str]:

@@ -86,7 +86,7 @@ def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: lis
         since_ns=final.since_ns,
         until_ns=final.until_ns,
         needs_ns=final.until_ns - final.since_ns,
-        waits_for=recording.declared.nodes,
+        waits_for=recording.info.nodes,
         incomplete=len(incomplete),
     )
 

@@ -82,7 +82,7 @@ class QuorumBacked:
     needs: ClassVar[tuple[str, ...]] = ("events:became_leader", "events:voted|granted", "quorum", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        quorum = recording.declared.electors
+        quorum = recording.info.electors
         assert quorum is not None, "guaranteed by `needs`"
         # Collect all votes first: the runner may read a vote after the victory that it caused.
         votes: defaultdict[tuple[int, str], dict[str, Voted]] = defaultdict(dict)

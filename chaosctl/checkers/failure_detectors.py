@@ -27,7 +27,7 @@ class StrongCompleteness:
         watches = watches_of(recording)
         if not watches:
             return not_applicable(recording, "No node monitors another node.")
-        grace_ns = round(max(recording.declared.grace, recording.declared.recovery) * 1e9)
+        grace_ns = round(max(recording.info.grace, recording.info.recovery) * 1e9)
         crashes = [
             (watch, down_ns, until_ns)
             for watch in watches
@@ -55,7 +55,7 @@ class EventualAccuracy:
     needs: ClassVar[tuple[str, ...]] = ("complete",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        watches, end_ns = watches_of(recording), recording.declared.end_ns
+        watches, end_ns = watches_of(recording), recording.info.end_ns
         if not watches:
             return not_applicable(recording, "No node monitors another node.")
         window = (end_ns - max(1, final_window_ns(recording)), end_ns)

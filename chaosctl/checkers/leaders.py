@@ -51,12 +51,12 @@ class LeaderInTheEnd:
     needs: ClassVar[tuple[str, ...]] = ("complete",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        declared = recording.declared
-        if declared.leader_event is None:
+        info = recording.info
+        if info.leader_event is None:
             return not_applicable(recording, "The pattern does not declare which event makes a node leader.")
         if all(row.role == RUNNER for row in recording.events):
             return not_applicable(recording, "The nodes reported no events.")
-        leader_sets = leading_between(recording, declared.end_ns - final_window_ns(recording), declared.end_ns)
+        leader_sets = leading_between(recording, info.end_ns - final_window_ns(recording), info.end_ns)
         if any(len(leaders) == 1 for leaders in leader_sets):
             return passed("At the end, one node led.")
         if rivals := max(leader_sets, key=len):
@@ -64,11 +64,11 @@ class LeaderInTheEnd:
             evidence = [event_evidence(claim, "became leader and did not step down") for claim in rivals.values()]
         else:
             why = "At the end, no node leads."
-            last = map(LeaderClaim.from_row, node_events(recording, declared.leader_event)[-1:])
+            last = map(LeaderClaim.from_row, node_events(recording, info.leader_event)[-1:])
             evidence = [event_evidence(claim, "was the last node that became leader") for claim in last]
-        changes = [change for change in leader_changes(recording) if change.time_ns <= declared.end_ns]
+        changes = [change for change in leader_changes(recording) if change.time_ns <= info.end_ns]
         since_ns = max((after.time_ns for before, after in pairwise(changes) if len(before.claims) == 1), default=0)
-        return overdue(why, *evidence, since_ns=since_ns, waits_for=declared.nodes)
+        return overdue(why, *evidence, since_ns=since_ns, waits_for=info.nodes)
 
 
 class LeaderAgreed:
@@ -78,16 +78,16 @@ class LeaderAgreed:
     needs: ClassVar[tuple[str, ...]] = ("events:leader_seen", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        declared = recording.declared
+        info = recording.info
         members = {node for event in events_of(recording, LeaderSeen) for node in hosts_of(recording, event.role)}
-        window_start_ns = declared.end_ns - final_window_ns(recording)
-        views = [view for view in view_changes(recording) if view.time_ns <= declared.end_ns]
+        window_start_ns = info.end_ns - final_window_ns(recording)
+        views = [view for view in view_changes(recording) if view.time_ns <= info.end_ns]
         agreed_until_ns = 0
         for view, following in zip_longest(views, views[1:]):
             running = members - down_at(recording, max(view.time_ns, window_start_ns))
             leaders = {view.leader_of(node) for node in running}
             if len(leaders) == 1 and leaders <= running:
-                agreed_until_ns = following.time_ns if following else declared.end_ns
+                agreed_until_ns = following.time_ns if following else info.end_ns
                 if agreed_until_ns >= window_start_ns:
                     return passed(f"At the end, all members named {leaders.pop()} as leader.", members=len(running))
         last = views[-1]
@@ -96,7 +96,7 @@ class LeaderAgreed:
             f"At the end, the members do not name the same leader ({names}).",
             *(event_evidence(claim, f"named {last.leader_of(node)} as leader") for node, claim in last.claims.items()),
             since_ns=agreed_until_ns,
-            waits_for=declared.nodes,
+            waits_for=info.nodes,
         )
 
 
@@ -117,8 +117,8 @@ class MinoritySilent:
                 asked += 1
                 if call.outcome == "ok" and call.last.time < side.end_ns:
                     return _served_by_minority(recording, call, side)
-        if not asked and (sides or not recording.declared.pattern):
-            advice = f"Cut off a minority for at least {1 + recording.declared.lingers:g} s."
+        if not asked and (sides or not recording.info.pattern):
+            advice = f"Cut off a minority for at least {1 + recording.info.lingers:g} s."
             return untested(f"Clients sent no operation to a side without a majority. {advice}")
         return passed("No side without a majority completed an operation.", sides=len(sides), asked=asked)
 
@@ -205,20 +205,20 @@ class _Minority(NamedTuple):
 
 
 def _minorities(recording: Recording) -> Iterator[_Minority]:
-    declared = recording.declared
-    voters = set(declared.members or declared.nodes)
-    for fault in occurrences(recording, declared.end_ns):
-        start_ns = fault.start_ns + round(declared.lingers * 1e9)  # An earlier lease may be valid until then.
+    info = recording.info
+    voters = set(info.members or info.nodes)
+    for fault in occurrences(recording, info.end_ns):
+        start_ns = fault.start_ns + round(info.lingers * 1e9)  # An earlier lease may be valid until then.
         if len(fault.row.groups) < 2 or start_ns >= fault.end_ns:
             continue
         for group in fault.row.groups:
             inside, outside = len(voters.intersection(group)), len(voters.difference(group))
-            if inside < outside or (inside == outside and declared.options.get("tie_breaker") not in group):
+            if inside < outside or (inside == outside and info.options.get("tie_breaker") not in group):
                 yield _Minority(set(group), start_ns, fault.end_ns, fault.row.occurrence)
 
 
 def _served_by_minority(recording: Recording, call: Call, side: _Minority) -> CheckResult:
-    request, size = call.invoked, f"{len(side.nodes)} of {len(recording.declared.nodes)} nodes"
+    request, size = call.invoked, f"{len(side.nodes)} of {len(recording.info.nodes)} nodes"
     sent = operation_evidence(request, f"{client_name(request)} sent {request.f} to {request.node}")
     return violated(
         f"{call.last.node} completed an operation although its side of the partition had no majority ({size}).",

@@ -59,7 +59,7 @@ class Linearizable:
         if all(call.outcome != "ok" for call in calls):
             return no_answer(recording, "No operation succeeded.")
         objects = objects_of(calls, model)
-        models = models_of(objects, model, recording.declared)
+        models = models_of(objects, model, recording.info)
         return judge_objects(objects, model, models=models, if_vacuous=partial(too_few, recording))
 
 

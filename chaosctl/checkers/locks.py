@@ -37,7 +37,7 @@ class MutualExclusion:
 
     def judge(self, recording: Recording) -> CheckResult:
         releases = _first_releases(recording)
-        lease_ns = round(float(recording.declared.workload_options.get("lease") or 0) * 1e9) or FOREVER_NS
+        lease_ns = round(float(recording.info.workload_options.get("lease") or 0) * 1e9) or FOREVER_NS
         acquired = _acquired(recording)
         if len(acquired) < 2:
             return too_few(recording, "Nothing was compared: fewer than two acquires succeeded.")

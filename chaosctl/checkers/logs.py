@@ -72,13 +72,13 @@ class LeaderCompleteness:
     needs: ClassVar[tuple[str, ...]] = ("events:became_leader", "quorum")
 
     def judge(self, recording: Recording) -> CheckResult:
-        declared = recording.declared
-        assert declared.quorum is not None, "guaranteed by `needs`"
-        behind = set(declared.options.get("behind", ())) & set(declared.nodes)
+        info = recording.info
+        assert info.quorum is not None, "guaranteed by `needs`"
+        behind = set(info.options.get("behind", ())) & set(info.nodes)
         return (
             _leader_without_entry(recording)
-            or _premature_commit(recording, declared.quorum)
-            or _leader_from_behind(recording, behind, declared.quorum)
+            or _premature_commit(recording, info.quorum)
+            or _leader_from_behind(recording, behind, info.quorum)
             or passed("Every new leader had all committed entries.", behind=len(behind))
         )
 
@@ -130,7 +130,7 @@ def _premature_commit(recording: Recording, quorum: int) -> CheckResult | None:
 
 def _leader_from_behind(recording: Recording, behind: set[str], quorum: int) -> CheckResult | None:
     """Find a leader that the experiment declares to be behind a quorum of the other nodes."""
-    ahead = len(recording.declared.nodes) - len(behind)
+    ahead = len(recording.info.nodes) - len(behind)
     for leader in events_of(recording, BecameLeader):
         if leader.node in behind and ahead >= quorum:
             why = f"{leader.node} became leader without an entry that may be committed."

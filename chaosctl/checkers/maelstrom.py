@@ -86,7 +86,7 @@ class SetFull:
     def judge(self, recording: Recording) -> CheckResult:
         adds = [call for call in calls_of(recording) if call.invoked.f in ADDS]
         reads = answered(recording, "read")
-        if wrong := _first_wrong_read(adds, reads, recording.declared.initial or []):
+        if wrong := _first_wrong_read(adds, reads, recording.info.initial or []):
             read, why = wrong
             return violated(why, operation_evidence(read.last, f"{_reader(read)} answered"))
         finals = _final_reads(recording, adds, reads)
@@ -110,7 +110,7 @@ class CounterSums:
     def judge(self, recording: Recording) -> CheckResult:
         adds = [call for call in calls_of(recording) if call.invoked.f == "add" and call.outcome != "fail"]
         reads = answered(recording, "read")
-        initial = recording.declared.initial or 0
+        initial = recording.info.initial or 0
         if violation := _read_out_of_bounds(initial, adds, reads):
             return violation
         finals = _final_reads(recording, adds, reads)
@@ -276,7 +276,7 @@ def _first_wrong_read(adds: list[Call], reads: list[Call], initial: list[Any]) -
 
 def _final_reads(recording: Recording, adds: list[Call], reads: list[Call]) -> list[Call]:
     """Return each node's last final read. In an imported history, every read after the last add is final."""
-    if recording.declared.nodes or any(row.final for row in recording.operations):
+    if recording.info.nodes or any(row.final for row in recording.operations):
         finals = [read for read in reads if read.invoked.final]
     else:
         end = max(add.last.index for add in adds)
@@ -292,7 +292,7 @@ def _reader(read: Call) -> str:
 def _unread_nodes(recording: Recording, finals: list[Call]) -> set[str]:
     """Return the nodes without a final read. Updates that only they saw may be missing elsewhere."""
     requested = {row.node for row in recording.operations if row.final}
-    return (requested or set(recording.declared.nodes)) - {read.last.node for read in finals}
+    return (requested or set(recording.info.nodes)) - {read.last.node for read in finals}
 
 
 def _why_unread(unread: set[str]) -> str:

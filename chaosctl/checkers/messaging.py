@@ -52,13 +52,13 @@ class NothingLeft:
             evidence = event_evidence(stuck, f"made {stuck.message} a dead letter")
         elif left:
             stuck = min(left, key=attrgetter("time"))
-            seconds = (recording.declared.end_ns - stuck.time) / 1e9
+            seconds = (recording.info.end_ns - stuck.time) / 1e9
             why = f"{stuck.node} still held message {stuck.message} at the end, {seconds:.3f} s after it stored it."
             evidence = event_evidence(stuck, f"stored {stuck.message}")
         else:
             why = "At the end, only dead letters were left." if dead else "At the end, no message was left."
             return passed(why, **counts)
-        finding = overdue(why, evidence, since_ns=stuck.time, waits_for=recording.declared.nodes, **counts)
+        finding = overdue(why, evidence, since_ns=stuck.time, waits_for=recording.info.nodes, **counts)
         return after_disk_loss(recording, finding)
 
 
@@ -87,7 +87,7 @@ class AcknowledgedMessages:
             )
         why = f"{len(waiting)} of {len(messages)} messages still wait for their consumers."
         if any(message.is_kept for message in waiting):  # The broker did its part. The consumer may have refused.
-            more_time = time_advice({"grace": 2 * max(recording.declared.grace, recording.declared.recovery)})
+            more_time = time_advice({"grace": 2 * max(recording.info.grace, recording.info.recovery)})
             return untested(f"{why} {REDELIVER if dead_letters(recording) else more_time}", **counts)
         # A queue that still moves is not stuck, so count from its last delivery.
         since_ns = max(waiting[0].acknowledgement.time, *(message.consumed_ns or 0 for message in messages))
@@ -95,7 +95,7 @@ class AcknowledgedMessages:
 
 
 def _excess_delivery(recording: Recording) -> Redelivered | None:
-    if (limit := recording.declared.int_option("max_deliveries")) is None:
+    if (limit := recording.info.int_option("max_deliveries")) is None:
         return None
     return next((event for event in events_of(recording, Redelivered) if event.nth >= limit), None)
 

@@ -65,15 +65,15 @@ def objects_of(calls: list[Call], model: Model) -> Objects:
     return {"the " + type(model).__name__.lower(): calls}
 
 
-def models_of(objects: Objects, model: Model, declared: RunInfo) -> dict[Any, Model]:
+def models_of(objects: Objects, model: Model, info: RunInfo) -> dict[Any, Model]:
     """Return a model for each object that starts with the object's initial value."""
-    if not declared.initial_by_key and declared.initial is None:
+    if not info.initial_by_key and info.initial is None:
         return dict.fromkeys(objects, model)
     if isinstance(model, MultiRegister):
         parts = (part for calls in objects.values() for call in calls for part in call.invoked.value or ())
-        keys = {hashable(part[1]): declared.initial_value(part[1]) for part in parts}
+        keys = {hashable(part[1]): info.initial_value(part[1]) for part in parts}
         return dict.fromkeys(objects, model.starting_with(keys))
-    initial = {key: declared.initial_value(key) for key in objects}
+    initial = {key: info.initial_value(key) for key in objects}
     return {key: model if value is None else model.starting_with(value) for key, value in initial.items()}
 
 
@@ -109,8 +109,7 @@ def recordings_of(recording: Recording, model: Model) -> dict[Any, Recording]:
     for key, calls in objects_of(calls_of(recording), model).items():
         rows = [row for call in calls for row in call.rows]
         bare = [replace(row, value=row.value[1] if is_pair(row.value) else None) for row in rows]
-        declared = recording.declared
-        info = replace(declared, initial=declared.initial_value(key), initial_by_key={})
+        info = replace(recording.info, initial=recording.info.initial_value(key), initial_by_key={})
         by_key[key] = Recording(info, sorted(bare, key=lambda row: row.index), faults=recording.faults)
     return by_key
 

@@ -67,7 +67,7 @@ class Adoption:
     needs: ClassVar[tuple[str, ...]] = ("messages", "quorum", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        quorum = recording.declared.electors
+        quorum = recording.info.electors
         assert quorum is not None, "guaranteed by `needs`"
         count = 0
         for proposal in _proposals(recording):

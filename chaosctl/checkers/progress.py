@@ -64,7 +64,7 @@ def _is_failure(recording: Recording, event: Exited) -> bool:
     """Return whether an exit counts against the system. If nodes may exit, they must still be able to start."""
     if event.expected or event.bug is not None:
         return False
-    return not (recording.declared.tolerates_exits and _became_ready(recording, event))
+    return not (recording.info.tolerates_exits and _became_ready(recording, event))
 
 
 def _became_ready(recording: Recording, event: RunnerEvent) -> bool:
@@ -106,7 +106,7 @@ def _outage(recording: Recording) -> CheckResult | None:
     worst = gaps[0]
     nodes = ", ".join(gap.node for gap in gaps if (gap.kind, gap.is_required) == (worst.kind, worst.is_required))
     what = f"{nodes} did not serve {'the final ' if worst.is_final else ''}{worst.kind}"
-    if recording.declared.is_stepwise and recording.faults:
+    if recording.info.is_stepwise and recording.faults:
         what += f" after {recording.faults[-1].name}"
     why = f"{what}, although chaosctl waited {(outage.time - outage.since_ns) / 1e9:.1f} s with no fault active."
     evidence = [
@@ -116,7 +116,7 @@ def _outage(recording: Recording) -> CheckResult | None:
         return untested(f"{why} {advice}", *evidence)
     if worst.is_required and worst.error == "net-timeout" and _was_never_answered(recording, worst.kind):
         # Nothing shows that clients wait long enough even for a healthy system.
-        return suspected(untested(why, *evidence), recording.declared.timeout_advice or timeout_advice(recording))
+        return suspected(untested(why, *evidence), recording.info.timeout_advice or timeout_advice(recording))
     why += f' If it needs longer, set recovery_timeout = "{max(1, round(4 * outage.timeout_ns / 1e9))}s".'
     if not worst.is_required:
         return untested(why, *evidence)
@@ -132,7 +132,7 @@ def _was_never_answered(recording: Recording, kind: str) -> bool:
 
 def _overload_advice(recording: Recording) -> str:
     """Return advice if a service could not keep up with its clients even before the first fault."""
-    if not (recording.declared.is_service and recording.faults):
+    if not (recording.info.is_service and recording.faults):
         return ""
     calls = [call for call in calls_of(recording) if 0 < call.ended_ns < recording.faults[0].time]
     timeouts = sum(call.error == "net-timeout" for call in calls)
@@ -144,6 +144,6 @@ def _overload_advice(recording: Recording) -> str:
 def _timeout_advice(recording: Recording) -> str:
     """Return advice if clients wait hardly longer than an answer takes. Then many operations fail without a fault."""
     took_ms = [(call.last.time - call.invoked.time) / 1e6 for call in calls_of(recording) if call.outcome == "ok"]
-    if not took_ms or (usual_ms := median(took_ms)) <= recording.declared.timeout * 1e3 / 2:
+    if not took_ms or (usual_ms := median(took_ms)) <= recording.info.timeout * 1e3 / 2:
         return ""
     return f'An answer usually took {usual_ms:.0f} ms. Set workload.timeout = "{5 * usual_ms:.0f}ms".'

@@ -62,12 +62,12 @@ class EventualReads:
             write = writes[read.result[0]].get(key_of(read.result[1]))
             if write is None or write.invoked.index > read.last.index:
                 return _violation(read, "no client had written that")
-        if "cache" not in recording.declared.promises:
+        if "cache" not in recording.info.promises:
             finals = answered(recording, "read", final=True)
             if not finals:
                 return no_answer(recording, "No final read was answered.")
             if finding := most_severe(_final_read_violations(finals, writes)):
-                return missing_from_read(recording, finals[0], recording.declared.end_ns, finding)
+                return missing_from_read(recording, finals[0], recording.info.end_ns, finding)
         if not hits:
             return too_few(recording, "No read found a value.")
         return passed("Every read returned a value that the promise allows.", reads=len(hits))

@@ -125,7 +125,7 @@ class _Tally:
         for key, queue_calls in objects_of(calls, model).items():
             queue = _messages_of(queue_calls, keyed=keyed)
             self.queues.append(queue)
-            self.invented += _never_sent(queue, initial=set(hashable(recording.declared.initial_value(key) or [])))
+            self.invented += _never_sent(queue, initial=set(hashable(recording.info.initial_value(key) or [])))
         self.duplicates = [dequeues for queue in self.queues for dequeues in _repeated(queue)]
         self.overtaken = [pair for queue in self.queues for pair in _out_of_order(queue)]
         self.lossy_queues = [queue for queue in self.queues if len(queue.lost) > queue.unanswered]

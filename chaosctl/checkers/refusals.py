@@ -59,7 +59,7 @@ def _candidates(calls: list[Call], refusal: Decided) -> list[Call]:
 
 def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:
     """Return whether the request could have overdrawn an account, or raised one above the limit."""
-    request, limit = call.invoked.value, recording.declared.int_option("limit") or math.inf
+    request, limit = call.invoked.value, recording.info.int_option("limit") or math.inf
     legs = dict(legs_of(call))
     if "guarantor" in request:  # This account does not change, but it must cover the amount too.
         legs[request["guarantor"]] = -request["amount"]

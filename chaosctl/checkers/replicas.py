@@ -229,7 +229,7 @@ def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:
 
 def _handoff_ns(recording: Recording) -> int:
     """Return how long a hint may take: until the next attempt, plus one timeout per node."""
-    options, nodes = recording.declared.options, recording.declared.nodes
+    options, nodes = recording.info.options, recording.info.nodes
     seconds: float = options.get("handoff_retry", 0) + len(nodes) * options.get("request_timeout", 0)
     return round(HANDOFF_MARGIN * seconds * 1e9)
 

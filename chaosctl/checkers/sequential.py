@@ -59,7 +59,7 @@ class Sequential:
         if all(call.outcome != "ok" for call in calls):
             return no_answer(recording, "No operation succeeded.")
         objects = objects_of(calls, model)
-        models = models_of(objects, model, recording.declared)
+        models = models_of(objects, model, recording.info)
         steps = {key: steps_of(operations, model) for key, operations in objects.items()}
         compared = count_compared(objects, steps, models, by_session=True)
         if all(decide(steps[key], models[key], MAX_CONFIGURATIONS).is_linearizable for key in objects):

@@ -218,8 +218,8 @@ def _sessions_of(recording: Recording, model: Model) -> tuple[list[list[Access]]
         is_write = call.invoked.f in WRITES
         key, value = _written(call, keyed=keyed) if is_write else _split(call.result, keyed=keyed)
         shown = [value] if is_write else _values(value)
-        declared = recording.declared.initial_value(key)
-        initial = model.initial if declared is None else hashable(declared)
+        configured = recording.info.initial_value(key)
+        initial = model.initial if configured is None else hashable(configured)
         observed = [versions.get((key, sibling), INITIAL if sibling == initial else None) for sibling in shown]
         if None in observed:
             ambiguous += 1

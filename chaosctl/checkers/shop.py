@@ -98,7 +98,7 @@ class NeverOversold:
     needs: ClassVar[tuple[str, ...]] = ("f:sales",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        units, sales = recording.declared.int_option("units"), _sales(recording)
+        units, sales = recording.info.int_option("units"), _sales(recording)
         if units is None:
             return not_applicable(recording, "The number of units in stock is not declared.")
         if not sales:
@@ -116,7 +116,7 @@ class SoftStateBounded:
     needs: ClassVar[tuple[str, ...]] = ("events:stocked", "ok:browse")
 
     def judge(self, recording: Recording) -> CheckResult:
-        expiry_s = recording.declared.options.get("expiry")
+        expiry_s = recording.info.options.get("expiry")
         if not isinstance(expiry_s, int | float):
             return not_applicable(recording, "The allowed age (expiry) is not declared.")
         all_levels, answers = stock_levels(recording), answered(recording, "browse")

@@ -30,14 +30,14 @@ class MonotoneStates:
     needs: ClassVar[tuple[str, ...]] = ()
 
     def judge(self, recording: Recording) -> CheckResult:
-        if not recording.declared.states:
+        if not recording.info.states:
             return not_applicable(recording, "The pattern does not declare an order of states.")
         histories = _histories(recording)
         if not histories:
             return too_few(recording, "No node reported the state of a transaction or message.")
         undecided = None
         for (node, subject), reports in histories.items():
-            if step := _forbidden_step(reports, recording.declared.states):
+            if step := _forbidden_step(reports, recording.info.states):
                 first, then = (report.text for report in step)
                 change = f"{first} twice" if first == then else f"{first}, and later as {then}"
                 why = f"{node} reported {subject} as {change}."
@@ -72,7 +72,7 @@ class _StateReport(RecordedEvent):
 
 def _histories(recording: Recording) -> dict[tuple[str, str], list[_StateReport]]:
     """Return the reports by (node, subject), in order. States outside the table, such as repairs, are skipped."""
-    table = recording.declared.states
+    table = recording.info.states
     rows = node_events(recording, *(state.split()[0] for state in table))
     histories: dict[tuple[str, str], list[_StateReport]] = {}
     for node, reports in by_node(map(_StateReport.from_row, rows)).items():

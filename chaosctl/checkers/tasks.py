@@ -96,7 +96,7 @@ class ManualMeansManual:
     needs: ClassVar[tuple[str, ...]] = ("operations",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        if recording.declared.options.get("switch") != "manual":
+        if recording.info.options.get("switch") != "manual":
             return passed("Nodes may take over automatically in this experiment.")
         commands = [fault for fault in recording.faults if fault.kind == "operator" and fault.phase == "applied"]
         promotions: Counter[str] = Counter()

@@ -100,9 +100,9 @@ class NothingInDoubt:
         if not stuck:
             return passed("At the end, no transaction was in doubt.", **counts)
         oldest = min(stuck, key=attrgetter("time"))
-        seconds = (recording.declared.end_ns - oldest.time) / 1e9
+        seconds = (recording.info.end_ns - oldest.time) / 1e9
         why = f"{oldest.node} was still in doubt about {oldest.gid} at the end, after {seconds:.3f} s."
-        return overdue(why, _step_evidence(oldest), since_ns=oldest.time, waits_for=recording.declared.nodes, **counts)
+        return overdue(why, _step_evidence(oldest), since_ns=oldest.time, waits_for=recording.info.nodes, **counts)
 
 
 class NothingReserved:
@@ -147,7 +147,7 @@ class HeuristicsTold:
                 text = f"decided {event.decision} on {event.gid}"
                 why = f"{event.node} {text}. This was wrong, and it never reported that."
                 evidence = event_evidence(event, text)
-                finding = overdue(why, evidence, since_ns=event.time, waits_for=recording.declared.nodes, **counts)
+                finding = overdue(why, evidence, since_ns=event.time, waits_for=recording.info.nodes, **counts)
                 return after_disk_loss(recording, finding)
         why = "Nodes reported every wrong heuristic decision." if decisions else "No node decided heuristically."
         return passed(why, **counts)
@@ -183,7 +183,7 @@ def _partly_committed(recording: Recording, transaction: Transaction, missing: l
     if silent := [node for node in missing if node not in branches]:
         evidence.append(Evidence(f"{' and '.join(silent)} reported nothing about {transaction.gid}"))
     why = f"{first.node} committed {transaction.gid}, but {' and '.join(missing)} did not."
-    return overdue(why, *evidence, since_ns=first.time, waits_for=recording.declared.nodes)
+    return overdue(why, *evidence, since_ns=first.time, waits_for=recording.info.nodes)
 
 
 def _unexplained_balances(replay: Replay) -> CheckResult:

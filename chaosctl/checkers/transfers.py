@@ -54,7 +54,7 @@ class EventualAtomicity:
             f"{oldest.gid} is neither complete nor undone: in total it changed {_effects_text(oldest.net_effects())}.",
             *(event_evidence(commit.event, f"committed {_effects_text(commit.effects)}") for commit in oldest.commits),
             since_ns=idle_since_ns[oldest.gid],
-            waits_for=recording.declared.nodes,
+            waits_for=recording.info.nodes,
             **counts,
         )
         return after_disk_loss(recording, finding)
@@ -102,7 +102,7 @@ class ReconcilesExactly:
         if missed:
             why = f"No node reported {missed[0].subject}."
             evidence = event_evidence(missed[0], f"was damaged: {missed[0].subject}")
-            finding = overdue(why, evidence, since_ns=missed[0].time, waits_for=recording.declared.nodes, **counts)
+            finding = overdue(why, evidence, since_ns=missed[0].time, waits_for=recording.info.nodes, **counts)
             return after_disk_loss(recording, finding)
         if injected:
             return passed("Nodes reported every injected error, and no other.", **counts)
@@ -153,7 +153,7 @@ def _compare(
             for row in acknowledged[:MAX_EXAMPLES]
         ]
         # This is not a violation yet: a crashed node reports what it had accepted only after its restart.
-        return after_disk_loss(recording, overdue(why, *evidence, since_ns=0, waits_for=recording.declared.nodes))
+        return after_disk_loss(recording, overdue(why, *evidence, since_ns=0, waits_for=recording.info.nodes))
     refused = sum(call.outcome == "fail" for call in calls)
     if len(accepted) > len(calls) - refused:
         why = f"{len(accepted)} transfers of {what} were accepted, but {refused} of {len(calls)} were refused."

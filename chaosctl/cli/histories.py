@@ -121,9 +121,9 @@ def _prepare(path: Path, imported: Imported, options: HistoryOptions) -> _Histor
     keyed = model is not None and has_keys(calls, model)
 
     history = _History(recording, kind, model, keyed, notes=notes, assumed=assumed)
-    recording.declared = msgspec.structs.replace(recording.declared, initial=imported.initial)
+    recording.info = msgspec.structs.replace(recording.info, initial=imported.initial)
     if options.initial:
-        recording.declared = _with_initial(recording.declared, kind, options, model, keyed=keyed)
+        recording.info = _with_initial(recording.info, kind, options, model, keyed=keyed)
     else:
         _assume_initial_values(history, calls)
 
@@ -151,7 +151,7 @@ def _assume_initial_values(history: _History, calls: list[Call]) -> None:
     if not history.preexisting or history.kind not in (*TXN_MODELS, "multi-register"):
         return
     recording = history.recording
-    recording.declared = msgspec.structs.replace(recording.declared, initial_by_key=history.preexisting)
+    recording.info = msgspec.structs.replace(recording.info, initial_by_key=history.preexisting)
     if isinstance(history.model, MultiRegister):
         history.model.is_initial_assumed = True
     values = _listed(history.preexisting)

@@ -53,10 +53,10 @@ class Replay(msgspec.Struct, frozen=True):
 @cached_per_recording
 def opening_balances(recording: Recording) -> dict[str, int]:
     """Return the balances at the start, from the options or else from early reads; empty if they are unknown."""
-    option = recording.declared.int_option
+    option = recording.info.int_option
     accounts, balance = option("accounts"), option("balance")
     if accounts is None or balance is None:
-        return by_account_name(recording.declared.initial_by_key) or _read_before_transfers(recording)
+        return by_account_name(recording.info.initial_by_key) or _read_before_transfers(recording)
     opening = {f"a{number}": balance for number in range(accounts)}
     for number in range(option("items") or 0):
         opening |= {f"stock/i{number}": option("units") or 0, f"sold/i{number}": 0, f"revenue/i{number}": 0}
@@ -108,7 +108,7 @@ def replays_of(recording: Recording) -> list[Replay]:
 
 def is_on_server(recording: Recording) -> bool:
     """Return whether the accounts are in a database server. There, a commit is visible before its node reports it."""
-    return bool(recording.declared.options.get("backend", "embedded") != "embedded")
+    return bool(recording.info.options.get("backend", "embedded") != "embedded")
 
 
 def unreported_commits(recording: Recording, node: str) -> list[Commit]:

@@ -97,7 +97,7 @@ def load_of(recording: Recording) -> list[Call]:
 
 @cached_per_recording
 def _all_calls(recording: Recording) -> list[Call]:
-    timeout_ns = round(recording.declared.timeout * 1e9)
+    timeout_ns = round(recording.info.timeout * 1e9)
     open_by_process: dict[int, int] = {}
     invoked: list[Operation] = []
     completed: list[Operation | None] = []

@@ -205,10 +205,10 @@ def read_run(folder: Path) -> StoredRun:
     )
 
 
-def read_recording(folder: Path, declared: RunInfo) -> Recording:
+def read_recording(folder: Path, info: RunInfo) -> Recording:
     """Read the rows of a run folder. The message log is read only on demand."""
     return Recording(
-        declared,
+        info,
         list(read_rows(folder / HISTORY, Operation)),
         list(read_events(folder / EVENTS)),
         list(read_rows(folder / FAULTS, FaultRow)),

@@ -69,12 +69,12 @@ def terms_of(recording: Recording) -> list[LeaderTerm]:
 @cached_per_recording
 def leader_changes(recording: Recording) -> list[LeaderChange]:
     """Return every change of the set of leaders, in order. The first entry has no leader."""
-    return _changes(recording, {recording.declared.leader_event: LeaderClaim})
+    return _changes(recording, {recording.info.leader_event: LeaderClaim})
 
 
 def view_changes(recording: Recording) -> list[LeaderChange]:
     """Like `leader_changes`, but also with the nodes that follow a leader."""
-    return _changes(recording, {recording.declared.leader_event: LeaderClaim, "leader_seen": LeaderSeen})
+    return _changes(recording, {recording.info.leader_event: LeaderClaim, "leader_seen": LeaderSeen})
 
 
 def leading_between(recording: Recording, start_ns: int, end_ns: int) -> list[Mapping[str, RecordedEvent]]:
@@ -134,6 +134,6 @@ def _changes(
         elif row.event in claim_types and (row.node, row.incarnation) not in ended:
             claim = claim_types[row.event].from_row(row)
             changes.append(LeaderChange(row.time, changes[-1].claims | {row.node: claim}))
-        elif row.event == recording.declared.stepped_down_event:
+        elif row.event == recording.info.stepped_down_event:
             withdraw(row)
     return changes

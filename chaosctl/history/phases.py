@@ -65,11 +65,11 @@ class Phases(msgspec.Struct, frozen=True):
         faults = occurrences(recording, end_ns)
         partitions = [fault for fault in faults if len(fault.row.groups) > 1]
         return cls(
-            duration_ns=min(recording.declared.load_end_ns or end_ns, end_ns),
+            duration_ns=min(recording.info.load_end_ns or end_ns, end_ns),
             end_ns=end_ns,
             occurrences=tuple(faults),
             fault_spans=tuple(merged((fault.start_ns, fault.end_ns) for fault in faults)),
-            sides=tuple(_sides(recording.declared.nodes, partitions)),
+            sides=tuple(_sides(recording.info.nodes, partitions)),
         )
 
     @property
@@ -122,12 +122,12 @@ def occurrences(recording: Recording, end_ns: int) -> list[Occurrence]:
 
 def end_of(recording: Recording) -> int:
     """Return when the grace period ended (ns), or the time of the last row if the recording is incomplete."""
-    declared = recording.declared.end_ns
-    if recording.complete and declared > 0:
-        return declared
+    planned_ns = recording.info.end_ns
+    if recording.complete and planned_ns > 0:
+        return planned_ns
     files = (recording.operations, recording.events, recording.faults)
     last_ns = max((rows[-1].time for rows in files if rows), default=0)
-    return min(declared, last_ns) if declared > 0 else max(last_ns, 0)
+    return min(planned_ns, last_ns) if planned_ns > 0 else max(last_ns, 0)
 
 
 def merged(spans: Iterable[Span]) -> list[Span]:

@@ -81,14 +81,14 @@ class Recorder:
             for file in self._files:
                 file.close()
 
-    def recording(self, declared: RunInfo) -> Recording:
+    def recording(self, info: RunInfo) -> Recording:
         """Return the rows so far, read back from the folder if there is one."""
         if self._folder is None:
             operations, events = _in_memory(self._operations), _in_memory(self._events)
             faults, messages = _in_memory(self._faults), _in_memory(self._messages).copy()
-            return Recording(declared, operations, events, faults, lambda: iter(messages))
+            return Recording(info, operations, events, faults, lambda: iter(messages))
         self.flush()
-        return read_recording(self._folder, declared)
+        return read_recording(self._folder, info)
 
     def _open(self, name: str) -> "list[Row] | RowsFile":
         """Return a `RowsFile`, or a list if there is no folder."""

@@ -97,7 +97,7 @@ class RunInfo(msgspec.Struct, frozen=True):
 class Recording:
     """The rows of one run, each list in order of time."""
 
-    declared: RunInfo
+    info: RunInfo
     operations: list[Operation] = field(default_factory=list)
     events: list[Event] = field(default_factory=list)
     faults: list[FaultRow] = field(default_factory=list)

@@ -22,7 +22,7 @@ def stock_levels(recording: Recording) -> dict[tuple[str, int], list[StockLevel]
     changes: defaultdict[tuple[str, int], list[StockEvent]] = defaultdict(list)
     for event in sorted(events_of(recording, Stocked, Sold), key=attrgetter("time")):
         changes[event.node, event.item].append(event)
-    return {key: _levels(events, recording.declared.end_ns) for key, events in changes.items()}
+    return {key: _levels(events, recording.info.end_ns) for key, events in changes.items()}
 
 
 def had_level(levels: list[StockLevel], units: int, start_ns: int, end_ns: int) -> bool:

@@ -31,7 +31,7 @@ class Watch(msgspec.Struct, frozen=True):
 
 def watches_of(recording: Recording) -> list[Watch]:
     """Pair each node with the role `monitor` with every other node that has the role `watched`."""
-    placement = recording.declared.placement
+    placement = recording.info.placement
     changes: defaultdict[tuple[str, str], list[SuspicionChange]] = defaultdict(list)
     for change in events_of(recording, Suspected, Trusted):
         changes[change.node, change.of].append(change)
@@ -66,9 +66,9 @@ def _running(recording: Recording, node: str) -> list[Span]:
     downtimes = downtimes_of(recording).get(node, [])
     starts = [0, *(down.ready_ns for down in downtimes)]
     ends = [*(down.died_ns for down in downtimes), NEVER]
-    return overlaps(list(zip(starts, ends, strict=True)), [(0, recording.declared.end_ns)])
+    return overlaps(list(zip(starts, ends, strict=True)), [(0, recording.info.end_ns)])
 
 
 def _down(recording: Recording, node: str) -> list[Span]:
     spans = [(down.died_ns, down.started_ns) for down in downtimes_of(recording).get(node, [])]
-    return overlaps(spans, [(0, recording.declared.end_ns)])
+    return overlaps(spans, [(0, recording.info.end_ns)])

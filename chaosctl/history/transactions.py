@@ -137,10 +137,10 @@ def settled_by_ns(recording: Recording) -> int:
 
     Later work may still be in progress. Work that met a fault or its recovery is due, however short `grace` is.
     """
-    declared = recording.declared
-    timeout_ns = round(declared.timeout * 1e9)
+    info = recording.info
+    timeout_ns = round(info.timeout * 1e9)
     healed_ns = [row.time + timeout_ns for row in recording.faults if row.phase == "healed"]
-    return min(declared.load_end_ns, max([declared.end_ns - timeout_ns, *healed_ns]))
+    return min(info.load_end_ns, max([info.end_ns - timeout_ns, *healed_ns]))
 
 
 def transfer_of(gid: str) -> str:

@@ -36,7 +36,7 @@ class Overdrawn:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return the amount; nothing if the opening balance is unknown. Unanswered deposits count as paid in."""
-        opening = observed.recording.declared.int_option("opening")
+        opening = observed.recording.info.int_option("opening")
         deposits, withdrawals = (calls_of(observed.recording, f) for f in ("deposit", "withdraw"))
         if opening is None or not (deposits or withdrawals):
             return []

@@ -30,7 +30,7 @@ class PrematureBeliefs:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return the count; nothing without a quorum or a learned value."""
-        quorum = observed.recording.declared.quorum
+        quorum = observed.recording.info.quorum
         if quorum is None or not observed.events("learned", "chosen_seen"):
             return []
         acceptors: defaultdict[tuple[int, Ballot], set[str]] = defaultdict(set)

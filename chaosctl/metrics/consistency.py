@@ -122,7 +122,7 @@ class Siblings:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return the highest number for each phase in which a read returned a value."""
-        if observed.recording.declared.workload != "key-value":
+        if observed.recording.info.workload != "key-value":
             return []
         sizes: defaultdict[str, list[int]] = defaultdict(list)
         for read in visibility_of(observed.recording).reads:

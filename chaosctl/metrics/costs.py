@@ -36,8 +36,8 @@ class SyncsPerOperation:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return a ratio per phase; nothing if chaosctl does not see the disks."""
-        syncs, declared = observed.runner_events("synced"), observed.recording.declared
-        if not syncs and (not declared.pattern or declared.options.get("backend", "embedded") != "embedded"):
+        syncs, info = observed.runner_events("synced"), observed.recording.info
+        if not syncs and (not info.pattern or info.options.get("backend", "embedded") != "embedded"):
             return []
         return _per_operation(observed, Counter(phase for sync in syncs for phase in observed.phases_at(sync.time)))
 
@@ -55,7 +55,7 @@ class MessagesPerElection:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return the ratio over the whole run, the start included; nothing without a message log or a winner."""
-        types, won = observed.recording.declared.election_messages, len(observed.terms)
+        types, won = observed.recording.info.election_messages, len(observed.terms)
         if not types or not won or (traffic := _traffic(observed.recording)) is None:
             return []
         sent = {kind: traffic.by_type[kind] for kind in types}
@@ -70,7 +70,7 @@ class _Traffic(NamedTuple):
 @cached_per_recording
 def _traffic(recording: Recording) -> _Traffic | None:
     """Count the messages between different nodes in one pass over the log; None if it cannot show them."""
-    observed, nodes = Observed(recording), frozenset(recording.declared.nodes)
+    observed, nodes = Observed(recording), frozenset(recording.info.nodes)
     traffic = _Traffic(Counter(), Counter())
     has_log = False
     for row in recording.messages():
@@ -79,7 +79,7 @@ def _traffic(recording: Recording) -> _Traffic | None:
             traffic.by_type[row.type] += 1
             for phase in observed.phases_at(row.time):
                 traffic.by_phase[phase] += 1
-    return traffic if has_log and not recording.declared.is_service else None
+    return traffic if has_log and not recording.info.is_service else None
 
 
 def _per_operation(observed: Observed, counts: Counter[str]) -> list[Value]:

@@ -60,7 +60,7 @@ class Demand:
 
     def __init__(self, recording: Recording) -> None:
         self.phases = Phases.of(recording)
-        self.is_weighted = recording.declared.is_closed_loop
+        self.is_weighted = recording.info.is_closed_loop
         load = sorted(load_of(recording), key=lambda call: call.due_ns)
         self.started_ns = _started_ns(load, self.phases)
         """When the system had started. 0 if no operation failed before that."""

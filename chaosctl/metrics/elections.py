@@ -19,7 +19,7 @@ class Elections:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return a count per phase, from the start of the workload to the end of the grace period."""
-        if observed.recording.declared.leader_event is None:
+        if observed.recording.info.leader_event is None:
             return []
         times = [term.start_ns for term in observed.terms if 0 <= term.start_ns < observed.phases.end_ns]
         return counts_by_phase(observed, times, samples=1)
@@ -35,7 +35,7 @@ class DualLeaderTime:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return the total per phase. `all` includes the grace period. A leader that cannot be asked is left out."""
-        if observed.recording.declared.leader_event is None:
+        if observed.recording.info.leader_event is None:
             return []
         run = (0, observed.phases.end_ns)
         # A silent leader may or may not still lead. `confirmed` ends its term when it last was known to.
@@ -67,7 +67,7 @@ class LeaderConvergenceTime:
         """Return the longest time; nothing if no partition ended."""
         phases = observed.phases
         healed = [fault for fault in phases.occurrences if fault.row.cuts and fault.end_ns < phases.end_ns]
-        if not healed or observed.recording.declared.leader_event is None:
+        if not healed or observed.recording.info.leader_event is None:
             return []
         convergences = [_convergence(observed, partition) for partition in healed]
         slowest = max(convergences, key=lambda convergence: convergence["seconds"])

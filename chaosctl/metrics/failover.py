@@ -110,7 +110,7 @@ def _leader_detections(observed: Observed) -> Iterator[_Reaction]:
 
 def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[Occurrence]]]:
     """Yield each term whose leader was hit by faults, with these faults in order."""
-    nodes = observed.recording.declared.nodes
+    nodes = observed.recording.info.nodes
     faults = [(fault, leader_at(observed.terms, fault.start_ns)) for fault in observed.phases.occurrences]
     for term in observed.terms:
         if hits := [fault for fault, current in faults if current is term and _hits(fault.row, term.node, nodes)]:
@@ -144,7 +144,7 @@ def _takeover(observed: Observed, term: LeaderTerm, faults: list[Occurrence]) ->
     silencing = [fault for fault in active if fault.row.kind in ("crash", "pause", "partition")]
     cause = silencing[0] if silencing else earlier[-1]
     is_superseded = any(cause.end_ns < other.start_ns <= ended_ns for other in observed.phases.occurrences)
-    if is_superseded or ended_ns > cause.end_ns + observed.recording.declared.timeout * 1e9:
+    if is_superseded or ended_ns > cause.end_ns + observed.recording.info.timeout * 1e9:
         if not active:
             return None
         cause = active[-1]

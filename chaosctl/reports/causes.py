@@ -26,7 +26,7 @@ FINAL_READ_CHECKS = ("set-full", "counter-sums", "eventual-reads")
 
 def causes(run: StoredRun) -> Iterator[str]:
     """Yield a sentence for each likely cause. Built-in patterns get none."""
-    if run.recording.declared.pattern or run.verdict is None:
+    if run.recording.info.pattern or run.verdict is None:
         return
     calls = calls_of(run.recording)
     refused = sorted({call.invoked.f for call in calls if call.error == "not-supported"})
@@ -36,7 +36,7 @@ def causes(run: StoredRun) -> Iterator[str]:
         if effects := run.verdict.checks.get("effects"):
             yield effects.why  # It says how long chaosctl waited for late duplicates.
         return
-    if run.recording.declared.is_service and not run.verdict.as_expected and "effects" not in run.verdict.checks:
+    if run.recording.info.is_service and not run.verdict.as_expected and "effects" not in run.verdict.checks:
         yield from _weaker_promises(run, run.verdict)
     yield from _broadcast_storm(run)
     checks = run.verdict.checks
@@ -47,7 +47,7 @@ def causes(run: StoredRun) -> Iterator[str]:
 
 
 def _broadcast_storm(run: StoredRun) -> Iterator[str]:
-    links = len(run.recording.declared.nodes) ** 2
+    links = len(run.recording.info.nodes) ** 2
     sent = value_of(run, "messages-per-operation")
     if sent is not None and sent.value is not None and sent.value > MAX_MESSAGES_PER_LINK * links:
         rate = f"Nodes sent {brief(sent.value, '')} messages per operation"
@@ -58,18 +58,18 @@ def _stderr_of_suspects(run: StoredRun, verdict: Findings) -> Iterator[str]:
     """Quote the last error of each node that appears in the evidence or exited on its own."""
     suspects = {evidence.node for check in verdict.checks.values() for evidence in check.evidence}
     suspects |= {event.node for event in runner_events(run.recording, "exited") if not event.fields.get("expected")}
-    for node in run.recording.declared.nodes:
+    for node in run.recording.info.nodes:
         if node in suspects and (line := _last_error(run, node)):
             yield f"{node} wrote to stderr: {line}"
 
 
 def _weaker_promises(run: StoredRun, verdict: Findings) -> Iterator[str]:
     """Suggest weaker `promise` values that would allow the behaviour which the checks rejected."""
-    declared = run.recording.declared
+    info = run.recording.info
     failed = {name for name, check in verdict.checks.items() if check.valid == "fail"}
     times = [evidence.time_ns for name in failed for evidence in verdict.checks[name].evidence if evidence.time_ns]
     earlier = [row for row in run.recording.faults if not times or row.time <= max(times)]
-    disks = {row.details.get("disk") for row in earlier if row.kind == "crash" and declared.is_stepwise}
+    disks = {row.details.get("disk") for row in earlier if row.kind == "crash" and info.is_stepwise}
     may_be_loss = bool(disks and failed - {"progress", "answers"})
     may_help = {
         "eventual": bool(failed & {"linearizable", "cache-reads", "counter-current"}),
@@ -78,11 +78,11 @@ def _weaker_promises(run: StoredRun, verdict: Findings) -> Iterator[str]:
         "no-fsync": may_be_loss and "lose-unsynced" in disks,
         "no-durability": may_be_loss,
     }
-    for name in promises_for(declared.workload):
-        if may_help[name] and name not in declared.promises:
-            value = json.dumps([*declared.promises, name] if declared.promises else name)
+    for name in promises_for(info.workload):
+        if may_help[name] and name not in info.promises:
+            value = json.dumps([*info.promises, name] if info.promises else name)
             yield f"If {PROMISES[name].allows}, write promise = {value} in [expect]."
-    if "mutual-exclusion" in failed and not declared.workload_options.get("lease"):
+    if "mutual-exclusion" in failed and not info.workload_options.get("lease"):
         yield 'If the lock expires, write its time in [workload.options], such as lease = "2s".'
 
 

@@ -128,7 +128,7 @@ def _expected(name: str, check: CheckResult) -> str:
 
 def _decisive_ns(run: StoredRun, findings: Sequence[Evidence]) -> int:
     times = sorted(finding.time_ns for finding in findings if finding.time_ns is not None)
-    return max((time_ns for time_ns in times if time_ns < run.recording.declared.end_ns), default=max(times, default=0))
+    return max((time_ns for time_ns in times if time_ns < run.recording.info.end_ns), default=max(times, default=0))
 
 
 def _active_faults(run: StoredRun, findings: Sequence[Evidence], last_ns: int, dropped_by: int | None) -> str:
@@ -148,7 +148,7 @@ def _active_faults(run: StoredRun, findings: Sequence[Evidence], last_ns: int, d
         or [occurrence for occurrence in begun if occurrence.end_ns >= last_ns]
         or sorted(begun, key=attrgetter("end_ns"))[-1:]
     )
-    return fault_line(active, run.recording.declared.nodes, phases.end_ns)
+    return fault_line(active, run.recording.info.nodes, phases.end_ns)
 
 
 def _next_command(run: StoredRun, check: CheckResult, index: "_RowIndex", last_ns: int) -> str:

@@ -31,7 +31,7 @@ def render(run: StoredRun) -> str:
     for threshold in summary.thresholds(run):
         _add_case(suite, run, "limits", threshold, [])
     counts = {total: str(len(list(suite.iter(tag)))) for tag, total in OUTCOMES.items()}
-    counts |= {"tests": str(len(suite)), "time": f"{run.recording.declared.end_ns / 1e9:.3f}"}
+    counts |= {"tests": str(len(suite)), "time": f"{run.recording.info.end_ns / 1e9:.3f}"}
     for element in (suites, suite):
         element.attrib.update(counts)
     properties = Element("properties")

@@ -30,7 +30,7 @@ class LostMessage(NamedTuple):
 
 def lost_messages(run: StoredRun) -> list[LostMessage]:
     """Return the messages between nodes that a fault dropped."""
-    nodes = {*run.recording.declared.nodes}
+    nodes = {*run.recording.info.nodes}
     dropped: dict[int, int] = {}
     lost = []
     try:

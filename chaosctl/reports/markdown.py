@@ -82,7 +82,7 @@ def _statements(title: str, statements: list[Statement]) -> list[str]:
 
 def _timeline(run: StoredRun) -> str:
     rows = [f"{row.label}  {row.signs}".rstrip() for row in timeline(run, TIMELINE_COLUMNS, UNICODE)]
-    has_leader = run.recording.declared.leader_event is not None
+    has_leader = run.recording.info.leader_event is not None
     shown = "\n".join([*rows, legend(UNICODE, has_leader=has_leader)])
     return f"### Timeline\n\n```text\n{shown.replace('```', '` ` `')}\n```"
 

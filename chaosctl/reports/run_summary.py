@@ -60,7 +60,7 @@ def _is_repeated(run: StoredRun, phases: Phases) -> bool:
     """Return whether the run had only one fault, repeated at least three times on the same nodes."""
     return (
         len(phases.occurrences) > 2
-        and len({fault_clause(fault.row, run.recording.declared.nodes) for fault in phases.occurrences}) == 1
+        and len({fault_clause(fault.row, run.recording.info.nodes) for fault in phases.occurrences}) == 1
     )
 
 
@@ -68,7 +68,7 @@ def _faults_counted(run: StoredRun, phases: Phases) -> Iterator[str]:
     faults = phases.occurrences
     if _is_repeated(run, phases):
         span = f"from {time_text(faults[0].start_ns)} to {time_text(max(fault.end_ns for fault in faults))}"
-        yield f"{fault_clause(faults[0].row, run.recording.declared.nodes)} {len(faults)} times {span}."
+        yield f"{fault_clause(faults[0].row, run.recording.info.nodes)} {len(faults)} times {span}."
         return
     kinds = Counter(fault.row.kind for fault in faults)
     yield f"{len(faults)} faults ran: {', '.join(counted(kind, count) for kind, count in kinds.most_common())}."
@@ -93,7 +93,7 @@ def _faults(run: StoredRun, phases: Phases) -> Iterator[TimedSentence]:
             yield fault.start_ns, printable(f'Fault "{fault.row.name}" had no effect.')
             continue
         term = leader_at(terms, fault.start_ns)
-        text = sentence(fault, run.recording.declared.nodes, phases.end_ns, term.node if term else None)
+        text = sentence(fault, run.recording.info.nodes, phases.end_ns, term.node if term else None)
         is_restarted = fault.row.kind == "crash" and (run.recording.complete or fault.end_ns < phases.end_ns)
         if is_restarted and fault.row.occurrence not in takeovers:
             text = f"{text.removesuffix('.')} and {_restart(fault, phases)}."
@@ -195,7 +195,7 @@ def _led_until(term: LeaderTerm, terms: list[LeaderTerm]) -> int:
 
 def _stepped_down(run: StoredRun, term: LeaderTerm) -> bool:
     """Return whether a leader ended its term itself: it was not killed, and did not begin another term."""
-    event = run.recording.declared.stepped_down_event
+    event = run.recording.info.stepped_down_event
     return any(row.event == event and (row.node, row.time) == (term.node, term.end_ns) for row in run.recording.events)
 
 

@@ -64,7 +64,7 @@ def not_tried(recording: Recording) -> Iterator[str]:
 
 def _without_traffic(recording: Recording) -> list[str]:
     """Return the names of the faults that met no traffic."""
-    return [row.name for row in recording.faults if recording.declared.is_stepwise and row.met_no_traffic]
+    return [row.name for row in recording.faults if recording.info.is_stepwise and row.met_no_traffic]
 
 
 def _result(call: Call) -> str:

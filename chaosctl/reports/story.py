@@ -84,7 +84,7 @@ def story_of(run: StoredRun, view: str = "--html") -> Story:
     findings, steps = run.verdict, tuple(step_rows(run.recording))
     return Story(
         word=findings.verdict if findings is not None else "broken",
-        name=printable(run.recording.declared.experiment),
+        name=printable(run.recording.info.experiment),
         expectation=_expectation(findings),
         is_expected=findings is not None and findings.as_expected,
         reasons=tuple(_reasons(run)),
@@ -174,13 +174,13 @@ def _passed(findings: Findings) -> str:
 
 def _tested(run: StoredRun) -> str:
     """Return "split-brain (rule none), 5 nodes, simulation, seed 1"."""
-    declared, system = run.recording.declared, run.experiment.system
-    subject, options = declared.pattern or system.yours, system.options
+    info, system = run.recording.info, run.experiment.system
+    subject, options = info.pattern or system.yours, system.options
     if system.service is not None and system.service.kind:
         versions = run.about.get("versions")
         version = versions.get("system", "") if isinstance(versions, dict) else ""
         subject, options = f"{subject} {version}".rstrip(), system.service.options
-    tested = system_text(subject, system.broken, options, len(declared.nodes))
+    tested = system_text(subject, system.broken, options, len(info.nodes))
     runtime = str(run.about.get("runtime", ""))
     if runtime == "processes":
         runtime = "real processes"
@@ -246,7 +246,7 @@ def _not_sent(run: StoredRun) -> Highlight | None:
 def _stable_latency(run: StoredRun) -> Highlight | None:
     """Return how long elements took to appear in all reads, which is Maelstrom's measure for broadcast."""
     check = run.verdict.checks.get("set-full") if run.verdict else None
-    if run.recording.declared.pattern or check is None or "stable_ms_p50" not in check.counts:
+    if run.recording.info.pattern or check is None or "stable_ms_p50" not in check.counts:
         return None
     median, longest = (check.counts[f"stable_ms_{name}"] for name in ("p50", "max"))
     return Highlight(

@@ -115,7 +115,7 @@ def problems(run: StoredRun) -> list[str]:
     for fault in run.recording.faults:
         if fault.phase == "never":
             lines.append(printable(f'Fault "{fault.name}" did not start: {fault.why}.'))
-        elif fault.phase == "healed" and not fault.touched and not run.recording.declared.is_stepwise:
+        elif fault.phase == "healed" and not fault.touched and not run.recording.info.is_stepwise:
             lines.append(printable(f'Fault "{fault.name}" had no effect. It ended at {time_text(fault.time)}.'))
     by_node = run.about.get("problems") or {}
     if isinstance(by_node, dict):
@@ -142,7 +142,7 @@ def _all_metrics(measured: Mapping[str, Measured]) -> list[str]:
 
 def _row_name(run: StoredRun, metric: str, *slices: str | None) -> str:
     """Return "operations, indeterminate" or "availability in 0.5 s, minority side"."""
-    named = with_deadline(metric, {run.recording.declared.timeout})
+    named = with_deadline(metric, {run.recording.info.timeout})
     return printable(", ".join([named, *(SLICES.get(part, part) for part in slices if part)]))
 
 

@@ -212,7 +212,7 @@ def _timeline(run: StoredRun, width: int, symbols: Symbols) -> RenderableType:
         if row.kind == "availability":
             _colour_levels(text, len(row.label) + 2, row.signs, symbols)
         lines.append(text)
-    has_leader = run.recording.declared.leader_event is not None
+    has_leader = run.recording.info.leader_event is not None
     return Group(*lines, Text(legend(symbols, has_leader=has_leader), style="dim"), Text(""))
 
 

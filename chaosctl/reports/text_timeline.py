@@ -54,7 +54,7 @@ def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
         for label, side in sides.items()
     ]
     rows += [Row(label, _bar(occurrences, axis, symbols), "fault") for label, occurrences in faults]
-    if run.recording.declared.leader_event is not None:
+    if run.recording.info.leader_event is not None:
         terms = terms_of(run.recording)
         rows.append(Row("leader", _leaders(terms, axis, symbols), "leader"))
     rows.append(Row("", _ticks(axis), "axis"))

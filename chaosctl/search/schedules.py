@@ -163,7 +163,7 @@ def places_of(recording: Recording, occurrences: int) -> list[tuple[int, Place]]
 
     Only places during the workload count, because no fault is active before or after it.
     """
-    end_ns = recording.declared.load_end_ns
+    end_ns = recording.info.load_end_ns
     reached_ns: dict[Place, int] = {}
     for time_ns, place in (*_points(recording.events), *_messages(recording.messages())):
         reached_ns.setdefault(place, time_ns)  # A point that stalls is recorded twice.

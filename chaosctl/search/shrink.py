@@ -198,7 +198,7 @@ def _simulate(plan: Plan) -> _Outcome:
     except RunError as error:
         return _Outcome(frozenset(), str(error), [])
     invocations = [row for row in recording.operations if row.type == "invoke" and not row.final]
-    end_ns = recording.declared.load_end_ns
+    end_ns = recording.info.load_end_ns
     steps = [_step(row) for row in invocations if row.time < end_ns]
     return _Outcome(frozenset(verdict.violated), verdict.why, steps)
 

@@ -145,7 +145,7 @@ def _result(trial: Trial, run: RunResult, wall_s: float) -> Result:
     for event in recording.events:
         if event.event in counts:
             counts[event.event] += 1
-        leaders += event.event == recording.declared.leader_event
+        leaders += event.event == recording.info.leader_event
     return Result(
         seed=trial.seed,
         verdict=str(verdict.verdict),
@@ -158,7 +158,7 @@ def _result(trial: Trial, run: RunResult, wall_s: float) -> Result:
         hit=sum(1 for row in recording.faults if row.phase == "healed" and row.touched),
         lost=sum(1 for row in recording.messages() if row.status == "dropped"),
         leaders=leaders,
-        simulated_s=recording.declared.end_ns / 1e9,
+        simulated_s=recording.info.end_ns / 1e9,
         wall_s=wall_s,
         run=str(run.folder or ""),
     )

@@ -16,17 +16,17 @@ MAX_ERROR_CHARS = 200
 
 def too_few(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that the operations which the check compares did not occur."""
-    return _advised(recording, why, _longer("duration", recording.declared.load_end_ns / 1e9), counts)
+    return _advised(recording, why, _longer("duration", recording.info.load_end_ns / 1e9), counts)
 
 
 def no_answer(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that answers are missing."""
-    return _advised(recording, why, _longer("workload.timeout", recording.declared.timeout), counts)
+    return _advised(recording, why, _longer("workload.timeout", recording.info.timeout), counts)
 
 
 def unsettled(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that the system was still at work during the final reads."""
-    end_ns = recording.declared.end_ns
+    end_ns = recording.info.end_ns
     read_ns = next((row.time for row in recording.operations if row.final), end_ns)
     return _advised(recording, why, _longer("settle", max(1, (read_ns - end_ns) / 1e9)), counts)
 
@@ -42,12 +42,12 @@ def advice_on_failures(recording: Recording) -> str:
     if failed is None:
         return ""
     if failed.error == "net-timeout":
-        return _longer("workload.timeout", recording.declared.timeout)
+        return _longer("workload.timeout", recording.info.timeout)
     return f"Remove the cause of the error {failed.error}."
 
 
 def timeout_advice(recording: Recording) -> str:
-    return f'If answers take longer, set workload.timeout = "{5 * recording.declared.timeout:g}s".'
+    return f'If answers take longer, set workload.timeout = "{5 * recording.info.timeout:g}s".'
 
 
 def error_text(call: Call) -> str:
@@ -72,5 +72,5 @@ def _longer(key: str, seconds: float) -> str:
 
 def _advised(recording: Recording, why: str, advice: str, counts: dict[str, int]) -> CheckResult:
     # An imported history has no experiment file, and an interrupted run needs no change.
-    is_useful = recording.declared.workload and recording.complete
+    is_useful = recording.info.workload and recording.complete
     return untested(f"{why} {advice}" if is_useful else why, **counts)

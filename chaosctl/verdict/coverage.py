@@ -82,7 +82,7 @@ def _not_started(recording: Recording) -> Iterator[str]:
 def _nothing_finished(recording: Recording) -> Iterator[str]:
     load = [row for row in recording.operations if not row.final]
     if not load:
-        rate = ceil(MIN_TRIES * 1e9 / max(recording.declared.load_end_ns, 1))
+        rate = ceil(MIN_TRIES * 1e9 / max(recording.info.load_end_ns, 1))
         hint = f" Set workload.rate = {rate} or more." if recording.complete else ""  # Else it was interrupted.
         yield f"Clients sent no operation.{hint}"
     elif not any(row.type in ("ok", "fail") for row in load):
@@ -97,7 +97,7 @@ def _ineffective_faults(recording: Recording) -> Iterator[str]:
         rows_by_fault[row.name or row.kind].append(row)
     any_applied = any(row.phase == "applied" for row in recording.faults)
     any_effect = any(row.touched for row in recording.faults)
-    if recording.declared.is_service and any_applied and not any_effect:
+    if recording.info.is_service and any_applied and not any_effect:
         # Its nodes may share state where no partition reaches.
         yield 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
         return
@@ -115,9 +115,9 @@ def _may_have_no_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     A crash may find its node still down from the previous one. A partition may separate nodes that exchange no
     messages, as in a correct generator of unique IDs.
     """
-    if recording.declared.pattern:
+    if recording.info.pattern:
         return False
-    if recording.declared.is_stepwise and rows[-1].met_no_traffic:
+    if recording.info.is_stepwise and rows[-1].met_no_traffic:
         return True  # The report lists it as not tried.
     applied = [row for row in rows if row.phase == "applied"]
     if rows[0].kind == "crash":
@@ -130,7 +130,7 @@ def _never_succeeded(recording: Recording) -> Iterator[str]:
     calls = calls_of(recording)
     for f in sorted({call.invoked.f for call in calls} - {call.invoked.f for call in calls if call.outcome == "ok"}):
         tries = calls_of(recording, f)
-        if len(tries) < MIN_TRIES and recording.declared.pattern:  # A script may send only what a fault must hit.
+        if len(tries) < MIN_TRIES and recording.info.pattern:  # A script may send only what a fault must hit.
             continue
         why = f"No {f} succeeded, of {len(tries)} sent"
         if unmatched := unmatched_answers(recording):
@@ -143,7 +143,7 @@ def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
     """Advise how to make an operation succeed of which all these tries failed."""
     f, error = tries[0].invoked.f, tries[0].error
     if len(tries) < MIN_TRIES and error != "not-supported":
-        return f'Set duration = "{ceil(recording.declared.load_end_ns / 1e9 * 2 * MIN_TRIES / len(tries))}s".'
+        return f'Set duration = "{ceil(recording.info.load_end_ns / 1e9 * 2 * MIN_TRIES / len(tries))}s".'
     if error == "net-timeout":
         return timeout_advice(recording)
     return f"Repair {f}, or leave it out in workload.options (chaosctl test: --without {f})."
@@ -156,7 +156,7 @@ def _may_be_delayed(recording: Recording) -> bool:
     """
     if not recording.complete:
         return False  # The interrupt is the better explanation.
-    if recording.declared.pattern or not recording.operations:
+    if recording.info.pattern or not recording.operations:
         return True
     return any(call.error in ("net-timeout", NOT_SENT) for call in calls_of(recording))
 

@@ -94,7 +94,7 @@ def _run_check(name: str, recording: Recording, model: Model | None = None, *, m
     result = replace(decide_overdue(result, recording), rank=getattr(check, "rank", Rank.PROTOCOL))
     if must_fail and result.valid is Verdict.PASS and (busy := busy_machine(recording)):
         # A broken variant may need an exact order of events to show its bug.
-        is_sensitive = recording.declared.pattern or is_disturbed(recording)
+        is_sensitive = recording.info.pattern or is_disturbed(recording)
         if is_sensitive:
             return replace(untested(busy, Evidence(result.why)), disturbance=busy)
     return result
@@ -121,7 +121,7 @@ def _main_cause(recording: Recording, checks: Mapping[str, CheckResult]) -> _Rea
     for name, check in checks.items():
         if check.is_suspected:
             return _reason(name, check)  # It may be a bug, so no other reason may hide it.
-    advice = recording.declared.timeout_advice
+    advice = recording.info.timeout_advice
     return _Reason(advice) if advice and recording.complete else None
 
 

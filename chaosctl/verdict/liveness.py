@@ -35,15 +35,15 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
 
     If the run was too short, the result has `more_time_s`, which `with_time_advice` puts into words.
     """
-    finding, declared = result.overdue, recording.declared
+    finding, info = result.overdue, recording.info
     if finding is None:
         return result
-    until_ns = declared.end_ns if finding.until_ns is None else finding.until_ns
+    until_ns = info.end_ns if finding.until_ns is None else finding.until_ns
     if advice := short_timeouts(recording):
         return suspected(result, advice)
 
     healed_ns = max(_fault_ends_ns(recording, finding, until_ns), default=0)
-    recovery_ns = round(declared.recovery * 1e9)
+    recovery_ns = round(info.recovery * 1e9)
     allowed_ns = recovery_ns if finding.needs_ns is None else finding.needs_ns
     if down := sorted(down_at(recording, until_ns).intersection(finding.waits_for) | _servers_down(recording)):
         reason = f"{', '.join(down)} {'was' if len(down) == 1 else 'were'} down at the end."
@@ -59,7 +59,7 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
             reason = f"The system may need {needs_ns / 1e9:.3g} s, but it had only {max(0, had_ns) / 1e9:.3g} s."
             return _ended_early(result, reason, more_time)
         # If chaosctl itself falls behind, short delays add up: it carries each request several times.
-        min_delay_ns = 0 if declared.pattern or rate_not_kept(recording) else MIN_DELAY_SHARE * needs_ns
+        min_delay_ns = 0 if info.pattern or rate_not_kept(recording) else MIN_DELAY_SHARE * needs_ns
         if had_ns - lost_ns(recording, start_ns, until_ns, min_delay_ns) < MIN_TIME_SHARE * needs_ns:
             return suspected_on_busy_machine(result, recording)
     return result
@@ -98,8 +98,8 @@ def time_advice(more_time_s: Mapping[str, float]) -> str:
 
 def short_timeouts(recording: Recording) -> str:
     """Return which timeouts are too short for this network and these disks, and what to do; empty if none is."""
-    declared = recording.declared
-    return declared.timeout_advice if declared.short_timeouts else ""
+    info = recording.info
+    return info.timeout_advice if info.short_timeouts else ""
 
 
 class _TimeLimit(NamedTuple):
@@ -115,16 +115,16 @@ def _ended_early(result: CheckResult, reason: str, more_time_s: dict[str, float]
 
 def _more_time(recording: Recording, until_ns: int, missing_ns: int) -> dict[str, float]:
     """Return the period to extend, with its new length in seconds. Final reads need time without new writes."""
-    declared = recording.declared
-    if until_ns > declared.end_ns:
-        return {"settle": math.ceil((until_ns - declared.end_ns + missing_ns) / 1e9)}
-    return {"grace": math.ceil(max(declared.recovery, (declared.end_ns - declared.load_end_ns + missing_ns) / 1e9))}
+    info = recording.info
+    if until_ns > info.end_ns:
+        return {"settle": math.ceil((until_ns - info.end_ns + missing_ns) / 1e9)}
+    return {"grace": math.ceil(max(info.recovery, (info.end_ns - info.load_end_ns + missing_ns) / 1e9))}
 
 
 def _fault_ends_ns(recording: Recording, finding: Overdue, until_ns: int) -> Iterator[int]:
     """Yield when each fault really ended. A stalled task and a restart outlast the fault that caused them."""
     stalls = {row.occurrence: row.details["stall_ns"] for row in recording.faults if "stall_ns" in row.details}
-    for fault in occurrences(recording, recording.declared.load_end_ns):
+    for fault in occurrences(recording, recording.info.load_end_ns):
         yield max(fault.end_ns, fault.start_ns + stalls.get(fault.row.occurrence, 0))
     for node in finding.waits_for:
         yield from (down.ready_ns for down in downtimes_of(recording).get(node, ()) if 0 < down.ready_ns <= until_ns)
@@ -134,5 +134,5 @@ def _fault_ends_ns(recording: Recording, finding: Overdue, until_ns: int) -> Ite
 def _servers_down(recording: Recording) -> set[str]:
     """Return the database servers and message brokers that were down at the end. Any node may wait for them."""
     events = events_of(recording, ServerStarted, ServerKilled, ServerExited)
-    last = {event.server: event for event in events if event.time <= recording.declared.end_ns}
+    last = {event.server: event for event in events if event.time <= recording.info.end_ns}
     return {server for server, event in last.items() if not isinstance(event, ServerStarted)}

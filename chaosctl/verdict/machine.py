@@ -42,18 +42,18 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
     Three effects add up: intervals in which a process waited, late messages, and operations that were sent late.
     `unit` and `better` are those of the metric, and `value` was measured in `phase`.
     """
-    declared = recording.declared
+    info = recording.info
     spans = Phases.of(recording).spans(phase)
-    min_delay_ns = HARMLESS_DELAY_SHARE * declared.timeout * 1e9 if unit == "share" and not declared.pattern else 0
+    min_delay_ns = HARMLESS_DELAY_SHARE * info.timeout * 1e9 if unit == "share" and not info.pattern else 0
     disturbed_ns = sum(lost_ns(recording, *span, min_delay_ns) for span in spans)
     disturbed_share = disturbed_ns / max(1, sum(end - start for start, end in spans))
     late_ns = MAX_SERIAL_MESSAGES * max((event.mean_ns for event in events_of(recording, MessagesLate)), default=0)
     lag_ns = 0.0
     for lag in events_of(recording, RateNotKept):  # There is at most one.
         lag_ns = lag.lag_ns
-        disturbed_share += lag.late / lag.due * min(1, DELAY_COST * lag_ns / (declared.timeout * 1e9))
+        disturbed_share += lag.late / lag.due * min(1, DELAY_COST * lag_ns / (info.timeout * 1e9))
     # Late messages make the transactions of a pattern collide. Your own programs have far longer timeouts.
-    served_share = MIN_SERVED_SHARE if late_ns and declared.pattern else 1
+    served_share = MIN_SERVED_SHARE if late_ns and info.pattern else 1
     collision_share = 1 / served_share - 1 if better == "higher" else 1 - served_share
     match unit:
         case "ms":
@@ -63,7 +63,7 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
             return (disturbed_ns + late_ns + lag_ns) / 1e9
         case "share":
             return disturbed_share + collision_share * value
-        case "1/s" if disturbed_share < 1 and not declared.is_closed_loop:
+        case "1/s" if disturbed_share < 1 and not info.is_closed_loop:
             return value * (disturbed_share / (1 - disturbed_share) + collision_share)
         case "1/s" | "row s" | "operations" if late_ns:
             return None
@@ -72,7 +72,7 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
 
 def is_disturbed(recording: Recording) -> bool:
     """Return whether the machine changed the timing of the run as a whole."""
-    end_ns = recording.declared.end_ns
+    end_ns = recording.info.end_ns
     is_late = bool(rate_not_kept(recording) or late_messages(recording))
     return is_late or lost_ns(recording, 0, end_ns) > MAX_LOST_SHARE * end_ns
 

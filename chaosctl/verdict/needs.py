@@ -12,7 +12,7 @@ def missing_need(recording: Recording, needs: tuple[str, ...]) -> CheckResult | 
         kind, _, names = need.partition(":")
         if not (why := _why_missing(recording, kind, names.split("|"))):
             continue
-        if kind in ("messages", "quorum") or (kind == "events" and not recording.declared.pattern):
+        if kind in ("messages", "quorum") or (kind == "events" and not recording.info.pattern):
             return not_applicable(recording, why)
         return too_few(recording, why)
     return None
@@ -36,7 +36,7 @@ def _why_missing(recording: Recording, kind: str, names: list[str]) -> str:
         case "messages":
             why = "The run kept no messages." if next(recording.messages(), None) is None else ""
         case "quorum":
-            why = "The pattern declares no quorum." if recording.declared.quorum is None else ""
+            why = "The pattern declares no quorum." if recording.info.quorum is None else ""
         case "complete":
             why = "" if recording.complete else "The recording is incomplete, so this check has no result."
         case _:

@@ -41,7 +41,7 @@ def reasons_unsteady(recording: Recording) -> Iterator[str]:
 
     has_trigger = any(row.phase == "armed" and row.occurrence == fault.occurrence for row in recording.faults)
     is_during_start = (fault.time <= FROM_THE_START_NS or has_trigger) and not successes
-    if is_during_start or (recording.declared.is_lossy and first_ok_ns < fault.time):
+    if is_during_start or (recording.info.is_lossy and first_ok_ns < fault.time):
         yield from _never_worked(recording)
         return
 
@@ -52,14 +52,14 @@ def reasons_unsteady(recording: Recording) -> Iterator[str]:
     if successes < STEADY_SHARE * len(ended):
         advice = timeout_advice(recording) if failed[-1].error == "net-timeout" else start_later
         yield f"Only {successes} of {len(ended)} operations succeeded {when} ({error_text(failed[-1])}). {advice}"
-    if recording.declared.leader_event is not None and not any(leading_between(recording, start_ns, fault.time - 1)):
+    if recording.info.leader_event is not None and not any(leading_between(recording, start_ns, fault.time - 1)):
         yield f"No node led {when}. {start_later}"
 
 
 def _never_worked(recording: Recording) -> Iterator[str]:
     if not any(row.type == "ok" for row in recording.operations):
         yield f"No operation succeeded in the whole run. {advice_on_failures(recording)}".strip()
-    leader_event = recording.declared.leader_event
+    leader_event = recording.info.leader_event
     if leader_event is not None and not node_events(recording, leader_event):
         yield "No node became leader in the whole run. Start the faults later."
 
@@ -92,6 +92,6 @@ def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:
 
 def _start_later(recording: Recording, fault_ns: int, first_ok_ns: int) -> str:
     """Advise how to let the system become steady before the first fault."""
-    if recording.declared.is_stepwise:  # The file may have no faults to move.
+    if recording.info.is_stepwise:  # The file may have no faults to move.
         return "Reduce workload.rate, or let `ready` answer only when the node can serve."
     return f'Start the faults later, such as at = "{ceil(max(2 * fault_ns, first_ok_ns) / 1e9) + 1}s".'

@@ -41,7 +41,7 @@ def mistake(path):
 
 def test_a_run_is_read_as_it_was_recorded(run):
     stored = read_run(run)
-    assert stored.recording.declared == DECLARED
+    assert stored.recording.info == DECLARED
     assert len(stored.recording.operations) == 3
     assert [row.why for row in stored.recording.messages()] == ["cut"]
     assert (stored.recording.complete, stored.recording.notes) == (True, [])

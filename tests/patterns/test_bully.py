@@ -240,7 +240,7 @@ def test_election_that_all_call_at_once_is_over_with_the_first_announcement(simu
     n = 5
     asked = n * (n - 1) // 2  # Each node asks all higher nodes, and gets an answer from each.
     announced = 2 * (n - 1)  # The highest node announces itself to all, and again to each node that asks.
-    assert counts(run, run.finished.recording.declared.load_end_ns) == [asked, asked, announced]
+    assert counts(run, run.finished.recording.info.load_end_ns) == [asked, asked, announced]
 
 
 def test_election_that_the_second_highest_calls_takes_n_minus_1_messages(simulate):

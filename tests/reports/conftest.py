@@ -18,7 +18,7 @@ def store(tmp_path):
 
     def stored(written, verdict=None, **about) -> StoredRun:
         recording = written.recording
-        path = folder.create(tmp_path, recording.declared.experiment, 7, "2026-07-01T12:00:00Z")
+        path = folder.create(tmp_path, recording.info.experiment, 7, "2026-07-01T12:00:00Z")
         recorder = Recorder.to_folder(path)
         for rows, record in (
             (recording.operations, recorder.operation),
@@ -29,7 +29,7 @@ def store(tmp_path):
             for row in rows:
                 record(row)
         recorder.close()
-        declared = msgspec.to_builtins(recording.declared)
+        declared = msgspec.to_builtins(recording.info)
         content = {"seed": 7, "runtime": "simulation", "complete": True, "declared": declared} | about
         folder.write_json(path / "run.json", content)
         folder.write_json(path / "metrics.json", measure_all(recording))

@@ -82,7 +82,7 @@ def test_page_has_no_requests_or_console_errors(opened, store):
 
 def test_node_output_is_escaped(opened, store):
     written = Written()
-    written.recording.declared = replace(written.recording.declared, nodes=("n1", EVIL, "n3"))
+    written.recording.info = replace(written.recording.info, nodes=("n1", EVIL, "n3"))
     written.event(0, EVIL, "became_leader", term=1)
     written.call(10, 5, "ok", node=EVIL, value=EVIL).fault(20, 40, "crash", name=EVIL, targets=[EVIL])
     finding = {"text": EVIL, "operations": [0], "time_ns": 10_000_000}

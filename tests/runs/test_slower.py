@@ -39,7 +39,7 @@ def test_slowdown_applies_to_runner_nodes_and_disks(on_processes):
     elapsed_ns = (time.monotonic() - begun) * 1e9
 
     events = finished.recording.events
-    assert elapsed_ns >= 4 * finished.recording.declared.end_ns >= 4 * (duration_ns + grace_ns)
+    assert elapsed_ns >= 4 * finished.recording.info.end_ns >= 4 * (duration_ns + grace_ns)
     started = {event.node: event.time for event in events if event.event == "started"}
     first = next(event for event in events if event.event == "election_started")
     assert first.time - started[first.node] >= election_timeout_ns

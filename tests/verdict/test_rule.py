@@ -42,7 +42,7 @@ def delayed(recording, start_ns, length_ns):
     """Return the recording with a measured delay of the machine."""
     fields = {"process": "n1", "delay_ns": length_ns, "timeout_ns": 10**6, "slowdown_needed": 2}
     fields["delays"] = [[start_ns, length_ns]]
-    event = Event(time=recording.declared.end_ns, node="runner", role="runner", event="machine_busy", fields=fields)
+    event = Event(time=recording.info.end_ns, node="runner", role="runner", event="machine_busy", fields=fields)
     return dataclasses.replace(recording, events=[*recording.events, event])
 
 
@@ -54,13 +54,13 @@ def failures(verdict):
 def test_a_violation_stays_a_failure_and_an_overdue_finding_at_least_suspected(name):
     """Other timeouts would give another history, so this judges the same one under other conditions."""
     plan, recording, verdict = simulated(text_of(name))
-    declared = recording.declared
-    no_grace = replace(declared, grace=0.0)
-    impatient = replace(declared, timeout_advice="Set wait.", short_timeouts=("wait",))
+    info = recording.info
+    no_grace = replace(info, grace=0.0)
+    impatient = replace(info, timeout_advice="Set wait.", short_timeouts=("wait",))
     for changed in (
-        dataclasses.replace(recording, declared=no_grace),
-        dataclasses.replace(recording, declared=impatient),
-        delayed(recording, declared.load_end_ns, 10**9),
+        dataclasses.replace(recording, info=no_grace),
+        dataclasses.replace(recording, info=impatient),
+        delayed(recording, info.load_end_ns, 10**9),
     ):
         checks = judge(changed, plan.experiment.expect, plan.check_names, {}).checks
         for check in failures(verdict):

@@ -44,7 +44,7 @@ class Isolation:
     def _judge(self, recording: Recording) -> CheckResult:
         level = LEVELS[self.level]
         txns = txns_of(recording)
-        inference = _infer(txns, level, recording.declared.initial_value)
+        inference = _infer(txns, level, recording.info.initial_value)
         if "G-SI" in level.forbids:
             link_conflicts(inference.graph)
         anomalies = [anomaly for anomaly in inference.anomalies if anomaly.name in level.forbids]

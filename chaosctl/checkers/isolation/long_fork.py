@@ -36,9 +36,7 @@ class LongFork:
         written = [key for txn in txns for key in {key for f, key, _value in txn.parts if f != "r"}]
         if len(set(written)) < len(written):
             return untested("Some keys were written more than once. Check snapshot-isolation instead.")
-        initial = {
-            key: hashable(recording.declared.initial_value(key)) for txn in txns for _f, key, _value in txn.parts
-        }
+        initial = {key: hashable(recording.info.initial_value(key)) for txn in txns for _f, key, _value in txn.parts}
         orders: dict[tuple[Key, Key], Txn] = {}  # The first transaction that saw one key's write without the other's.
         compared: set[tuple[frozenset[Key], frozenset[Key]]] = set()
         for txn in txns:

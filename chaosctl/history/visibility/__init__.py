@@ -36,8 +36,8 @@ DATA_TYPES: dict[str, Callable[[Recording], Visibility]] = {
 @cached_per_recording
 def visibility_of(recording: Recording) -> Visibility:
     """Return what reads missed and what is lost. It is empty for a workload that is not in `DATA_TYPES`."""
-    if recording.declared.workload not in DATA_TYPES:
+    if recording.info.workload not in DATA_TYPES:
         return Visibility([], [], set())
-    result = DATA_TYPES[recording.declared.workload](recording)
+    result = DATA_TYPES[recording.info.workload](recording)
     result.is_exact &= recording.complete and not unread_nodes(recording)
     return result

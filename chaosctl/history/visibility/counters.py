@@ -41,7 +41,7 @@ def _sums(recording: Recording, writes: list[Write], reads: list[Read]) -> Visib
         for read in (read for read in reads if read.key == key):
             earlier = acknowledged_before(acknowledged, read.call)
             begun = bisect_left(invoked, read.call.last.index, key=lambda write: write.begun)
-            value = read.values[0] - (recording.declared.initial_value(key) or 0)
+            value = read.values[0] - (recording.info.initial_value(key) or 0)
             # Acknowledged increments must count. All others that began before the read ended may count.
             lowest = acknowledged_up[len(earlier)] + invoked_down[begun]
             highest = acknowledged_down[len(earlier)] + invoked_up[begun]

@@ -185,7 +185,7 @@ def _window(moments: list[int], end_ns: int) -> Scale:
 def _context_messages(run: StoredRun, scale: Scale, named: _EvidenceRows, moments: list[int]) -> tuple[set[int], int]:
     """Return the IDs of the context messages closest to the evidence, and the number of candidates."""
     total = 0
-    shown = {*run.recording.declared.nodes, *(call.invoked.client for call in named.operations.values())}
+    shown = {*run.recording.info.nodes, *(call.invoked.client for call in named.operations.values())}
 
     def distances() -> Iterator[tuple[int, int]]:
         nonlocal total
@@ -213,7 +213,7 @@ def _lanes(run: StoredRun, messages: dict[int, list[MessageRow]], calls: dict[in
     """Return the y coordinate of each process: nodes first, then clients and services."""
     ends = {end for rows in messages.values() for end in (rows[0].process, rows[0].dest)}
     ends |= {call.invoked.client for call in calls.values() if call.invoked.client}
-    nodes = run.recording.declared.nodes
+    nodes = run.recording.info.nodes
     order = [*nodes, *sorted(ends - set(nodes), key=lambda name: (len(name), name))]
     return {name: TOP + LANE_HEIGHT * index + LANE_HEIGHT / 2 for index, name in enumerate(order)}
 

@@ -94,7 +94,7 @@ def latency_plot(recording: Recording, scale: Scale) -> LatencyPlot:
     ticks = [(y(ns), f"{ns / 1e6:g} ms" if ns < 10**9 else f"{ns / 1e9:g} s") for ns in decades_ns]
     if by_result["not-sent"]:
         ticks.append((NOT_SENT_Y, "not sent"))
-    timeout_ns = recording.declared.timeout * 1e9
+    timeout_ns = recording.info.timeout * 1e9
     return LatencyPlot(groups, ticks, y(timeout_ns) if timeout_ns <= 10**high else None)
 
 
@@ -102,7 +102,7 @@ def availability_rows(recording: Recording, scale: Scale) -> list[tuple[str, lis
     """Return availability over time: of the whole system, then of each node that clients use, the worst if many."""
     calls = load_of(recording)
     used = {call.invoked.node for call in calls}
-    nodes = [node for node in recording.declared.nodes if node in used]
+    nodes = [node for node in recording.info.nodes if node in used]
     # All rows have the same windows, each long enough to hold a few operations of every node.
     wanted = max(MIN_WINDOWS, len(calls) // max(1, len(nodes)) // OPERATIONS_PER_WINDOW)
     count = _window_count(scale.end_ns, wanted)

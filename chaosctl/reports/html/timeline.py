@@ -91,7 +91,7 @@ class Lanes:
 
 def nodes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
     """Return one lane per node: its terms, its decisions, and when it was down."""
-    names = run.recording.declared.nodes
+    names = run.recording.info.nodes
     lanes = {name: Lane(printable(name)) for name in names[:MAX_LANES]}
     for node, start_ns, end_ns in _downtimes(run, phases.end_ns):
         if node in lanes:
