@@ -120,8 +120,8 @@ def measure(text: str, seed: int) -> dict[str, Measured]:
     """Return the metrics of a whole run that the table is made of, by name."""
     plan = make_plan(load(text, catalogue()), seed, load_pattern("failure-detector"), load_workload)
     measured = measure_all(judge_in_simulation(plan, messages_wanted=False)[0])
-    rows = {name: measured[name]["values"][0] for name in NAMES if name in measured}
-    return {name: Measured(row["value"], row.get("extra", {})) for name, row in rows.items()}
+    rows = {name: measured[name].values[0] for name in NAMES if name in measured}
+    return {name: Measured(row.value, row.extra) for name, row in rows.items() if row.value is not None}
 
 
 def mistakes(setting: Setting, heartbeats: int) -> tuple[Quality, int]:

@@ -123,11 +123,9 @@ class Run:
 
     def metric(self, metric: str, **dimensions: str) -> float | None:
         """Return one value of a metric, by default for the whole run."""
-        wanted = {"phase": "all", "side": "", "f": "", "node": ""} | dimensions
-        for value in self.finished.metrics[metric]["values"]:
-            if all(value.get(key, "") == expected for key, expected in wanted.items()):
-                return value["value"]
-        return None
+        assert metric in self.finished.metrics
+        found = self.finished.metrics.find(metric, **dimensions)
+        return found.value if found else None
 
 
 def plan_of(text: str, seed: int | None = None, overrides: list[str] | None = None) -> Plan:

@@ -11,7 +11,7 @@ from chaosctl.cli.histories import HistoryOptions, check_history, show_history
 from chaosctl.cli.options import Recorded
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput, Diagnostic, ExitCode, cannot_write
-from chaosctl.history.findings import CheckResult, Findings, Measured
+from chaosctl.history.findings import CheckResult, Findings
 from chaosctl.history.folder import METRICS, VERDICT, StoredRun, find_runs, read_run, write_json
 from chaosctl.history.recording import Recording
 from chaosctl.reports.drawing import drawing_of
@@ -133,11 +133,12 @@ def _reevaluate(folder: Path) -> StoredRun:
     pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
     metrics = measure_all(run.recording)
     verdict = judge(run.recording, experiment.expect, check_names(experiment, pattern), metrics)
-    return replace(run, verdict=verdict, metrics=msgspec.convert(metrics, dict[str, Measured]))
+    return replace(run, verdict=verdict, metrics=metrics)
 
 
 def _write(run: StoredRun) -> None:
-    write_json(run.folder / METRICS, run.metrics)
+    assert run.metrics is not None, "the run was just measured"
+    write_json(run.folder / METRICS, run.metrics.as_json())
     write_json(run.folder / VERDICT, run.verdict)
 
 

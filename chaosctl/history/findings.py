@@ -1,11 +1,10 @@
-"""The schemas of verdict.json (`Findings`), baseline.json (`BaselineComparison`) and metrics.json (`Measured`).
+"""The schemas of verdict.json (`Findings`) and baseline.json (`BaselineComparison`).
 
 Operations are identified by the `index` of their rows in history.jsonl.
 """
 
 from collections.abc import Sequence
 from enum import IntEnum, StrEnum
-from typing import Any
 
 import msgspec
 
@@ -217,23 +216,3 @@ class BaselineComparison(msgspec.Struct, kw_only=True):
     changes: list[Change]
     not_compared: list[str] = []
     """Keys of the experiment file that changed after the baseline was saved. The comparison ignored these changes."""
-
-
-class MeasuredValue(msgspec.Struct, kw_only=True):
-    """A metric's value for one phase, side, operation or node. It is None if there was no sample."""
-
-    value: float | None
-    samples: int = 0
-    phase: str = "all"
-    side: str = ""
-    f: str = ""
-    node: str = ""
-    extra: dict[str, Any] = {}
-
-
-class Measured(msgspec.Struct, kw_only=True):
-    """One metric in metrics.json."""
-
-    unit: str
-    better: str = ""
-    values: list[MeasuredValue] = []

@@ -21,7 +21,8 @@ from chaosctl.errors import BadInput, Diagnostic, cannot_read, cannot_write
 from chaosctl.experiment.subject import APPLICATION_TEXT, service_text
 from chaosctl.history.event_types import MalformedEventError
 from chaosctl.history.event_types.runner import RunnerEvent
-from chaosctl.history.findings import BaselineComparison, Findings, Measured
+from chaosctl.history.findings import BaselineComparison, Findings
+from chaosctl.history.measurements import Measured, RunMetrics
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation, is_torn, read_events, read_rows
 from chaosctl.node.messages import RUNNER
@@ -93,7 +94,7 @@ class StoredRun(msgspec.Struct, frozen=True):
     """The content of run.json."""
     recording: Recording
     verdict: Findings | None
-    metrics: dict[str, Measured] | None
+    metrics: RunMetrics | None
     experiment: ExperimentText = msgspec.field(default_factory=ExperimentText)
     baseline: BaselineComparison | None = None
     """None if the run was not compared with a baseline."""
@@ -193,7 +194,7 @@ def read_run(folder: Path) -> StoredRun:
         recording.notes.append("The run did not finish. The report shows what was recorded.")
     verdict, metrics, baseline = (_read_json(folder / name) for name in (VERDICT, METRICS, BASELINE))
     findings = None if verdict is None else _convert(folder / VERDICT, verdict, Findings)
-    measured = None if metrics is None else _convert(folder / METRICS, metrics, dict[str, Measured])
+    measured = None if metrics is None else RunMetrics(_convert(folder / METRICS, metrics, dict[str, Measured]))
     return StoredRun(
         folder,
         about,

@@ -3,9 +3,10 @@
 `METRICS` is the registry, in the order of reports. To add a metric, write a class (see metric.py) and a line here.
 """
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, cast
 
 from chaosctl import registry
+from chaosctl.history.measurements import Measured, MeasuredValue, RunMetrics
 
 if TYPE_CHECKING:
     from chaosctl.history.recording import Recording
@@ -68,8 +69,8 @@ def dimensions() -> dict[str, tuple[str, ...]]:
     return {name: load(name).dimensions for name in METRICS}
 
 
-def measure_all(recording: "Recording") -> dict[str, dict[str, Any]]:
-    """Return every metric that the run has values of, in the form of metrics.json."""
+def measure_all(recording: "Recording") -> RunMetrics:
+    """Return every metric that the run has values of."""
     from chaosctl.history.event_types import MalformedEventError  # noqa: PLC0415
     from chaosctl.metrics.metric import Observed  # noqa: PLC0415  # `validate` reads this module, and no rows.
 
@@ -82,6 +83,6 @@ def measure_all(recording: "Recording") -> dict[str, dict[str, Any]]:
         except MalformedEventError:
             continue  # A value from the remaining events could look better than the truth.
         if values:
-            rows = [{key: part for key, part in vars(value).items() if key != "extra" or part} for value in values]
-            measured[name] = {"unit": metric.unit, "better": metric.better, "values": rows}
-    return measured
+            rows = [MeasuredValue(**vars(value)) for value in values]
+            measured[name] = Measured(unit=metric.unit, better=metric.better, values=rows)
+    return RunMetrics(measured)

@@ -4,9 +4,10 @@ from typing import Any, Literal
 
 import msgspec
 
-from chaosctl.history.findings import BaselineComparison, Findings, Measured
+from chaosctl.history.findings import BaselineComparison, Findings
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import LeaderTerm, terms_of
+from chaosctl.history.measurements import Measured
 from chaosctl.history.phases import Phases
 from chaosctl.history.records import FaultRow
 from chaosctl.metrics.demand import Window, availability_windows
@@ -60,7 +61,7 @@ def as_json(run: StoredRun) -> dict[str, Any]:
         notes=run.recording.notes,
         problems=run.about.get("problems") or {},
         verdict=run.verdict,
-        metrics=run.metrics,
+        metrics=None if run.metrics is None else dict(run.metrics),
         baseline=run.baseline,
         phases=PhaseTimes(phases.faults_start_ns, phases.faults_end_ns, phases.end_ns),
         faults=list(run.recording.faults),

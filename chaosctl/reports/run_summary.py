@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from operator import itemgetter
 from typing import NamedTuple
 
-from chaosctl.history.findings import MeasuredValue
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import LeaderTerm, known_until_ns, leader_at, terms_of
+from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import FAULTS, MAJORITY, Occurrence, Phases
 from chaosctl.reports.fault_text import counted, fault_clause, names, sentence
 from chaosctl.reports.words import span_text, time_text
@@ -46,14 +46,9 @@ def happened(run: StoredRun) -> str:
 
 def value_of(run: StoredRun, metric: str, phase: str = "all", side: str = "") -> MeasuredValue | None:
     """Return a metric's value over all nodes and operations, or None if it has no sample."""
-    measured = run.metrics.get(metric) if run.metrics else None
-    if measured is None:
-        return None
-    wanted = phase, side, "", ""
-    for value in measured.values:
-        if (value.phase, value.side, value.f, value.node) == wanted and value.value is not None:
-            return value
-    return None
+    outcome = "ok" if metric == "operations" else ""  # Operations are counted by outcome, without a total.
+    found = run.metrics.find(metric, phase=phase, side=side, type=outcome) if run.metrics else None
+    return None if found is None or found.value is None else found
 
 
 def _is_repeated(run: StoredRun, phases: Phases) -> bool:
@@ -78,7 +73,7 @@ def _takeovers_counted(run: StoredRun) -> Iterator[str]:
     longest = value_of(run, "takeover-time")
     if longest is None or longest.value is None:
         return
-    if longest.extra.get("at_least"):
+    if longest.is_lower_bound:
         yield "After the last one, no node became leader again."
     else:
         yield f"After a fault hit the leader, a node took over within {span_text(longest.value)}."
@@ -228,7 +223,7 @@ def _outages(run: StoredRun, phases: Phases) -> Iterator[str]:
 
 def _worst_operation(run: StoredRun) -> str:
     """Return " to write" if another kind of operation had a far shorter outage; else nothing."""
-    values = run.metrics["longest-unavailability"].values if run.metrics else []
+    values = run.metrics.values_of("longest-unavailability") if run.metrics else []
     by_f = {
         entry.f: entry.value or 0
         for entry in values

@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from chaosctl.experiment.subject import system_text
-from chaosctl.history.findings import Findings, Measured, ThresholdResult
+from chaosctl.history.findings import Findings, ThresholdResult
 from chaosctl.history.folder import EXPERIMENT, LATEST, StoredRun
 from chaosctl.history.records import NOT_SENT
 from chaosctl.metrics import depends_on_time
@@ -220,7 +220,7 @@ def _highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> 
         number, is_lower_bound = threshold.value, threshold.is_lower_bound
         notes.append(f"threshold{_scope(threshold)}: {bounds(threshold.min, threshold.max, unit)}")
     elif (measured := value_of(run, name)) is not None:
-        number, is_lower_bound = measured.value, bool(measured.extra.get("at_least"))
+        number, is_lower_bound = measured.value, measured.is_lower_bound
         if name == "availability":
             notes.append("of 1 operation" if measured.samples == 1 else _by_phase(run) or _start(run))
     else:
@@ -309,7 +309,7 @@ def _start(run: StoredRun) -> str:
 
 
 def _unit(run: StoredRun, metric: str) -> str:
-    measured: Measured | None = (run.metrics or {}).get(metric)
+    measured = run.metrics.get(metric) if run.metrics else None
     return measured.unit if measured is not None else ""
 
 

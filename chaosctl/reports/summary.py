@@ -1,12 +1,13 @@
 """The content of a report after its opening: checks, thresholds, metrics by phase, and problems."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.history.findings import Measured, MeasuredValue, ThresholdResult
+from chaosctl.history.findings import ThresholdResult
 from chaosctl.history.folder import StoredRun
+from chaosctl.history.measurements import Measured, MeasuredValue, RunMetrics
 from chaosctl.metrics import METRICS
 from chaosctl.reports.words import SLICES, amount, bounds, time_text, with_deadline
 from chaosctl.text import printable
@@ -77,7 +78,7 @@ def metric_table(run: StoredRun, *, is_whole: bool) -> MetricTable:
     Values per node and per operation are only in `--json`. A run without faults has a single phase.
     """
     phases = PHASES if any(row.phase == "applied" for row in run.recording.faults) else PHASES[-1:]
-    measured = run.metrics or {}
+    measured = run.metrics or RunMetrics()
     rows: list[MetricRow] = []
     for name in _all_metrics(measured) if is_whole else main_metrics(run):
         metric = measured[name]
@@ -92,7 +93,7 @@ def metrics_title(run: StoredRun) -> str:
 
 def main_metrics(run: StoredRun) -> list[str]:
     """Return the metrics that a report shows by default: those of its opening first."""
-    measured = run.metrics or {}
+    measured = run.metrics or RunMetrics()
     bounded = [threshold.metric for threshold in (run.verdict.thresholds if run.verdict else [])]
     first = ["availability", *bounded, *run.experiment.highlight, *DEFAULT_METRICS]
     return [name for name in dict.fromkeys([*first, *_all_metrics(measured)]) if name in measured][:MAX_METRICS]
@@ -129,14 +130,14 @@ def _metric_rows(
     """Yield a row for each side and type among the values of one metric."""
     slices: dict[tuple[str, str], dict[str, MeasuredValue]] = {}
     for value in values:
-        by_phase = slices.setdefault((value.side, str(value.extra.get("type", ""))), {})
+        by_phase = slices.setdefault((value.side, value.type), {})
         by_phase[value.phase] = value
     for side, kind in sorted(slices, key=_kind_order):
         cells = tuple(_cell(metric, slices[side, kind].get(phase)) for phase in phases)
         yield MetricRow(_row_name(run, name, kind, side), cells)
 
 
-def _all_metrics(measured: Mapping[str, Measured]) -> list[str]:
+def _all_metrics(measured: RunMetrics) -> list[str]:
     return [*(name for name in METRICS if name in measured), *sorted(set(measured) - set(METRICS))]
 
 
@@ -177,7 +178,7 @@ def _kind_order(side_and_kind: tuple[str, str]) -> tuple[str, int]:
 def _cell(metric: Measured, value: MeasuredValue | None) -> str:
     if value is None:
         return ""
-    at_least = ">= " if value.extra.get("at_least") else ""
+    at_least = ">= " if value.is_lower_bound else ""
     return at_least + amount(value.value, metric.unit)
 
 

@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import trio
 
 from chaosctl.errors import ExitCode
+from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.recording import Recording
 from chaosctl.metrics import measure_all
@@ -41,7 +41,7 @@ class RunResult(msgspec.Struct, frozen=True):
     """None for a run in memory."""
     plan: Plan
     recording: Recording
-    metrics: dict[str, Any]
+    metrics: RunMetrics
     verdict: RunVerdict
     interrupted: bool = False
 
@@ -124,7 +124,7 @@ def judge_in_simulation(
     host_in_simulation(conduct, plan, recorder, ending, report_points=report_points)
     recording = _recording(plan, recorder, ending, is_simulated=True)
     expect = plan.experiment.expect
-    metrics = measure_all(recording) if expect.thresholds else {}
+    metrics = measure_all(recording) if expect.thresholds else RunMetrics()
     return recording, judge(recording, expect, plan.check_names, metrics)
 
 

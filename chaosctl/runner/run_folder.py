@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import trio
@@ -19,6 +18,7 @@ from chaosctl.errors import RunError, cannot_write, explained
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.service import mechanism
 from chaosctl.history import folder
+from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.recorder import Recorder
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.source import source_digest
@@ -101,9 +101,9 @@ class RunFolder:
         for node, text in ending.stderr.items():
             (self.path / "nodes" / node / "stderr.log").write_text(text, encoding="utf-8")
 
-    def write_findings(self, metrics: dict[str, Any], verdict: RunVerdict) -> None:
+    def write_findings(self, metrics: RunMetrics, verdict: RunVerdict) -> None:
         """Write metrics.json and verdict.json."""
-        folder.write_json(self.path / folder.METRICS, metrics)
+        folder.write_json(self.path / folder.METRICS, metrics.as_json())
         folder.write_json(self.path / folder.VERDICT, verdict)
 
     @contextmanager

@@ -9,12 +9,12 @@ from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.folder import create, safe_name
+from chaosctl.history.measurements import Measured
 from chaosctl.metrics.demand import Window, availability_windows
 from chaosctl.runner.run import RunResult, run_on_processes, simulate_to_verdict
 from chaosctl.runtimes.delays import MAX_AUTO_SLOWDOWN, choose_slowdown
@@ -225,9 +225,9 @@ def _outcome(job: Job, result: RunResult) -> Outcome:
     )
 
 
-def _is_lower_bound(measured: dict[str, Any]) -> bool:
+def _is_lower_bound(measured: Measured) -> bool:
     """Return whether the run ended before the event that this metric waits for."""
-    return any(value.get("extra", {}).get("at_least", False) for value in measured["values"])
+    return any(value.is_lower_bound for value in measured.values)
 
 
 def _run_error(job: Job, error: RunError) -> Outcome:

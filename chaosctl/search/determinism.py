@@ -65,7 +65,7 @@ def traced(trial: Trial) -> bytes:
     else:
         lines += [
             f"{name}\t{msgspec.json.encode(content).decode()}"
-            for name, content in ((METRICS, finished.metrics), (VERDICT, finished.verdict))
+            for name, content in ((METRICS, finished.metrics.as_json()), (VERDICT, finished.verdict))
         ]
     return zlib.compress("\n".join(lines).encode(), 1)
 

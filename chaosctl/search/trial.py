@@ -9,12 +9,12 @@ from collections.abc import Generator, Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from sys import intern
-from typing import Any
 
 import msgspec
 
 from chaosctl.catalogue import load_pattern, load_workload
 from chaosctl.errors import RunError
+from chaosctl.history.measurements import RunMetrics
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import RunResult, run_slow_enough, simulate_to_verdict
 from chaosctl.search.pool import Died
@@ -112,17 +112,17 @@ def plan_of(trial: Trial) -> Plan:
     return make_plan(experiment, trial.seed, load_pattern(name) if name else None, load_workload)
 
 
-def flat(metrics: dict[str, dict[str, Any]]) -> dict[str, float]:
-    """Flatten metrics.json to keys such as "availability/faults/majority". Missing and per-node values are omitted.
+def flat(metrics: RunMetrics) -> dict[str, float]:
+    """Flatten metrics to keys such as "availability/faults/majority". Missing and per-node values are omitted.
 
     A key has the metric's name, followed by whichever of phase, side, operation and outcome apply.
     """
     values: dict[str, float] = {}
     for metric, measured in metrics.items():
-        for value in measured["values"]:
-            if value["value"] is not None and not value["node"]:
-                slices = (value["phase"], value["side"], value["f"], value.get("extra", {}).get("type"))
-                values[intern("/".join([metric, *filter(None, slices)]))] = float(value["value"])
+        for value in measured.values:
+            if value.value is not None and not value.node:
+                slices = (value.phase, value.side, value.f, value.type)
+                values[intern("/".join([metric, *filter(None, slices)]))] = float(value.value)
     return values
 
 

@@ -7,7 +7,7 @@ every check that it names has failed.
 import gc
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -16,6 +16,7 @@ from chaosctl.checkers.linearizable_models import Model
 from chaosctl.errors import ExitCode
 from chaosctl.experiment.model import Expect
 from chaosctl.history.findings import Findings, ThresholdResult
+from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.recording import Recording
 from chaosctl.text import plural
 from chaosctl.verdict.advice import not_applicable
@@ -30,10 +31,10 @@ RunVerdict = Findings
 """What verdict.json holds."""
 
 
-def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metrics: Mapping[str, Any]) -> RunVerdict:
+def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metrics: RunMetrics) -> RunVerdict:
     """Return the verdict on a recording, and whether it is what the experiment expects.
 
-    `metrics` has the form of metrics.json. Checks that `expect` names are judged whether `check_names` has them or not.
+    Checks that `expect` names are judged whether `check_names` has them or not.
     """
     names = dict.fromkeys([*check_names, *expect.checks, *expect.violates])
     with _gc_paused():

@@ -1,11 +1,13 @@
 """Thresholds: limits from the experiment file, compared with the measured metrics."""
 
 import math
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
+
+from msgspec.structs import replace
 
 from chaosctl.experiment.model import Threshold
 from chaosctl.history.findings import ThresholdResult
+from chaosctl.history.measurements import MeasuredValue, RunMetrics
 from chaosctl.history.recording import Recording
 from chaosctl.metrics import depends_on_time, load
 from chaosctl.verdict.machine import disturbance, is_disturbed, metric_margin
@@ -16,7 +18,7 @@ SIDES = ("majority", "minority")
 
 
 def judge_thresholds(
-    thresholds: Sequence[Threshold], metrics: Mapping[str, Any], recording: Recording
+    thresholds: Sequence[Threshold], metrics: RunMetrics, recording: Recording
 ) -> list[ThresholdResult]:
     """Return each threshold with what was measured; unknown where the machine may have changed the result."""
     results = [_judge(threshold, metrics) for threshold in thresholds]
@@ -46,7 +48,7 @@ def _is_within_margin(result: ThresholdResult, recording: Recording) -> bool:
     return metric.better == "lower" and max(0, result.value - (margin or 0)) < low
 
 
-def _judge(threshold: Threshold, metrics: Mapping[str, Any]) -> ThresholdResult:
+def _judge(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:
     """Compare one threshold with its value. It is unknown unless it selects exactly one value that has samples."""
     result = ThresholdResult(
         metric=threshold.metric,
@@ -62,14 +64,14 @@ def _judge(threshold: Threshold, metrics: Mapping[str, Any]) -> ThresholdResult:
     if len(selected) > 1:
         result.why = f"This selection has {len(selected)} values. Add phase, side, f or type."
         return result
-    measured = selected[0] if selected else {}
-    result.value, result.samples = measured.get("value"), int(measured.get("samples", 0))
+    measured = selected[0] if selected else MeasuredValue(value=None)
+    result.value, result.samples = measured.value, measured.samples
     if result.value is None or not result.samples:
         result.why = _no_value(threshold)
         return result
 
-    unit = metrics[threshold.metric].get("unit", "")
-    result.is_lower_bound = bool(measured.get("extra", {}).get("at_least"))
+    unit = metrics[threshold.metric].unit
+    result.is_lower_bound = measured.is_lower_bound
     if result.is_lower_bound and not _is_conclusive(threshold, result.value):
         result.why = f"At least {result.value:g} {unit}: the run shows only a lower bound."
         return result
@@ -78,26 +80,22 @@ def _judge(threshold: Threshold, metrics: Mapping[str, Any]) -> ThresholdResult:
     return result
 
 
-def _of_slice(threshold: Threshold, metrics: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def _of_slice(threshold: Threshold, metrics: RunMetrics) -> list[MeasuredValue]:
     """Return the metric's values for this slice, of all types."""
-    side = threshold.side or ""
-    wanted = {
-        "phase": threshold.phase,
-        "side": side if side in SIDES else "",
-        "node": side if side not in SIDES else "",
-        "f": threshold.f or "",
-    }
-    values = metrics.get(threshold.metric, {}).get("values", [])
-    return [value for value in values if all(value.get(key, _default_of(key)) == want for key, want in wanted.items())]
+    place = threshold.side or ""
+    side, node = (place, "") if place in SIDES else ("", place)
+    wanted = threshold.phase, side, node, threshold.f or ""
+    values = metrics.values_of(threshold.metric)
+    return [value for value in values if (value.phase, value.side, value.node, value.f) == wanted]
 
 
-def _of_type(threshold: Threshold, values: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+def _of_type(threshold: Threshold, values: Sequence[MeasuredValue]) -> list[MeasuredValue]:
     """Select the values of the threshold's `type`. Without a type, prefer the totals."""
     if threshold.type is not None:
         # A metric with a total lists only the types that occurred, so any other one is 0.
-        zeros: list[Mapping[str, Any]] = [{**total, "value": 0} for total in values if not _type_of(total)]
-        return [value for value in values if _type_of(value) == threshold.type] or zeros
-    return [value for value in values if not value.get("extra")] or list(values)
+        zeros = [replace(total, value=0) for total in values if not total.type]
+        return [value for value in values if value.type == threshold.type] or zeros
+    return [value for value in values if not value.extra] or list(values)
 
 
 def _no_value(threshold: Threshold) -> str:
@@ -108,19 +106,11 @@ def _no_value(threshold: Threshold) -> str:
     return f"The run has no value for {selection or 'this metric'}."
 
 
-def _type_of(value: Mapping[str, Any]) -> str:
-    return str(value.get("extra", {}).get("type", ""))
-
-
 def _is_conclusive(threshold: Threshold, at_least: float) -> bool:
     """Return whether every value from `at_least` upwards gives the same verdict."""
     if threshold.max is not None:
         return at_least > threshold.max
     return threshold.min is not None and at_least >= threshold.min
-
-
-def _default_of(dimension: str) -> str:
-    return "all" if dimension == "phase" else ""
 
 
 def _compare(threshold: Threshold, value: float, unit: str) -> tuple[str, str]:

@@ -38,8 +38,8 @@ def test_database_errors_abort_with_participant_error(name, on_processes):
     need("postgresql")
     run = on_processes(f"two-phase-commit/{name}")
     assert run.as_expected, run.why
-    rows = [row for row in run.finished.metrics["abort-rate"]["values"] if row["phase"] == "all" and row.get("extra")]
-    causes = {row["extra"]["type"]: row["value"] for row in rows}
+    rows = [row for row in run.finished.metrics["abort-rate"].values if row.phase == "all" and row.extra]
+    causes = {row.type: row.value for row in rows}
     assert causes["participant-error"] > 0
     assert sum(causes.values()) == pytest.approx(run.metric("abort-rate"))
 

@@ -76,8 +76,8 @@ def test_a_failed_query_proves_nothing():
 
 def test_lost_writes_counts_only_what_is_acknowledged_and_not_merely_late():
     def lost(ending):
-        values = measure_all(recording("abc/a/", ending)).get("lost-writes", {}).get("values", [])
-        return [value["value"] for value in values if value["phase"] == "all"]
+        values = measure_all(recording("abc/a/", ending)).values_of("lost-writes")
+        return [value.value for value in values if value.phase == "all"]
 
     assert (lost("idle"), lost("timeout")) == ([1], [])
 

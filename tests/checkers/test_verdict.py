@@ -5,6 +5,7 @@ import pytest
 
 from chaosctl import checkers
 from chaosctl.experiment.model import Expect, Threshold
+from chaosctl.history.measurements import Measured, MeasuredValue, RunMetrics
 from chaosctl.metrics import load
 from chaosctl.verdict.decide import judge, judge_check
 from chaosctl.verdict.result import Verdict
@@ -37,51 +38,47 @@ def _story(events: str, **declared) -> Story:
     ],
 )
 def test_a_run_is_as_expected_or_the_exit_code_says_why_not(events, expected, violates, verdict, exit_code):
-    found = judge(_story(events).recording(), Expect(verdict=expected, violates=violates), [SAFE], {})
+    found = judge(_story(events).recording(), Expect(verdict=expected, violates=violates), [SAFE], RunMetrics())
     assert (found.verdict, found.exit_code, found.as_expected) == (verdict, exit_code, exit_code == 0)
 
 
 def test_fail_outranks_unknown():
     recording = Story(TWO).fault(1000, 2000, touched=0).recording()
-    found = judge(recording, Expect(verdict="fail", violates=[SAFE]), [SAFE, "one-effective-leader"], {})
+    found = judge(recording, Expect(verdict="fail", violates=[SAFE]), [SAFE, "one-effective-leader"], RunMetrics())
     assert (found.verdict, found.exit_code) == ("fail", 0)
     assert len(found.reasons) == 2  # No operation was sent, and the fault had no effect.
 
 
 def test_a_pass_does_not_outrank_what_makes_a_run_prove_nothing():
-    found = judge(_story(GOOD).fault_row("never", why="no node was leader").recording(), Expect(), [SAFE], {})
+    found = judge(_story(GOOD).fault_row("never", why="no node was leader").recording(), Expect(), [SAFE], RunMetrics())
     assert (found.verdict, found.exit_code) == ("unknown", 4)
     assert found.why == 'Fault "split" did not start: no node was leader. Change its time or target.'
 
 
 def test_a_demonstration_says_why_the_named_check_failed_and_which_others_did_as_well():
-    found = judge(_story(TWO).recording(), Expect(verdict="fail", violates=[SAFE]), [BACKED, SAFE], {})
+    found = judge(_story(TWO).recording(), Expect(verdict="fail", violates=[SAFE]), [BACKED, SAFE], RunMetrics())
     assert found.exit_code == 0
     assert found.why.startswith(f"{SAFE}: ")
     assert found.why.endswith("Also failed: quorum-backed.")
 
 
 def test_a_run_in_which_nothing_is_checked_proves_nothing():
-    found = judge(_story(GOOD).recording(), Expect(), [], {})
+    found = judge(_story(GOOD).recording(), Expect(), [], RunMetrics())
     assert (found.verdict, found.exit_code) == ("unknown", 4)
 
 
 def test_checks_that_the_file_adds_are_judged_too():
-    found = judge(_story(GOOD).recording(), Expect(checks=[VOTE]), [SAFE], {})
+    found = judge(_story(GOOD).recording(), Expect(checks=[VOTE]), [SAFE], RunMetrics())
     assert list(found.checks) == [SAFE, VOTE]
 
 
-def _metric(value: float | None, samples: int = 10, **slice_) -> dict:
-    return {"unit": "share", "better": "higher", "values": [{"value": value, "samples": samples} | slice_]}
+def _metric(value: float | None, samples: int = 10, **slice_) -> Measured:
+    return Measured(unit="share", better="higher", values=[MeasuredValue(value=value, samples=samples, **slice_)])
 
 
-TYPED = {
-    "unit": "",
-    "values": [
-        {"value": 0.5, "samples": 1},
-        *({"value": v, "samples": 1, "extra": {"type": t}} for v, t in ((0, "a"), (1, "b"))),
-    ],
-}
+PARTS = [MeasuredValue(value=value, samples=1, extra={"type": name}) for value, name in ((0, "a"), (1, "b"))]
+
+TYPED = Measured(unit="", values=[MeasuredValue(value=0.5, samples=1), *PARTS])
 """A metric of several types: of the whole, and of each."""
 
 
@@ -105,7 +102,7 @@ TYPED = {
         ({"min": 0.9}, _metric(1.0, f="read"), "unknown"),
         (
             {"min": 0.9},
-            {"unit": "", "values": [{"value": 1, "samples": 1, "extra": {"type": t}} for t in "ab"]},
+            Measured(unit="", values=PARTS),
             "unknown",
         ),
         ({"min": 0.9, "type": "b"}, TYPED, "pass"),
@@ -117,14 +114,14 @@ TYPED = {
 )
 def test_a_limit_is_held_against_the_one_value_of_its_slice(limits, measured, valid):
     expect = Expect(thresholds=[Threshold(metric="availability", **limits)])
-    found = judge(_story(GOOD).recording(), expect, [SAFE], {"availability": measured})
+    found = judge(_story(GOOD).recording(), expect, [SAFE], RunMetrics({"availability": measured}))
     assert found.thresholds[0].valid == valid
     assert (found.verdict, found.exit_code) == (valid, {"pass": 0, "fail": 1, "unknown": 4}[valid])
 
 
 def test_threshold_without_a_value_is_unknown():
     expect = Expect(thresholds=[Threshold(metric="takeover-time", max=1.0)])
-    assert judge(_story(GOOD).recording(), expect, [SAFE], {}).verdict == "unknown"
+    assert judge(_story(GOOD).recording(), expect, [SAFE], RunMetrics()).verdict == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -132,21 +129,21 @@ def test_threshold_without_a_value_is_unknown():
     [({"max": 1.0}, "fail"), ({"max": 3.0}, "unknown"), ({"min": 1.0}, "pass"), ({"min": 3.0}, "unknown")],
 )
 def test_unfinished_interval_is_a_lower_bound(limits, valid):
-    metric = {"unit": "s", "values": [{"value": 2.0, "samples": 1, "extra": {"at_least": True}}]}
+    metric = Measured(unit="s", values=[MeasuredValue(value=2.0, samples=1, extra={"at_least": True})])
     expect = Expect(thresholds=[Threshold(metric="takeover-time", **limits)])
-    found = judge(_story(GOOD).recording(), expect, [SAFE], {"takeover-time": metric})
+    found = judge(_story(GOOD).recording(), expect, [SAFE], RunMetrics({"takeover-time": metric}))
     assert found.thresholds[0].valid == valid
 
 
 @pytest.mark.parametrize(("value", "exit_code"), [(1.0, 0), (0.1, 1), (None, 4)])
 def test_a_demonstration_must_keep_its_limits_too(value, exit_code):
     expect = Expect(verdict="fail", violates=[SAFE], thresholds=[Threshold(metric="availability", min=0.5)])
-    found = judge(_story(TWO).recording(), expect, [SAFE], {"availability": _metric(value)})
+    found = judge(_story(TWO).recording(), expect, [SAFE], RunMetrics({"availability": _metric(value)}))
     assert (found.verdict, found.exit_code) == ("fail", exit_code)
 
 
 def test_the_verdict_is_written_with_evidence_as_it_is_read_again():
-    found = judge(_story(TWO).recording(), Expect(), [SAFE], {})
+    found = judge(_story(TWO).recording(), Expect(), [SAFE], RunMetrics())
     written = msgspec.json.decode(msgspec.json.encode(found))
     assert written["checks"][SAFE]["valid"] == "fail"
     assert written["checks"][SAFE]["evidence"][0]["events"] == ["n1/0/1"]
@@ -155,7 +152,7 @@ def test_the_verdict_is_written_with_evidence_as_it_is_read_again():
 
 @pytest.mark.parametrize("name", list(checkers.CHECKS))
 def test_every_check_says_unknown_of_an_empty_recording_and_what_it_is_in_words(name):
-    found = judge(Story().recording(), Expect(), [name], {})
+    found = judge(Story().recording(), Expect(), [name], RunMetrics())
     assert found.checks[name].valid == Verdict.UNKNOWN
     assert "does not fit" not in found.checks[name].why
     assert type(checkers.load(name)).__doc__
@@ -184,7 +181,7 @@ WHY = "The machine was busy: n2 waited 230 ms, but workload.timeout is 20 ms. Re
 def test_on_a_busy_machine_failures_count_that_no_delay_can_cause(events, check, violates, verdict):
     story = _story(events, leader_event="became_leader", pattern="raft")
     expect = Expect(verdict="fail" if violates else "pass", violates=violates)
-    found = judge(story.events(BUSY).recording(), expect, [check], {})
+    found = judge(story.events(BUSY).recording(), expect, [check], RunMetrics())
     assert found.verdict == verdict
     assert (WHY in found.why) == (found.disturbance == WHY) == (verdict == "unknown")
 
@@ -203,7 +200,7 @@ def test_script_delays_explain_only_a_missing_failure(events, check, verdict, ex
         " slowdown_needed=3"
     )
     named = [check] if isinstance(check, str) else check
-    found = judge(story.recording(), Expect(verdict="fail", violates=named), [], {})
+    found = judge(story.recording(), Expect(verdict="fail", violates=named), [], RunMetrics())
     assert (found.verdict, found.exit_code) == (verdict, exit_code)
     assert ("n2 waited 9 ms, and 5 ms can change the result" in found.why) == (exit_code == 4)
 
@@ -215,7 +212,7 @@ WHY_LATE = "The machine was busy: it delayed each message by 0.7 ms on average. 
 @pytest.mark.parametrize(("metric", "valid"), [("latency-p95", "unknown"), ("availability", "fail")])
 def test_late_messages_affect_only_the_latency_of_programs(metric, valid):
     expect = Expect(thresholds=[Threshold(metric=metric, max=0.4)])
-    measured = {metric: _metric(0.5) | {"unit": load(metric).unit, "better": load(metric).better}}
+    measured = RunMetrics({metric: Measured(unit=load(metric).unit, values=_metric(0.5).values)})
     found = judge(_story(GOOD, pattern="").events(LATE).recording(), expect, [SAFE], measured)
     assert found.thresholds[0].valid == valid
 
@@ -233,14 +230,14 @@ def test_late_messages_affect_only_the_latency_of_programs(metric, valid):
 )
 def test_late_messages_count_for_thresholds_that_ask_for_a_bad_metric_and_are_hardly_met(metric, limits, is_hardly_met):
     expect = Expect(thresholds=[Threshold(metric=metric, **limits)])
-    measured = {metric: _metric(0.5) | {"unit": load(metric).unit, "better": load(metric).better}}
+    measured = RunMetrics({metric: Measured(unit=load(metric).unit, values=_metric(0.5).values)})
     found = judge(_story(GOOD, pattern="raft").events(LATE).recording(), expect, [SAFE], measured)
     assert found.thresholds[0].valid == ("unknown" if is_hardly_met else "pass")
 
 
 def test_late_messages_hide_no_failed_check():
     story = _story("n1 voted term=1 candidate=n1", leader_event="became_leader").events(LATE)
-    assert judge(story.recording(), Expect(), ["leader-in-the-end"], {}).verdict == "fail"
+    assert judge(story.recording(), Expect(), ["leader-in-the-end"], RunMetrics()).verdict == "fail"
 
 
 @pytest.mark.parametrize(("pattern", "event", "why"), [("raft", BUSY, WHY), ("", BUSY, WHY), ("raft", LATE, WHY_LATE)])
@@ -259,7 +256,7 @@ def test_late_messages_hide_no_failed_check():
 )
 def test_on_a_busy_machine_thresholds_count_that_no_delay_can_change(metric, limits, valid, pattern, event, why):
     expect = Expect(thresholds=[Threshold(metric=metric, **limits)])
-    measured = {metric: _metric(0.5) | {"better": load(metric).better}}
+    measured = RunMetrics({metric: _metric(0.5)})
     found = judge(_story(GOOD, pattern=pattern).events(event).recording(), expect, [SAFE], measured)
     assert found.thresholds[0].valid == valid
     assert (found.thresholds[0].why == why) == (valid == "unknown")
@@ -282,7 +279,7 @@ def test_on_a_busy_machine_thresholds_count_that_no_delay_can_change(metric, lim
 def test_one_delay_of_180_ms_changes_only_the_thresholds_that_it_can_explain(metric, value, limits, valid):
     busy = "!runner machine_busy process=n2 delay_ns=180e6 timeout_ns=50e6 slowdown_needed=0 delays=[[1e9,180e6]]"
     expect = Expect(thresholds=[Threshold(metric=metric, **limits)])
-    found = judge(_story(GOOD).events(busy).recording(), expect, [SAFE], {metric: _metric(value)})
+    found = judge(_story(GOOD).events(busy).recording(), expect, [SAFE], RunMetrics({metric: _metric(value)}))
     assert (found.verdict, bool(found.disturbance)) == (valid, valid == "unknown")
 
 

@@ -15,7 +15,7 @@ def test_account_metrics_count_acknowledged_entries():
     booked(run, 300, "withdraw", 3, 50, place=2)
     run.call(9000, 5, f="statement", value=[[1, -60], [3, -50]], final=True)
     measured = measure_all(run.recording)
-    values = {name: measured[name]["values"][0]["value"] for name in ("conflicting-writes", "lost-writes", "overdrawn")}
+    values = {name: measured.value(name) for name in ("conflicting-writes", "lost-writes", "overdrawn")}
     assert values == {"conflicting-writes": 2, "lost-writes": 1, "overdrawn": 40}
 
 

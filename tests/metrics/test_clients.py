@@ -27,9 +27,7 @@ def about(value, tolerance=0.02):
 
 
 def measured(written, name, **wanted):
-    part = {"phase": "all", "side": "", "f": "", "node": ""} | wanted
-    rows = measure_all(written.recording)[name]["values"]
-    return next(row for row in rows if part.items() <= row.items())
+    return measure_all(written.recording).find(name, **wanted)
 
 
 def every_100_ms(written, fails=lambda _ms: False, **call):
@@ -44,7 +42,7 @@ def test_a_node_that_is_down_half_of_the_duration_is_half_available(simulate, gr
     assert run.metric("availability") == about(0.5)
     assert [run.metric("availability", phase=phase) for phase in ("before", "faults", "after")] == [1, 0, 1]
     assert run.metric("throughput") == about(50, 2)
-    assert run.metric("operations") == about(200, 4)
+    assert run.metric("operations", type="ok") == about(200, 4)
     assert run.metric("longest-unavailability") == about(2, 0.1)
     assert run.metric("recovery-time") == 0
 
@@ -72,7 +70,7 @@ def test_the_first_election_is_no_outage(simulate):
 
 
 def test_a_system_that_starts_for_most_of_the_run_is_unavailable():
-    assert measured(every_100_ms(Written(), lambda ms: ms < 6000), "availability")["value"] == 2 / 8
+    assert measured(every_100_ms(Written(), lambda ms: ms < 6000), "availability").value == 2 / 8
 
 
 @pytest.mark.parametrize("clients", ["", ", clients = 5, max_clients = 5"])
@@ -119,7 +117,7 @@ def test_without_a_rate_fast_refusals_weigh_little():
     written = Written(is_closed_loop=True).call(0, 900)
     for ms in range(900, 1000):
         written.call(ms, 1, OUTAGE)
-    assert measured(written, "availability")["value"] == 0.9
+    assert measured(written, "availability").value == 0.9
 
 
 def test_a_cas_with_a_wrong_old_value_is_an_answer(simulate):
@@ -137,19 +135,19 @@ def test_slow_answers_during_a_delay_are_available_up_to_its_end(simulate):
 
 def test_the_gap_between_two_faults_is_no_fault():
     written = every_100_ms(Written().fault(1000, 2000).fault(6000, 7000), lambda ms: ms // 1000 in (1, 6))
-    assert [measured(written, "availability", phase=phase)["value"] for phase in ("faults", "after")] == [0, 1]
+    assert [measured(written, "availability", phase=phase).value for phase in ("faults", "after")] == [0, 1]
     assert [window.share for window in availability_windows(written.recording, 5)] == [0.5, 1, 1, 0.5, 1]
 
 
 def test_final_reads_and_late_answers_do_not_raise_availability():
     written = Written(timeout=0.5).call(0, 400).call(1000, 600).call(2000, 10, final=True)
-    assert measured(written, "availability")["value"] == 0.5
+    assert measured(written, "availability").value == 0.5
 
 
 def test_reads_that_work_do_not_hide_an_outage_of_writes():
     written = every_100_ms(every_100_ms(Written()), lambda ms: 1000 <= ms < 4000, f="write")
-    assert measured(written, "longest-unavailability")["value"] == 3.01
-    assert measured(written, "longest-unavailability", f="read")["value"] == 0
+    assert measured(written, "longest-unavailability").value == 3.01
+    assert measured(written, "longest-unavailability", f="read").value == 0
 
 
 def test_outages_of_two_partitions_are_not_added_up():
@@ -157,14 +155,14 @@ def test_outages_of_two_partitions_are_not_added_up():
     for start_ms in (1000, 5000):
         written.fault(start_ms, start_ms + 1000, "partition", groups=[["n1"], ["n2", "n3"]])
     every_100_ms(written, lambda ms: ms // 1000 in (1, 5))
-    assert measured(written, "longest-unavailability")["value"] == 1.01
+    assert measured(written, "longest-unavailability").value == 1.01
 
 
 def test_the_outage_of_a_side_goes_on_after_the_partition_has_healed():
     written = every_100_ms(Written().fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]]))
     every_100_ms(written, lambda ms: 1000 <= ms < 5000, node="n2")
-    assert measured(written, "longest-unavailability")["value"] == 4.01
-    assert measured(written, "longest-unavailability", phase="faults")["value"] == 1
+    assert measured(written, "longest-unavailability").value == 4.01
+    assert measured(written, "longest-unavailability", phase="faults").value == 1
 
 
 @pytest.mark.parametrize(("last_failure_ms", "is_bound"), [(3500, False), (9900, True)])
@@ -173,4 +171,4 @@ def test_recovery_lasts_from_the_end_of_a_fault_to_the_last_failure(last_failure
     every_100_ms(written, lambda ms: 1000 <= ms <= last_failure_ms and ms != 2500)
     every_100_ms(written, lambda _ms: True, node="n3", f="write")  # A replica that never takes writes.
     row = measured(written, "recovery-time")
-    assert (row["value"], "extra" in row) == ((last_failure_ms - 2000) / 1000, is_bound)
+    assert (row.value, row.is_lower_bound) == ((last_failure_ms - 2000) / 1000, is_bound)

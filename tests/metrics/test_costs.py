@@ -5,7 +5,7 @@ from tests.metrics.written import Written
 
 
 def by_phase(run, name):
-    return {row["phase"]: row["value"] for row in measure_all(run.recording).get(name, {"values": []})["values"]}
+    return {row.phase: row.value for row in measure_all(run.recording).values_of(name)}
 
 
 def test_traffic_is_what_nodes_send_to_other_nodes_during_the_workload():

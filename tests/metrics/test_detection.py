@@ -19,7 +19,7 @@ def pair(*events: tuple[int, str, str]) -> Written:
 
 
 def row(written, name, phase="all"):
-    return next((row for row in measure_all(written.recording)[name]["values"] if row["phase"] == phase), None)
+    return next((row for row in measure_all(written.recording)[name].values if row.phase == phase), None)
 
 
 def test_mistakes_are_counted_and_timed_by_the_phase_in_which_they_began():
@@ -27,9 +27,9 @@ def test_mistakes_are_counted_and_timed_by_the_phase_in_which_they_began():
         (1000, "n1", "suspected"), (1500, "n1", "trusted"), (4000, "n1", "suspected"), (4250, "n1", "trusted")
     )
     written.fault(4000, 6000)
-    assert row(written, "mistake-rate")["value"] == pytest.approx(0.2)
-    assert row(written, "mistake-rate", "faults")["value"] == pytest.approx(0.5)
-    assert row(written, "query-accuracy")["value"] == pytest.approx(1 - 0.075)
+    assert row(written, "mistake-rate").value == pytest.approx(0.2)
+    assert row(written, "mistake-rate", "faults").value == pytest.approx(0.5)
+    assert row(written, "query-accuracy").value == pytest.approx(1 - 0.075)
 
 
 def test_suspecting_a_crashed_node_is_no_mistake():
@@ -40,15 +40,15 @@ def test_suspecting_a_crashed_node_is_no_mistake():
         (7000, "n2", "ready"),
         (7100, "n1", "trusted"),
     )
-    assert row(written, "mistake-rate")["value"] == 0
-    assert row(written, "query-accuracy")["value"] == pytest.approx(1 - 0.1 / 5)
-    assert row(written, "detect-time")["value"] == pytest.approx(0.3)
+    assert row(written, "mistake-rate").value == 0
+    assert row(written, "query-accuracy").value == pytest.approx(1 - 0.1 / 5)
+    assert row(written, "detect-time").value == pytest.approx(0.3)
 
 
 def test_crash_of_a_suspected_node_ends_the_mistake_and_is_detected_at_once():
     written = pair((1000, "n1", "suspected"), (1400, "n2", "killed"))
-    assert row(written, "query-accuracy")["value"] == pytest.approx(1 - 0.4 / 1.4)
-    assert row(written, "detect-time")["value"] == 0
+    assert row(written, "query-accuracy").value == pytest.approx(1 - 0.4 / 1.4)
+    assert row(written, "detect-time").value == 0
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_crash_of_a_suspected_node_ends_the_mistake_and_is_detected_at_once():
 )
 def test_a_crash_is_detected_when_it_is_suspected_for_good(events, value, at_least):
     found = row(pair(*events), "detect-time")
-    assert (found["value"], found["extra"].get("at_least", False)) == (pytest.approx(value), at_least)
+    assert (found.value, found.is_lower_bound) == (pytest.approx(value), at_least)
 
 
 def test_unnoticed_crash_is_no_sample():

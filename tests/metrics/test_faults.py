@@ -8,8 +8,8 @@ from tests.metrics.written import Written
 
 def only(written, name):
     """Return the one value of a metric without slices, None where it has none."""
-    rows = measure_all(written.recording).get(name, {"values": []})["values"]
-    rows = [row for row in rows if row["phase"] == "all" and not row["node"] and "type" not in row.get("extra", {})]
+    rows = measure_all(written.recording).values_of(name)
+    rows = [row for row in rows if row.phase == "all" and not row.node and not row.type]
     assert len(rows) <= 1
     return rows[0] if rows else None
 
@@ -34,7 +34,7 @@ def killed(written, at_ms, node="n1", until_ms=3000):
 
 
 def test_takeover_lasts_from_the_leaders_crash_to_the_next_leader():
-    assert only(killed(led((1700, "n2", 2)), 1000), "takeover-time")["value"] == pytest.approx(0.7)
+    assert only(killed(led((1700, "n2", 2)), 1000), "takeover-time").value == pytest.approx(0.7)
 
 
 def test_a_crash_of_a_follower_is_no_takeover():
@@ -43,7 +43,7 @@ def test_a_crash_of_a_follower_is_no_takeover():
 
 def test_a_takeover_that_never_came_lasts_at_least_to_the_end():
     row = only(killed(led(), 1000), "takeover-time")
-    assert (row["value"], row["extra"]["at_least"]) == (pytest.approx(9.0), True)
+    assert (row.value, row.is_lower_bound) == (pytest.approx(9.0), True)
 
 
 def test_no_takeover_if_the_leader_outlasts_its_pause():
@@ -53,8 +53,8 @@ def test_no_takeover_if_the_leader_outlasts_its_pause():
 def test_longest_takeover_counts_and_all_are_listed():
     written = killed(killed(led((1200, "n2", 2), (5900, "n3", 3)), 1000, until_ms=1500), 5000, "n2", 6000)
     row = only(written, "takeover-time")
-    assert (row["value"], row["samples"]) == (pytest.approx(0.9), 2)
-    assert [each["seconds"] for each in row["extra"]["each"]] == [pytest.approx(0.2), pytest.approx(0.9)]
+    assert (row.value, row.samples) == (pytest.approx(0.9), 2)
+    assert [each["seconds"] for each in row.extra["each"]] == [pytest.approx(0.2), pytest.approx(0.9)]
 
 
 @pytest.mark.parametrize(
@@ -74,36 +74,36 @@ def test_a_partition_hits_the_leader_where_it_leaves_it_no_majority(fault, is_hi
 
 def test_detection_lasts_to_the_first_election_begun_after_the_fault():
     written = led((1700, "n2", 2)).event(900, "n3", "became_candidate").event(1400, "n2", "became_candidate")
-    assert only(killed(written, 1000), "detect-time")["value"] == pytest.approx(0.4)
+    assert only(killed(written, 1000), "detect-time").value == pytest.approx(0.4)
 
 
 def test_a_suspicion_of_the_leader_is_a_detection_and_one_of_another_is_not():
     written = led((1700, "n2", 2)).event(1200, "n2", "suspected", of="n3").event(1300, "n3", "suspected", of="n1")
-    assert only(killed(written, 1000), "detect-time")["value"] == pytest.approx(0.3)
+    assert only(killed(written, 1000), "detect-time").value == pytest.approx(0.3)
 
 
 def test_two_leaders_overlap_until_the_old_one_steps_down():
     written = led((3000, "n2", 2)).event(4000, "n1", "stepped_down", term=1)
     written.event(6000, "n2", "stepped_down", term=2).event(8000, "n3", "became_leader", term=3)
     found = measure_all(written.recording)
-    [dual] = [row["value"] for row in found["dual-leader-time"]["values"] if row["phase"] == "all"]
+    [dual] = [row.value for row in found["dual-leader-time"].values if row.phase == "all"]
     assert dual == 1.0
 
 
 def test_crash_ends_a_term_and_late_events_start_none():
     written = killed(led(), 1000).event(1000, "n1", "became_leader", term=5)
-    assert only(written, "elections")["value"] == 0
+    assert only(written, "elections").value == 0
 
 
 def test_a_node_restarted_may_lead_again():
     written = killed(led(), 1000).event(2000, "n1", "became_leader", incarnation=1, term=5)
-    assert only(written, "takeover-time")["value"] == 1.0
+    assert only(written, "takeover-time").value == 1.0
 
 
 def test_elections_are_counted_by_phase_and_none_is_a_count():
     written = led((1500, "n2", 2)).fault(1000, 2000, targets=["n3"])
-    rows = measure_all(written.recording)["elections"]["values"]
-    assert {row["phase"]: row["value"] for row in rows} == {"all": 1, "before": 0, "faults": 1, "after": 0}
+    rows = measure_all(written.recording)["elections"].values
+    assert {row.phase: row.value for row in rows} == {"all": 1, "before": 0, "faults": 1, "after": 0}
 
 
 def test_a_pattern_without_a_leader_has_no_metrics_of_leaders():
@@ -129,13 +129,13 @@ DUEL = (
 
 
 def test_a_belief_is_premature_before_a_quorum_has_accepted():
-    assert only(paxos(*DUEL), "premature-beliefs")["value"] == 0
-    assert only(paxos(*DUEL[:4], DUEL[5]), "premature-beliefs")["value"] == 1
+    assert only(paxos(*DUEL), "premature-beliefs").value == 0
+    assert only(paxos(*DUEL[:4], DUEL[5]), "premature-beliefs").value == 1
     assert only(paxos(*DUEL[:4], DUEL[5], quorum=None), "premature-beliefs") is None
 
 
 def test_a_ballot_is_wasted_that_began_and_decided_nothing():
-    assert only(paxos(*DUEL), "ballots-wasted")["value"] == 1
+    assert only(paxos(*DUEL), "ballots-wasted").value == 1
     assert only(paxos(*DUEL[:5]), "ballots-wasted") is None
 
 
@@ -150,25 +150,25 @@ def test_a_participant_is_in_doubt_from_prepared_to_its_end():
     written = doubt((10, "n1", "prepared", "a"), (20, "n2", "prepared", "a"), (40, "n1", "committed", "a"))
     written.event(520, "n2", "committed", gid="a").event(600, "n2", "committed", gid="a")
     row = only(written, "in-doubt-time")
-    assert (row["value"], row["samples"], row["extra"]) == (0.5, 2, {"total": 0.53})
+    assert (row.value, row.samples, row.extra) == (0.5, 2, {"total": 0.53})
 
 
 def test_unresolved_doubt_lasts_at_least_to_the_end():
     row = only(doubt((1000, "n1", "prepared", "a")), "in-doubt-time")
-    assert (row["value"], row["extra"]["at_least"]) == (9.0, True)
+    assert (row.value, row.is_lower_bound) == (9.0, True)
 
 
 def test_the_abort_rate_is_of_decisions_each_counted_once():
     written = Written()
     for at_ms, gid, decision in ((10, "a", "commit"), (20, "b", "abort"), (30, "a", "commit"), (40, "c", "commit")):
         written.event(at_ms, "n1", "decided", gid=gid, decision=decision)
-    assert only(written, "abort-rate")["value"] == pytest.approx(1 / 3)
+    assert only(written, "abort-rate").value == pytest.approx(1 / 3)
 
 
 def causes(written):
     """Return the share of each cause over the whole run."""
-    rows = measure_all(written.recording)["abort-rate"]["values"]
-    return {row["extra"]["type"]: row["value"] for row in rows if row["phase"] == "all" and row.get("extra")}
+    rows = measure_all(written.recording)["abort-rate"].values
+    return {row.type: row.value for row in rows if row.phase == "all" and row.extra}
 
 
 @pytest.mark.parametrize(
@@ -208,8 +208,10 @@ def test_no_metric_has_values_in_dimensions_it_does_not_declare(name):
     written = led((1500, "n2", 2)).fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]])
     written.call(100, 5).call(1100, 5, "info:net-timeout").call(1200, 5, node="n2").message(5, "n1", "n2")
     written.event(50, "n1", "prepared", gid="a", effects={}).event(60, "n1", "decided", gid="a", decision="abort")
-    for row in measure_all(written.recording).get(name, {"values": []})["values"]:
-        used = {key for key in ("side", "f", "node") if row[key]} | ({"phase"} if row["phase"] != "all" else set())
+    for row in measure_all(written.recording).values_of(name):
+        used = {key for key in ("side", "f", "node") if getattr(row, key)} | (
+            {"phase"} if row.phase != "all" else set()
+        )
         assert used <= set(load(name).dimensions)
 
 
@@ -220,8 +222,8 @@ def test_messages_per_election_counts_the_declared_types():
         written.message(1100, "n1", "n2", type=kind)
     written.message(1100, "n1", "n2", "delivered")
     row = only(written, "messages-per-election")
-    assert (row["value"], row["samples"]) == (1.5, 2)
-    assert row["extra"]["sent"] == {"vote": 2, "request_vote": 1}
+    assert (row.value, row.samples) == (1.5, 2)
+    assert row.extra["sent"] == {"vote": 2, "request_vote": 1}
 
 
 @pytest.mark.parametrize("types", [(), ("vote",)])
@@ -252,9 +254,9 @@ def test_leader_convergence_lasts_from_the_heal_to_one_stable_leader(events, sec
     for at_ms, node, event in events:
         written.event(at_ms, node, event, term=3)
     row = only(written, "leader-convergence-time")
-    [each] = row["extra"]["each"]
-    assert (row["value"], each.get("leader"), each["stepped_down"]) == (pytest.approx(seconds), leader, stepped_down)
-    assert ("at_least" in row["extra"]) == (leader is None)
+    [each] = row.extra["each"]
+    assert (row.value, each.get("leader"), each["stepped_down"]) == (pytest.approx(seconds), leader, stepped_down)
+    assert ("at_least" in row.extra) == (leader is None)
 
 
 def test_leader_convergence_needs_a_partition():
@@ -270,11 +272,11 @@ def test_an_election_is_not_charged_to_a_fault_that_the_leader_survived():
 @pytest.mark.parametrize(("first", "seconds"), [("delay", 0.3), ("pause", 0.5)])
 def test_of_two_faults_the_one_that_silenced_the_leader_is_charged(first, seconds):
     written = killed(led((1500, "n2", 2)).fault(1000, 3000, first, targets=["n1"]), 1200)
-    assert only(written, "takeover-time")["value"] == pytest.approx(seconds)
+    assert only(written, "takeover-time").value == pytest.approx(seconds)
 
 
 def test_writes_of_an_old_leader_are_damaging_if_accepted_and_fenced_if_not():
     written = Written().event(5, "n3", "fenced", token=1)
     for position, token in enumerate([1, 2, 1, 1, 2]):
         written.event(10 + position, "n3", "written", position=position, token=token)
-    assert [only(written, name)["value"] for name in ("damaging-writes", "fenced-writes")] == [2, 1]
+    assert [only(written, name).value for name in ("damaging-writes", "fenced-writes")] == [2, 1]

@@ -24,13 +24,8 @@ class Store(Written):
 
 
 def value(written, name, phase="all", kind="", side="", **wanted):
-    rows = measure_all(written.recording).get(name, {"values": []})["values"]
-    part = {"phase": phase, "side": side, "f": "", "node": ""} | wanted
-    found = [
-        row for row in rows if all(row[k] == part[k] for k in part) and row.get("extra", {}).get("type", "") == kind
-    ]
-    assert len(found) <= 1
-    return found[0]["value"] if found else None
+    found = measure_all(written.recording).find(name, phase=phase, side=side, type=kind, **wanted)
+    return found.value if found else None
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ from tests.metrics.written import Written
 
 
 def value(written, name, phase="all"):
-    rows = measure_all(written.recording).get(name, {"values": []})["values"]
-    return next((row["value"] for row in rows if row["phase"] == phase), None)
+    rows = measure_all(written.recording).values_of(name)
+    return next((row.value for row in rows if row.phase == phase), None)
 
 
 def test_a_task_that_is_run_again_counts_and_the_first_time_does_not():

@@ -20,9 +20,9 @@ def history(workload, *steps):
 
 def measured(run, name, phase="all"):
     """Return the value, or (">=", value) for a lower bound."""
-    for row in measure_all(run.recording).get(name, {"values": []})["values"]:
-        if (row["phase"], row["side"]) == (phase, ""):
-            return (">=", row["value"]) if row.get("extra", {}).get("at_least") else row["value"]
+    for row in measure_all(run.recording).values_of(name):
+        if (row.phase, row.side) == (phase, ""):
+            return (">=", row.value) if row.is_lower_bound else row.value
     return None
 
 

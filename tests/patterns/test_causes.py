@@ -9,8 +9,8 @@ UNDECIDED = 'faults[0].when.point="n1/transaction-manager.decision:pre"'
 
 def rates(run, phase="all"):
     """Return the share of each cause that occurred in a phase."""
-    rows = [row for row in run.finished.metrics["abort-rate"]["values"] if row["phase"] == phase and row.get("extra")]
-    return {row["extra"]["type"]: row["value"] for row in rows if row["value"]}
+    rows = [row for row in run.finished.metrics["abort-rate"].values if row.phase == phase and row.extra]
+    return {row.type: row.value for row in rows if row.value}
 
 
 @pytest.mark.parametrize(

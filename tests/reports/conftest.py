@@ -32,7 +32,7 @@ def store(tmp_path):
         declared = msgspec.to_builtins(recording.info)
         content = {"seed": 7, "runtime": "simulation", "complete": True, "declared": declared} | about
         folder.write_json(path / "run.json", content)
-        folder.write_json(path / "metrics.json", measure_all(recording))
+        folder.write_json(path / "metrics.json", measure_all(recording).as_json())
         if verdict is not None:
             folder.write_json(path / "verdict.json", verdict)
         return read_run(path)

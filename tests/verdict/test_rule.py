@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from chaosctl.errors import ExitCode
 from chaosctl.experiment.options import durations
+from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.records import Event
 from chaosctl.runner.run import judge_in_simulation
 from chaosctl.search import baseline
@@ -62,7 +63,7 @@ def test_a_violation_stays_a_failure_and_an_overdue_finding_at_least_suspected(n
         dataclasses.replace(recording, info=impatient),
         delayed(recording, info.load_end_ns, 10**9),
     ):
-        checks = judge(changed, plan.experiment.expect, plan.check_names, {}).checks
+        checks = judge(changed, plan.experiment.expect, plan.check_names, RunMetrics()).checks
         for check in failures(verdict):
             assert checks[check].valid == "fail" or (verdict.checks[check].overdue and checks[check].is_suspected)
 
@@ -96,7 +97,7 @@ def test_a_correct_pattern_never_fails_with_timeouts_shorter_than_a_round_trip(p
 def test_a_correct_pattern_never_fails_when_the_machine_stops_a_node(pattern):
     plan, recording, _ = simulated(LATE_FAULT.format(pattern=pattern, kind="pause"), "duration=2500ms", "grace=0s")
     stopped = delayed(dataclasses.replace(recording, faults=[]), 800 * 10**6, 1700 * 10**6)
-    assert not failures(judge(stopped, plan.experiment.expect, plan.check_names, {}))
+    assert not failures(judge(stopped, plan.experiment.expect, plan.check_names, RunMetrics()))
 
 
 @pytest.mark.parametrize("is_suspected", [False, True])

@@ -1,0 +1,104 @@
+"""The metrics of one run, as `metrics.measure_all` returns them and metrics.json stores them."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import msgspec
+
+
+class RunMetrics(Mapping[str, "Measured"]):
+    """The metrics of a run by name. Those that the run could not measure are absent.
+
+    >>> metrics = RunMetrics({"availability": Measured(unit="share", values=[MeasuredValue(value=0.5, f="read")])})
+    >>> metrics.value("availability", f="read")
+    0.5
+    """
+
+    def __init__(self, by_name: Mapping[str, "Measured"] | None = None) -> None:
+        self._by_name = dict(by_name or {})
+
+    def value(self, metric: str, **selection: str) -> float:
+        """Return one number, in the metric's unit. Raises KeyError if the run has none.
+
+        The arguments are those of `find`, whose result also says whether the number is only a lower bound.
+        """
+        found = self.find(metric, **selection)
+        if found is None or found.value is None:
+            raise KeyError(f"the run has no value of {metric} for {selection or 'the whole run'}")
+        return found.value
+
+    def find(
+        self,
+        metric: str,
+        *,
+        phase: str = "all",
+        side: str = "",
+        f: str = "",
+        node: str = "",
+        type: str = "",  # noqa: A002 - the key of a threshold in the experiment file.
+    ) -> "MeasuredValue | None":
+        """Return a metric's value for one phase, side, operation (`f`), node and type, or None if it has none.
+
+        The defaults select the total of the whole run. `operations` has no total: give its outcome as `type`.
+        """
+        for value in self.values_of(metric):
+            if (value.phase, value.side, value.f, value.node, value.type) == (phase, side, f, node, type):
+                return value
+        return None
+
+    def values_of(self, metric: str) -> list["MeasuredValue"]:
+        """Return all values of a metric, or an empty list if it was not measured."""
+        return self[metric].values if metric in self else []
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the content of metrics.json as built-in types. It omits each empty `extra`."""
+        document: dict[str, Any] = msgspec.to_builtins(self._by_name)
+        for measured in document.values():
+            for value in measured["values"]:
+                if not value["extra"]:
+                    del value["extra"]
+        return document
+
+    def __getitem__(self, metric: str) -> "Measured":
+        return self._by_name[metric]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._by_name)
+
+    def __len__(self) -> int:
+        return len(self._by_name)
+
+    def __repr__(self) -> str:
+        return f"<RunMetrics: {', '.join(self)}>"
+
+
+class MeasuredValue(msgspec.Struct, kw_only=True):
+    """A metric's value for one phase, side, operation or node. It is None if there was no sample."""
+
+    value: float | None
+    samples: int = 0
+    phase: str = "all"
+    side: str = ""
+    f: str = ""
+    node: str = ""
+    extra: dict[str, Any] = {}
+    """Details that differ from metric to metric. Each metric's docstring names its own."""
+
+    @property
+    def type(self) -> str:
+        """The part of a total that this value covers, such as one cause of aborts. It is empty for the total."""
+        return str(self.extra.get("type", ""))
+
+    @property
+    def is_lower_bound(self) -> bool:
+        """Whether the true value may be higher, as when an outage lasted until the run ended."""
+        return bool(self.extra.get("at_least"))
+
+
+class Measured(msgspec.Struct, kw_only=True):
+    """One metric in metrics.json."""
+
+    unit: str
+    better: str = ""
+    """Which direction is better: "higher", "lower", or empty for neither."""
+    values: list[MeasuredValue] = []
