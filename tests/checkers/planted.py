@@ -1,7 +1,6 @@
-"""Planted anomalies: each name, the weakest level that forbids it, and a story (txn_stores.parse_history) that has it.
+"""Histories with planted anomalies, as (anomaly, weakest level that forbids it, history).
 
-A story is one row a transaction, each done before the next: "process outcome: micro-operations"; x[1,2] reads a list,
-x=1 reads a register, +x1 appends, x:=1 writes. "A | B" are concurrent, and a process with a star is with the next row.
+`txn_stores.parse_history` describes the notation.
 """
 
 PLANTED = [

@@ -93,33 +93,33 @@ def history(name: str, random: Random, max_steps: int = 7) -> list[Step]:
         begin = random.random() * count
         ends += [(begin, number, False), (begin + random.expovariate(random.choice((0.3, 1, 3))), number, True)]
     ends.sort()
-    places = {(number, is_end): place for place, (_, number, is_end) in enumerate(ends)}
+    positions = {(number, is_end): index for index, (_, number, is_end) in enumerate(ends)}
     steps = []
     for number in range(count):
         f, value = draw(random)
-        returned: int | None = places[number, True]
+        returned: int | None = positions[number, True]
         if f not in model.reads and random.random() < 0.25:
             returned = None
             if f in model.answers:
                 value = model.without_answer(value)
-        steps.append(Step(number, f, value, places[number, False], returned))
+        steps.append(Step(number, f, value, positions[number, False], returned))
     return sorted(steps, key=lambda step: step.invoked)
 
 
 def is_linearizable(steps: list[Step], model: Model) -> bool:
     """Try every order, and every choice of the operations that may not have happened."""
-    return _try(steps, model, model.initial)
+    return _has_valid_order(steps, model, model.initial)
 
 
-def _try(left: list[Step], model: Model, state: object) -> bool:
-    first_return = min((step.returned for step in left if step.returned is not None), default=None)
+def _has_valid_order(remaining: list[Step], model: Model, state: object) -> bool:
+    first_return = min((step.returned for step in remaining if step.returned is not None), default=None)
     if first_return is None:
-        return True  # What may have happened need not.
-    for place, step in enumerate(left):
+        return True  # Only indeterminate operations remain, and they may be left out.
+    for index, step in enumerate(remaining):
         if step.invoked > first_return:
             break
         after = model.apply(state, step.f, step.value)
-        if after is not IMPOSSIBLE and _try(left[:place] + left[place + 1 :], model, after):
+        if after is not IMPOSSIBLE and _has_valid_order(remaining[:index] + remaining[index + 1 :], model, after):
             return True
     return False
 

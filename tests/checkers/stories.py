@@ -1,7 +1,16 @@
 """Builds recordings from short texts: `n2 voted term=3 candidate=n1; n1 became_leader term=3 votes=n1+n2`.
 
-A clause is an event: `@500` sets its time in ms (else 1 ms after the last), `n1/1` its node and incarnation, `!` before
-the node makes it the runner's own, `1n2` is a ballot, `n1+n2` a list, `{...}` and the like are JSON.
+Each clause is one event, written as `[@time] node event field=value ...`:
+
+    @500        the time in ms; by default 1 ms after the previous event
+    @grace+500  500 ms after the grace period starts
+    @end-10     10 ms before the run ends
+    n1/1        node n1 after its first restart
+    !n1         an event that the runner records about n1
+    1n2         as a value, the ballot (1, n2)
+    n1+n2       as a value, a list
+
+Other values are JSON, or else plain text.
 """
 
 import json
@@ -12,8 +21,12 @@ import msgspec
 
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
+from chaosctl.verdict.decide import judge_check
+from chaosctl.verdict.result import CheckResult
 
 MS = 1_000_000
+GRACE_START_MS = 8000
+END_MS = 10_000
 ROLES = {
     **dict.fromkeys(("voted", "became_candidate", "became_leader", "leader_seen", "stepped_down"), "voter"),
     "granted": "grantor",
@@ -44,14 +57,14 @@ def declare(nodes: int = 3, **others) -> RunInfo:
         "timeout": 1.0,
         "grace": 2.0,
         "recovery": others.get("grace", 2.0),
-        "load_end_ns": 8000 * MS,
-        "end_ns": 10_000 * MS,
+        "load_end_ns": GRACE_START_MS * MS,
+        "end_ns": END_MS * MS,
     }
     return RunInfo(**(defaults | others))
 
 
 class Story:
-    """A recording that grows; `recording()` puts its operations in order."""
+    """Builds a recording. Methods that add rows can be chained, and operations may be added in any order."""
 
     def __init__(self, events: str = "", nodes: int = 3, **declared) -> None:
         self._declared = declare(nodes, **declared)
@@ -68,7 +81,7 @@ class Story:
         for clause in filter(None, (part.strip() for part in re.split(r";|\n", text))):
             words = clause.split()
             if words[0].startswith("@"):
-                self._now_ms = float(words.pop(0)[1:])
+                self._now_ms = _time_ms(words.pop(0))
             else:
                 self._now_ms += 1
             is_runner = words[0].startswith("!")
@@ -89,7 +102,7 @@ class Story:
         return self
 
     def again(self, position: int) -> "Story":
-        """Send an event once more, last of all, as a restarted node does."""
+        """Resend the event at `position` after all others, as a restarted node does."""
         self._events.append(msgspec.structs.replace(self._events[position], time=round((self._now_ms + 1) * MS)))
         return self
 
@@ -132,6 +145,10 @@ class Story:
         ]
         return self
 
+    def check(self, name: str) -> CheckResult:
+        """Run one check on the recording."""
+        return judge_check(name, self.recording())
+
     def recording(self) -> Recording:
         rows = sorted(self._rows, key=lambda row: row.time)
         for index, row in enumerate(rows):
@@ -145,6 +162,13 @@ def ballot(text: str) -> list:
     parts = re.fullmatch(r"(\d+)(n\d+)", text)
     assert parts, f"no ballot: {text}"
     return [int(parts[1]), parts[2]]
+
+
+def _time_ms(text: str) -> float:
+    for anchor, anchor_ms in (("@grace", GRACE_START_MS), ("@end", END_MS)):
+        if text.startswith(anchor):
+            return anchor_ms + float(text.removeprefix(anchor) or 0)
+    return float(text.removeprefix("@"))
 
 
 def _value(text: str):

@@ -2,17 +2,16 @@
 
 import pytest
 
-from chaosctl.verdict.decide import judge_check
-from tests.checkers.stories import Story
+from tests.checkers.stories import END_MS, Story
 
 
-def read_in_the_end(**answers: list) -> Story:
-    """Two writes of key 0 during the load, and what each node says of it in the end (a list of outcome and value)."""
+def with_final_reads(**answers: list) -> Story:
+    """Write 1 and 2 to key 0, then add each node's final read, given as (outcome, value)."""
     story = Story()
     for at, value in ((100, 1), (200, 2)):
         story.call("write", at, at + 5, value=[0, value], result=[0, value])
     for node, (outcome, value) in answers.items():
-        story.call("read", 10_000, 10_005, outcome, node=node, value=[0, None], result=[0, value], final=True)
+        story.call("read", END_MS, END_MS + 5, outcome, node=node, value=[0, None], result=[0, value], final=True)
     return story
 
 
@@ -20,15 +19,15 @@ def read_in_the_end(**answers: list) -> Story:
     ("answers", "verdict"),
     [
         ({"n1": ("ok", 2), "n2": ("ok", 2), "n3": ("ok", 2)}, "pass"),
-        ({"n1": ("ok", 1), "n2": ("ok", 1)}, "pass"),  # Which of two writes wins is another check's affair.
+        ({"n1": ("ok", 1), "n2": ("ok", 1)}, "pass"),  # Either write may win.
         ({"n1": ("ok", 2), "n2": ("ok", 1)}, "fail"),
-        ({"n1": ("ok", 2), "n2": ("ok", None)}, "fail"),  # A copy that has never heard of it.
-        ({"n1": ("ok", 9), "n2": ("ok", 9)}, "fail"),  # Equal, and nobody wrote it.
+        ({"n1": ("ok", 2), "n2": ("ok", None)}, "fail"),  # n2 missed both writes.
+        ({"n1": ("ok", 9), "n2": ("ok", 9)}, "fail"),  # No client wrote 9.
         ({"n1": ("ok", {"siblings": [1, 2]}), "n2": ("ok", {"siblings": [1, 2]})}, "pass"),
         ({"n1": ("ok", {"siblings": [1, 9]}), "n2": ("ok", {"siblings": [1, 9]})}, "fail"),
-        ({"n1": ("ok", 2)}, "unknown"),  # One copy agrees with itself.
+        ({"n1": ("ok", 2)}, "unknown"),  # One replica is too few to compare.
         ({"n1": ("ok", 2), "n2": ("fail:net-timeout", None)}, "unknown"),
     ],
 )
 def test_replicas_agree_on_a_written_value(answers, verdict):
-    assert judge_check("convergence", read_in_the_end(**answers).recording()).valid == verdict
+    assert with_final_reads(**answers).check("convergence").valid == verdict

@@ -5,20 +5,20 @@ import pytest
 from chaosctl.checkers import load
 from tests.metrics.written import Written
 
-PLACED = {"placement": {"monitor": ("n1", "n3"), "watched": ("n2",)}, "grace": 1.0}
+DEFAULTS = {"placement": {"monitor": ("n1", "n3"), "watched": ("n2",)}, "grace": 1.0}
 
 
-def written(*events: tuple[int, str, str], **declared) -> Written:
-    """Return a run of ten seconds; of events (at ms, node, what) the runner's own are those of a life."""
-    found = Written(**(PLACED | declared))
+def monitored_run(*events: tuple[int, str, str], **declared) -> Written:
+    """Return a run of 10 s in which n1 and n3 monitor n2. Events are (time in ms, node, name)."""
+    run = Written(**(DEFAULTS | declared))
     for node in ("n1", "n2", "n3"):
-        found.event(0, node, "ready", role="runner")
+        run.event(0, node, "ready", role="runner")
     for at_ms, node, event in events:
         if event in ("killed", "started", "ready"):
-            found.event(at_ms, node, event, role="runner")
+            run.event(at_ms, node, event, role="runner")
         else:
-            found.event(at_ms, node, event, of="n2")
-    return found
+            run.event(at_ms, node, event, of="n2")
+    return run
 
 
 SEEN_BY_N3 = ((2200, "n3", "suspected"), (6100, "n3", "trusted"))
@@ -38,8 +38,8 @@ SEEN_BY_N3 = ((2200, "n3", "suspected"), (6100, "n3", "trusted"))
     ],
 )
 def test_crashed_node_is_suspected(verdict, events):
-    dies = [(2000, "n2", "killed"), (6000, "n2", "started"), (6050, "n2", "ready")] if events else []
-    run = written(*sorted([*events, *dies, *(SEEN_BY_N3 if events else ())]))
+    crash = [(2000, "n2", "killed"), (6000, "n2", "started"), (6050, "n2", "ready")] if events else []
+    run = monitored_run(*sorted([*events, *crash, *(SEEN_BY_N3 if events else ())]))
     assert load("strong-completeness").judge(run.recording).valid == verdict
 
 
@@ -55,9 +55,9 @@ def test_crashed_node_is_suspected(verdict, events):
     ],
 )
 def test_running_node_is_trusted_at_the_end(verdict, events):
-    assert load("eventual-accuracy").judge(written(*events).recording).valid == verdict
+    assert load("eventual-accuracy").judge(monitored_run(*events).recording).valid == verdict
 
 
 @pytest.mark.parametrize("check", ["strong-completeness", "eventual-accuracy"])
 def test_unknown_without_monitors(check):
-    assert load(check).judge(written(placement={"voter": ("n1",)}).recording).valid == "unknown"
+    assert load(check).judge(monitored_run(placement={"voter": ("n1",)}).recording).valid == "unknown"

@@ -4,25 +4,24 @@ from ast import literal_eval
 
 import pytest
 
-from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
 
 
-def story(text, **others):
+def parse(text, **others):
     """Parse `add 1; add 2 info; n1 [1]; add 3; final n1 [1, 3]`: adds, reads and final reads, one after another."""
-    told = Story(nodes=2, **others)
+    story = Story(nodes=2, **others)
     for number, clause in enumerate(part.strip() for part in text.split(";")):
         words = clause.split(maxsplit=2)
         at = 100 * number
         if words[0] == "add":
-            told.call("add", at, at + 5, [*words, "ok"][2], value=int(words[1]), result=int(words[1]))
+            story.call("add", at, at + 5, [*words, "ok"][2], value=int(words[1]), result=int(words[1]))
         elif words[0] == "final":
             value = None if words[2] == "-" else literal_eval(words[2])
             outcome = "info:net-timeout" if value is None else "ok"
-            told.call("read", at, at + 5, outcome, node=words[1], result=value, final=True)
+            story.call("read", at, at + 5, outcome, node=words[1], result=value, final=True)
         else:
-            told.call("read", at, at + 5, node=words[0], result=literal_eval(" ".join(words[1:])))
-    return told
+            story.call("read", at, at + 5, node=words[0], result=literal_eval(" ".join(words[1:])))
+    return story
 
 
 @pytest.mark.parametrize(
@@ -30,26 +29,26 @@ def story(text, **others):
     [([1, 2, "1"], "pass"), ([1, 2, 1], "fail"), ([[1, "n1"], [1, "n2"]], "pass"), ([{"a": 1}, {"a": 1}], "fail")],
 )
 def test_ids_are_compared_as_json(ids, expected):
-    told = Story()
+    story = Story()
     for number, given in enumerate(ids):
-        told.call("generate", number, number + 1, result=given)
-    assert judge_check("unique-ids", told.recording()).valid == expected
+        story.call("generate", number, number + 1, result=given)
+    assert story.check("unique-ids").valid == expected
 
 
 @pytest.mark.parametrize(
-    ("told", "expected"),
+    ("text", "expected"),
     [
         ("add 1; n1 [1]; final n1 [1]; final n2 [1]", "pass"),
-        ("add 1; n2 []; final n1 [1]; final n2 [1]", "pass"),  # Stale, and there in the end.
+        ("add 1; n2 []; final n1 [1]; final n2 [1]", "pass"),  # Stale, but not lost.
         ("add 1; final n1 [1]; final n2 []", "fail"),  # Maelstrom passes it where n1 is read last.
         ("add 1; final n2 []; final n1 [1]", "fail"),
         ("add 1; n1 [1]; n2 [1]; final n1 []; final n2 []", "fail"),
         ("add 1; add 2 info:net-timeout; final n1 [1]; final n2 [1]", "pass"),  # It may never have happened.
-        ("add 1; add 2 info:net-timeout; n1 [1, 2]; final n1 [1]; final n2 [1]", "fail"),  # Seen once, it has.
+        ("add 1; add 2 info:net-timeout; n1 [1, 2]; final n1 [1]; final n2 [1]", "fail"),  # A read proved the add.
         ("add 1; add 2 info:net-timeout; final n1 [1, 2]; final n2 [1]", "fail"),
         ("add 1; add 2 info:net-timeout; final n2 [1]; final n1 [1, 2]", "unknown"),  # Perhaps added in between.
         ("add 1; final n1 [1, 1]; final n2 [1]", "fail"),  # Doubled.
-        ("add 1; final n1 [1, 7]; final n2 [1, 7]", "fail"),  # Nobody added 7.
+        ("add 1; final n1 [1, 7]; final n2 [1, 7]", "fail"),  # No client added 7.
         ("n1 [1]; add 1; final n1 [1]; final n2 [1]", "fail"),  # Shown before it was added.
         ("add 1; add 2 fail:abort; final n1 [1, 2]; final n2 [1, 2]", "fail"),  # It was refused.
         ("add 1; final n1 [1]; final n2 -", "unknown"),
@@ -59,12 +58,12 @@ def test_ids_are_compared_as_json(ids, expected):
         ("add 1; final n1 [True]; final n2 [1]", "fail"),  # JSON's true is not 1.
     ],
 )
-def test_lost_duplicate_and_unknown_elements_fail(told, expected):
-    assert judge_check("set-full", story(told).recording()).valid == expected
+def test_lost_duplicate_and_unknown_elements_fail(text, expected):
+    assert parse(text).check("set-full").valid == expected
 
 
 @pytest.mark.parametrize(
-    ("told", "why", "evidence"),
+    ("text", "why", "evidence"),
     [
         ("add 1; final n1 -; final n2 -", "n1, n2 answered no final read.", []),
         (
@@ -79,53 +78,53 @@ def test_lost_duplicate_and_unknown_elements_fail(told, expected):
         ),
     ],
 )
-def test_evidence_and_reason_name_the_same_element(told, why, evidence):
-    checked = judge_check("set-full", story(told).recording())
-    assert checked.why == why
-    assert [one.text.partition(" at ")[0] for one in checked.evidence] == evidence
+def test_evidence_and_reason_name_the_same_element(text, why, evidence):
+    result = parse(text).check("set-full")
+    assert result.why == why
+    assert [item.text.partition(" at ")[0] for item in result.evidence] == evidence
 
 
 def test_staleness_is_measured():
-    checked = judge_check("set-full", story("add 1; n2 []; n2 []; n2 [1]; final n1 [1]; final n2 [1]").recording())
-    assert (checked.valid, checked.counts["stale"], checked.counts["stable_ms_max"]) == ("pass", 1, 195)
+    result = parse("add 1; n2 []; n2 []; n2 [1]; final n1 [1]; final n2 [1]").check("set-full")
+    assert (result.valid, result.counts["stale"], result.counts["stable_ms_max"]) == ("pass", 1, 195)
 
 
 def test_elements_on_a_crashed_node_are_not_lost():
-    told = story("add 1; final n1 []; final n2 -", events="@500 !n2 killed")
-    assert judge_check("set-full", told.recording()).valid == "unknown"
+    story = parse("add 1; final n1 []; final n2 -", events="@500 !n2 killed")
+    assert story.check("set-full").valid == "unknown"
 
 
 @pytest.mark.parametrize(
-    ("told", "expected"),
+    ("text", "expected"),
     [
         ("add 2; add -1; n1 0; n1 2; final n1 1; final n2 1", "pass"),
         ("add 2; final n1 2; final n2 0", "fail"),
-        ("add 2; n1 4; add 2; final n1 4; final n2 4", "fail"),  # Two before anybody had asked for it.
+        ("add 2; n1 4; add 2; final n1 4; final n2 4", "fail"),  # Includes an add that was not yet sent.
         ("add 2; n1 -1; final n1 2; final n2 2", "fail"),
         ("add 2; add 3 info:net-timeout; final n1 5; final n2 2", "pass"),
-        ("add 2; add 3 info:net-timeout; final n1 4; final n2 2", "fail"),  # Between them there is nothing.
+        ("add 2; add 3 info:net-timeout; final n1 4; final n2 2", "fail"),  # Only 2 and 5 are possible.
         ("add 2; add 3 fail:abort; final n1 5; final n2 5", "fail"),
         ("add 2; final n1 2; final n2 -", "unknown"),
         ("add 2; final n1 0; final n2 -", "fail"),
         ("add 2 info:net-timeout; final n1 2; final n2 2", "unknown"),
     ],
 )
-def test_every_counter_read_is_checked(told, expected):
-    assert judge_check("counter-sums", story(told).recording()).valid == expected
+def test_every_counter_read_is_checked(text, expected):
+    assert parse(text).check("counter-sums").valid == expected
 
 
 def test_a_counter_with_more_sums_than_can_be_tried_is_unknown():
     unanswered = "; ".join(f"add {1 << number} info:net-timeout" for number in range(20))
-    told = story(f"add 1; {unanswered}; final n1 7; final n2 7")
-    checked = judge_check("counter-sums", told.recording())
-    assert checked.valid == "unknown"
-    assert "too many to compare" in checked.why
+    story = parse(f"add 1; {unanswered}; final n1 7; final n2 7")
+    result = story.check("counter-sums")
+    assert result.valid == "unknown"
+    assert "too many to compare" in result.why
 
 
 @pytest.mark.parametrize(
     ("check", "reads"), [("set-full", "final n1 [1]; final n2 []"), ("counter-sums", "final n1 1; final n2 0")]
 )
 def test_an_add_that_is_missing_at_the_end_is_overdue(check, reads):
-    result = judge_check(check, story(f"add 1; {reads}").recording())
+    result = parse(f"add 1; {reads}").check(check)
     assert result.valid == "fail"
     assert result.overdue is not None

@@ -2,13 +2,12 @@
 
 import pytest
 
-from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
 
 
 def logs(bug: str = "") -> Story:
     """Two messages in log k1 and how they are read, through two nodes; `bug` changes one answer."""
-    story, after = Story(nodes=2), {"k1": 0}
+    story, from_start = Story(nodes=2), {"k1": 0}
     first, second = (1, 0) if bug == "offsets against the order" else (0, 1)
     story.call("send", 0, 5, value=["k1", 71], result=first)
     story.call(
@@ -26,14 +25,14 @@ def logs(bug: str = "") -> Story:
         "backwards": [[1, 72], [0, 71]],
         "offsets against the order": [[0, 72], [1, 71]],
     }.get(bug, [[0, 71], [1, 72]])
-    story.call("poll", 20, 25, value=after, result={"k1": log})
+    story.call("poll", 20, 25, value=from_start, result={"k1": log})
     story.call("commit_offsets", 30, 35, value={"k1": 1}, result={"k1": 1})
-    never = {"k1": 7} if bug == "never committed" else {"k1": 1}
-    story.call("list_committed_offsets", 40, 45, value=["k1"], result=never)
+    committed = {"k1": 7} if bug == "never committed" else {"k1": 1}
+    story.call("list_committed_offsets", 40, 45, value=["k1"], result=committed)
     for node in ("n1", "n2"):
         is_behind = node == "n2"
         shown = {"k1": log[:1]} if is_behind and bug in ("lost", "not read to the end") else {"k1": log}
-        story.call("poll", 50, 55, value=after, result=shown, node=node, final=True)
+        story.call("poll", 50, 55, value=from_start, result=shown, node=node, final=True)
         if is_behind and bug == "lost":
             story.call("poll", 60, 65, value={"k1": 1}, result={}, node=node, final=True)
         known = {} if is_behind and bug == "forgotten" else {"k1": 1}
@@ -57,11 +56,11 @@ def logs(bug: str = "") -> Story:
     ],
 )
 def test_each_planted_bug_is_named(bug, why):
-    found = judge_check("kafka", logs(bug).recording())
-    assert (found.valid, found.why) == ("fail", why)
-    assert found.evidence
+    result = logs(bug).check("kafka")
+    assert (result.valid, result.why) == ("fail", why)
+    assert result.evidence
 
 
 def test_a_complete_log_passes():
-    assert judge_check("kafka", logs().recording()).valid == "pass"
-    assert judge_check("kafka", logs("not read to the end").recording()).valid == "unknown"
+    assert logs().check("kafka").valid == "pass"
+    assert logs("not read to the end").check("kafka").valid == "unknown"

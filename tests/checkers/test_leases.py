@@ -2,40 +2,37 @@
 
 import pytest
 
-from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
 
-PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
 
-
-def worked(*done: tuple[int, int]) -> Story:
+def with_writes(*writes: tuple[int, int]) -> Story:
     """Return a run with acknowledged work, given as (position, token)."""
     story = Story()
-    for number, (position, token) in enumerate(done):
+    for number, (position, token) in enumerate(writes):
         result = {"holder": "n1", "token": token, "position": position}
         story.call("work", 10 * number, 10 * number + 5, result=result)
     return story
 
 
 @pytest.mark.parametrize(
-    ("done", "verdict"),
+    ("writes", "verdict"),
     [
-        ([(1, 5), (2, 5), (3, 9)], PASS),
-        ([(1, 5), (3, 9), (2, 5)], PASS),  # told late, done in order
-        ([(1, 5), (2, 9), (3, 5)], FAIL),
-        ([(2, 9), (7, 5)], FAIL),  # whatever was between
-        ([], UNKNOWN),
+        ([(1, 5), (2, 5), (3, 9)], "pass"),
+        ([(1, 5), (3, 9), (2, 5)], "pass"),  # Applied in order, but answered out of order.
+        ([(1, 5), (2, 9), (3, 5)], "fail"),
+        ([(2, 9), (7, 5)], "fail"),  # Gaps between positions do not matter.
+        ([], "unknown"),
     ],
 )
-def test_writes_follow_token_order(done, verdict):
-    assert judge_check("one-effective-leader", worked(*done).recording()).valid == verdict
+def test_writes_follow_token_order(writes, verdict):
+    assert with_writes(*writes).check("one-effective-leader").valid == verdict
 
 
 def test_unanswered_writes_count():
-    story = worked((1, 5), (3, 9)).events("n6 written token=12 holder=n2 position=2")
-    finding = judge_check("one-effective-leader", story.recording())
-    assert finding.valid == FAIL
-    assert [one.text.partition(",")[0] for one in finding.evidence] == [
+    story = with_writes((1, 5), (3, 9)).events("n6 written token=12 holder=n2 position=2")
+    result = story.check("one-effective-leader")
+    assert result.valid == "fail"
+    assert [item.text.partition(",")[0] for item in result.evidence] == [
         "the resource accepted write 2 of n2 with token 12",
         "the resource accepted write 3 of n1 with token 9",
     ]
@@ -44,40 +41,40 @@ def test_unanswered_writes_count():
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
-        ("@100 n1 became_leader term=5 at_most=0.4; @600 n2 became_leader term=6 at_most=0.4", PASS),
-        ("@100 n1 became_leader term=5 at_most=0.4; @300 n2 became_leader term=6 at_most=0.4", FAIL),
+        ("@100 n1 became_leader term=5 at_most=0.4; @600 n2 became_leader term=6 at_most=0.4", "pass"),
+        ("@100 n1 became_leader term=5 at_most=0.4; @300 n2 became_leader term=6 at_most=0.4", "fail"),
         # Stopped early, so another may begin:
         (
             "@100 n1 became_leader term=5 at_most=0.4; @200 n1 stepped_down term=5;"
             "@300 n2 became_leader term=6 at_most=0.4",
-            PASS,
+            "pass",
         ),
-        # A stopped process says late that its time is over; it was over all the same:
+        # The lease expired, although the paused holder reports that late:
         (
             "@100 n1 became_leader term=5 at_most=0.4; @600 n2 became_leader term=6 at_most=0.4;"
             "@900 n1 stepped_down term=5",
-            PASS,
+            "pass",
         ),
         # Renewed:
         (
             "@100 n1 became_leader term=5 at_most=0.4; @400 n1 renewed term=10 at_most=0.4;"
             "@600 n2 became_leader term=6 at_most=0.4",
-            FAIL,
+            "fail",
         ),
-        ("@100 n1 became_leader term=5 at_most=0.4; @300 n1/1 became_leader term=10 at_most=0.4", PASS),
-        # A dead holder holds nothing, whenever its last word is read:
+        ("@100 n1 became_leader term=5 at_most=0.4; @300 n1/1 became_leader term=10 at_most=0.4", "pass"),
+        # A crash ends the lease, even if the holder's event arrives later:
         (
             "@100 n1 became_leader term=5 at_most=0.4; @150 !n1 killed incarnation=0;"
             "@300 n2 became_leader term=6 at_most=0.4",
-            PASS,
+            "pass",
         ),
         (
             "@100 !n1 killed incarnation=0; @101 n1 became_leader term=5 at_most=0.4;"
             "@300 n2 became_leader term=6 at_most=0.4",
-            PASS,
+            "pass",
         ),
-        ("@100 n1 stepped_down term=5", UNKNOWN),
+        ("@100 n1 stepped_down term=5", "unknown"),
     ],
 )
 def test_leases_do_not_overlap(events, verdict):
-    assert judge_check("leases-disjoint", Story(events).recording()).valid == verdict
+    assert Story(events).check("leases-disjoint").valid == verdict

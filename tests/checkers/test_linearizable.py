@@ -15,57 +15,52 @@ from chaosctl.history.importing import import_history
 from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
 
-PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
-
 
 @pytest.mark.parametrize(
     ("history", "verdict"),
     [
-        ("0-10 write 1; 20-30 read 1", PASS),
-        ("0-10 write 1; 20-30 read null", FAIL),  # a stale read
-        ("0-30 write 1; 10-20 read null; 40-50 read 1", PASS),  # it was under way
-        ("0-30 write 1; 10-20 read 1", PASS),
-        ("0-40 write 1; 10-15 read 1; 20-30 read null", FAIL),  # seen once, it can't unhappen
-        ("0- write 1; 20-30 read null; 40-50 write 2; 60-70 read 2", PASS),  # a timeout may never have happened
-        ("0- write 1; 20-30 read 1", PASS),  # or later
-        ("0- write 1; 20-30 read 1; 40-50 read null", FAIL),
-        ("0- write 1; 10-20 write 2; 30-40 read 2; 50-60 read 1", PASS),  # later still
-        ("0-10 fail write 1; 20-30 read 1", FAIL),  # a refusal did not happen
-        ("0-10 fail write 1; 20-30 read null; 40-50 write 2; 60-70 read 2", PASS),
-        ("0-10 write 1; 20-30 cas [1,2]; 40-50 read 2", PASS),
-        ("0-10 write 1; 20-30 cas [3,2]", FAIL),
-        ("0-10 write 1; 20-60 cas [1,2]; 30-50 cas [1,3]", FAIL),  # both can't have found 1
-        ("0-10 write 1; 20-60 cas [1,2]; 30-50 cas [2,1]; 70-80 read 1", PASS),
-        ("0-10 write 1; 20-30 fail cas [1,2]; 40-50 read 1", PASS),
-        ("0-10 info read 5; 20-30 write 1; 40-50 read 1", PASS),  # no client got that answer
-        ("0-10 read 0; 20-30 read null", FAIL),  # nought is not nothing
-        ("0-10 fail write 1", UNKNOWN),
+        ("0-10 write 1; 20-30 read 1", "pass"),
+        ("0-10 write 1; 20-30 read null", "fail"),  # A stale read.
+        ("0-30 write 1; 10-20 read null; 40-50 read 1", "pass"),  # The first read is concurrent.
+        ("0-30 write 1; 10-20 read 1", "pass"),
+        ("0-40 write 1; 10-15 read 1; 20-30 read null", "fail"),  # A visible write disappears.
+        ("0- write 1; 20-30 read null; 40-50 write 2; 60-70 read 2", "pass"),  # A timeout may never have happened.
+        ("0- write 1; 20-30 read 1", "pass"),  # It may also have taken effect.
+        ("0- write 1; 20-30 read 1; 40-50 read null", "fail"),
+        ("0- write 1; 10-20 write 2; 30-40 read 2; 50-60 read 1", "pass"),  # Even after a later write.
+        ("0-10 fail write 1; 20-30 read 1", "fail"),  # A refusal did not happen.
+        ("0-10 fail write 1; 20-30 read null; 40-50 write 2; 60-70 read 2", "pass"),
+        ("0-10 write 1; 20-30 cas [1,2]; 40-50 read 2", "pass"),
+        ("0-10 write 1; 20-30 cas [3,2]", "fail"),
+        ("0-10 write 1; 20-60 cas [1,2]; 30-50 cas [1,3]", "fail"),  # Only one can have found 1.
+        ("0-10 write 1; 20-60 cas [1,2]; 30-50 cas [2,1]; 70-80 read 1", "pass"),
+        ("0-10 write 1; 20-30 fail cas [1,2]; 40-50 read 1", "pass"),
+        ("0-10 info read 5; 20-30 write 1; 40-50 read 1", "pass"),  # No client got that answer.
+        ("0-10 read 0; 20-30 read null", "fail"),  # 0 is not null.
+        ("0-10 fail write 1", "unknown"),
     ],
 )
 def test_a_register_is_linearizable_only_if_no_read_goes_back(history, verdict):
-    assert judge_check("linearizable", _story(history).recording()).valid == verdict
+    assert _story(history).check("linearizable").valid == verdict
 
 
 @pytest.mark.parametrize(
     ("history", "verdict"),
     [
-        ('0-10 put ["a","x"]; 20-30 append ["a","y"]; 40-50 get ["a","xy"]; 60-70 get ["b",null]', PASS),
-        ('0-10 append ["a","x"]; 20-30 append ["a","y"]; 40-50 get ["a","yx"]', FAIL),
-        ('0-30 append ["a","x"]; 10-40 append ["a","y"]; 50-60 get ["a","yx"]', PASS),
-        ('0-10 put ["a","x"]; 20-30 get ["b","x"]', FAIL),  # another key's
-        ('0-10 append ["a","x"]; 20- put ["a",""]; 30-40 get ["a",""]', PASS),  # a reset on its way
+        ('0-10 put ["a","x"]; 20-30 append ["a","y"]; 40-50 get ["a","xy"]; 60-70 get ["b",null]', "pass"),
+        ('0-10 append ["a","x"]; 20-30 append ["a","y"]; 40-50 get ["a","yx"]', "fail"),
+        ('0-30 append ["a","x"]; 10-40 append ["a","y"]; 50-60 get ["a","yx"]', "pass"),
+        ('0-10 put ["a","x"]; 20-30 get ["b","x"]', "fail"),  # The value of another key.
+        ('0-10 append ["a","x"]; 20- put ["a",""]; 30-40 get ["a",""]', "pass"),  # An indeterminate reset.
     ],
 )
 def test_keys_are_checked_separately(history, verdict):
-    assert judge_check("linearizable", _story(history).recording()).valid == verdict
+    assert _story(history).check("linearizable").valid == verdict
 
 
 def test_values_may_name_their_register():
-    assert (
-        judge_check("linearizable", _story("0-10 write [1,7]; 20-30 read [2,null]; 40-50 read [1,7]").recording()).valid
-        == PASS
-    )
-    assert judge_check("linearizable", _story("0-10 write [1,7]; 20-30 read [1,null]").recording()).valid == FAIL
+    assert _story("0-10 write [1,7]; 20-30 read [2,null]; 40-50 read [1,7]").check("linearizable").valid == "pass"
+    assert _story("0-10 write [1,7]; 20-30 read [1,null]").check("linearizable").valid == "fail"
 
 
 @pytest.mark.parametrize("check", ["linearizable", "sequential"])
@@ -73,7 +68,7 @@ def test_values_may_name_their_register():
     "history",
     [
         "0-10 write 1; 20-30 write 2",
-        "0-10 write 1; 20- read 1",  # no client got the answer
+        "0-10 write 1; 20- read 1",  # No client got the answer.
         "0-10 write 1; 20-30 fail cas [2,3]",
         "0- write 1; 20-30 read null",
         "0-10 read null; 20-30 write 1",
@@ -86,35 +81,35 @@ def test_values_may_name_their_register():
     ],
 )
 def test_a_history_that_needs_no_storage_is_unknown(history, check):
-    checked = judge_check(check, _story(history).recording())
-    assert (checked.valid, checked.why.split(":")[0]) == (UNKNOWN, "Nothing was compared")
+    result = _story(history).check(check)
+    assert (result.valid, result.why.split(":")[0]) == ("unknown", "Nothing was compared")
 
 
 def test_a_refused_write_must_stay_invisible():
-    assert judge_check("linearizable", _story("0-10 fail write 1; 20-30 read null").recording()).valid == PASS
-    assert judge_check("linearizable", _story("0-10 fail write 1; 20-30 read 1").recording()).valid == FAIL
+    assert _story("0-10 fail write 1; 20-30 read null").check("linearizable").valid == "pass"
+    assert _story("0-10 fail write 1; 20-30 read 1").check("linearizable").valid == "fail"
 
 
 def test_a_contended_mutex_has_one_holder():
     held = "0-10 acquire null; 20-50 acquire null; 40-45 release null"
-    assert judge_check("linearizable", _story(held).recording()).valid == PASS
-    assert judge_check("linearizable", _story("0-10 acquire null; 20-30 acquire null").recording()).valid == FAIL
+    assert _story(held).check("linearizable").valid == "pass"
+    assert _story("0-10 acquire null; 20-30 acquire null").check("linearizable").valid == "fail"
 
 
-def test_operations_of_one_instant_count_in_the_order_of_the_history():
+def test_history_order_breaks_ties_in_time():
     after = Story().call("write", 0, 10, value=1).call("read", 10, 20, result=None)
-    assert judge_check("linearizable", after.recording()).valid == FAIL
+    assert after.check("linearizable").valid == "fail"
 
 
 def test_a_stale_read_is_explained():
-    checked = judge_check("linearizable", _story("0-10 write 1; 20-30 write 2; 40-50 read 1").recording())
-    assert checked.why == "c2 read 1 through n1, but 2 had already replaced it."
-    assert [one.text for one in checked.evidence] == [
+    result = _story("0-10 write 1; 20-30 write 2; 40-50 read 1").check("linearizable")
+    assert result.why == "c2 read 1 through n1, but 2 had already replaced it."
+    assert [item.text for item in result.evidence] == [
         "c0 wrote 1 through n1 at 0.010 s",
         "c1 wrote 2 through n1 at 0.030 s",
         "c2 read 1 through n1 at 0.050 s",
     ]
-    assert checked.contradiction.instead == ["2"]
+    assert result.contradiction.instead == ["2"]
 
 
 @pytest.mark.parametrize(
@@ -138,10 +133,10 @@ def test_a_stale_read_is_explained():
     ],
 )  # fmt: skip
 def test_each_expected_value_has_its_write_as_evidence(history, why, instead, written):
-    checked = judge_check("linearizable", _story(history).recording())
-    assert checked.why == why
-    assert checked.contradiction.instead == instead
-    texts = [one.text for one in checked.evidence]
+    result = _story(history).check("linearizable")
+    assert result.why == why
+    assert result.contradiction.instead == instead
+    texts = [item.text for item in result.evidence]
     assert [text for text in written if text not in texts] == []
     assert len(texts) <= 7
 
@@ -149,37 +144,37 @@ def test_each_expected_value_has_its_write_as_evidence(history, why, instead, wr
 @pytest.mark.parametrize(
     ("transactions", "verdict"),
     [
-        ('0-10 txn [["w","x",1],["w","y",2]]; 20-30 txn [["r","x",1],["r","y",2]]', PASS),
-        ('0-10 txn [["w","x",1],["w","y",2]]; 20-30 txn [["r","x",1],["r","y",null]]', FAIL),
-        ('0-10 txn [["append","x",1]]; 20-30 txn [["r","x",[1]]]', UNKNOWN),  # Lists are another model's.
+        ('0-10 txn [["w","x",1],["w","y",2]]; 20-30 txn [["r","x",1],["r","y",2]]', "pass"),
+        ('0-10 txn [["w","x",1],["w","y",2]]; 20-30 txn [["r","x",1],["r","y",null]]', "fail"),
+        ('0-10 txn [["append","x",1]]; 20-30 txn [["r","x",[1]]]', "unknown"),  # This model has no lists.
     ],
 )
 def test_transactions_see_several_registers_at_one_instant(transactions, verdict):
-    assert judge_check("linearizable", _story(transactions).recording()).valid == verdict
+    assert _story(transactions).check("linearizable").valid == verdict
 
 
 def test_operations_without_a_model_are_unknown():
-    assert judge_check("linearizable", Story().call("transfer", 0, 1).recording()).valid == UNKNOWN
+    assert Story().call("transfer", 0, 1).check("linearizable").valid == "unknown"
 
 
-def test_a_budget_that_runs_out_is_unknown_and_never_a_pass():
-    story = _story("; ".join([*(f"0-100 enqueue {number}" for number in range(8)), "200-300 dequeue 99"]))
+def test_an_exhausted_budget_is_unknown():
+    story = _impossible_dequeue(concurrent_enqueues=8)
     calls = calls_of(story.recording())
-    assert judge_objects({"q": calls}, Queue(), budgets=(10, 100)).valid == UNKNOWN
+    assert judge_objects({"q": calls}, Queue(), budgets=(10, 100)).valid == "unknown"
 
 
 def test_a_search_that_would_take_too_much_memory_is_unknown(monkeypatch):
     monkeypatch.setattr(linearizable_search, "MAX_MEMORY_BYTES", 100_000)
-    story = _story("; ".join([*(f"0-100 enqueue {number}" for number in range(8)), "200-300 dequeue 99"]))
-    assert judge_objects({"q": calls_of(story.recording())}, Queue()).valid == UNKNOWN
+    story = _impossible_dequeue(concurrent_enqueues=8)
+    assert judge_objects({"q": calls_of(story.recording())}, Queue()).valid == "unknown"
 
 
 def test_all_objects_share_a_budget(monkeypatch):
-    story = _story("; ".join([*(f"0-100 enqueue {number}" for number in range(4)), "200-300 dequeue 99"]))
+    story = _impossible_dequeue(concurrent_enqueues=4)
     queues = {"q": calls_of(story.recording())}
-    assert judge_objects(queues, Queue()).valid == FAIL
+    assert judge_objects(queues, Queue()).valid == "fail"
     monkeypatch.setattr(linearizable, "MAX_TOTAL_CONFIGURATIONS", 10)
-    assert judge_objects(queues, Queue()).valid == UNKNOWN
+    assert judge_objects(queues, Queue()).valid == "unknown"
 
 
 def test_equal_writes_without_answers_do_not_multiply_the_search():
@@ -190,13 +185,19 @@ def test_equal_writes_without_answers_do_not_multiply_the_search():
 
 
 @pytest.mark.parametrize("seed", range(5))
-@pytest.mark.parametrize(("final_read", "verdict"), [(2, PASS), (1, FAIL)])
+@pytest.mark.parametrize(("final_read", "verdict"), [(2, "pass"), (1, "fail")])
 def test_a_long_jepsen_log_fails_only_with_a_planted_stale_read(tmp_path, seed, final_read, verdict):
     rows = _atomic_register_log(Random(seed))
     rows += ["0 :invoke :write 2", "0 :ok :write 2", "1 :invoke :read nil", f"1 :ok :read {final_read}"]
     path = tmp_path / "jepsen.log"
     path.write_text("\n".join(rows))
     assert judge_check("linearizable", import_history(path).recording, Register()).valid == verdict
+
+
+def _impossible_dequeue(concurrent_enqueues: int) -> Story:
+    """Return a history that fails only after the search has tried every order of the enqueues."""
+    enqueues = [f"0-100 enqueue {number}" for number in range(concurrent_enqueues)]
+    return _story("; ".join([*enqueues, "200-300 dequeue 99"]))
 
 
 def _atomic_register_log(random: Random, clients: int = 5, steps: int = 600) -> list[str]:
@@ -218,14 +219,14 @@ def _atomic_register_log(random: Random, clients: int = 5, steps: int = 600) -> 
 
 
 def _story(history: str) -> Story:
-    """Parse `0-10 write 1; 20- info read 5`: times in ms, an outcome other than ok, what, its argument or answer."""
+    """Parse `0-10 write 1; 20- info read 5`: times in ms, optional outcome, operation, argument or result."""
     story = Story()
     for clause in history.split("; "):
         span, *rest, f, text = clause.split()
         begin, end = span.split("-")
         value = json.loads(text)
         is_read = f in ("read", "get", "dequeue")
-        asked = [value[0], None] if is_read and isinstance(value, list) else (None if is_read else value)
+        request = [value[0], None] if is_read and isinstance(value, list) else (None if is_read else value)
         outcome = rest[0] if rest else "ok"
-        story.call(f, float(begin), float(end) if end else None, outcome, value=asked, result=value)
+        story.call(f, float(begin), float(end) if end else None, outcome, value=request, result=value)
     return story

@@ -2,11 +2,7 @@
 
 import pytest
 
-from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
-
-PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
-
 
 REFUSED = "fail:precondition-failed"
 
@@ -35,55 +31,55 @@ def owners(text: str, **options) -> Story:
 @pytest.mark.parametrize(
     ("text", "options", "verdict"),
     [
-        ("a:0-5 a!20 b:21-25", {}, PASS),
-        ("a:0-5 a!20 b:3-25", {}, PASS),  # b waited for the lock.
-        ("a:0-5 b:10-15 a!20", {}, FAIL),
-        ("a:0-5 b:10-15", {}, FAIL),  # Nobody released it.
-        ("a:0-5 a!20 b:21-25 b!30 a!40", {}, PASS),
-        ("a:0-5 b:60-65 a!70", {"lease": 0.05}, PASS),  # The lease of a ended after 50 ms.
-        ("a:0-5 b:40-45 a!70", {"lease": 0.05}, FAIL),
-        ("a:0-5 a!20- b:21-25", {}, FAIL),  # The service forgot that a held the lock.
-        ("a:0-5 a!20? a!30- b:31-35", {}, PASS),
-        ("a:0-5 a!60- b:61-65", {"lease": 0.05}, PASS),
-        ("a:0-5 a!20", {}, UNKNOWN),
+        ("a:0-5 a!20 b:21-25", {}, "pass"),
+        ("a:0-5 a!20 b:3-25", {}, "pass"),  # b waited for the lock.
+        ("a:0-5 b:10-15 a!20", {}, "fail"),
+        ("a:0-5 b:10-15", {}, "fail"),  # Never released.
+        ("a:0-5 a!20 b:21-25 b!30 a!40", {}, "pass"),
+        ("a:0-5 b:60-65 a!70", {"lease": 0.05}, "pass"),  # The lease of a ended after 50 ms.
+        ("a:0-5 b:40-45 a!70", {"lease": 0.05}, "fail"),
+        ("a:0-5 a!20- b:21-25", {}, "fail"),  # The service forgot that a held the lock.
+        ("a:0-5 a!20? a!30- b:31-35", {}, "pass"),
+        ("a:0-5 a!60- b:61-65", {"lease": 0.05}, "pass"),
+        ("a:0-5 a!20", {}, "unknown"),
     ],
 )
 def test_a_lock_has_one_owner_at_a_time(text, options, verdict):
-    assert judge_check("mutual-exclusion", owners(text, **options).recording()).valid == verdict
+    assert owners(text, **options).check("mutual-exclusion").valid == verdict
 
 
 @pytest.mark.parametrize(
     ("text", "verdict"),
     [
-        ("a:0-5=1 b:10-15=2 c:20-25=9", PASS),
-        ("a:0-15=2 b:10-12=1", PASS),  # Both were under way: either may be the first.
-        ("a:0-5=2 b:10-15=1", FAIL),
-        ("a:0-5=3 b:1-6=2 c:7-9=4 d:10-15=3", FAIL),
-        ("a:0-15=2 b:10-12=2", FAIL),
-        ("a:0-5 b:10-15", UNKNOWN),
-        ("a:0-5=1", UNKNOWN),
+        ("a:0-5=1 b:10-15=2 c:20-25=9", "pass"),
+        ("a:0-15=2 b:10-12=1", "pass"),  # Concurrent requests may be granted in either order.
+        ("a:0-5=2 b:10-15=1", "fail"),
+        ("a:0-5=3 b:1-6=2 c:7-9=4 d:10-15=3", "fail"),
+        ("a:0-15=2 b:10-12=2", "fail"),
+        ("a:0-5 b:10-15", "unknown"),
+        ("a:0-5=1", "unknown"),
     ],
 )
 def test_fencing_tokens_grow_with_each_owner(text, verdict):
-    assert judge_check("fencing-tokens", owners(text).recording()).valid == verdict
+    assert owners(text).check("fencing-tokens").valid == verdict
 
 
 @pytest.mark.parametrize(
     ("text", "verdict"),
     [
-        ("a:0-5 a!20", FAIL),
-        ("a:0-5", PASS),  # a holds it yet.
-        ("a:0-5 a!20?", PASS),  # Perhaps.
-        ("a:0-5 a!20 b:21-25 b!35", PASS),  # b released it in the meantime.
-        ("a:0-5 a!20 b:38-45", PASS),  # Both requested it at the same time.
+        ("a:0-5 a!20", "fail"),
+        ("a:0-5", "pass"),  # Still held.
+        ("a:0-5 a!20?", "pass"),  # The release is indeterminate.
+        ("a:0-5 a!20 b:21-25 b!35", "pass"),  # b released it in the meantime.
+        ("a:0-5 a!20 b:38-45", "pass"),  # Both requested it at the same time.
     ],
 )
 def test_a_free_lock_must_be_granted(text, verdict):
     story = owners(text).call("acquire", 30, 40, REFUSED, value={"owner": "z"})
-    assert judge_check("free-lock-granted", story.recording()).valid == verdict
+    assert story.check("free-lock-granted").valid == verdict
 
 
 def test_a_request_without_an_answer_may_hold_the_lock_for_ever():
     story = owners("a:0-5 a!20").call("acquire", 21, None, value={"owner": "b"})
     story.call("acquire", 30, 40, REFUSED, value={"owner": "z"})
-    assert judge_check("free-lock-granted", story.recording()).valid == PASS
+    assert story.check("free-lock-granted").valid == "pass"

@@ -2,7 +2,6 @@
 
 import pytest
 
-from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
 
 A, B = '{"client":"c1","number":1}', '{"client":"c2","number":1}'
@@ -13,16 +12,16 @@ A, B = '{"client":"c1","number":1}', '{"client":"c2","number":1}'
     [
         (f"n1 applied index=1 command={A}; n2 applied index=1 command={A}", "pass"),
         (f"n1 applied index=1 command={A}; n1 applied index=2 command={B}; n2 applied index=1 command={A}", "pass"),
-        (f"n1 applied index=1 command={A}; n2 applied index=1 command={B}", "fail"),  # Two state machines.
+        (f"n1 applied index=1 command={A}; n2 applied index=1 command={B}", "fail"),  # The nodes diverge.
         (f"n1 applied index=1 command={A}; n1 applied index=3 command={B}", "fail"),  # A gap.
         (f"n1 applied index=2 command={A}; n1 applied index=1 command={B}", "fail"),  # Backwards.
         (f"n1 applied index=1 command={A}; n1/1 applied index=1 command={A}", "pass"),  # Again after a restart.
-        (f"n1 applied index=1 command={A}; n1/1 applied index=1 command={B}", "fail"),  # Otherwise after a restart.
+        (f"n1 applied index=1 command={A}; n1/1 applied index=1 command={B}", "fail"),  # Replayed differently.
         ("n1 became_leader term=1", "unknown"),
     ],
 )
 def test_nodes_apply_the_same_commands(events, verdict):
-    assert judge_check("log-agreement", Story(events).recording()).valid == verdict
+    assert Story(events).check("log-agreement").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -36,7 +35,7 @@ def test_nodes_apply_the_same_commands(events, verdict):
     ],
 )
 def test_common_entry_implies_equal_prefix(events, verdict):
-    assert judge_check("log-matching", Story(events).recording()).valid == verdict
+    assert Story(events).check("log-matching").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -45,13 +44,13 @@ def test_common_entry_implies_equal_prefix(events, verdict):
         ("index=2 term=1 by=1", "last=2 terms=[[1,1]]", "pass"),
         ("index=2 term=1 by=1", "last=3 terms=[[1,1],[3,2]]", "pass"),
         ("index=2 term=1 by=1", "last=1 terms=[[1,1]]", "fail"),  # It lacks the entry.
-        ("index=2 term=1 by=1", "last=2 terms=[[1,1],[2,2]]", "fail"),  # It has another one there.
-        ("index=2 term=1 by=3", "last=1 terms=[[1,1]]", "pass"),  # Committed under this very term, later.
+        ("index=2 term=1 by=1", "last=2 terms=[[1,1],[2,2]]", "fail"),  # It has a conflicting entry.
+        ("index=2 term=1 by=3", "last=1 terms=[[1,1]]", "pass"),  # Committed after the election.
     ],
 )
 def test_leader_has_committed_entries(committed, log, verdict):
     story = Story(f"n1 committed {committed}; n2 became_leader term=3; n2 leads_with term=3 {log}")
-    assert judge_check("leader-completeness", story.recording()).valid == verdict
+    assert story.check("leader-completeness").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -59,10 +58,8 @@ def test_leader_has_committed_entries(committed, log, verdict):
     [
         ("n2 appended index=1 term=1 before=0 command=x; n2 appended index=2 term=3 before=1 command=x", "pass"),
         ("n2 appended index=1 term=1 before=0 command=x", "fail"),  # Figure 8: a majority has it, but none of term 3.
-        (
-            "n2 appended index=1 term=1 before=0 command=x; n1/1 appended index=2 term=3 before=1 command=x",
-            "fail",
-        ),  # One node twice.
+        # One node twice:
+        ("n2 appended index=1 term=1 before=0 command=x; n1/1 appended index=2 term=3 before=1 command=x", "fail"),
         ("n2 appended index=1 term=1 before=0 command=x; n2 appended index=2 term=2 before=1 command=x", "fail"),
     ],
 )
@@ -73,4 +70,4 @@ def test_premature_commit_fails(copies, verdict):
     )
     story.events(f"{copies}; n1 committed index=1 term=1 by=3")
     story.events("n3 committed index=1 term=1 by=4")  # A follower knows from its leader, and need not count.
-    assert judge_check("leader-completeness", story.recording()).valid == verdict
+    assert story.check("leader-completeness").valid == verdict

@@ -5,63 +5,60 @@ import pytest
 from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
 
-PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
 G, H = (f"n1 message_acknowledged message={gid} consumer=n2" for gid in "gh")
-AGAIN, BACK = "n1 redelivered message=g nth=1", "!runner server_started server=message-broker kind=redis promise=none"
-TOOK_G, TOOK_H = "n2 committed gid=g", "n2 committed gid=h"
+REDELIVERED = "n1 redelivered message=g nth=1"
+BROKER_STARTED = "!runner server_started server=message-broker kind=redis promise=none"
+BROKER_KILLED = "!runner server_killed server=message-broker"
+CONSUMED_G, CONSUMED_H = "n2 committed gid=g", "n2 committed gid=h"
+G_SKIPPED = f"{G}; {H}; {CONSUMED_H}"
 
 
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
-        (f"{G}; {TOOK_G}", PASS),
-        (f"{TOOK_G}; {G}", PASS),  # consumed before the producer had heard
-        (f"{G}; n2 refused gid=g", PASS),  # taken in, and sent back
-        (f"{G}; {H}; {TOOK_H}", FAIL),  # the later one was delivered
-        (f"{G}; {H}; {TOOK_H}; n1 committed gid=g", FAIL),  # at its producer, not at its consumer
-        (f"{G}; {H}; {TOOK_H}; n2 committed gid=g/again1", FAIL),  # sent anew by reconciliation: lost all the same
-        (f"{G}; {H}; {TOOK_H}; n2 committed gid=g/again1; n2 absorbed gid=g message=g", PASS),  # late, and not lost
-        (
-            f"{G}; {H}; {TOOK_H}; n2 committed gid=g/again1; n2 absorbed gid=g message=g/again1",
-            FAIL,
-        ),  # that one, doubled
-        (f"{G}; {H}; {TOOK_H}; n1 dead_lettered message=g gid=g", UNKNOWN),  # delivered, and refused each time
-        (f"{G}; {H}; {TOOK_H}; n1 dead_lettered message=h gid=h", FAIL),  # another's
-        (
-            f"{G}; {H}; {TOOK_H}; n1 dead_lettered message=g gid=g; n1 message_stored message=g",
-            FAIL,
-        ),  # and again, in vain
-        (f"{G}; {H}; {TOOK_H}; {AGAIN}", UNKNOWN),  # not taken yet, and the broker's node has it
-        (f"{G}; {H}; {TOOK_H}; {AGAIN}; !runner server_killed server=message-broker; {BACK}", FAIL),  # and then had not
-        (f"{G}; {H}; {TOOK_H}; !runner server_killed server=message-broker; {BACK}; {AGAIN}", UNKNOWN),
-        (f"{G}; {H}; @9900 {TOOK_G}", UNKNOWN),  # the queue still moves
-        (f"{G}; {H}; {TOOK_G}", FAIL),  # it has not moved for 10 s
-        (f"@9900 {G}; @9901 {H}; @9902 {TOOK_H}", PASS),  # acknowledged as the run ended
-        (f"{G}; {H}; {TOOK_H}; !n2 killed incarnation=0", UNKNOWN),  # its consumer is down
-        (f"{G}; {H}; {TOOK_H}; !runner server_killed server=message-broker", UNKNOWN),
-        (f"{G}; {H}; {TOOK_H}; !runner server_killed server=n2-db", UNKNOWN),  # the consumer cannot commit
-        (TOOK_G, UNKNOWN),  # nothing was acknowledged
+        (f"{G}; {CONSUMED_G}", "pass"),
+        (f"{CONSUMED_G}; {G}", "pass"),  # Consumed before the acknowledgement.
+        (f"{G}; n2 refused gid=g", "pass"),  # Delivered, and refused.
+        (G_SKIPPED, "fail"),  # The later one was delivered.
+        (f"{G_SKIPPED}; n1 committed gid=g", "fail"),  # At its producer, not at its consumer.
+        (f"{G_SKIPPED}; n2 committed gid=g/again1", "fail"),  # Lost, although reconciliation resent it.
+        (f"{G_SKIPPED}; n2 committed gid=g/again1; n2 absorbed gid=g message=g", "pass"),  # Late, and not lost.
+        # Only the resent copy arrived:
+        (f"{G_SKIPPED}; n2 committed gid=g/again1; n2 absorbed gid=g message=g/again1", "fail"),
+        (f"{G_SKIPPED}; n1 dead_lettered message=g gid=g", "unknown"),  # Delivered, and refused each time.
+        (f"{G_SKIPPED}; n1 dead_lettered message=h gid=h", "fail"),  # Another message.
+        # Stored again, then lost:
+        (f"{G_SKIPPED}; n1 dead_lettered message=g gid=g; n1 message_stored message=g", "fail"),
+        (f"{G_SKIPPED}; {REDELIVERED}", "unknown"),  # The broker still has it.
+        (f"{G_SKIPPED}; {REDELIVERED}; {BROKER_KILLED}; {BROKER_STARTED}", "fail"),  # Lost in the broker's crash.
+        (f"{G_SKIPPED}; {BROKER_KILLED}; {BROKER_STARTED}; {REDELIVERED}", "unknown"),
+        (f"{G}; {H}; @end-100 {CONSUMED_G}", "unknown"),  # The queue still moves.
+        (f"{G}; {H}; {CONSUMED_G}", "fail"),  # It has not moved for 10 s.
+        (f"@end-100 {G}; @end-99 {H}; @end-98 {CONSUMED_H}", "pass"),  # Acknowledged as the run ended.
+        (f"{G_SKIPPED}; !n2 killed incarnation=0", "unknown"),  # Its consumer is down.
+        (f"{G_SKIPPED}; {BROKER_KILLED}", "unknown"),
+        (f"{G_SKIPPED}; !runner server_killed server=n2-db", "unknown"),  # The consumer cannot commit.
+        (CONSUMED_G, "unknown"),  # Nothing was acknowledged.
     ],
 )
 def test_acknowledged_messages_are_delivered(events, verdict):
-    assert judge_check("acknowledged-messages", Story(events).recording()).valid == verdict
+    assert Story(events).check("acknowledged-messages").valid == verdict
 
 
 def test_messages_kept_by_a_broker_are_not_lost():
-    fell = "!runner server_killed server=message-broker"
     for events, verdict in (
-        (f"{fell}; {BACK}; {G}; {H}; {TOOK_H}", UNKNOWN),
-        (f"{G}; {fell}; {BACK}; {H}; {TOOK_H}", FAIL),
+        (f"{BROKER_KILLED}; {BROKER_STARTED}; {G_SKIPPED}", "unknown"),
+        (f"{G}; {BROKER_KILLED}; {BROKER_STARTED}; {H}; {CONSUMED_H}", "fail"),
     ):
         recording = Story(events).recording()
-        of_role = [event for event in recording.events if event.event == "message_acknowledged"]
-        for event in of_role:
+        acknowledgements = [event for event in recording.events if event.event == "message_acknowledged"]
+        for event in acknowledgements:
             event.role = "broker"
         assert judge_check("acknowledged-messages", recording).valid == verdict
 
 
 def test_reason_names_the_broker_and_its_durability():
     started = "!runner server_started server=message-broker kind=redis promise=snapshots"
-    finding = judge_check("acknowledged-messages", Story(f"{started}; {G}; {H}; {TOOK_H}").recording())
-    assert finding.why == "1 of 2 messages that redis (snapshots) acknowledged were lost."
-    assert finding.counts == {"acknowledged": 2, "lost": 1, "undelivered": 1}
+    result = Story(f"{started}; {G_SKIPPED}").check("acknowledged-messages")
+    assert result.why == "1 of 2 messages that redis (snapshots) acknowledged were lost."
+    assert result.counts == {"acknowledged": 2, "lost": 1, "undelivered": 1}

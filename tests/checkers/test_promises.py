@@ -7,15 +7,15 @@ from tests.checkers.stories import Story
 
 
 def store(text):
-    """Tell `w1 r1 r R1`: a write, a read, a miss, a final read. `@n2` names the node, and `?` means no answer."""
+    """Parse `w1 r1 r R1`: a write, a read, a miss, a final read. `@n2` names the node, and `?` means no answer."""
     story = Story()
-    for place, word in enumerate(text.split()):
+    for step, word in enumerate(text.split()):
         operation, _, node = word.partition("@")
         number = int(operation[1]) if operation[1:] else None
-        f, asked = ("write", number) if word[0] == "w" else ("read", None)
-        end = None if "?" in word else 10 * place + 5
+        f, request = ("write", number) if word[0] == "w" else ("read", None)
+        end = None if "?" in word else 10 * step + 5
         story.call(
-            f, 10 * place, end, "ok", value=[0, asked], result=[0, number], node=node or "n1", final=word[0] == "R"
+            f, 10 * step, end, "ok", value=[0, request], result=[0, number], node=node or "n1", final=word[0] == "R"
         )
     return story.recording()
 
@@ -48,8 +48,9 @@ def test_a_cache_may_forget_and_an_eventual_store_may_lag(text, cache, eventual)
     ],
 )
 def test_indeterminate_adds_do_not_hide_a_lost_one(text, valid):
+    """`+1` adds 1, `+4?` is an add without an answer, and `=3` reads 3."""
     story = Story()
-    for place, word in enumerate(text.split()):
-        f, asked = ("add", int(word[1])) if word[0] == "+" else ("read", None)
-        story.call(f, 10 * place, None if "?" in word else 10 * place + 5, "ok", value=asked, result=int(word[1]))
-    assert judge_check("counter-current", story.recording()).valid == valid
+    for step, word in enumerate(text.split()):
+        f, request = ("add", int(word[1])) if word[0] == "+" else ("read", None)
+        story.call(f, 10 * step, None if "?" in word else 10 * step + 5, "ok", value=request, result=int(word[1]))
+    assert story.check("counter-current").valid == valid

@@ -5,38 +5,36 @@ import pytest
 from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
 
-PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
-
 
 def queue(text: str) -> Story:
     """Parse `+1 +2! -1 -? -`: sent, sent without an answer, received, no answer, found empty; one after the other."""
     story = Story()
-    for place, word in enumerate(text.split()):
+    for step, word in enumerate(text.split()):
         f, value = "enqueue" if word[0] == "+" else "dequeue", word[1:].rstrip("!?")
-        end = None if word.endswith(("!", "?")) else 10 * place + 5
+        end = None if word.endswith(("!", "?")) else 10 * step + 5
         number = int(value) if value else None
-        refused = "fail:empty" if f == "dequeue" and number is None else "ok"
-        asked = number if f == "enqueue" else None
-        story.call(f, 10 * place, end, refused, value=asked, result=number)
+        outcome = "fail:empty" if f == "dequeue" and number is None else "ok"
+        request = number if f == "enqueue" else None
+        story.call(f, 10 * step, end, outcome, value=request, result=number)
     return story
 
 
 @pytest.mark.parametrize(
     ("text", "total", "fifo"),
     [
-        ("+1 +2 -1 -2", PASS, PASS),
-        ("+1 +2 -1 -", FAIL, FAIL),  # Lost.
-        ("+1 +2 -2 -1", PASS, FAIL),  # Out of order.
-        ("+1 -1 -1", PASS, FAIL),  # Delivered twice.
-        ("+1 +1 -1 -1", PASS, PASS),  # Sent twice.
-        ("+1 -1 -7", FAIL, FAIL),  # Nobody sent it.
-        ("+1! -1 -", PASS, PASS),
-        ("+1! +2 -2 -", PASS, PASS),  # It was not acknowledged.
-        ("+1 +2 -1", UNKNOWN, UNKNOWN),  # It may be in the queue yet.
-        ("+1 +2 -1 -? -", UNKNOWN, UNKNOWN),  # The unanswered dequeue may have taken it.
-        ("+1 +2 +3 -1 -? -", FAIL, FAIL),  # But not both.
-        ("+1 +2", UNKNOWN, UNKNOWN),
-        ("+1! -", UNKNOWN, UNKNOWN),
+        ("+1 +2 -1 -2", "pass", "pass"),
+        ("+1 +2 -1 -", "fail", "fail"),  # Lost.
+        ("+1 +2 -2 -1", "pass", "fail"),  # Out of order.
+        ("+1 -1 -1", "pass", "fail"),  # Delivered twice.
+        ("+1 +1 -1 -1", "pass", "pass"),  # Sent twice.
+        ("+1 -1 -7", "fail", "fail"),  # No client sent 7.
+        ("+1! -1 -", "pass", "pass"),
+        ("+1! +2 -2 -", "pass", "pass"),  # It was not acknowledged.
+        ("+1 +2 -1", "unknown", "unknown"),  # 2 may still be queued.
+        ("+1 +2 -1 -? -", "unknown", "unknown"),  # The unanswered dequeue may have taken it.
+        ("+1 +2 +3 -1 -? -", "fail", "fail"),  # One unanswered dequeue cannot explain two missing messages.
+        ("+1 +2", "unknown", "unknown"),
+        ("+1! -", "unknown", "unknown"),
     ],
 )
 def test_exactly_the_acknowledged_messages_must_arrive(text, total, fifo):
@@ -46,12 +44,12 @@ def test_exactly_the_acknowledged_messages_must_arrive(text, total, fifo):
 
 def test_a_drain_receives_all_that_is_left():
     story = queue("+1 +2 +3 -1")
-    assert judge_check("total-queue", story.call("drain", 90, 95, result=[2, 3]).recording()).valid == PASS
-    assert judge_check("total-queue", story.call("drain", 96, 99, result=[]).recording()).valid == PASS
-    assert judge_check("total-queue", queue("+1 +2").call("drain", 90, 95, result=[2]).recording()).valid == FAIL
+    assert story.call("drain", 90, 95, result=[2, 3]).check("total-queue").valid == "pass"
+    assert story.call("drain", 96, 99, result=[]).check("total-queue").valid == "pass"
+    assert queue("+1 +2").call("drain", 90, 95, result=[2]).check("total-queue").valid == "fail"
 
 
 def test_a_queue_that_fails_says_how_many_messages_it_lost():
-    checked = judge_check("total-queue", queue("+1 +2 +3 -1 -").recording())
-    assert checked.why == "2 of 3 acknowledged messages never came out of the queue."
-    assert checked.counts["lost"] == 2
+    result = queue("+1 +2 +3 -1 -").check("total-queue")
+    assert result.why == "2 of 3 acknowledged messages never came out of the queue."
+    assert result.counts["lost"] == 2

@@ -2,7 +2,7 @@
 
 import pytest
 
-LEADER_DIES_LATE = """
+LATE_LEADER_CRASH = """
 name = "late-crash"
 duration = "{duration}"
 [system]
@@ -19,22 +19,22 @@ at = "{at}"
 restart_after = "100ms"
 """
 
-AS_IN_PRODUCTION = {
+LONG_TIMEOUTS = {
     "raft-election": 'heartbeat = "100ms", election_timeout_min = "2s", election_timeout_max = "4s"',
     "bully": 'heartbeat = "500ms", suspect = "3s", answer_timeout = "1s"',
     "primary-backup": 'heartbeat = "500ms", suspect = "5s", request_timeout = "3s"',
 }
 
 
-@pytest.mark.parametrize("pattern", AS_IN_PRODUCTION)
-def test_a_system_with_long_timeouts_gets_the_time_that_they_need(pattern, simulate):
-    options = f"options = {{ {AS_IN_PRODUCTION[pattern]} }}"
-    text = LEADER_DIES_LATE.format(duration="15s", at="14800ms", pattern=pattern, options=options)
+@pytest.mark.parametrize("pattern", LONG_TIMEOUTS)
+def test_long_timeouts_extend_the_time_to_recover(pattern, simulate):
+    options = f"options = {{ {LONG_TIMEOUTS[pattern]} }}"
+    text = LATE_LEADER_CRASH.format(duration="15s", at="14800ms", pattern=pattern, options=options)
     assert simulate(text, seed=1).verdict == "pass"
 
 
 def test_short_grace_period_does_not_fail(simulate):
-    text = LEADER_DIES_LATE.format(duration="2s", at="1800ms", pattern="raft-election", options="")
+    text = LATE_LEADER_CRASH.format(duration="2s", at="1800ms", pattern="raft-election", options="")
     assert simulate(text, seed=1).verdict == "pass"
     run = simulate(text, seed=1, overrides=['grace="0s"'])
     assert run.verdict == "pass", "the runner waits until the system serves again"

@@ -7,31 +7,33 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
 
-REFUSED = '@500 n1 decided gid=c1-1 decision=abort cause="business-refusal"'
+OPTIONS = {"accounts": 3, "balance": 100}
+SENT_MS, REFUSED_MS, ANSWERED_MS = 400, 500, 600
+REFUSED = f'@{REFUSED_MS} n1 decided gid=c1-1 decision=abort cause="business-refusal"'
 RESERVED = 'n2 prepared gid=g effects={"a0":-60}'
 MOVED = f"{RESERVED}; n2 committed gid=g"
 
 
 def verdict(events: str, amount: int, value: dict | None = None, **options) -> str:
-    story = Story(events, options={"accounts": 3, "balance": 100} | options)
-    asked = {"from": "a0", "to": "a1", "amount": amount} | (value or {})
-    story.call("transfer", 400, 600, "fail:abort", value=asked)
-    return str(judge_check("refusals-justified", story.recording()).valid)
+    story = Story(events, options=OPTIONS | options)
+    transfer = {"from": "a0", "to": "a1", "amount": amount} | (value or {})
+    story.call("transfer", SENT_MS, ANSWERED_MS, "fail:abort", value=transfer)
+    return str(story.check("refusals-justified").valid)
 
 
 @pytest.mark.parametrize(
     ("events", "amount", "expected"),
     [
-        (REFUSED, 100, "fail"),  # Exactly what is there.
+        (REFUSED, 100, "fail"),  # The balance is just enough.
         (REFUSED, 101, "pass"),
         (f"@100 {MOVED}; {REFUSED}", 40, "fail"),
         (f"@100 {MOVED}; {REFUSED}", 41, "pass"),
-        (f"@450 {MOVED}; {REFUSED}", 41, "pass"),  # Meanwhile.
-        (f"{REFUSED}; @550 {MOVED}", 41, "fail"),  # Afterwards.
-        (f"@100 {RESERVED}; {REFUSED}", 41, "pass"),  # It may be gone.
-        (f"@100 {RESERVED}; n2 aborted gid=g; {REFUSED}", 41, "fail"),  # It is not.
+        (f"@450 {MOVED}; {REFUSED}", 41, "pass"),  # Debited during the request.
+        (f"{REFUSED}; @550 {MOVED}", 41, "fail"),  # Debited after the refusal.
+        (f"@100 {RESERVED}; {REFUSED}", 41, "pass"),  # Reserved money is unavailable.
+        (f"@100 {RESERVED}; n2 aborted gid=g; {REFUSED}", 41, "fail"),  # The reservation was released.
         (REFUSED.replace("business-refusal", "lock-timeout"), 1, "pass"),
-        (f"!n2 started lost_syncs=1; {REFUSED}", 1, "pass"),  # Nobody knows what it held.
+        (f"!n2 started lost_syncs=1; {REFUSED}", 1, "pass"),  # The balance is unknown after data loss.
     ],
 )
 def test_low_balance_justifies_a_refusal(events, amount, expected):
@@ -39,9 +41,9 @@ def test_low_balance_justifies_a_refusal(events, amount, expected):
 
 
 def test_delayed_commit_may_justify_a_refusal():
-    story = Story(f"{REFUSED}; @900 {MOVED}", options={"accounts": 3, "balance": 100})
+    story = Story(f"{REFUSED}; @900 {MOVED}", options=OPTIONS)
     recording = story.call(
-        "transfer", 400, 600, "fail:abort", value={"from": "a0", "to": "a1", "amount": 41}
+        "transfer", SENT_MS, ANSWERED_MS, "fail:abort", value={"from": "a0", "to": "a1", "amount": 41}
     ).recording()
     for event in recording.events[1:]:
         event.incarnation = 1  # Emitted before the restart, and sent after it.
@@ -60,14 +62,16 @@ def test_poor_guarantor_justifies_a_refusal(taken, expected):
 
 
 def test_refusal_without_a_request_is_ignored():
-    story = Story(REFUSED, options={"accounts": 3, "balance": 100})
-    story.call("transfer", 600, 700, "fail:abort", value={"from": "a0", "to": "a1", "amount": 1})
-    assert judge_check("refusals-justified", story.recording()).valid == "pass"
+    story = Story(REFUSED, options=OPTIONS)
+    story.call(
+        "transfer", REFUSED_MS + 100, REFUSED_MS + 200, "fail:abort", value={"from": "a0", "to": "a1", "amount": 1}
+    )
+    assert story.check("refusals-justified").valid == "pass"
 
 
 def test_lost_data_justifies_any_refusal():
-    story = Story(REFUSED, options={"accounts": 3, "balance": 100})
-    story.call("transfer", 400, 600, "fail:abort", value={"from": "a0", "to": "a1", "amount": 1})
+    story = Story(REFUSED, options=OPTIONS)
+    story.call("transfer", SENT_MS, ANSWERED_MS, "fail:abort", value={"from": "a0", "to": "a1", "amount": 1})
     recording = story.recording()
     recording.events.insert(0, Event(time=1, node="n2", role=RUNNER, event="started", fields={"wiped": True}))
     result = judge_check("refusals-justified", recording)

@@ -2,15 +2,14 @@
 
 import pytest
 
-from chaosctl.verdict.decide import judge_check
-from tests.checkers.stories import Story
+from tests.checkers.stories import END_MS, Story
 
-PARTS = {"storefront": ("n1", "n2"), "stock": ("n2", "n3"), "till": ("n3",)}
+PLACEMENT = {"storefront": ("n1", "n2"), "stock": ("n2", "n3"), "till": ("n3",)}
 
 
-def told(orders: str, books: dict | None = None, sales: dict | None = None, charges: dict | None = None) -> Story:
-    """Orders as `1:0` (number 1, item 0), `2:0?` where nobody was told; books and the like by node."""
-    story = Story(placement=PARTS, options={"units": 3, "expiry": 0.3})
+def shop(orders: str, books: dict | None = None, sales: dict | None = None, charges: dict | None = None) -> Story:
+    """Parse orders: `1:0` is order 1 for item 0, and `2:0?` is indeterminate. Final reads are given per node."""
+    story = Story(placement=PLACEMENT, options={"units": 3, "expiry": 0.3})
     for at, words in enumerate(orders.split()):
         number, _, item = words.rstrip("?").partition(":")
         value = {"number": int(number), "item": int(item)}
@@ -19,20 +18,20 @@ def told(orders: str, books: dict | None = None, sales: dict | None = None, char
     for f, answers in (("books", books), ("sales", sales), ("charges", charges)):
         for node, rows in (answers or {}).items():
             missing = rows is None
-            story.call(f, 9000, 9001, "fail:timeout" if missing else "ok", node=node, result=rows, final=True)
+            story.call(f, END_MS, END_MS + 1, "fail:timeout" if missing else "ok", node=node, result=rows, final=True)
     return story
 
 
 BOOKS = [[1, 0, "filled"], [2, 0, "refused"]]
-RIGHT = {
+CONSISTENT = {
     "books": {"n1": BOOKS, "n2": BOOKS},
     "sales": {"n2": [], "n3": [[1, 0]]},
     "charges": {"n3": [1]},
 }
 
 
-def verdict(check: str, orders: str = "1:0 2:0", **others) -> str:
-    return str(judge_check(check, told(orders, **(RIGHT | others)).recording()).valid)
+def verdict(check: str, orders: str = "1:0 2:0", **final_reads) -> str:
+    return str(shop(orders, **(CONSISTENT | final_reads)).check(check).valid)
 
 
 @pytest.mark.parametrize("check", ["orders-kept", "orders-settled", "sold-once", "never-oversold"])
@@ -45,8 +44,8 @@ def test_consistent_books_pass(check):
     [
         ("1:0 2:0 3:1", {"n1": BOOKS, "n2": BOOKS}, "fail"),
         ("1:0 2:0", {"n1": BOOKS, "n2": BOOKS[:1]}, "fail"),  # One storefront has lost it.
-        ("1:0 2:1", {"n1": BOOKS, "n2": BOOKS}, "fail"),  # Of another item.
-        ("1:0 2:0 3:1?", {"n1": BOOKS, "n2": BOOKS}, "pass"),  # Nobody was told of it.
+        ("1:0 2:1", {"n1": BOOKS, "n2": BOOKS}, "fail"),  # The item differs.
+        ("1:0 2:0 3:1?", {"n1": BOOKS, "n2": BOOKS}, "pass"),  # Order 3 was not acknowledged.
         ("1:0 2:0", {"n1": None, "n2": None}, "unknown"),
         ("1:0? 2:0?", {"n1": BOOKS, "n2": BOOKS}, "unknown"),
     ],
@@ -56,11 +55,11 @@ def test_acknowledged_orders_are_in_all_books(orders, books, expected):
 
 
 @pytest.mark.parametrize(
-    ("others", "expected"),
+    ("final_reads", "expected"),
     [
         ({"books": {"n1": BOOKS, "n2": [[1, 0, "pending"], [2, 0, "refused"]]}}, "fail"),
         ({"books": {"n1": BOOKS, "n2": BOOKS[:1]}}, "fail"),
-        ({"books": {"n1": BOOKS[1:], "n2": BOOKS[1:]}}, "fail"),  # Sold and charged for nobody.
+        ({"books": {"n1": BOOKS[1:], "n2": BOOKS[1:]}}, "fail"),  # A sale without an order.
         ({"sales": {"n2": [], "n3": []}}, "fail"),  # Filled, and not sold.
         ({"charges": {"n3": []}}, "fail"),
         ({"sales": {"n2": [[2, 0]], "n3": [[1, 0]]}}, "fail"),  # Refused, and sold.
@@ -69,22 +68,22 @@ def test_acknowledged_orders_are_in_all_books(orders, books, expected):
         ({"books": {"n1": BOOKS, "n2": None}}, "unknown"),
     ],
 )
-def test_parts_agree_on_every_order(others, expected):
-    assert verdict("orders-settled", **others) == expected
+def test_parts_agree_on_every_order(final_reads, expected):
+    assert verdict("orders-settled", **final_reads) == expected
 
 
 @pytest.mark.parametrize(
-    ("others", "expected"),
+    ("final_reads", "expected"),
     [
         ({"sales": {"n2": [[1, 0]], "n3": [[1, 0]]}}, "fail"),
         ({"sales": {"n3": [[1, 0], [1, 0]]}}, "fail"),
         ({"charges": {"n3": [1, 1]}}, "fail"),
         ({"sales": {"n3": []}}, "unknown"),
-        ({"sales": {"n2": [[2, 0]], "n3": [[1, 0]]}}, "pass"),  # Another check's affair.
+        ({"sales": {"n2": [[2, 0]], "n3": [[1, 0]]}}, "pass"),  # `orders-settled` finds this one.
     ],
 )
-def test_no_order_is_sold_or_charged_twice(others, expected):
-    assert verdict("sold-once", **others) == expected
+def test_no_order_is_sold_or_charged_twice(final_reads, expected):
+    assert verdict("sold-once", **final_reads) == expected
 
 
 @pytest.mark.parametrize(("sold", "expected"), [(3, "pass"), (4, "fail")])
@@ -100,18 +99,18 @@ LEVELS = "@1 n3 stocked item=0 left=3; @1000 n3 sold order=1 item=0 left=2; @200
     ("at", "left", "expected"),
     [
         (500, 3, "pass"),
-        (1200, 3, "pass"),  # Not so any longer, but 0.2 s ago.
+        (1200, 3, "pass"),  # Stale for 0.2 s, within the expiry.
         (1200, 2, "pass"),
-        (1400, 3, "fail"),  # It is over for 0.4 s.
-        (1400, 1, "fail"),  # It is not so yet.
-        (1400, 7, "fail"),  # It never was.
-        (1995, 1, "pass"),  # It came to be so while the customer waited.
+        (1400, 3, "fail"),  # Stale for 0.4 s.
+        (1400, 1, "fail"),  # A future level.
+        (1400, 7, "fail"),  # A level that never existed.
+        (1995, 1, "pass"),  # The level changed during the request.
     ],
 )
 def test_cached_levels_expire(at, left, expected):
-    story = Story(LEVELS, placement=PARTS, options={"expiry": 0.3})
+    story = Story(LEVELS, placement=PLACEMENT, options={"expiry": 0.3})
     story.call("browse", at, at + 10, value=0, result={"item": 0, "left": {"n3": left}})
-    assert judge_check("soft-state-bounded", story.recording()).valid == expected
+    assert story.check("soft-state-bounded").valid == expected
 
 
 @pytest.mark.parametrize(
@@ -122,7 +121,7 @@ def test_cached_levels_expire(at, left, expected):
     ],
 )
 def test_refusal_needs_empty_stocks(left, expected):
-    story = told("1:0 2:0", **RIGHT).events(
+    story = shop("1:0 2:0", **CONSISTENT).events(
         f"@1 n2 stocked item=0 left=0; {left}; @200 n1 settled order=2 status=refused"
     )
-    assert judge_check("orders-settled", story.recording()).valid == expected
+    assert story.check("orders-settled").valid == expected

@@ -3,62 +3,63 @@
 import pytest
 
 from chaosctl.catalogue import load_pattern
-from chaosctl.verdict.decide import judge_check
 from tests.checkers.stories import Story
 from tests.mutants.single_faults import PATTERNS
-
-PASS, FAIL, UNKNOWN = "pass", "fail", "unknown"
 
 DECIDED, REJECTED = "n1 decided gid=g decision=commit", "n1 decided gid=g decision=abort"
 
 
 def verdict_on(pattern, events):
-    """Return what the check says of events, by the states of a pattern that ships."""
+    """Check events against the state table of a built-in pattern."""
     story = Story(events, states=dict(load_pattern(pattern).states))
-    return str(judge_check("monotone-states", story.recording()).valid)
+    return str(story.check("monotone-states").valid)
 
 
 @pytest.mark.parametrize(
     ("pattern", "events", "verdict"),
     [
-        ("two-phase-commit", f"n1 began gid=g; n2 prepared gid=g; {DECIDED}; n2 committed gid=g; n1 ended gid=g", PASS),
-        ("two-phase-commit", "n2 prepared gid=g; n2 aborted gid=g; n2 prepared gid=g; n2 aborted gid=g", PASS),
-        ("two-phase-commit", "n2 prepared gid=g; n2 aborted gid=g; n2 prepared gid=g; n2 committed gid=g", FAIL),
-        ("two-phase-commit", "n2 prepared gid=g; n2 committed gid=g; n2/1 aborted gid=g", FAIL),
-        ("two-phase-commit", "n2 prepared gid=g; n2 committed gid=g; n2/1 prepared gid=g", FAIL),
-        ("two-phase-commit", "n2 committed gid=g; n3 aborted gid=g", PASS),  # atomic-commit's affair
-        ("two-phase-commit", "n2 committed gid=g; n2 aborted gid=h", PASS),  # another's
-        ("two-phase-commit", f"{REJECTED}; {DECIDED}", FAIL),
-        ("two-phase-commit", f"{DECIDED}; n1/1 ended gid=g; n1/2 ended gid=g", PASS),  # that it was over got lost
-        ("two-phase-commit", "n1 ended gid=g; n1 began gid=g", FAIL),  # a gid that was given away twice
-        ("two-phase-commit", "n2 voted_no gid=g; n2 prepared gid=g; n2 committed gid=g", PASS),  # a row was locked
-        ("two-phase-commit", "n2 voted_no gid=g", UNKNOWN),  # no state at all
-        ("tcc", "n2 prepared gid=g; n2 committed gid=g", PASS),
-        ("tcc", "n2 prepared gid=g; n2 aborted gid=g", PASS),
-        ("tcc", "n2 prepared gid=g; n2 aborted gid=g; n2 prepared gid=g", FAIL),  # a Try after its Cancel
-        ("tcc", "n2 empty_rollback gid=g; n2 prepared gid=g", FAIL),
-        ("tcc", "n2 prepared gid=g; n2 aborted gid=g; n2 committed gid=g", FAIL),  # a Confirm after a Cancel
-        ("tcc", "n2 prepared gid=g; n2 committed gid=g; n2 committed gid=g", FAIL),
-        ("tcc", f"n1 began gid=g; {REJECTED}; n1/1 ended gid=g; {REJECTED.replace('n1', 'n1/2')}", PASS),
-        ("tcc", f"{DECIDED}; n1 ended gid=g; {REJECTED}", FAIL),
-        ("saga", "n2 committed gid=g; n2 committed gid=g/back", PASS),
-        ("saga", "n2 committed gid=g/back; n2 committed gid=g", FAIL),
-        ("saga", "n2 empty_rollback gid=g; n2 committed gid=g", FAIL),  # a step after its compensation
-        ("saga", "n2 committed gid=g; n2 committed gid=g/back; n2 committed gid=g/back", FAIL),
-        ("saga", f"{DECIDED}; {REJECTED}", FAIL),
-        ("outbox", "n1 committed gid=g; n2 refused gid=g; n1 committed gid=g/back", PASS),
-        ("outbox", "n2 refused gid=g; n2 committed gid=g", FAIL),
-        ("outbox", "n2 committed gid=g; n2 committed gid=g/damage; n2 committed gid=g/again1", PASS),  # repaired
-        ("message-transaction", "n1 message_stored message=g; n1 message_done message=g", PASS),
-        ("message-transaction", "n1 message_done message=g; n1 message_done message=g", FAIL),  # over, and there again
-        ("message-transaction", "n1 message_done message=g; n1 dead_lettered message=g gid=g", FAIL),
+        (
+            "two-phase-commit",
+            f"n1 began gid=g; n2 prepared gid=g; {DECIDED}; n2 committed gid=g; n1 ended gid=g",
+            "pass",
+        ),
+        ("two-phase-commit", "n2 prepared gid=g; n2 aborted gid=g; n2 prepared gid=g; n2 aborted gid=g", "pass"),
+        ("two-phase-commit", "n2 prepared gid=g; n2 aborted gid=g; n2 prepared gid=g; n2 committed gid=g", "fail"),
+        ("two-phase-commit", "n2 prepared gid=g; n2 committed gid=g; n2/1 aborted gid=g", "fail"),
+        ("two-phase-commit", "n2 prepared gid=g; n2 committed gid=g; n2/1 prepared gid=g", "fail"),
+        ("two-phase-commit", "n2 committed gid=g; n3 aborted gid=g", "pass"),  # `atomic-commit` finds this one.
+        ("two-phase-commit", "n2 committed gid=g; n2 aborted gid=h", "pass"),  # Another transaction.
+        ("two-phase-commit", f"{REJECTED}; {DECIDED}", "fail"),
+        ("two-phase-commit", f"{DECIDED}; n1/1 ended gid=g; n1/2 ended gid=g", "pass"),  # A crash lost the end record.
+        ("two-phase-commit", "n1 ended gid=g; n1 began gid=g", "fail"),  # A reused gid.
+        ("two-phase-commit", "n2 voted_no gid=g; n2 prepared gid=g; n2 committed gid=g", "pass"),  # A row was locked.
+        ("two-phase-commit", "n2 voted_no gid=g", "unknown"),  # No state at all.
+        ("tcc", "n2 prepared gid=g; n2 committed gid=g", "pass"),
+        ("tcc", "n2 prepared gid=g; n2 aborted gid=g", "pass"),
+        ("tcc", "n2 prepared gid=g; n2 aborted gid=g; n2 prepared gid=g", "fail"),  # A Try after its Cancel.
+        ("tcc", "n2 empty_rollback gid=g; n2 prepared gid=g", "fail"),
+        ("tcc", "n2 prepared gid=g; n2 aborted gid=g; n2 committed gid=g", "fail"),  # A Confirm after a Cancel.
+        ("tcc", "n2 prepared gid=g; n2 committed gid=g; n2 committed gid=g", "fail"),
+        ("tcc", f"n1 began gid=g; {REJECTED}; n1/1 ended gid=g; {REJECTED.replace('n1', 'n1/2')}", "pass"),
+        ("tcc", f"{DECIDED}; n1 ended gid=g; {REJECTED}", "fail"),
+        ("saga", "n2 committed gid=g; n2 committed gid=g/back", "pass"),
+        ("saga", "n2 committed gid=g/back; n2 committed gid=g", "fail"),
+        ("saga", "n2 empty_rollback gid=g; n2 committed gid=g", "fail"),  # A step after its compensation.
+        ("saga", "n2 committed gid=g; n2 committed gid=g/back; n2 committed gid=g/back", "fail"),
+        ("saga", f"{DECIDED}; {REJECTED}", "fail"),
+        ("outbox", "n1 committed gid=g; n2 refused gid=g; n1 committed gid=g/back", "pass"),
+        ("outbox", "n2 refused gid=g; n2 committed gid=g", "fail"),
+        ("outbox", "n2 committed gid=g; n2 committed gid=g/damage; n2 committed gid=g/again1", "pass"),  # Repaired.
+        ("message-transaction", "n1 message_stored message=g; n1 message_done message=g", "pass"),
+        ("message-transaction", "n1 message_done message=g; n1 message_done message=g", "fail"),  # Finished twice.
+        ("message-transaction", "n1 message_done message=g; n1 dead_lettered message=g gid=g", "fail"),
         (
             "message-transaction",
             "n1 dead_lettered message=g gid=g; n1 message_stored message=g; n1 message_done message=g",
-            PASS,  # an operator had it delivered again
+            "pass",  # An operator had it delivered again.
         ),
-        ("message-transaction", "n2 decided gid=g decision=abort; n2 decided gid=g decision=commit", FAIL),
-        ("single", "n1 decided gid=g decision=abort", UNKNOWN),  # which declares no states
+        ("message-transaction", "n2 decided gid=g decision=abort; n2 decided gid=g decision=commit", "fail"),
+        ("single", "n1 decided gid=g decision=abort", "unknown"),  # This pattern has no state table.
     ],
 )
 def test_states_follow_the_table(pattern, events, verdict):
@@ -67,25 +68,25 @@ def test_states_follow_the_table(pattern, events, verdict):
 
 def test_emission_order_counts():
     story = Story("n2 prepared gid=g; n2 committed gid=g", states=dict(load_pattern("tcc").states))
-    assert judge_check("monotone-states", story.again(-2).recording()).valid == PASS  # Told once more, after a restart.
+    assert story.again(-2).check("monotone-states").valid == "pass"  # Resent after a restart.
 
 
 def test_disk_loss_affects_only_its_node():
     back = "n2 aborted gid=g; n2/1 committed gid=g"
-    assert verdict_on("tcc", f"!n2 started lost_syncs=1; {back}") == UNKNOWN
-    assert verdict_on("tcc", f"!n3 started lost_syncs=1; {back}") == FAIL
+    assert verdict_on("tcc", f"!n2 started lost_syncs=1; {back}") == "unknown"
+    assert verdict_on("tcc", f"!n3 started lost_syncs=1; {back}") == "fail"
 
 
 def test_each_role_has_its_own_history():
     events = f"n1 began gid=g; n1 prepared gid=g; {DECIDED}; n1 committed gid=g; n1 ended gid=g"
-    assert verdict_on("two-phase-commit", events) == PASS
+    assert verdict_on("two-phase-commit", events) == "pass"
 
 
 def test_evidence_shows_both_states():
     story = Story("@100 n2 aborted gid=g; @200 n2/1 committed gid=g", states=dict(load_pattern("tcc").states))
-    finding = judge_check("monotone-states", story.recording())
-    assert finding.why == "n2 reported g as aborted, and later as committed."
-    assert [one.text for one in finding.evidence] == [
+    result = story.check("monotone-states")
+    assert result.why == "n2 reported g as aborted, and later as committed."
+    assert [item.text for item in result.evidence] == [
         "n2 reported g as aborted at 0.100 s",
         "n2 (after restart 1) reported g as committed at 0.200 s",
     ]

@@ -2,22 +2,21 @@
 
 import pytest
 
-from chaosctl.verdict.decide import judge_check
-from tests.checkers.stories import Story
+from tests.checkers.stories import END_MS, Story
 
 
-def story(*operations, final=None, **others):
-    """Tell operations (f, value, outcome) one after another, and what n1 and n2 say of key 0 in the end."""
-    told = Story(**others)
+def updates(*operations, final=None, **others):
+    """Build consecutive operations (f, value, outcome) on key 0, and the final read of each node."""
+    story = Story(**others)
     for number, (f, value, outcome) in enumerate(operations):
-        told.call(f, 100 * number, 100 * number + 5, outcome, value=[0, value], result=[0, value])
+        story.call(f, 100 * number, 100 * number + 5, outcome, value=[0, value], result=[0, value])
     for node, value in (final or {}).items():
-        told.call("read", 10_000, 10_005, node=node, value=[0, None], result=[0, value], final=True)
-    return told
+        story.call("read", END_MS, END_MS + 5, node=node, value=[0, None], result=[0, value], final=True)
+    return story
 
 
 def verdict(check, *operations, **others):
-    return judge_check(check, story(*operations, **others).recording()).valid
+    return updates(*operations, **others).check(check).valid
 
 
 @pytest.mark.parametrize(
@@ -54,22 +53,22 @@ def test_counter_is_within_its_bounds(operations, final, expected):
 
 
 @pytest.mark.parametrize(
-    ("told", "final", "expected"),
+    ("events", "final", "expected"),
     [
         ("n1 replaced key=0 value=1 values=[]; n2 replaced key=0 value=2 values=[1]", 2, "pass"),
         ("n1 replaced key=0 value=1 values=[]; n2 replaced key=0 value=2 values=[]", 2, "fail"),
         ("n1 replaced key=0 value=1 values=[]; n2 replaced key=0 value=2 values=[]", {"siblings": [1, 2]}, "pass"),
-        ("", 2, "unknown"),  # The store does not tell.
+        ("", 2, "unknown"),  # The store reports no replacements.
     ],
 )
-def test_write_stays_unless_replaced(told, final, expected):
+def test_write_stays_unless_replaced(events, final, expected):
     writes = [("write", 1, "ok"), ("write", 2, "ok")]
-    assert verdict("no-lost-update", *writes, events=told, final={"n1": final}) == expected
+    assert verdict("no-lost-update", *writes, events=events, final={"n1": final}) == expected
 
 
 def test_update_on_a_crashed_node_is_not_lost():
-    told = story(("add", 1, "ok"), final={"n1": []}, events="@500 !n2 killed")
-    assert judge_check("no-lost-update", told.recording()).valid == "unknown"
+    story = updates(("add", 1, "ok"), final={"n1": []}, events="@500 !n2 killed")
+    assert story.check("no-lost-update").valid == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -77,8 +76,8 @@ def test_update_on_a_crashed_node_is_not_lost():
     [
         ([("add", 1, "ok"), ("remove", 1, "ok")], [], "pass"),
         ([("add", 1, "ok"), ("remove", 1, "ok")], [1], "fail"),
-        ([("add", 1, "info:net-timeout"), ("remove", 1, "ok")], [1], "fail"),  # It was there, or nobody removed it.
-        ([("add", 1, "ok"), ("add", 1, "ok"), ("remove", 1, "ok")], [1], "unknown"),  # Which adding was seen?
+        ([("add", 1, "info:net-timeout"), ("remove", 1, "ok")], [1], "fail"),  # The removal proves the add.
+        ([("add", 1, "ok"), ("add", 1, "ok"), ("remove", 1, "ok")], [1], "unknown"),  # One add may survive.
         ([("add", 1, "ok"), ("remove", 1, "info:net-timeout"), ("remove", 2, "ok")], [1], "unknown"),
     ],
 )
@@ -93,20 +92,20 @@ def test_removed_element_stays_away(operations, final, expected):
         ("n1 stored key=1 version=7; n1 stored key=1 version=8; n1 stored key=1 version=7", "fail"),
         ("n1 stored key=1 version=7; n1 stored key=2 version=8; n1 stored key=1 version=7", "pass"),
         ("n1 stored key=1 version=7; n1 stored key=1 version=8; n2 stored key=1 version=7", "pass"),
-        ("n1 stored key=1 version=7; n1 stored key=1 version=8; n1/1 stored key=1 version=7", "pass"),  # It forgot one.
+        ("n1 stored key=1 version=7; n1 stored key=1 version=8; n1/1 stored key=1 version=7", "pass"),  # A restart.
     ],
 )
 def test_old_version_stays_away(versions, expected):
-    assert judge_check("discarded-for-good", Story(versions).call("read", 1, 2).recording()).valid == expected
+    assert Story(versions).call("read", 1, 2).check("discarded-for-good").valid == expected
 
 
 @pytest.mark.parametrize(
     ("at", "value", "others", "expected"),
     [
         (900, 5, [], "fail"),
-        (100, 5, [], "pass"),  # Before that.
+        (100, 5, [], "pass"),  # Read before it was discarded.
         (900, 6, [], "pass"),
-        (900, 5, ["n2"], "pass"),  # It was carried out there.
+        (900, 5, ["n2"], "pass"),  # n2 received the write too.
     ],
 )
 def test_discarded_write_stays_away(at, value, others, expected):
@@ -114,7 +113,7 @@ def test_discarded_write_stays_away(at, value, others, expected):
     story.call("read", at, at + 1, value=[1, None], result=[1, value], node="n2")
     for node in ["n1", *others]:
         story.message("c1", node, "write", key=1, value=5)
-    assert judge_check("discarded-for-good", story.recording()).valid == expected
+    assert story.check("discarded-for-good").valid == expected
 
 
 @pytest.mark.parametrize(
@@ -124,16 +123,16 @@ def test_discarded_write_stays_away(at, value, others, expected):
         (True, "", "fail"),
         (True, "@300 n1 handed_back home=n3 key=1; n1 handed_back home=n2 key=0", "fail"),
         (True, "@500 !n1 killed", "unknown"),  # It may have the write on disk.
-        (False, "", "pass"),  # It never said that it keeps the write.
+        (False, "", "pass"),  # The hint was not acknowledged.
     ],
 )
 def test_hints_are_delivered(is_confirmed, events, expected):
-    told = Story(events).message("n1", "n1", "hint", home="n3", key="key/0")
+    story = Story(events).message("n1", "n1", "hint", home="n3", key="key/0")
     if is_confirmed:
-        told.message("n1", "n1", "hint_ok")
-    assert judge_check("hints-delivered", told.recording()).valid == expected
+        story.message("n1", "n1", "hint_ok")
+    assert story.check("hints-delivered").valid == expected
 
 
 def test_hint_due_after_the_run_is_not_lost():
-    told = Story(options={"handoff_retry": 10.0}).message("n1", "n1", "hint", home="n3", key="key/0")
-    assert judge_check("hints-delivered", told.message("n1", "n1", "hint_ok").recording()).valid == "unknown"
+    story = Story(options={"handoff_retry": 10.0}).message("n1", "n1", "hint", home="n3", key="key/0")
+    assert story.message("n1", "n1", "hint_ok").check("hints-delivered").valid == "unknown"

@@ -2,15 +2,18 @@
 
 import re
 from collections import defaultdict
+from collections.abc import Iterator
 from pathlib import Path
 from random import Random
-from typing import Any
+from typing import Any, NamedTuple
 
 from chaosctl.history.importing import declare
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
 
-KEYS, MOST_WRITES, LONGEST = 5, 16, 4
+KEYS = 5
+MAX_WRITES_PER_KEY = 16
+MAX_TXN_LENGTH = 4
 
 
 class Serial:
@@ -21,15 +24,15 @@ class Serial:
 
     def begin(self) -> dict[str, Any]:
         """Return a transaction."""
-        return {"asked": []}
+        return {"request": []}
 
     def step(self, txn: dict[str, Any], part: list[Any]) -> None:
         """Take a micro-operation; here nothing is done before the commit."""
-        txn["asked"].append(part)
+        txn["request"].append(part)
 
     def commit(self, txn: dict[str, Any]) -> list[Any] | None:
         """Return the answer; None where the transaction is aborted."""
-        return [self.apply(self.values, *part) for part in txn["asked"]]
+        return [self.apply(self.values, *part) for part in txn["request"]]
 
     def apply(self, values: dict[Any, Any], f: str, key: Any, value: Any) -> list[Any]:
         """Do a micro-operation on a table of values."""
@@ -89,23 +92,30 @@ class Committed(Serial):
 class Generator:
     """Generates micro-operations as Maelstrom does, and retires keys after some writes."""
 
-    def __init__(self, kind: str, random: Random, keys: int = KEYS, most_writes: int = MOST_WRITES) -> None:
-        self.write, self.random, self.most_writes = ("append" if kind == "list-append" else "w"), random, most_writes
+    def __init__(self, kind: str, random: Random, keys: int = KEYS) -> None:
+        self.write = "append" if kind == "list-append" else "w"
+        self.random = random
         self.keys, self.next_key = list(range(keys)), keys
         self.written: dict[int, int] = defaultdict(int)
 
     def txn(self) -> list[list[Any]]:
-        return [self.part() for _ in range(self.random.randint(1, LONGEST))]
+        return [self.part() for _ in range(self.random.randint(1, MAX_TXN_LENGTH))]
 
     def part(self) -> list[Any]:
-        place = self.random.randrange(len(self.keys))
-        key = self.keys[place]
+        index = self.random.randrange(len(self.keys))
+        key = self.keys[index]
         if self.random.random() < 0.5:
             return ["r", key, None]
         self.written[key] += 1
-        if self.written[key] >= self.most_writes:
-            self.keys[place], self.next_key = self.next_key, self.next_key + 1
+        if self.written[key] >= MAX_WRITES_PER_KEY:
+            self.keys[index], self.next_key = self.next_key, self.next_key + 1
         return [self.write, key, self.written[key]]
+
+
+class _Running(NamedTuple):
+    request: list[list[Any]]
+    remaining: Iterator[list[Any]]
+    state: dict[str, Any]
 
 
 class _Rows:
@@ -124,31 +134,30 @@ def history(
 ) -> Recording:
     """Interleave the steps of the clients' transactions at random. Some get no answer."""
     generator, rows = Generator(kind, random, keys), _Rows()
-    under_way: dict[int, tuple[int, list[list[Any]], list[list[Any]], Any]] = {}
+    running: dict[int, _Running] = {}
     processes = list(range(clients))
-    begun = 0
-    while begun < count or under_way:
+    started = 0
+    while started < count or running:
         client = random.randrange(clients)
-        if client not in under_way:
-            if begun < count:
-                asked = generator.txn()
-                rows.add(processes[client], "invoke", asked)
-                under_way[client] = (0, asked, [], store.begin())
-                begun += 1
+        if client not in running:
+            if started < count:
+                request = generator.txn()
+                rows.add(processes[client], "invoke", request)
+                running[client] = _Running(request, iter(request), store.begin())
+                started += 1
             continue
-        place, asked, _done, txn = under_way[client]
-        if place < len(asked):
-            store.step(txn, asked[place])
-            under_way[client] = (place + 1, asked, [], txn)
+        request, remaining, txn = running[client]
+        if part := next(remaining, None):
+            store.step(txn, part)
             continue
-        del under_way[client]
+        del running[client]
         is_lost = random.random() < unanswered
         answer = store.commit(txn) if not is_lost or random.random() < 0.5 else None
         if is_lost:
-            rows.add(processes[client], "info", asked)
+            rows.add(processes[client], "info", request)
             processes[client] += clients
         else:
-            rows.add(processes[client], "fail" if answer is None else "ok", asked if answer is None else answer)
+            rows.add(processes[client], "fail" if answer is None else "ok", request if answer is None else answer)
     return Recording(declare(Path("history"), rows.rows), rows.rows)
 
 
@@ -159,9 +168,12 @@ PART = re.compile(
 
 
 def parse_history(story: str) -> Recording:
-    """Return a history from a story: rows one after another, parted by ";", and what is concurrent by "|".
+    """Parse transactions, each written as `process [outcome]: micro-operations`.
 
-    A process with a star is done with the next row only.
+    +x1     append 1 to list x          x:=1   write 1 to register x
+    x[1,2]  read list x                 x=1    read register x
+    A; B    A ends before B starts      A | B  A and B are concurrent
+    2*:     process 2 is also concurrent with the transactions after the next ";"
     """
     rows = _Rows()
     late: list[tuple[int, str, Any]] = []
@@ -170,21 +182,21 @@ def parse_history(story: str) -> Recording:
         for each in row.split("|"):
             head, _, text = each.partition(":")
             process, _, outcome = head.strip().partition(" ")
-            parts = [_part(found) for found in PART.finditer(text)]
-            asked = [[f, key, None if f == "r" else value] for f, key, value in parts]
+            parts = [_part(match) for match in PART.finditer(text)]
+            request = [[f, key, None if f == "r" else value] for f, key, value in parts]
             number = int(process.removesuffix("*"))
-            rows.add(number, "invoke", asked)
-            (late if process.endswith("*") else ended).append((number, outcome or "ok", asked if outcome else parts))
+            rows.add(number, "invoke", request)
+            (late if process.endswith("*") else ended).append((number, outcome or "ok", request if outcome else parts))
         for done in ended:
             rows.add(*done)
     return Recording(declare(Path("story"), rows.rows), rows.rows)
 
 
-def _part(found: re.Match[str]) -> list[Any]:
-    if found["list"]:
-        return ["append", found["list"], int(found["element"])]
-    if found["read"]:
-        return ["r", found["read"], [int(each) for each in found["elements"].split(",") if each]]
-    if found["set"]:
-        return ["w", found["set"], int(found["value"])]
-    return ["r", found["got"], None if found["answer"] == "null" else int(found["answer"])]
+def _part(match: re.Match[str]) -> list[Any]:
+    if match["list"]:
+        return ["append", match["list"], int(match["element"])]
+    if match["read"]:
+        return ["r", match["read"], [int(each) for each in match["elements"].split(",") if each]]
+    if match["set"]:
+        return ["w", match["set"], int(match["value"])]
+    return ["r", match["got"], None if match["answer"] == "null" else int(match["answer"])]
