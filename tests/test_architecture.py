@@ -137,7 +137,7 @@ def test_every_module_has_a_docstring() -> None:
     assert not [path for path, tree in trees().items() if tree.body and not ast.get_docstring(tree)]
 
 
-def test_no_function_has_more_than_fifty_lines_below_its_parameters() -> None:
+def test_function_bodies_have_at_most_fifty_lines() -> None:
     functions = [
         (str(path), node)
         for path, tree in trees().items()

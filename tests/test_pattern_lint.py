@@ -26,9 +26,9 @@ def violations(source: str) -> list[str]:
     """Return the forbidden constructs in a pattern's source, as "line: reason"."""
     found = []
     for node in ast.walk(ast.parse(source)):
-        what = _violation(node)
-        if what:
-            found.append(f"{node.lineno}: {what}")  # type: ignore[attr-defined]
+        reason = _violation(node)
+        if reason:
+            found.append(f"{node.lineno}: {reason}")  # type: ignore[attr-defined]
     return found
 
 
@@ -38,7 +38,9 @@ def _violation(node: ast.AST) -> str:
     if isinstance(node, ast.Call):
         return _violation_of_call(node)
     if isinstance(node, ast.For | ast.AsyncFor | ast.comprehension) and _is_set(node.iter):
-        return "goes through a set, whose order differs from process to process: sort it" if _ordered(node) else ""
+        return (
+            "goes through a set, whose order differs from process to process: sort it" if _order_matters(node) else ""
+        )
     if isinstance(node, ast.ExceptHandler) and _catches_all(node):
         return "catches BaseException: a crash would not end it"
     return ""
@@ -73,7 +75,7 @@ def _name_of(call: ast.Call) -> str:
     return call.func.id if isinstance(call.func, ast.Name) else getattr(call.func, "attr", "")
 
 
-def _ordered(node: ast.AST) -> bool:
+def _order_matters(node: ast.AST) -> bool:
     """Return whether the order of iteration matters. A comprehension may only feed any() or sum()."""
     return isinstance(node, ast.For | ast.AsyncFor)
 
@@ -90,7 +92,7 @@ def _catches_all(node: ast.ExceptHandler) -> bool:
     return node.type is None or (isinstance(node.type, ast.Name) and node.type.id == "BaseException")
 
 
-FROM_THE_NODE = {"node_id", "nodes", "placement", "options", "store", "database", "broker", "random"}
+NODE_ATTRIBUTES = {"node_id", "nodes", "placement", "options", "store", "database", "broker", "random"}
 TERMS = {"ballot", "term", "epoch", "view"}
 """Attributes that identify a leader's term."""
 
@@ -104,9 +106,13 @@ def racy_sends(source: str, changing: set[str]) -> list[str]:
     found = set()
     for role in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.ClassDef)):
         methods = {each.name: each for each in role.body if isinstance(each, ast.AsyncFunctionDef)}
-        changed = changing - (_assigned(role, {"__init__"}) - _assigned(role, {*methods, *_functions(role)}))
+        reassigned = _attributes_assigned(role, {*methods, *_sync_methods(role)})
+        constant = _attributes_assigned(role, {"__init__"}) - reassigned
+        changed = changing - constant
         for loop in (node for method in methods.values() for node in ast.walk(method) if isinstance(node, ast.For)):
-            awaited = {name for node in ast.walk(loop) if isinstance(node, ast.Await) for name in _read(node.value)}
+            awaited = {
+                name for node in ast.walk(loop) if isinstance(node, ast.Await) for name in _attributes_read(node.value)
+            }
             if awaited:
                 found |= {(line, name) for line, name in _message_attributes(loop) if name in changed}
             for method in (methods[name] for name in awaited if name in methods):
@@ -114,22 +120,22 @@ def racy_sends(source: str, changing: set[str]) -> list[str]:
     return [f"{line}: self.{name} may have changed since the loop began" for line, name in sorted(found)]
 
 
-def _functions(role: ast.ClassDef) -> set[str]:
+def _sync_methods(role: ast.ClassDef) -> set[str]:
     return {each.name for each in role.body if isinstance(each, ast.FunctionDef)} - {"__init__"}
 
 
-def _assigned(tree: ast.AST, methods: set[str] | None = None) -> set[str]:
-    """Return the attributes of `self` that these methods assign (None: all but those that begin an incarnation)."""
+def _attributes_assigned(tree: ast.AST, methods: set[str] | None = None) -> set[str]:
+    """Return the attributes of `self` that these methods assign (by default, all but `__init__` and `start`)."""
     functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
     chosen = [f for f in functions if (f.name in methods if methods else f.name not in {"__init__", "start"})]
-    return {name for function in chosen for name in _of_self(function, ast.Store)}
+    return {name for function in chosen for name in _self_attributes(function, ast.Store)}
 
 
-def _read(tree: ast.AST) -> list[str]:
-    return _of_self(tree, ast.Load)
+def _attributes_read(tree: ast.AST) -> list[str]:
+    return _self_attributes(tree, ast.Load)
 
 
-def _of_self(tree: ast.AST, context: type[ast.expr_context]) -> list[str]:
+def _self_attributes(tree: ast.AST, context: type[ast.expr_context]) -> list[str]:
     nodes = [node for node in ast.walk(tree) if isinstance(node, ast.Attribute) and isinstance(node.ctx, context)]
     return [node.attr for node in nodes if isinstance(node.value, ast.Name) and node.value.id == "self"]
 
@@ -139,13 +145,13 @@ def _message_attributes(tree: ast.AST) -> list[tuple[int, str]]:
     calls = [node for node in ast.walk(tree) if isinstance(node, ast.Call)]
     messages = [call for call in calls if _name_of(call)[:1].isupper()]
     parts = [(call.lineno, part) for call in messages for part in (*call.args, *(each.value for each in call.keywords))]
-    return [(line, name) for line, part in parts for name in _read(part)]
+    return [(line, name) for line, part in parts for name in _attributes_read(part)]
 
 
 @pytest.mark.parametrize("folder", sorted({path.parent for path in PATTERNS}), ids=lambda folder: folder.name)
-def test_loop_that_sends_is_of_one_ballot(folder: Path) -> None:
+def test_patterns_have_no_racy_sends(folder: Path) -> None:
     sources = {path.name: path.read_text() for path in PATTERNS if path.parent == folder}
-    changing = set().union(*(_assigned(ast.parse(source)) for source in sources.values())) - FROM_THE_NODE
+    changing = set().union(*(_attributes_assigned(ast.parse(source)) for source in sources.values())) - NODE_ATTRIBUTES
     found = {name: racy_sends(source, changing) for name, source in sources.items()}
     assert {name: lines for name, lines in found.items() if lines} == {}
 

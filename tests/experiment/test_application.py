@@ -19,7 +19,7 @@ SHOP = ROOT / "examples/shop/outbox.toml"
 
 
 @pytest.mark.parametrize("name", ["shop/outbox", "shop/dual-write", "celery/early-ack", "celery/late-ack"])
-def test_the_copy_in_the_results_is_the_same_experiment(name):
+def test_examples_round_trip(name):
     experiment = load_file(ROOT / f"examples/{name}.toml", catalogue())
     assert load(dump(experiment), catalogue()) == experiment
 

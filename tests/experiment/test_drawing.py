@@ -37,11 +37,15 @@ when = { event = "became_leader" }
 )
 
 
+NAME_WIDTH = len("split")  # All names are equally long.
+MARGIN = NAME_WIDTH + 2
+
+
 def bars(text, catalogue, width):
-    """Return each fault's bar at a width of `width` columns of track, by name."""
-    drawing = draw_schedule(load(text, catalogue), width=width + 7, glyphs=ASCII)
-    rows = [line for line in drawing.splitlines() if line[:5] in {"split", "pulse", "loose", "armed"}]
-    return {row[:5]: row[7:] for row in rows}
+    """Return each fault's bar by name. At a `width` of 40, one second takes 4 columns."""
+    drawing = draw_schedule(load(text, catalogue), width=width + MARGIN, glyphs=ASCII)
+    rows = [line for line in drawing.splitlines() if line[:NAME_WIDTH] in {"split", "pulse", "loose", "armed"}]
+    return {row[:NAME_WIDTH]: row[MARGIN:] for row in rows}
 
 
 def test_bar_covers_the_active_time(catalogue):

@@ -10,10 +10,11 @@ from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.toml import MAX_FILE_BYTES
 from chaosctl.experiment.toml_positions import locate
+from chaosctl.experiment.values import toml_text
 
 HEAD = 'name = "x"\nduration = "10s"\n[system]\npattern = "toy-election"\n'
 
-WHOLE = """\
+VALID = """\
 name = "split"
 duration = "20s"
 
@@ -47,14 +48,14 @@ groups = [["leader", "random"], ["rest"]]
 """
 
 
-def errors_in(text, catalogue, **more):
+def errors_in(text, catalogue, **options):
     with pytest.raises(BadInput) as raised:
-        load(text, catalogue, **more)
+        load(text, catalogue, **options)
     return raised.value.diagnostics
 
 
 def test_valid_file_loads_with_durations_in_seconds(catalogue):
-    experiment = load(WHOLE, catalogue)
+    experiment = load(VALID, catalogue)
     crash, split = experiment.faults
     assert experiment.system.options == {"heartbeat": 0.02, "pauses": [1.0, 120.0]}
     assert (crash.restart_after, crash.when.source, crash.when.nth) == (2.0, "leader", 3)
@@ -64,7 +65,7 @@ def test_valid_file_loads_with_durations_in_seconds(catalogue):
 
 @pytest.mark.parametrize("change", [lambda text: "\ufeff" + text, lambda text: text.replace("\n", "\r\n")])
 def test_bom_and_crlf_are_accepted(change, catalogue):
-    assert load(change(WHOLE).encode(), catalogue) == load(WHOLE, catalogue)
+    assert load(change(VALID).encode(), catalogue) == load(VALID, catalogue)
 
 
 def test_misspelt_kind_hides_no_other_error(catalogue):
@@ -133,7 +134,7 @@ def test_oversized_file_is_rejected(catalogue):
 
 
 @pytest.mark.parametrize(
-    ("target", "pattern", "is_right"),
+    ("target", "pattern", "is_valid"),
     [
         ("leader", "toy-election", True),
         ("leader", "toy-consensus", False),
@@ -146,9 +147,9 @@ def test_oversized_file_is_rejected(catalogue):
         ("c1", "toy-election", False),
     ],
 )
-def test_targets_must_exist(target, pattern, is_right, catalogue):
+def test_targets_must_exist(target, pattern, is_valid, catalogue):
     text = HEAD.replace("toy-election", pattern) + f'[[faults]]\nkind = "crash"\ntarget = "{target}"\n'
-    if is_right:
+    if is_valid:
         assert load(text, catalogue).faults[0].target == target
     else:
         assert [diagnostic.path for diagnostic in errors_in(text, catalogue)] == ["faults[0].target"]
@@ -200,14 +201,14 @@ VALUES = st.recursive(
 @settings(max_examples=300)
 @given(data=st.data())
 def test_errors_for_arbitrary_values_have_a_path(data, catalogue):
-    paths = [path for path in locate(WHOLE).values if len(path) > 0]
+    paths = [path for path in locate(VALID).values if len(path) > 0]
     path = data.draw(st.sampled_from(paths))
     value = data.draw(VALUES)
-    override = f"{dotted(path)}={written(value)}"
+    override = f"{dotted(path)}={valid_toml(value)}"
     try:
-        load(WHOLE, catalogue, overrides=[override])
-    except BadInput as refused:
-        diagnostics = refused.diagnostics
+        load(VALID, catalogue, overrides=[override])
+    except BadInput as error:
+        diagnostics = error.diagnostics
     else:
         diagnostics = []
     assert all(diagnostic.what and diagnostic.path for diagnostic in diagnostics)
@@ -216,16 +217,16 @@ def test_errors_for_arbitrary_values_have_a_path(data, catalogue):
 @pytest.mark.thorough
 @settings(max_examples=200)
 @given(
-    cut=st.tuples(st.integers(0, len(WHOLE)), st.integers(0, 30)),
+    cut=st.tuples(st.integers(0, len(VALID)), st.integers(0, 30)),
     insert=st.sampled_from(["", '"', "[", "=", "\n", "5", "{"]),
 )
 def test_errors_in_damaged_files_point_to_existing_lines(cut, insert, catalogue):
     start, length = cut
-    text = WHOLE[:start] + insert + WHOLE[start + length :]
+    text = VALID[:start] + insert + VALID[start + length :]
     try:
         load(text, catalogue)
-    except BadInput as refused:
-        diagnostics = refused.diagnostics
+    except BadInput as error:
+        diagnostics = error.diagnostics
     else:
         diagnostics = []
     assert all(0 <= diagnostic.line <= len(text.split("\n")) for diagnostic in diagnostics)
@@ -235,9 +236,7 @@ def dotted(path):
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in path).lstrip(".")
 
 
-def written(value):
-    from chaosctl.experiment.values import toml_text  # noqa: PLC0415 - what is tested is the loader
-
+def valid_toml(value):
     text = toml_text(value)
     tomli.loads(f"v = {text}")
     return text

@@ -18,7 +18,7 @@ at = "1s"
 
 
 @pytest.mark.parametrize(
-    ("override", "read"),
+    ("override", "is_applied"),
     [
         ("workload.clients=16", lambda experiment: experiment.workload.clients == 16),
         ("workload.timeout=50ms", lambda experiment: experiment.workload.timeout == 0.05),
@@ -30,8 +30,8 @@ at = "1s"
         ('system."options".retries=7', lambda experiment: experiment.system.options == {"retries": 7}),
     ],
 )
-def test_an_override_replaces_or_adds_a_key(override, read, catalogue):
-    assert read(load(TEXT, catalogue, overrides=[override]))
+def test_an_override_replaces_or_adds_a_key(override, is_applied, catalogue):
+    assert is_applied(load(TEXT, catalogue, overrides=[override]))
 
 
 def test_last_override_wins(catalogue):
@@ -39,7 +39,7 @@ def test_last_override_wins(catalogue):
 
 
 @pytest.mark.parametrize(
-    ("override", "path", "what"),
+    ("override", "path", "message"),
     [
         ("workload.clients=many", "workload.clients", 'whole number from 1 to 10000, not "many"'),
         ("workload.client=16", "workload.client", 'Did you mean "clients"'),
@@ -54,12 +54,12 @@ def test_last_override_wins(catalogue):
         ("a b=3", "", "must look like"),
     ],
 )
-def test_errors_point_to_the_override(override, path, what, catalogue):
+def test_errors_point_to_the_override(override, path, message, catalogue):
     with pytest.raises(BadInput) as raised:
         load(TEXT, catalogue, overrides=[override])
     diagnostic = raised.value.diagnostics[0]
     assert (diagnostic.file, diagnostic.line, diagnostic.path) == (f"--set {override}", 0, path or diagnostic.path)
-    assert what in diagnostic.what
+    assert message in diagnostic.what
 
 
 def test_override_can_fix_the_file(catalogue):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl import catalogue as known
+from chaosctl.catalogue import catalogue
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load
 
@@ -16,11 +16,11 @@ faults = [{ kind = "partition", shape = "bridge" }]
 def threshold(metric, **bounds):
     lines = [f"{key} = {value}" for key, value in bounds.items()]
     text = "\n".join([RAFT, "[[expect.thresholds]]", f'metric = "{metric}"', *lines])
-    return load(text, known.catalogue()).expect.thresholds[0]
+    return load(text, catalogue()).expect.thresholds[0]
 
 
 @pytest.mark.parametrize(
-    ("metric", "written", "number"),
+    ("metric", "text", "number"),
     [
         ("latency-p95", '"50ms"', 50),
         ("latency-p95", "50", 50),
@@ -32,12 +32,12 @@ def threshold(metric, **bounds):
         ("lost-writes", "0", 0),
     ],
 )
-def test_bound_is_converted_to_the_metrics_unit(metric, written, number):
-    assert threshold(metric, max=written).max == pytest.approx(number)
+def test_bound_is_converted_to_the_metrics_unit(metric, text, number):
+    assert threshold(metric, max=text).max == pytest.approx(number)
 
 
 @pytest.mark.parametrize(
-    ("metric", "written", "message"),
+    ("metric", "text", "message"),
     [
         ("availability", "95", "availability is a share"),
         ("availability", '"120%"', "availability is a share"),
@@ -47,9 +47,9 @@ def test_bound_is_converted_to_the_metrics_unit(metric, written, number):
         ("lost-writes", '"5s"', "lost-writes is a number of writes"),
     ],
 )
-def test_unsuitable_bound_is_rejected(metric, written, message):
+def test_unsuitable_bound_is_rejected(metric, text, message):
     with pytest.raises(BadInput, match=message):
-        threshold(metric, min=written)
+        threshold(metric, min=text)
 
 
 @pytest.mark.parametrize(

@@ -18,8 +18,12 @@ S = 1_000_000_000
 MS = 1_000_000
 
 
+WORKLOAD_END = 20
+"""The second at which the workload ends, and all faults with it."""
+
+
 class FakeControl:
-    """Implements faults.control.Control; `calls` are all that faults did to nodes, with the time in seconds."""
+    """Implements faults.control.Control. `calls` logs each action as (seconds, method, node, *arguments)."""
 
     def __init__(self, nodes: int = 5, seed: int = 1) -> None:
         self.nodes = tuple(f"n{number + 1}" for number in range(nodes))
@@ -27,7 +31,7 @@ class FakeControl:
         self.placement = {"voter": self.nodes, "manager": ("n1",), "acceptor": self.nodes[-3:]}
         self.random = Random(seed)
         self.leading: list[str] = []
-        self.dead: set[str] = set()
+        self.down: set[str] = set()
         self.calls: list[tuple[Any, ...]] = []
         self.released: list[tuple[Message, Delivery]] = []
         self.on_start: Callable[[str], None] = lambda _node: None
@@ -53,44 +57,44 @@ class FakeControl:
         self._now_ns = end_ns
 
     def leaders(self) -> list[str]:
-        return [node for node in self.leading if node not in self.dead]
+        return [node for node in self.leading if node not in self.down]
 
     def live(self) -> list[str]:
-        return [node for node in self.nodes if node not in self.dead]
+        return [node for node in self.nodes if node not in self.down]
 
     def fill(self, server: str) -> None:
-        self._called("fill", server)
+        self._log_call("fill", server)
 
     def free(self, server: str) -> None:
-        self._called("free", server)
+        self._log_call("free", server)
 
     def crash(self, node: str) -> None:
-        self._called("crash", node)
-        self.dead.add(node)
+        self._log_call("crash", node)
+        self.down.add(node)
 
     def cut_power(self, node: str) -> None:
-        self._called("cut_power", node)
+        self._log_call("cut_power", node)
 
     def restart(self, node: str, disk: str = "keep", lost: int = 1) -> None:
-        self._called("restart", node, disk, lost)
+        self._log_call("restart", node, disk, lost)
         self.start(node)
 
     def start(self, node: str) -> None:
         """Mark a node as started."""
-        self.dead.discard(node)
+        self.down.discard(node)
         self.on_start(node)
 
     def pause(self, node: str) -> None:
-        self._called("pause", node)
+        self._log_call("pause", node)
 
     def resume(self, node: str) -> None:
-        self._called("resume", node)
+        self._log_call("resume", node)
 
     def tell(self, node: str, body: dict[str, Any]) -> None:
-        self._called("tell", node, body)
+        self._log_call("tell", node, body)
 
     def arm(self, node: str, point: ArmedPoint) -> None:
-        self._called("arm", node, point.name, point.nth, point.action, point.stall)
+        self._log_call("arm", node, point.name, point.nth, point.action, point.stall)
 
     def add_effect(self, effect: Effect) -> None:
         self.network.add_effect(effect)
@@ -103,12 +107,12 @@ class FakeControl:
             return name
         return self.nodes[(int(name[1:]) - 1) % len(self.nodes)] if name.startswith("c") else None
 
-    def _called(self, *what: Any) -> None:
-        self.calls.append((self._now_ns / S, *what))
+    def _log_call(self, *call: Any) -> None:
+        self.calls.append((self._now_ns / S, *call))
 
 
 class FakeRun:
-    """A schedule over a fake control; begun at once. Faults are tables as the file has them."""
+    """A started schedule with a FakeControl. Each fault is a `[[faults]]` table, given as a dict."""
 
     def __init__(
         self,
@@ -116,14 +120,13 @@ class FakeRun:
         nodes: int = 5,
         servers: tuple[str, ...] = (),
         seed: int = 1,
-        load: float = 20.0,
     ) -> None:
         self.control = FakeControl(nodes, seed)
         self.control.servers = servers
         self.rows: list[FaultRow] = []
         self.calls = self.control.calls
         self.calls_when_recorded: list[int] = []
-        self.schedule = Schedule([fault(**table) for table in faults], self.control, self._record, round(load * S))
+        self.schedule = Schedule([fault(**table) for table in faults], self.control, self._record, WORKLOAD_END * S)
         self._numbers = count(1)
         self.control.on_start = self.schedule.saw_start
         self.schedule.begin()
@@ -145,7 +148,7 @@ class FakeRun:
             self.control.leading.insert(0, node)
         self.schedule.saw_event(Event(time=self.control.now_ns(), node=node, event=event))
 
-    def end(self, seconds: float = 20.0) -> "FakeRun":
+    def end(self, seconds: float = WORKLOAD_END) -> "FakeRun":
         """End the workload."""
         self.at(seconds).schedule.end_load()
         return self

@@ -1,4 +1,4 @@
-"""The kinds as tables of the file: what each refuses, in words that help; and that the registry is right."""
+"""Validation and duration of each kind of fault."""
 
 from typing import Any
 
@@ -12,7 +12,7 @@ from tests.faults.fake_run import fault
 
 
 @pytest.mark.parametrize("kind", FAULTS)
-def test_every_kind_is_a_documented_fault_that_carries_its_name(kind: str) -> None:
+def test_every_kind_is_registered_and_documented(kind: str) -> None:
     model = load_fault(kind)
     assert issubclass(model, FaultTable)
     assert model.model_fields["kind"].default == kind
@@ -20,7 +20,7 @@ def test_every_kind_is_a_documented_fault_that_carries_its_name(kind: str) -> No
 
 
 @pytest.mark.parametrize(
-    ("kind", "keys", "words"),
+    ("kind", "keys", "message"),
     [
         ("crash", {}, "needs a `target`"),
         ("crash", {"target": "n1", "disk": "torn-tail"}, "Use lose-tail"),
@@ -44,13 +44,13 @@ def test_every_kind_is_a_documented_fault_that_carries_its_name(kind: str) -> No
         ("bandwidth", {"bytes_per_second": 0}, "greater than or equal to 1"),
     ],
 )
-def test_table_that_makes_no_sense_is_refused_with_what_it_lacks(kind: str, keys: dict[str, Any], words: str) -> None:
-    with pytest.raises(ValidationError) as refused:
+def test_invalid_table_is_rejected_with_a_hint(kind: str, keys: dict[str, Any], message: str) -> None:
+    with pytest.raises(ValidationError) as raised:
         fault(kind, **keys)
-    assert words in str(refused.value)
+    assert message in str(raised.value)
 
 
-def test_aimed_nth_alone_is_written_back_as_that_one() -> None:
+def test_nth_alone_selects_one_message() -> None:
     loss = fault("loss", match={"message": "accept", "nth": 1})
     assert loss == fault("loss", match={"message": "accept", "count": 1})
 
@@ -63,7 +63,7 @@ def test_aimed_nth_alone_is_written_back_as_that_one() -> None:
         ({"kind": "operator", "target": "n1", "command": "promote"}, 0),
     ],
 )
-def test_kind_says_how_long_it_lasts_so_that_what_follows_can_be_planned(table: dict[str, Any], seconds: int) -> None:
+def test_duration_includes_restarts_and_repetitions(table: dict[str, Any], seconds: int) -> None:
     lasts = fault(**table).lasts()
     assert lasts is not None
     assert (lasts.low, lasts.high) == (seconds, seconds)

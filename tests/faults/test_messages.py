@@ -4,8 +4,9 @@ from typing import Any
 
 import pytest
 
-from tests.faults.fake_run import MS, FakeRun
+from tests.faults.fake_run import MS, WORKLOAD_END, FakeRun, S
 
+LATENCY = MS  # Of each link in a FakeRun.
 LOSS = {"kind": "loss"}
 
 
@@ -37,9 +38,7 @@ def lost(run: FakeRun, *sent: tuple[str, ...]) -> list[bool]:
         ({"match": {"to": "c1"}}, ("n1", "c1"), True),
     ],
 )
-def test_fault_affects_the_messages_it_names_and_no_others(
-    keys: dict[str, Any], ends: tuple[str, ...], is_affected: bool
-) -> None:
+def test_fault_affects_only_matching_messages(keys: dict[str, Any], ends: tuple[str, ...], is_affected: bool) -> None:
     assert lost(FakeRun({**LOSS, **keys}), ends) == [is_affected]
 
 
@@ -53,18 +52,18 @@ def test_fault_affects_the_messages_it_names_and_no_others(
         ({"count": 2}, [1, 2]),
     ],
 )
-def test_aimed_fault_affects_the_nth_and_count_from_there_on(match: dict[str, int], affected: list[int]) -> None:
+def test_nth_and_count_select_a_range_of_messages(match: dict[str, int], affected: list[int]) -> None:
     run = FakeRun({**LOSS, "match": {"message": "accept", **match}})
     run.send("n1", "n2", "learn")
     assert [number for number in range(1, 6) if lost(run, ("n1", "n2"))[0]] == affected
 
 
-def test_aimed_fault_counts_each_link_by_itself_if_it_names_roles_at_both_ends() -> None:
+def test_match_with_both_ends_counts_per_link() -> None:
     run = FakeRun({**LOSS, "match": {"from": "voter", "to": "acceptor", "nth": 2}})
     assert lost(run, ("n1", "n3"), ("n1", "n4"), ("n1", "n3"), ("n2", "n3"), ("n1", "n3")) == [0, 0, 1, 0, 0]
 
 
-def test_aimed_fault_of_the_leader_follows_who_leads() -> None:
+def test_match_follows_the_current_leader() -> None:
     run = FakeRun({**LOSS, "match": {"from": "leader", "message": "accept"}})
     run.emit("n2", "became_leader")
     assert lost(run, ("n2", "n3"), ("n1", "n3")) == [True, False]
@@ -72,7 +71,7 @@ def test_aimed_fault_of_the_leader_follows_who_leads() -> None:
     assert lost(run, ("n2", "n3"), ("n1", "n3")) == [False, True]
 
 
-def test_aimed_fault_is_healed_when_there_is_nothing_left_for_it_to_affect() -> None:
+def test_fault_ends_after_its_last_match() -> None:
     run = FakeRun({**LOSS, "match": {"message": "accept", "count": 2}})
     for second in (1, 2, 3):
         run.at(second).send("n1", "n2")
@@ -80,52 +79,52 @@ def test_aimed_fault_is_healed_when_there_is_nothing_left_for_it_to_affect() -> 
     assert run.row("healed").touched == 2
 
 
-def test_fault_that_touched_nothing_says_so() -> None:
+def test_fault_without_matches_counts_zero() -> None:
     run = FakeRun({**LOSS, "match": {"message": "accept"}}, {"kind": "partition", "groups": [["n1"]], "at": "1s"})
     run.at(2).send("n3", "n4", "learn")
     assert [row.touched for row in run.end().rows if row.phase == "healed"] == [0, 0]
 
 
-def test_delay_holds_messages_until_what_it_waits_for_is_sent() -> None:
+def test_delay_holds_messages_until_its_trigger() -> None:
     run = FakeRun({"kind": "delay", "match": {"message": "accept", "to": "n2"}, "until": {"message": "learn"}})
     assert run.send("n1", "n2").held
-    assert run.send("n1", "n3").deliver_at == (MS,)
+    assert run.send("n1", "n3").deliver_at == (LATENCY,)
     run.at(2).send("n3", "n1", "learn")
     [(message, delivery)] = run.control.released
-    assert (message.dest, delivery.deliver_at) == ("n2", (2001 * MS,))
+    assert (message.dest, delivery.deliver_at) == ("n2", (2 * S + LATENCY,))
     assert run.row("healed").touched == 1
 
 
-def test_held_message_goes_on_its_way_at_the_end_of_the_workload_if_nothing_else_has_freed_it() -> None:
+def test_held_message_is_released_when_the_workload_ends() -> None:
     run = FakeRun({"kind": "delay", "match": {"message": "accept", "nth": 1}, "until": {"event": "decided"}})
     run.send("n1", "n2")
     run.at(5)
     assert run.control.released == []
     run.end()
-    assert [delivery.deliver_at for _, delivery in run.control.released] == [(20_001 * MS,)]
+    assert [delivery.deliver_at for _, delivery in run.control.released] == [(WORKLOAD_END * S + LATENCY,)]
 
 
-def test_delay_is_constant_or_drawn_for_each_message_from_its_range() -> None:
+def test_delay_is_constant_or_random_per_message() -> None:
     constant = FakeRun({"kind": "delay", "amount": "50ms"})
-    assert {constant.send("n1", "n2").deliver_at for _ in range(5)} == {(51 * MS,)}
+    assert {constant.send("n1", "n2").deliver_at for _ in range(5)} == {(50 * MS + LATENCY,)}
     ranged = FakeRun({"kind": "delay", "amount": {"random": ["10ms", "20ms"]}})
     times = {ranged.send("n1", "n2").deliver_at[0] for _ in range(20)}
     assert len(times) == 20
-    assert all(11 * MS <= time <= 21 * MS for time in times)
+    assert all(10 * MS + LATENCY <= time <= 20 * MS + LATENCY for time in times)
 
 
 def test_duplicate_arrives_twice() -> None:
-    assert FakeRun({"kind": "duplicate"}).send("n1", "n2").deliver_at == (MS, MS)
+    assert FakeRun({"kind": "duplicate"}).send("n1", "n2").deliver_at == (LATENCY, LATENCY)
 
 
-def test_narrow_link_makes_a_burst_queue() -> None:
+def test_bandwidth_limit_queues_a_burst() -> None:
     run = FakeRun({"kind": "bandwidth", "bytes_per_second": 10_000})
-    assert [run.send("n1", "n2").deliver_at for _ in range(2)] == [(11 * MS,), (21 * MS,)]
+    assert [run.send("n1", "n2").deliver_at for _ in range(2)] == [(10 * MS + LATENCY,), (20 * MS + LATENCY,)]
 
 
-def test_reordering_holds_some_back_for_half_a_window_at_least() -> None:
+def test_reordering_delays_by_at_least_half_a_window() -> None:
     run = FakeRun({"kind": "reorder", "probability": 0.5, "window": "20ms"})
     times = [run.send("n1", "n2").deliver_at[0] for _ in range(100)]
-    held = [time for time in times if time > MS]
+    held = [time for time in times if time > LATENCY]
     assert 30 < len(held) < 70
-    assert 11 * MS <= min(held) < max(held) <= 21 * MS
+    assert 10 * MS + LATENCY <= min(held) < max(held) <= 20 * MS + LATENCY

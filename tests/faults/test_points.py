@@ -1,10 +1,10 @@
-"""Faults at named points: armed beforehand where they must be exact, recorded as armed, applied as they are reached."""
+"""Faults at named points. The schedule arms a point in advance, and applies the fault when a node reaches it."""
 
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
-from tests.faults.fake_run import FakeRun
+from tests.faults.fake_run import WORKLOAD_END, FakeRun
 
 POINT = "voter.vote:pre"
 
@@ -14,19 +14,27 @@ def crash(point: str, **keys: Any) -> dict[str, Any]:
     return {"kind": "crash", "when": when, **keys}
 
 
-def armed(run: FakeRun) -> list[tuple[Any, ...]]:
-    return [call[2:] for call in run.calls if call[1] == "arm"]
+class Armed(NamedTuple):
+    node: str
+    point: str
+    nth: int
+    action: str
+    stall: float
+
+
+def armed(run: FakeRun) -> list[Armed]:
+    return [Armed(*arguments) for _, method, *arguments in run.calls if method == "arm"]
 
 
 @pytest.mark.parametrize("table", [crash("n2/voter.vote:pre#3"), crash(POINT, node="n2", nth=3)])
-def test_crash_at_a_nodes_point_is_armed_there_beforehand(table: dict[str, Any]) -> None:
+def test_crash_is_armed_in_advance(table: dict[str, Any]) -> None:
     run = FakeRun(table)
     assert armed(run) == [("n2", POINT, 3, "crash", 0.0)]
     row = run.row("armed")
     assert (row.targets, row.details) == (["n2"], {"point": "n2/voter.vote:pre#3"})
 
 
-def test_crash_at_a_point_is_applied_under_its_number_when_the_node_says_so() -> None:
+def test_crash_applies_only_at_the_given_node_and_occurrence() -> None:
     run = FakeRun(crash("n2/voter.vote:pre#3", restart_after="1s"))
     run.at(2).schedule.saw_point("n2", POINT, 2)
     run.schedule.saw_point("n1", POINT, 3)
@@ -37,7 +45,7 @@ def test_crash_at_a_point_is_applied_under_its_number_when_the_node_says_so() ->
     assert run.row("healed").touched == 1
 
 
-def test_crash_at_a_point_that_is_never_reached_never_happened() -> None:
+def test_unreached_point_is_reported() -> None:
     assert FakeRun(crash("n2/voter.vote:pre")).end().row("never").why == "its point was never reached"
 
 
@@ -47,29 +55,29 @@ def test_crash_at_the_point_of_a_role_with_one_host_is_exact() -> None:
 
 def test_crash_at_a_point_is_armed_on_each_node_that_the_target_names() -> None:
     run = FakeRun(crash(POINT, target=["n2", "n4"]))
-    assert [(call[0], call[3]) for call in armed(run)] == [("n2", "crash"), ("n4", "crash")]
+    assert [(point.node, point.action) for point in armed(run)] == [("n2", "crash"), ("n4", "crash")]
     run.schedule.saw_point("n4", POINT, 1)
     assert run.row("applied").targets == ["n4"]
 
 
 def test_crash_of_the_first_node_at_a_point_happens_once() -> None:
     run = FakeRun(crash("acceptor.promise:pre"))
-    assert [(call[0], call[3]) for call in armed(run)] == [("n3", "tell"), ("n4", "tell"), ("n5", "tell")]
+    assert [(point.node, point.action) for point in armed(run)] == [("n3", "tell"), ("n4", "tell"), ("n5", "tell")]
     run.schedule.saw_point("n4", "acceptor.promise:pre", 1)
     run.schedule.saw_point("n3", "acceptor.promise:pre", 1)
-    assert run.control.dead == {"n4"}
+    assert run.control.down == {"n4"}
 
 
 def test_point_only_reports_if_another_node_is_to_crash() -> None:
     run = FakeRun(crash("n2/voter.vote:pre", target="n1"))
     assert armed(run) == [("n2", POINT, 1, "tell", 0.0)]
     run.schedule.saw_point("n2", POINT, 1)
-    assert run.control.dead == {"n1"}
+    assert run.control.down == {"n1"}
 
 
-def test_crash_at_a_point_counts_on_over_further_times() -> None:
+def test_repeated_crash_arms_consecutive_occurrences() -> None:
     run = FakeRun(crash("n2/voter.vote:pre", count=2, restart_after="1s"))
-    assert [call[2] for call in armed(run)] == [1, 2]
+    assert [point.nth for point in armed(run)] == [1, 2]
 
 
 def test_leader_is_paused_at_its_point_only_while_it_leads() -> None:
@@ -82,32 +90,32 @@ def test_leader_is_paused_at_its_point_only_while_it_leads() -> None:
     assert run.row("applied").targets == ["n3"]
 
 
-def test_stall_is_armed_for_its_duration_and_counts_as_over_after_it() -> None:
+def test_stall_ends_after_its_duration() -> None:
     run = FakeRun({"kind": "stall", "when": {"point": "n2/voter.vote:pre"}, "duration": "1500ms"})
     assert armed(run) == [("n2", POINT, 1, "stall", 1.5)]
     run.at(2).schedule.saw_point("n2", POINT, 1)
     assert run.end().history() == [(0, "armed"), (2, "applied"), (3.5, "healed")]
     assert run.row("healed").touched == 1
-    assert run.calls == run.calls[:1], "a stalled task needs nobody to stop it or let it go"
+    assert len(run.calls) == 1, "the node stalls and resumes without further calls"
 
 
-def test_node_that_crashes_at_its_point_only_after_the_workload_is_started_again() -> None:
+def test_node_that_crashes_after_the_workload_is_restarted() -> None:
     """It was paused until then, so it read too late that all faults had ended."""
     run = FakeRun(crash("n2/voter.vote:pre")).end()
     run.schedule.saw_point("n2", POINT, 1)
-    assert run.control.dead == {"n2"}
-    run.at(run.control.now_ns() / 1e9 + 1)
-    assert run.control.dead == set()
+    assert run.control.down == {"n2"}
+    run.at(WORKLOAD_END + 1)
+    assert run.control.down == set()
 
 
-def test_any_point_will_do_for_the_node_that_leads_when_the_fault_is_due() -> None:
+def test_wildcard_points_on_one_node_get_distinct_occurrences() -> None:
     run = FakeRun(crash("*", nth=7, target="leader") | {"at": "1s"}, crash("*", nth=7, target="n2") | {"at": "1s"})
     run.emit("n2", "became_leader")
     run.at(1)
     assert armed(run) == [("n2", "*", 7, "crash", 0.0), ("n2", "*", 8, "crash", 0.0)]  # Two crashes, not one.
 
 
-def test_node_that_starts_again_when_the_faults_end_does_not_crash_at_an_armed_point(simulate: Any) -> None:
+def test_final_restart_ignores_armed_points(simulate: Any) -> None:
     text = """
         name = "armed"
         duration = "500ms"
@@ -121,5 +129,5 @@ def test_node_that_starts_again_when_the_faults_end_does_not_crash_at_an_armed_p
         kind = "crash"
         when = { point = "n1/transaction-manager.starts:pre", nth = 2 }
     """
-    deaths = [row for row in simulate(text).finished.recording.events if (row.node, row.event) == ("n1", "killed")]
-    assert len(deaths) == 1
+    crashes = [row for row in simulate(text).finished.recording.events if (row.node, row.event) == ("n1", "killed")]
+    assert len(crashes) == 1

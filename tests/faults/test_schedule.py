@@ -6,15 +6,19 @@ import msgspec
 import pytest
 
 from chaosctl.history.records import FaultRow
-from tests.faults.fake_run import FakeRun
+from tests.faults.fake_run import WORKLOAD_END, FakeRun
 
 PAUSE = {"kind": "pause", "target": "n1"}
-CUT = {"kind": "partition", "groups": [["leader"], ["rest"]]}
+ISOLATE_LEADER = {"kind": "partition", "groups": [["leader"], ["rest"]]}
 LEADER_CRASH = {"kind": "crash", "target": "leader"}
 THIRD_ACCEPT = {"message": "accept", "from": "n1", "nth": 3}
 
 
-def moment(low: str, high: str) -> dict[str, list[str]]:
+def start_times(run: FakeRun, name: str | None = None) -> list[float]:
+    return [time for time, phase in run.history(name) if phase == "applied"]
+
+
+def between(low: str, high: str) -> dict[str, list[str]]:
     return {"random": [low, high]}
 
 
@@ -25,8 +29,8 @@ def test_fault_is_recorded_before_it_is_applied() -> None:
     assert run.calls == [(1.0, "pause", "n1")]
 
 
-def test_fault_without_any_time_begins_at_once_and_ends_with_the_workload() -> None:
-    assert FakeRun(PAUSE).end().history() == [(0, "applied"), (20, "healed")]
+def test_fault_without_times_spans_the_workload() -> None:
+    assert FakeRun(PAUSE).end().history() == [(0, "applied"), (WORKLOAD_END, "healed")]
 
 
 def test_fault_holds_for_its_duration() -> None:
@@ -40,16 +44,16 @@ def test_repeated_fault_happens_count_times() -> None:
 
 def test_repeated_fault_without_a_count_goes_on_until_the_workload_ends() -> None:
     run = FakeRun({**PAUSE, "every": "6s", "duration": "1s"}).end()
-    assert [time for time, phase in run.history() if phase == "applied"] == [0, 6, 12, 18]
+    assert start_times(run) == [0, 6, 12, 18]
 
 
 def test_fault_that_would_begin_after_the_workload_never_does() -> None:
     run = FakeRun({**PAUSE, "at": "25s"}).end()
     assert run.row("never").why == "the workload ended first"
-    assert run.at(30).history() == [(20, "never")]
+    assert run.at(30).history() == [(WORKLOAD_END, "never")]
 
 
-def test_fault_after_another_counts_from_that_ones_end() -> None:
+def test_after_counts_from_the_end_of_the_other_fault() -> None:
     first = {**PAUSE, "name": "first", "at": "1s", "duration": "2s"}
     second = {**PAUSE, "name": "second", "after": "first", "at": "500ms", "duration": "1s"}
     assert FakeRun(second, first).end().history("second") == [(3.5, "applied"), (4.5, "healed")]
@@ -66,8 +70,14 @@ def test_fault_after_one_that_never_ended_never_begins() -> None:
     assert run.row("never").why == 'it follows "first", which did not end'
 
 
-def test_random_times_are_the_same_for_the_same_seed_and_lie_in_their_range() -> None:
-    table = {**PAUSE, "at": moment("1s", "2s"), "every": moment("3s", "4s"), "count": 3, "duration": moment("1s", "2s")}
+def test_random_times_are_seeded_and_within_range() -> None:
+    table = {
+        **PAUSE,
+        "at": between("1s", "2s"),
+        "every": between("3s", "4s"),
+        "count": 3,
+        "duration": between("1s", "2s"),
+    }
     one, same, other = (FakeRun(table, seed=seed).end().history() for seed in (1, 1, 2))
     assert one == same != other
     starts = [time for time, phase in one if phase == "applied"]
@@ -76,19 +86,19 @@ def test_random_times_are_the_same_for_the_same_seed_and_lie_in_their_range() ->
 
 
 def test_random_times_do_not_depend_on_what_the_system_does() -> None:
-    late = {"name": "late", "kind": "pause", "target": "random", "at": moment("9s", "15s"), "duration": "1s"}
+    late = {"name": "late", "kind": "pause", "target": "random", "at": between("9s", "15s"), "duration": "1s"}
     quiet, busy = FakeRun(LEADER_CRASH, late), FakeRun(LEADER_CRASH, late)
     busy.emit("n2", "became_leader")
     assert quiet.end().history("late") == busy.end().history("late")
 
 
-def test_message_trigger_fires_at_the_nth_send_and_affects_that_very_message() -> None:
+def test_fault_affects_the_message_that_triggers_it() -> None:
     run = FakeRun({"kind": "loss", "from": "n1", "when": THIRD_ACCEPT, "duration": "1s"})
     deliveries = [run.send("n1", dest).dropped for dest in ("n2", "n3", "n4")]
     assert deliveries == ["", "", "loss"]
 
 
-def test_trigger_counts_each_link_by_itself_if_both_ends_are_given() -> None:
+def test_trigger_with_both_ends_counts_per_link() -> None:
     run = FakeRun({**PAUSE, "when": {"message": "accept", "from": "voter", "to": "acceptor", "nth": 2}})
     for dest in ("n3", "n4", "n5"):
         run.send("n1", dest)
@@ -98,7 +108,7 @@ def test_trigger_counts_each_link_by_itself_if_both_ends_are_given() -> None:
 
 
 @pytest.mark.parametrize(("source", "fires"), [("n2", True), ("n3", False)])
-def test_trigger_from_the_leader_follows_who_leads(source: str, fires: bool) -> None:
+def test_trigger_follows_the_current_leader(source: str, fires: bool) -> None:
     run = FakeRun({**PAUSE, "when": {"message": "accept", "from": "leader"}})
     run.emit("n3", "became_leader")
     run.emit("n2", "became_leader")
@@ -106,7 +116,7 @@ def test_trigger_from_the_leader_follows_who_leads(source: str, fires: bool) -> 
     assert bool(run.rows) is fires
 
 
-def test_trigger_with_a_time_sees_nothing_before_it() -> None:
+def test_trigger_ignores_events_before_its_start_time() -> None:
     run = FakeRun({**PAUSE, "at": "5s", "when": {"event": "decided"}, "duration": "1s"})
     run.at(4).emit("n1", "decided")
     run.at(6).emit("n1", "decided")
@@ -118,23 +128,23 @@ def test_triggered_fault_happens_once_unless_it_has_a_count() -> None:
     run = FakeRun(once, {**once, "name": "twice", "count": 2})
     for second in range(1, 9):
         run.at(second * 0.5).emit("n1", "decided")
-    assert [time for time, phase in run.history("once") if phase == "applied"] == [1]
-    assert [time for time, phase in run.history("twice") if phase == "applied"] == [1, 2]
+    assert start_times(run, "once") == [1]
+    assert start_times(run, "twice") == [1, 2]
 
 
 def test_triggered_fault_repeats_from_its_trigger_on() -> None:
     run = FakeRun({**PAUSE, "when": {"event": "decided"}, "every": "3s", "count": 3, "duration": "1s"})
     run.at(2).emit("n1", "decided")
-    assert [time for time, phase in run.end().history() if phase == "applied"] == [2, 5, 8]
+    assert start_times(run.end()) == [2, 5, 8]
 
 
-def test_fault_without_a_target_affects_the_node_that_set_it_off() -> None:
+def test_default_target_is_the_triggering_node() -> None:
     run = FakeRun({"kind": "pause", "when": {"event": "prepared"}})
     run.emit("n4", "prepared")
     assert run.row("applied").targets == ["n4"]
 
 
-def test_trigger_by_chance_counts_about_as_many_as_its_probability() -> None:
+def test_trigger_fires_with_its_probability() -> None:
     fired = 0
     for seed in range(200):
         run = FakeRun({**PAUSE, "when": {"event": "decided", "probability": 0.3}}, seed=seed)
@@ -143,13 +153,13 @@ def test_trigger_by_chance_counts_about_as_many_as_its_probability() -> None:
     assert 40 < fired < 80
 
 
-def test_fault_whose_trigger_never_fired_never_happened_and_says_what_it_waited_for() -> None:
+def test_unfired_trigger_is_reported_with_its_count() -> None:
     run = FakeRun({**PAUSE, "when": THIRD_ACCEPT})
     run.send("n1", "n2")
     assert run.end().row("never").why == 'it waits for "accept" message number 3 from n1, but only 1 matched'
 
 
-def test_fault_of_a_leader_waits_until_there_is_one() -> None:
+def test_leader_fault_waits_for_a_leader() -> None:
     run = FakeRun({**LEADER_CRASH, "at": "1s", "restart_after": "2s"}).at(3)
     assert run.rows == []
     run.emit("n3", "became_leader")
@@ -157,8 +167,8 @@ def test_fault_of_a_leader_waits_until_there_is_one() -> None:
     assert run.row("applied").targets == ["n3"]
 
 
-def test_fault_of_a_leader_ends_with_its_window_however_late_the_leader_came() -> None:
-    run = FakeRun({**CUT, "at": "1s", "duration": "4s"}).at(3)
+def test_late_leader_does_not_extend_the_fault() -> None:
+    run = FakeRun({**ISOLATE_LEADER, "at": "1s", "duration": "4s"}).at(3)
     run.emit("n3", "became_leader")
     assert run.end().history() == [(3, "applied"), (5, "healed")]
 
@@ -166,57 +176,63 @@ def test_fault_of_a_leader_ends_with_its_window_however_late_the_leader_came() -
 @pytest.mark.parametrize(
     ("table", "why"), [({"duration": "2s"}, "no node was leader while it was due"), ({}, "no node was leader")]
 )
-def test_fault_of_a_leader_that_never_was_never_happened(table: dict[str, str], why: str) -> None:
-    run = FakeRun({**CUT, **table})
+def test_leader_fault_never_starts_without_a_leader(table: dict[str, str], why: str) -> None:
+    run = FakeRun({**ISOLATE_LEADER, **table})
     assert run.end().row("never").why == why
     run.emit("n3", "became_leader")
-    assert run.history() == [(20, "never")]
+    assert run.history() == [(WORKLOAD_END, "never")]
 
 
-def test_delay_until_a_message_ends_with_that_messages_send() -> None:
+def test_until_ends_the_fault_at_the_nth_message() -> None:
     run = FakeRun({"kind": "delay", "from": "n1", "amount": "50ms", "until": {"message": "learn", "nth": 2}})
     run.at(2).send("n2", "n3", "learn")
     run.at(3).send("n2", "n3", "learn")
     assert run.history() == [(0, "applied"), (3, "healed")]
 
 
-def test_what_a_fault_waits_for_to_end_does_not_count_what_set_it_off() -> None:
+def test_until_ignores_the_event_that_started_the_fault() -> None:
     run = FakeRun({"kind": "loss", "when": {"event": "decided"}, "until": {"event": "decided"}})
     run.at(1).emit("n1", "decided")
     run.at(2).emit("n1", "decided")
     assert run.history() == [(1, "applied"), (2, "healed")]
 
 
-def test_everything_that_still_holds_is_healed_at_the_end_of_the_workload_the_latest_first() -> None:
-    run = FakeRun({**PAUSE, "name": "one"}, {**CUT, "groups": [["n1"], ["rest"]], "name": "two", "at": "1s"}).end()
+def test_active_faults_end_in_reverse_order() -> None:
+    run = FakeRun(
+        {**PAUSE, "name": "one"}, {**ISOLATE_LEADER, "groups": [["n1"], ["rest"]], "name": "two", "at": "1s"}
+    ).end()
     assert [(row.name, row.phase) for row in run.rows[2:]] == [("two", "healed"), ("one", "healed")]
 
 
-def test_run_that_is_broken_off_is_healed_once_and_nothing_begins_any_more() -> None:
+def test_interruption_ends_faults_once_and_starts_no_more() -> None:
     run = FakeRun({**PAUSE, "duration": "9s"}, {**PAUSE, "name": "later", "at": "8s"}).end(5)
     run.schedule.end_load()
-    assert run.at(20).history() == [(0, "applied"), (5, "healed"), (5, "never")]
+    assert run.at(WORKLOAD_END).history() == [(0, "applied"), (5, "healed"), (5, "never")]
 
 
-def test_occurrences_are_numbered_over_all_faults_and_healed_under_their_number() -> None:
-    run = FakeRun({**PAUSE, "every": "5s", "count": 2, "duration": "1s"}, {**CUT, "groups": [["n2"]], "at": "2s"}).end()
+def test_occurrences_are_numbered_across_faults() -> None:
+    run = FakeRun(
+        {**PAUSE, "every": "5s", "count": 2, "duration": "1s"}, {**ISOLATE_LEADER, "groups": [["n2"]], "at": "2s"}
+    ).end()
     numbers = {(row.name, row.occurrence): [] for row in run.rows}
     for row in run.rows:
         numbers[row.name, row.occurrence].append(row.phase)
     assert numbers == {key: ["applied", "healed"] for key in [("pause", 0), ("partition", 1), ("pause", 2)]}
 
 
-def test_unnamed_faults_of_one_kind_are_told_apart() -> None:
+def test_unnamed_faults_get_unique_names() -> None:
     names = [row.name for row in FakeRun(PAUSE, {**PAUSE, "name": "pause-2"}, PAUSE).rows]
     assert names == ["pause", "pause-2", "pause-3"]
 
 
-def test_schedule_says_which_messages_it_may_ever_want_to_see() -> None:
+def test_wanted_types_cover_when_and_until() -> None:
     held = {"kind": "delay", "until": {"message": "learn"}, "at": "9s"}
     run = FakeRun({**PAUSE, "when": {"message": "accept"}}, held, {**PAUSE, "when": {"event": "decided"}})
     assert run.schedule.wanted_types == {"accept", "learn"}
 
 
-def test_rows_can_be_written_down() -> None:
-    run = FakeRun({"kind": "delay", "amount": moment("1s", "2s"), "match": {"message": "accept"}}, CUT).end()
+def test_rows_round_trip_through_json() -> None:
+    run = FakeRun(
+        {"kind": "delay", "amount": between("1s", "2s"), "match": {"message": "accept"}}, ISOLATE_LEADER
+    ).end()
     assert msgspec.json.decode(msgspec.json.encode(run.rows), type=list[FaultRow]) == run.rows

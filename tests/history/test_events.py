@@ -55,9 +55,9 @@ def test_patterns_emit_every_field_that_is_read():
             continue  # Base classes.
         writers = [kind for kind in emitted if kind.__struct_config__.tag == reader.__struct_config__.tag]
         assert writers, reader
-        assert _fields(reader) - _fields(BecameLeader if reader is LeaseRenewed else RecordedEvent) <= set().union(
-            *map(_fields, writers)
-        ), reader
+        inherited = _fields(BecameLeader if reader is LeaseRenewed else RecordedEvent)
+        written = {field for writer in writers for field in _fields(writer)}
+        assert _fields(reader) - inherited <= written, reader
 
 
 def _subclasses(base):

@@ -1,5 +1,8 @@
+"""Creating the folder of a run, and writing JSON files into it."""
+
 import json
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,14 +13,14 @@ STARTED = "2026-07-01T12:00:00Z"
 
 
 def test_a_run_gets_a_folder_named_after_experiment_time_and_seed(tmp_path):
-    made = folder.create(tmp_path / "results", "leader-crash", 7, STARTED)
-    assert made.relative_to(tmp_path) == Path("results/leader-crash/2026-07-01T120000Z-7")
-    assert made.is_dir()
+    path = folder.create(tmp_path / "results", "leader-crash", 7, STARTED)
+    assert path.relative_to(tmp_path) == Path("results/leader-crash/2026-07-01T120000Z-7")
+    assert path.is_dir()
 
 
-def test_runs_of_one_second_get_folders_of_their_own(tmp_path):
-    made = {folder.create(tmp_path, "x", 7, STARTED) for _ in range(3)}
-    assert len(made) == 3
+def test_simultaneous_runs_get_distinct_folders(tmp_path):
+    path = {folder.create(tmp_path, "x", 7, STARTED) for _ in range(3)}
+    assert len(path) == 3
 
 
 def test_latest_leads_to_the_newest_run(tmp_path):
@@ -27,10 +30,10 @@ def test_latest_leads_to_the_newest_run(tmp_path):
     assert not list((tmp_path / "x").glob(".latest*"))
 
 
-def test_latest_is_a_file_with_the_name_where_symlinks_fail(tmp_path, monkeypatch):
-    monkeypatch.setattr(Path, "symlink_to", lambda *_args, **_options: (_ for _ in ()).throw(OSError("no links here")))
-    made = folder.create(tmp_path, "x", 1, STARTED)
-    assert (tmp_path / "x" / "latest").read_text().strip() == made.name
+def test_latest_falls_back_to_a_text_file(tmp_path, monkeypatch):
+    monkeypatch.setattr(Path, "symlink_to", Mock(side_effect=OSError("not supported")))
+    path = folder.create(tmp_path, "x", 1, STARTED)
+    assert (tmp_path / "x" / "latest").read_text().strip() == path.name
 
 
 def test_a_folder_called_latest_stops_no_run(tmp_path):
@@ -42,11 +45,11 @@ def test_a_folder_called_latest_stops_no_run(tmp_path):
 @pytest.mark.parametrize(
     "name", ["../../etc", "/etc/passwd", "..", ".", "", "a/b", "a\x00b", "-rf", "é" * 300, "a" * 999]
 )
-def test_no_experiment_name_leads_out_of_the_results(tmp_path, name):
+def test_names_cannot_escape_the_results_folder(tmp_path, name):
     results = tmp_path / "results"
-    made = folder.create(results, name, 1, STARTED)
-    assert made.resolve().parent.parent == results.resolve()
-    assert not made.parent.name.startswith((".", "-"))
+    path = folder.create(results, name, 1, STARTED)
+    assert path.resolve().parent.parent == results.resolve()
+    assert not path.parent.name.startswith((".", "-"))
 
 
 def test_unwritable_results_are_a_run_error(tmp_path):

@@ -21,12 +21,12 @@ INFO  jepsen.util - :nemesis\t:info\t:stop\tnil
 INFO  jepsen.util - 2\t:info\t:write\t:timed-out
 """
 
-STORE = """{:process 0, :type :invoke, :f :append, :key "0", :value "x \\"0\\" y"}
+KEYED_EDN = """{:process 0, :type :invoke, :f :append, :key "0", :value "x \\"0\\" y"}
 {:process 0, :type :ok, :f :append, :key "0", :value "x \\"0\\" y"}
 {:process 0, :type :invoke, :f :get, :key "0", :value nil}
 """
 
-OURS = """{"index":0,"time":12,"process":0,"type":"invoke","f":"read","value":[1,null],"client":"c1"}
+JSONL = """{"index":0,"time":12,"process":0,"type":"invoke","f":"read","value":[1,null],"client":"c1"}
 {"index":1,"time":13,"process":0,"type":"ok","f":"read","value":[1,7],"client":"c1"}
 """
 
@@ -66,7 +66,7 @@ def test_edn_is_read_row_by_row_with_its_times(read):
         ("[99999999999999999999 007 1/2 2N]", [99999999999999999999, 7, "1/2", 2]),
     ],
 )
-def test_edn_means_the_same_with_commas_and_without(read, value, expected):
+def test_commas_in_edn_are_optional(read, value, expected):
     with_commas = "{:process 0, :type :invoke, :f :a, :value %s}" % value  # noqa: UP031 - the text has braces.
     without = with_commas.replace(", :type", " :type")
     assert rows(read(with_commas)) == rows(read(without)) == [(0, "invoke", "a", expected)]
@@ -82,7 +82,7 @@ def test_rows_may_be_tagged_and_hold_transactions(read):
     assert rows(read(text)) == [(3, "invoke", "txn", [["r", "x", None], ["w", "y", 2]])]
 
 
-def test_a_jepsen_log_is_read_with_what_its_nemesis_did(read):
+def test_a_jepsen_log_includes_nemesis_faults(read):
     imported = read(LOG)
     assert rows(imported)[0] == (0, "invoke", "cas", [0, 3])
     assert rows(imported)[-1] == (2, "info", "write", "timed-out")
@@ -103,7 +103,7 @@ def test_nemesis_faults_end_by_name(read):
 
 
 def test_a_store_with_keys_begins_with_empty_texts(read):
-    imported = read(STORE)
+    imported = read(KEYED_EDN)
     assert rows(imported)[0] == (0, "invoke", "append", ["0", 'x "0" y'])
     assert imported.initial == ""
 
@@ -170,8 +170,8 @@ def test_json_needs_neither_index_nor_time(read):
 
 def test_a_separate_key_alone_does_not_imply_empty_initial_text(read):
     row = '{{"process":0,"type":"{}","f":"{}","key":"x","value":null}}\n'
-    for f, first in (("read", None), ("get", None)):
-        assert read(row.format("invoke", f) + row.format("ok", f), "history.json").initial == first
+    for f in ("read", "get"):
+        assert read(row.format("invoke", f) + row.format("ok", f), "history.json").initial is None
 
 
 def test_a_byte_order_mark_is_ignored(read):
@@ -183,7 +183,7 @@ def test_named_and_negative_processes_stay_distinct(read):
     assert both[0].process == -1 != both[1].process
 
 
-def test_one_of_two_rows_may_name_the_node_and_the_final_read(read):
+def test_invocation_inherits_node_and_final_from_its_completion(read):
     lines = [
         '{"process":0,"type":"invoke","f":"read"}',
         '{"process":0,"type":"ok","f":"read","node":"n1","final":true}',
@@ -222,7 +222,7 @@ def test_a_log_may_contain_free_text(read):
     ]
 
 
-def test_operations_are_found_between_what_else_jepsen_logs(read):
+def test_unrelated_log_lines_are_skipped(read):
     line = "2024-05-01 10:00:00,12{{GMT}}\tINFO\t[jepsen worker 0] jepsen.util: 0\t{}\t:read\t{}\n"
     other = "2024-05-01 10:00:00,11{GMT}\tINFO\t[main] jepsen.core: Running test\n"
     assert rows(read(other + line.format(":invoke", "nil") + other + line.format(":ok", "3"))) == [
@@ -231,10 +231,10 @@ def test_operations_are_found_between_what_else_jepsen_logs(read):
     ]
 
 
-def test_our_own_rows_are_read_with_the_faults_beside_them(read, tmp_path):
+def test_native_history_includes_its_faults_file(read, tmp_path):
     fault = '{"time":5,"occurrence":0,"name":"split","kind":"partition","phase":"applied"}\n'
     (tmp_path / "faults.jsonl").write_text(fault)
-    imported = read(OURS, "history.jsonl")
+    imported = read(JSONL, "history.jsonl")
     assert rows(imported)[-1] == (0, "ok", "read", [1, 7])
     assert imported.recording.faults[0].name == "split"
 
@@ -256,38 +256,38 @@ def test_our_own_rows_are_read_with_the_faults_beside_them(read, tmp_path):
         (EDN + "}", 5, "unexpected"),
         (EDN + "{:process 0 :type :ok]", 5, '"]" closes what "{" opened'),
         (EDN + "{:value " + "[" * 5000, 5, "more than 100 nested collections"),
-        (OURS + '{"value":' + "[" * 200 + "]" * 200 + "}", 3, "more than 100 nested collections"),
-        ("[" + OURS[:-1].replace("\n", ",") + ',{"value":"\\ud800"}]', 1, "half a character"),
+        (JSONL + '{"value":' + "[" * 200 + "]" * 200 + "}", 3, "more than 100 nested collections"),
+        ("[" + JSONL[:-1].replace("\n", ",") + ',{"value":"\\ud800"}]', 1, "half a character"),
         ('{:value "\\ud800"}', 1, "half a character"),
         (LOG + "INFO  jepsen.util - 2 :invoke", 7, "not a row of a Jepsen log"),
-        (OURS + '{"index":2}\n', 3, "row has no type"),
-        (OURS + '{"index":2,\n', 3, "invalid row"),
-        (OURS + '{"index":2,"ti', 3, "The file ends in the middle of this row."),
+        (JSONL + '{"index":2}\n', 3, "row has no type"),
+        (JSONL + '{"index":2,\n', 3, "invalid row"),
+        (JSONL + '{"index":2,"ti', 3, "The file ends in the middle of this row."),
         ('[{"process":0,\n"type":"invoke","f":"a"},\n{"index":2,"ti', 3, "The file ends in the middle of this row."),
         ('[{"process":0,"type":"invoke","f":"a"},\n', 1, "the list is never closed"),
         ("{:type :invoke :f :a}\n" * 2 + "{:type :ok :f :a}", 3, "and could complete any of 2 operations"),
-        (OURS.replace('"ok"', '"okay"'), 2, "unknown type 'okay'"),
-        (OURS + OURS, 3, "index 0 follows 1, but indexes must increase"),
+        (JSONL.replace('"ok"', '"okay"'), 2, "unknown type 'okay'"),
+        (JSONL + JSONL, 3, "index 0 follows 1, but indexes must increase"),
     ],
 )
 def test_an_invalid_history_is_reported_with_its_line(read, text, line, what):
-    with pytest.raises(BadInput) as refused:
+    with pytest.raises(BadInput) as raised:
         read(text)
-    mistake = refused.value.diagnostics[0]
-    assert what in mistake.what
-    assert line in (None, mistake.line)
+    diagnostic = raised.value.diagnostics[0]
+    assert what in diagnostic.what
+    assert line in (None, diagnostic.line)
 
 
 def test_errors_are_reported_together_up_to_a_limit(read):
-    with pytest.raises(BadInput) as refused:
+    with pytest.raises(BadInput) as raised:
         read("{:process 0 :type :x :f :read}\n" * 500)
-    assert len(refused.value.diagnostics) == 20
+    assert len(raised.value.diagnostics) == 20
 
 
 def test_an_error_contains_no_control_characters(read):
-    with pytest.raises(BadInput) as refused:
+    with pytest.raises(BadInput) as raised:
         read("{:process 0 :type :x :f \x1b[31m}")
-    assert "\x1b" not in str(refused.value)
+    assert "\x1b" not in str(raised.value)
 
 
 def test_any_number_of_tags_is_dropped(read):
@@ -298,4 +298,4 @@ def test_any_number_of_tags_is_dropped(read):
 @pytest.mark.parametrize("value", ["nil", "7", "{:a 1}"])
 def test_a_get_without_a_key_may_follow_rows_with_keys(read, value):
     get = f"{{:process 1 :type :invoke :f :get}}\n{{:process 1 :type :ok :f :get :value {value}}}"
-    assert read(STORE + get).recording.operations[4].type == "ok"
+    assert read(KEYED_EDN + get).recording.operations[4].type == "ok"

@@ -1,4 +1,5 @@
-import json
+"""Finding and reading stored runs, including truncated and invalid ones."""
+
 import os
 
 import msgspec
@@ -8,13 +9,13 @@ from chaosctl.errors import BadInput
 from chaosctl.history import folder
 from chaosctl.history.folder import find_runs, read_run
 from chaosctl.history.recorder import Recorder
-from chaosctl.history.recording import RunInfo
 from chaosctl.history.records import Event, MessageRow, Operation
+from tests.checkers.stories import declare
 
-DECLARED = RunInfo("x", ("n1", "n2"), "p", {"voter": ("n1",)}, {}, "w", {}, 1, None, None, 1.0, 1.0, 1, 2)
+DECLARED = declare(nodes=2, placement={"voter": ("n1",)})
 
 
-def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", **about):
+def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", **overrides):
     path = folder.create(results, experiment, seed, started)
     recorder = Recorder.to_folder(path)
     for index in range(3):
@@ -22,7 +23,7 @@ def write_run(results, experiment="x", seed=7, started="2026-07-01T12:00:00Z", *
     recorder.event(Event(time=1, node="n1", event="voted", id="n1/0/0"))
     recorder.message(MessageRow(time=1, id=1, status="dropped", why="cut"))
     recorder.close()
-    content = {"format": 1, "complete": True, "declared": msgspec.to_builtins(DECLARED)} | about
+    content = {"format": 1, "complete": True, "declared": msgspec.to_builtins(DECLARED)} | overrides
     folder.write_json(path / "run.json", content)
     return path
 
@@ -32,10 +33,10 @@ def run(tmp_path):
     return write_run(tmp_path)
 
 
-def mistake(path):
-    with pytest.raises(BadInput) as caught:
+def read_error(path):
+    with pytest.raises(BadInput) as raised:
         list(read_run(path).recording.messages())
-    [found] = caught.value.diagnostics
+    [found] = raised.value.diagnostics
     return found
 
 
@@ -48,7 +49,7 @@ def test_a_run_is_read_as_it_was_recorded(run):
     assert (stored.verdict, stored.metrics) == (None, None)
 
 
-def test_a_run_brings_its_verdict_and_metrics_where_they_were_written(run):
+def test_verdict_and_metrics_are_read_if_present(run):
     check = {"valid": "fail", "why": "two values", "evidence": [{"text": "n1 and n2 differ", "operations": [1]}]}
     folder.write_json(run / "verdict.json", {"verdict": "fail", "checks": {"agreement": check}, "new-key": 1})
     values = [{"value": None, "samples": 0}, {"value": 1, "samples": 2, "phase": "faults"}]
@@ -67,7 +68,7 @@ def test_a_truncated_line_marks_the_run_incomplete(run):
     assert recording.notes == ["The last line of history.jsonl is incomplete."]
 
 
-def test_every_cut_of_a_file_is_read_as_far_as_it_goes(run):
+def test_a_file_truncated_anywhere_keeps_its_complete_rows(run):
     path = run / "history.jsonl"
     whole = path.read_bytes()
     for length in range(len(whole)):
@@ -91,7 +92,7 @@ def test_an_invalid_row_is_reported_with_its_line(run, file, line):
     path = run / file
     good = path.read_bytes().splitlines(keepends=True)
     path.write_bytes(b"".join([*good, line + b"\n", *good]))
-    found = mistake(run)
+    found = read_error(run)
     assert (found.file, found.line) == (str(path), len(good) + 1)
     assert file in found.what
 
@@ -112,33 +113,33 @@ def test_an_invalid_row_is_reported_with_its_line(run, file, line):
 )
 def test_an_invalid_run_json_is_bad_input(run, content, line):
     (run / "run.json").write_bytes(content)
-    found = mistake(run)
+    found = read_error(run)
     assert (found.file, found.line) == (str(run / "run.json"), line)
 
 
-def test_a_run_of_a_newer_version_is_refused_and_says_so(tmp_path):
-    assert "newer" in mistake(write_run(tmp_path, format=99)).what
+def test_a_newer_format_is_rejected(tmp_path):
+    assert "newer" in read_error(write_run(tmp_path, format=99)).what
 
 
 @pytest.mark.parametrize("file", ["verdict.json", "metrics.json"])
 @pytest.mark.parametrize("content", ["[1]", '{"x": 1}', "{", '{"verdict": {}}'])
-def test_a_verdict_or_metrics_of_another_form_is_bad_input(run, file, content):
+def test_malformed_verdict_or_metrics_are_bad_input(run, file, content):
     (run / file).write_text(content)
-    assert mistake(run).file == str(run / file)
+    assert read_error(run).file == str(run / file)
 
 
 def test_a_folder_without_a_run_is_named(tmp_path):
     (tmp_path / "empty").mkdir()
     (tmp_path / "file").touch()
-    assert "not a run" in mistake(tmp_path / "empty").what
-    assert "not a folder" in mistake(tmp_path / "file").what
-    assert "no such folder" in mistake(tmp_path / "nowhere").what
+    assert "not a run" in read_error(tmp_path / "empty").what
+    assert "not a folder" in read_error(tmp_path / "file").what
+    assert "no such folder" in read_error(tmp_path / "nowhere").what
 
 
 @pytest.mark.skipif(os.geteuid() == 0, reason="root reads everything")
-def test_a_file_that_may_not_be_read_is_bad_input(run):
+def test_an_unreadable_file_is_bad_input(run):
     (run / "history.jsonl").chmod(0)
-    assert "cannot be read" in mistake(run).what
+    assert "cannot be read" in read_error(run).what
 
 
 def test_a_missing_file_has_no_rows(run):
@@ -146,7 +147,7 @@ def test_a_missing_file_has_no_rows(run):
     assert list(read_run(run).recording.messages()) == []
 
 
-def test_the_newest_run_of_all_is_found_where_none_is_named(tmp_path):
+def test_the_default_is_the_newest_run(tmp_path):
     write_run(tmp_path, "b", started="2026-07-01T11:00:00Z")
     newest = write_run(tmp_path, "a", started="2026-07-02T09:00:00Z")
     write_run(tmp_path, "c", started="2026-07-01T23:00:00Z")
@@ -161,7 +162,7 @@ def test_a_run_is_found_by_experiment_folder_or_path(tmp_path, name):
     assert found.resolve() == newest.resolve()
 
 
-def test_latest_as_a_file_with_the_name_is_followed(tmp_path):
+def test_latest_may_be_a_text_file(tmp_path):
     made = write_run(tmp_path)
     (tmp_path / "x" / "latest").unlink()
     (tmp_path / "x" / "latest").write_text(made.name + "\n")
@@ -176,9 +177,9 @@ def test_several_runs_are_found_in_the_order_they_are_named(tmp_path):
 def test_unknown_runs_are_reported_with_suggestions(tmp_path):
     write_run(tmp_path, "leader-crash")
     (tmp_path / "other").mkdir()
-    with pytest.raises(BadInput) as caught:
+    with pytest.raises(BadInput) as raised:
         find_runs(["leader-crush", str(tmp_path / "other"), "a\x00b"], tmp_path)
-    first, second, _ = (str(one.what) for one in caught.value.diagnostics)
+    first, second, _ = (str(one.what) for one in raised.value.diagnostics)
     assert 'did you mean "leader-crash"' in first
     assert "not a run" in second
 
@@ -186,7 +187,3 @@ def test_unknown_runs_are_reported_with_suggestions(tmp_path):
 def test_results_without_runs_are_bad_input(tmp_path):
     with pytest.raises(BadInput, match="no runs"):
         find_runs([], tmp_path / "results")
-
-
-def test_run_json_is_what_other_programs_can_read(run):
-    assert json.loads((run / "run.json").read_text())["declared"]["nodes"] == ["n1", "n2"]

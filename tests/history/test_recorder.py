@@ -1,4 +1,8 @@
+"""The recorder: buffering, duplicate events, bounded memory, and write errors."""
+
+import errno
 import os
+from functools import partial
 
 import msgspec
 import pytest
@@ -6,11 +10,16 @@ import pytest
 from chaosctl.errors import RunError
 from chaosctl.history import recorder as recorder_module
 from chaosctl.history.recorder import ROWS_PER_BATCH, Recorder, RowsFile
-from chaosctl.history.recording import RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.history.seen_events import MAX_REMEMBERED_IDS, SeenEvents
+from tests.checkers.stories import declare
 
-DECLARED = RunInfo("x", ("n1",), "p", {}, {}, "w", {}, 1, None, None, 1.0, 1.0, 1, 2)
+DECLARED = declare(nodes=1)
+
+
+@pytest.fixture(params=["memory", "folder"])
+def make_recorder(request, tmp_path):
+    return Recorder.in_memory if request.param == "memory" else partial(Recorder.to_folder, tmp_path)
 
 
 def operation(index=0, **row):
@@ -41,7 +50,7 @@ def test_folder_and_memory_give_the_same_recording(tmp_path):
     assert list(kept.messages()), "the log can be read more than once"
 
 
-def test_a_recorder_writes_buffered_rows_when_it_is_flushed(tmp_path):
+def test_rows_are_buffered_until_a_flush(tmp_path):
     recorder = Recorder.to_folder(tmp_path)
     recorder.operation(operation())
     assert lines(tmp_path / "history.jsonl") == []
@@ -61,13 +70,13 @@ def test_batching_keeps_bytes_and_order(tmp_path):
     assert lines(tmp_path / "messages.jsonl") == [msgspec.json.encode(row) for row in rows]
 
 
-def test_a_recorder_has_a_fault_on_disk_before_it_returns(tmp_path):
+def test_faults_are_written_immediately(tmp_path):
     recorder = Recorder.to_folder(tmp_path)
     recorder.fault(FaultRow(time=3, occurrence=0, name="split", kind="partition", phase="applied"))
     assert b"split" in (tmp_path / "faults.jsonl").read_bytes()
 
 
-def test_a_recorder_bounds_its_memory_without_being_flushed(tmp_path, monkeypatch):
+def test_a_full_buffer_is_flushed(tmp_path, monkeypatch):
     monkeypatch.setattr(recorder_module, "MAX_BUFFER_BYTES", 1000)
     recorder = Recorder.to_folder(tmp_path)
     for number in range(100):
@@ -75,56 +84,54 @@ def test_a_recorder_bounds_its_memory_without_being_flushed(tmp_path, monkeypatc
     assert 90 <= len(lines(tmp_path / "messages.jsonl")) <= 100
 
 
-@pytest.mark.parametrize("make", [Recorder.in_memory, None])
-def test_a_recorder_leaves_messages_out_where_they_are_not_wanted(tmp_path, make):
-    recorder = make(messages_wanted=False) if make else Recorder.to_folder(tmp_path, messages_wanted=False)
+def test_messages_can_be_omitted(make_recorder):
+    recorder = make_recorder(messages_wanted=False)
     recorder.message(message())
     recorder.close()
     assert list(recorder.recording(DECLARED).messages()) == []
 
 
-@pytest.mark.parametrize("make", [Recorder.in_memory, None])
-def test_a_resent_event_is_dropped(tmp_path, make):
-    recorder = make() if make else Recorder.to_folder(tmp_path)
-    for identity in ("n1/0/0", "n1/0/2", "n1/0/1", "n1/0/2", "n1/1/0", "n2/0/2", "n1/0/0"):
-        recorder.event(Event(time=1, node="n1", event="voted", id=identity))
+def test_a_resent_event_is_dropped(make_recorder):
+    recorder = make_recorder()
+    for event_id in ("n1/0/0", "n1/0/2", "n1/0/1", "n1/0/2", "n1/1/0", "n2/0/2", "n1/0/0"):
+        recorder.event(Event(time=1, node="n1", event="voted", id=event_id))
     recorder.event(Event(time=1, node="n1", event="killed", role="runner"))
     recorder.event(Event(time=1, node="n1", event="killed", role="runner"))
     seen = [event.id for event in recorder.recording(DECLARED).events]
     assert seen == ["n1/0/0", "n1/0/2", "n1/0/1", "n1/1/0", "n2/0/2", "", ""]
 
 
-@pytest.mark.parametrize("identity", ["n1/0/x", "/5", "", "n1/0/-1", "n1/0/9" + "9" * 40, "n1/0/²"])
-def test_ids_of_another_form_are_remembered_too(identity):
-    once = SeenEvents()
-    assert [once.is_new(identity), once.is_new(identity)] == [True, False]
+@pytest.mark.parametrize("event_id", ["n1/0/x", "/5", "", "n1/0/-1", "n1/0/9" + "9" * 40, "n1/0/²"])
+def test_malformed_ids_are_deduplicated_too(event_id):
+    seen = SeenEvents()
+    assert [seen.is_new(event_id), seen.is_new(event_id)] == [True, False]
 
 
-def test_remembering_ids_takes_bounded_memory_however_they_are_numbered():
-    once = SeenEvents()
+def test_sparse_ids_take_bounded_memory():
+    seen = SeenEvents()
     for number in range(3 * MAX_REMEMBERED_IDS):
-        once.is_new(f"n1/0/{2 * number}")
-        once.is_new(f"odd {number}")
-    once.is_new("n1/0/999999999999")
-    assert len(once._incarnations["n1/0"]._missing) <= MAX_REMEMBERED_IDS
-    assert len(once._other_ids) <= MAX_REMEMBERED_IDS
-    assert not once.is_new(f"n1/0/{6 * MAX_REMEMBERED_IDS - 2}")
+        seen.is_new(f"n1/0/{2 * number}")
+        seen.is_new(f"odd {number}")
+    seen.is_new("n1/0/999999999999")
+    assert len(seen._incarnations["n1/0"]._missing) <= MAX_REMEMBERED_IDS
+    assert len(seen._other_ids) <= MAX_REMEMBERED_IDS
+    assert not seen.is_new(f"n1/0/{6 * MAX_REMEMBERED_IDS - 2}")
 
 
 def full_disk(_file, _data):
-    raise OSError(28, "No space left on device")
+    raise OSError(errno.ENOSPC, "No space left on device")
 
 
 def test_a_failed_write_raises_once_and_keeps_earlier_rows(tmp_path, monkeypatch):
     recorder = Recorder.to_folder(tmp_path)
     recorder.operation(operation(1))
     recorder.flush()
-    real = os.write
+    real_write = os.write
     monkeypatch.setattr(recorder_module.os, "write", full_disk)
     recorder.operation(operation(2))
     with pytest.raises(RunError, match=r"history\.jsonl cannot be written: No space left"):
         recorder.flush()
-    monkeypatch.setattr(recorder_module.os, "write", real)
+    monkeypatch.setattr(recorder_module.os, "write", real_write)
     recorder.operation(operation(3))
     recorder.event(Event(time=1, node="n1", event="voted"))
     recorder.close()
@@ -133,9 +140,9 @@ def test_a_failed_write_raises_once_and_keeps_earlier_rows(tmp_path, monkeypatch
 
 
 def test_a_partial_write_is_continued(tmp_path, monkeypatch):
-    real = os.write
+    real_write = os.write
     file = RowsFile(tmp_path / "rows.jsonl")
-    monkeypatch.setattr(recorder_module.os, "write", lambda descriptor, data: real(descriptor, data[:3]))
+    monkeypatch.setattr(recorder_module.os, "write", lambda descriptor, data: real_write(descriptor, data[:3]))
     file.append({"a": 12345})
     file.flush()
     assert (tmp_path / "rows.jsonl").read_bytes() == b'{"a":12345}\n'

@@ -1,4 +1,4 @@
-"""Latencies: draws that agree with the mean we report, never below zero, the same for the same seed."""
+"""Latency distributions: their means, and the samples drawn from them."""
 
 from math import inf
 from random import Random
@@ -36,12 +36,12 @@ LATENCIES = {
 
 
 @pytest.mark.parametrize(("latency", "expected"), LATENCIES.values(), ids=LATENCIES.keys())
-def test_distribution_reports_the_mean_that_it_has(latency: Latency, expected: float) -> None:
+def test_mean_matches_the_formula(latency: Latency, expected: float) -> None:
     assert mean_ns(latency) == pytest.approx(expected, rel=1e-3)
 
 
 @pytest.mark.parametrize("latency", [pair[0] for pair in LATENCIES.values()], ids=LATENCIES.keys())
-def test_sampler_draws_around_the_reported_mean_and_never_below_zero(latency: Latency) -> None:
+def test_samples_match_the_mean_and_are_not_negative(latency: Latency) -> None:
     draw, random = sampler(latency), Random(7)
     draws = [draw(random) for _ in range(20_000)]
     assert min(draws) >= 0
@@ -49,9 +49,9 @@ def test_sampler_draws_around_the_reported_mean_and_never_below_zero(latency: La
 
 
 @pytest.mark.parametrize("latency", [pair[0] for pair in LATENCIES.values()], ids=LATENCIES.keys())
-def test_sampler_draws_the_same_from_equal_generators_however_often_it_was_used(latency: Latency) -> None:
+def test_sampler_keeps_no_state(latency: Latency) -> None:
     draw = sampler(latency)
-    draw(Random(1))  # Keeps nothing, as random.gauss would.
+    draw(Random(1))  # A cached second value, as in random.gauss, would show below.
     one, other = Random(3), Random(3)
     assert [draw(one) for _ in range(20)] == [draw(other) for _ in range(20)]
 

@@ -1,4 +1,4 @@
-"""The network as the run sees it: rules, cuts, holds, and who is counted as having touched a message."""
+"""Routing: link rules, partitions, held messages, and the count of messages that each fault affected."""
 
 from collections.abc import Callable
 from itertools import count
@@ -30,32 +30,34 @@ def message(source: str = "n1", dest: str = "n2", message: str = "accept", size:
     return Message(next(numbers), source, dest, message, size)
 
 
-def delay_ms(of: Network, *ends: str) -> float:
-    [time] = of.route(message(*ends), 5 * MS).deliver_at
+def delay_ms(net: Network, *ends: str) -> float:
+    [time] = net.route(message(*ends), 5 * MS).deliver_at
     return (time - 5 * MS) / MS
 
 
-def everything(*_: str) -> bool:
+def match_all(*_: str) -> bool:
     return True
 
 
-def only(source: str, dest: str) -> Callable[[str, str, str], bool]:
+def match_link(source: str, dest: str) -> Callable[[str, str, str], bool]:
     return lambda one, other, _type: (one, other) == (source, dest)
 
 
-def test_message_takes_a_millisecond_if_nothing_is_said() -> None:
+def test_default_latency_is_one_millisecond() -> None:
     assert delay_ms(network()) == 1
 
 
-def test_of_arrivals_at_one_instant_either_link_may_be_first_and_each_keeps_its_order() -> None:
-    of = network()
-    first = [of.rank(message("n1"), due) < of.rank(message("n3"), due) for due in range(100)]
+def test_simultaneous_arrivals_are_shuffled_only_across_links() -> None:
+    net = network()
+    first = [net.rank(message("n1"), due) < net.rank(message("n3"), due) for due in range(100)]
     assert 20 < sum(first) < 80
-    assert all(of.rank(message("n1"), due) == of.rank(message("n1", message="promise"), due) for due in range(100))
-    assert {of.rank(message("n1"), due) < 0 for due in range(100)} == {True, False}, "what is no arrival has rank 0"
+    assert all(net.rank(message("n1"), due) == net.rank(message("n1", message="promise"), due) for due in range(100))
+    assert {net.rank(message("n1"), due) < 0 for due in range(100)} == {True, False}, (
+        "arrivals fall on both sides of other actions, at rank 0"
+    )
 
 
-def test_last_rule_that_fits_counts_for_each_property_that_it_names() -> None:
+def test_last_matching_rule_wins_per_property() -> None:
     rules = (
         {"from": "n1", "latency": latency("9ms"), "loss": 1.0},
         {"message": "accept", "latency": latency("3ms")},
@@ -67,7 +69,7 @@ def test_last_rule_that_fits_counts_for_each_property_that_it_names() -> None:
 
 
 @pytest.mark.parametrize(
-    ("rule", "ends", "fits"),
+    ("rule", "ends", "matches"),
     [
         ({"to": "acceptor"}, ("n1", "n3"), True),
         ({"to": "acceptor"}, ("n3", "n1"), False),
@@ -77,21 +79,23 @@ def test_last_rule_that_fits_counts_for_each_property_that_it_names() -> None:
         ({"message": "accept"}, ("n1", "n2", "prepare"), False),
     ],
 )
-def test_rule_fits_by_node_role_client_and_message(rule: dict[str, Any], ends: tuple[str, ...], fits: bool) -> None:
-    assert (delay_ms(network(rule | {"latency": latency("7ms")}), *ends) == 7) is fits
+def test_rule_matches_by_node_role_client_and_message(
+    rule: dict[str, Any], ends: tuple[str, ...], matches: bool
+) -> None:
+    assert (delay_ms(network(rule | {"latency": latency("7ms")}), *ends) == 7) is matches
 
 
 def test_message_to_self_is_instant_unless_a_rule_names_that_link() -> None:
     everywhere = {"latency": latency("7ms"), "loss": 1.0}
     assert delay_ms(network(everywhere, {"from": "acceptor", "to": "acceptor", "loss": 1.0}), "n2", "n2") == 0
     assert delay_ms(network({"from": "n2", "to": "n2", "latency": latency("7ms")}), "n2", "n2") == 7
-    own = network()
-    own.add_effect(Effect(everything, cut=True))
-    assert own.route(message("n2", "n2"), 0).deliver_at == (0,)
-    assert own.is_cut(message("n2", "n2"), 0) is None
+    net = network()
+    net.add_effect(Effect(match_all, cut=True))
+    assert net.route(message("n2", "n2"), 0).deliver_at == (0,)
+    assert net.is_cut(message("n2", "n2"), 0) is None
 
 
-def test_link_loses_and_doubles_as_often_as_it_says() -> None:
+def test_loss_and_duplication_follow_their_probabilities() -> None:
     lossy = network(loss=0.2, duplicate=0.1)
     deliveries = [lossy.route(message(), 0) for _ in range(5_000)]
     assert 900 < sum(delivery.dropped == "loss" for delivery in deliveries) < 1100
@@ -99,76 +103,76 @@ def test_link_loses_and_doubles_as_often_as_it_says() -> None:
     assert all(delivery.faults == () for delivery in deliveries)
 
 
-def test_cut_takes_what_is_sent_into_it_and_what_is_under_way_and_healing_revives_neither() -> None:
-    cut = network()
-    under_way = message()
-    assert cut.route(under_way, 0).deliver_at == (MS,)
-    effect = Effect(only("n1", "n2"), 4, cut=True)
-    cut.add_effect(effect)
-    sent_into = cut.route(message(), 0)
-    assert (sent_into.deliver_at, sent_into.dropped, sent_into.faults) == ((), "cut", (4,))
-    assert cut.is_cut(under_way, MS) == 4
-    assert cut.remove_effect(effect, MS) == []
+def test_partition_drops_new_and_in_flight_messages() -> None:
+    net = network()
+    in_flight = message()
+    assert net.route(in_flight, 0).deliver_at == (MS,)
+    effect = Effect(match_link("n1", "n2"), 4, cut=True)
+    net.add_effect(effect)
+    delivery = net.route(message(), 0)
+    assert (delivery.deliver_at, delivery.dropped, delivery.faults) == ((), "cut", (4,))
+    assert net.is_cut(in_flight, MS) == 4
+    assert net.remove_effect(effect, MS) == []
     assert effect.touched == 2
-    assert cut.is_cut(message(), MS) is None
+    assert net.is_cut(message(), MS) is None
 
 
-def test_cut_of_one_direction_leaves_the_other_whole() -> None:
-    cut = network()
-    cut.add_effect(Effect(only("n1", "n2"), cut=True))
-    assert cut.route(message("n2", "n1"), 0).deliver_at == (MS,)
-    assert cut.is_cut(message("n2", "n1"), 0) is None
+def test_one_way_partition_leaves_the_reverse_link_open() -> None:
+    net = network()
+    net.add_effect(Effect(match_link("n1", "n2"), cut=True))
+    assert net.route(message("n2", "n1"), 0).deliver_at == (MS,)
+    assert net.is_cut(message("n2", "n1"), 0) is None
 
 
-def test_two_cuts_compose_and_both_count_what_both_have_lost() -> None:
-    cut = network()
-    one, other = Effect(everything, cut=True), Effect(only("n1", "n2"), 1, cut=True)
-    cut.add_effect(one)
-    cut.add_effect(other)
-    assert cut.route(message(), 0).faults == (0, 1)
-    cut.remove_effect(one, 0)
-    assert cut.route(message(), 0).faults == (1,)
-    assert cut.route(message("n2", "n1"), 0).dropped == ""
+def test_overlapping_partitions_both_count_a_dropped_message() -> None:
+    net = network()
+    one, other = Effect(match_all, cut=True), Effect(match_link("n1", "n2"), 1, cut=True)
+    net.add_effect(one)
+    net.add_effect(other)
+    assert net.route(message(), 0).faults == (0, 1)
+    net.remove_effect(one, 0)
+    assert net.route(message(), 0).faults == (1,)
+    assert net.route(message("n2", "n1"), 0).dropped == ""
     assert (one.touched, other.touched) == (1, 2)
 
 
-def test_held_message_goes_on_its_way_with_a_fresh_latency_when_the_hold_ends() -> None:
-    holding = network()
-    hold = Effect(everything, 3, held=True)
-    holding.add_effect(hold)
+def test_released_message_gets_a_new_latency() -> None:
+    net = network()
+    hold = Effect(match_all, 3, held=True)
+    net.add_effect(hold)
     held = [message(), message()]
-    assert all(holding.route(one, 0).held for one in held)
-    released = holding.remove_effect(hold, 50 * MS)
+    assert all(net.route(one, 0).held for one in held)
+    released = net.remove_effect(hold, 50 * MS)
     assert hold.touched == 2
     assert [one for one, _ in released] == held
     assert [(delivery.deliver_at, delivery.faults) for _, delivery in released] == [((51 * MS,), (3,))] * 2
 
 
-def test_message_that_two_hold_is_free_when_both_have_let_go() -> None:
-    holding = network()
-    first, second = holds = [Effect(everything, number, held=True) for number in (0, 1)]
+def test_message_is_held_until_the_last_hold_ends() -> None:
+    net = network()
+    first, second = holds = [Effect(match_all, number, held=True) for number in (0, 1)]
     for hold in holds:
-        holding.add_effect(hold)
-    holding.route(message(), 0)
-    [(_, delivery)] = holding.remove_effect(first, 5 * MS)
+        net.add_effect(hold)
+    net.route(message(), 0)
+    [(_, delivery)] = net.remove_effect(first, 5 * MS)
     assert delivery.held
-    [(_, delivery)] = holding.remove_effect(second, 9 * MS)
+    [(_, delivery)] = net.remove_effect(second, 9 * MS)
     assert delivery.deliver_at == (10 * MS,)
 
 
-def test_message_that_is_released_into_a_cut_is_lost_there() -> None:
-    holding = network()
-    hold = Effect(everything, held=True)
-    holding.add_effect(hold)
-    holding.route(message(), 0)
-    holding.add_effect(Effect(everything, 1, cut=True))
-    [(_, delivery)] = holding.remove_effect(hold, 5 * MS)
+def test_message_released_into_a_partition_is_dropped() -> None:
+    net = network()
+    hold = Effect(match_all, held=True)
+    net.add_effect(hold)
+    net.route(message(), 0)
+    net.add_effect(Effect(match_all, 1, cut=True))
+    [(_, delivery)] = net.remove_effect(hold, 5 * MS)
     assert (delivery.dropped, delivery.faults) == ("cut", (0, 1))
 
 
-def test_effects_add_up_and_each_counts_what_it_has_touched() -> None:
+def test_delays_add_up() -> None:
     slow = network()
-    effects = [Effect(everything, number, delay=Fixed(0.01)) for number in (0, 1)]
+    effects = [Effect(match_all, number, delay=Fixed(0.01)) for number in (0, 1)]
     for effect in effects:
         slow.add_effect(effect)
     delivery = slow.route(message(), 0)
@@ -176,33 +180,33 @@ def test_effects_add_up_and_each_counts_what_it_has_touched() -> None:
     assert [effect.touched for effect in effects] == [1, 1]
 
 
-def test_effect_has_not_touched_what_was_lost_without_it() -> None:
+def test_effect_does_not_count_messages_that_the_link_lost() -> None:
     lossy = network(loss=1.0)
-    effect = Effect(everything, loss=1.0)
+    effect = Effect(match_all, loss=1.0)
     lossy.add_effect(effect)
     assert lossy.route(message(), 0).faults == ()
     assert effect.touched == 0
 
 
-def test_burst_over_a_narrow_link_arrives_stretched_and_other_links_are_not_delayed_by_it() -> None:
-    narrow = network()
-    narrow.add_effect(Effect(everything, bandwidth=1000.0))  # A byte a millisecond.
-    assert [narrow.route(message(size=10), 0).deliver_at for _ in range(3)] == [(11 * MS,), (21 * MS,), (31 * MS,)]
-    assert narrow.route(message("n3", "n2", size=10), 0).deliver_at == (11 * MS,)
+def test_bandwidth_is_limited_per_link() -> None:
+    net = network()
+    net.add_effect(Effect(match_all, bandwidth=1000.0))  # One byte per millisecond.
+    assert [net.route(message(size=10), 0).deliver_at for _ in range(3)] == [(11 * MS,), (21 * MS,), (31 * MS,)]
+    assert net.route(message("n3", "n2", size=10), 0).deliver_at == (11 * MS,)
 
 
-def test_aimed_effect_affects_the_nth_of_each_link_if_it_counts_by_link() -> None:
-    aimed = network()
-    aimed.add_effect(Effect(everything, loss=1.0, skip=1, limit=1, per_link=True))
+def test_effect_can_count_per_link() -> None:
+    net = network()
+    net.add_effect(Effect(match_all, loss=1.0, skip=1, limit=1, per_link=True))
     sent = [("n1", "n2"), ("n1", "n3"), ("n1", "n2"), ("n1", "n2"), ("n1", "n3")]
-    assert [aimed.route(message(*ends), 0).dropped for ends in sent] == ["", "", "loss", "", "loss"]
+    assert [net.route(message(*ends), 0).dropped for ends in sent] == ["", "", "loss", "", "loss"]
 
 
-def test_aimed_effect_says_once_when_its_limit_is_used_up() -> None:
-    aimed, said = network(), []
-    aimed.add_effect(Effect(everything, loss=1.0, limit=2, on_spent=lambda: said.append("spent")))
-    aimed.route(message(), 0)
-    assert said == []
-    aimed.route(message(), 0)
-    aimed.route(message(), 0)
-    assert said == ["spent"]
+def test_on_spent_is_called_once() -> None:
+    net, calls = network(), []
+    net.add_effect(Effect(match_all, loss=1.0, limit=2, on_spent=lambda: calls.append("spent")))
+    net.route(message(), 0)
+    assert calls == []
+    net.route(message(), 0)
+    net.route(message(), 0)
+    assert calls == ["spent"]

@@ -1,4 +1,4 @@
-"""The rule for verdicts in both directions: time hides no violation, and makes no correct pattern fail."""
+"""Timing must neither hide a violation nor make a correct pattern fail."""
 
 import dataclasses
 import re
@@ -19,6 +19,8 @@ from chaosctl.search.trial import Result, Trial, run_trial
 from chaosctl.verdict.decide import judge
 from tests.conftest import EXPERIMENTS, SHIPPED_PATTERNS, plan_of, text_of
 
+MS = 1_000_000
+FAULT_AT_MS = 800  # As in LATE_FAULT.
 LATE_FAULT = """
 name = "late-fault"
 duration = "1s"
@@ -31,6 +33,7 @@ BROKEN = [name for name in EXPERIMENTS if re.search(r'^broken = "', text_of(name
 
 
 def sample(names, *in_ci):
+    """Return `names` as parameters. Those that are not `in_ci` run only under `make conformance`."""
     return [pytest.param(name, marks=[] if name in in_ci else [pytest.mark.conformance]) for name in names]
 
 
@@ -41,7 +44,7 @@ def simulated(text, *overrides):
 
 def delayed(recording, start_ns, length_ns):
     """Return the recording with a measured delay of the machine."""
-    fields = {"process": "n1", "delay_ns": length_ns, "timeout_ns": 10**6, "slowdown_needed": 2}
+    fields = {"process": "n1", "delay_ns": length_ns, "timeout_ns": MS, "slowdown_needed": 2}
     fields["delays"] = [[start_ns, length_ns]]
     event = Event(time=recording.info.end_ns, node="runner", role="runner", event="machine_busy", fields=fields)
     return dataclasses.replace(recording, events=[*recording.events, event])
@@ -52,16 +55,16 @@ def failures(verdict):
 
 
 @pytest.mark.parametrize("name", sample(BROKEN, "paxos/own-value", "two-phase-commit/presume-commit"))
-def test_a_violation_stays_a_failure_and_an_overdue_finding_at_least_suspected(name):
+def test_timing_never_turns_a_failure_into_a_pass(name):
     """Other timeouts would give another history, so this judges the same one under other conditions."""
     plan, recording, verdict = simulated(text_of(name))
     info = recording.info
     no_grace = replace(info, grace=0.0)
-    impatient = replace(info, timeout_advice="Set wait.", short_timeouts=("wait",))
+    short_timeouts = replace(info, timeout_advice="Set wait.", short_timeouts=("wait",))
     for changed in (
         dataclasses.replace(recording, info=no_grace),
-        dataclasses.replace(recording, info=impatient),
-        delayed(recording, info.load_end_ns, 10**9),
+        dataclasses.replace(recording, info=short_timeouts),
+        delayed(recording, info.load_end_ns, 1000 * MS),
     ):
         checks = judge(changed, plan.experiment.expect, plan.check_names, RunMetrics()).checks
         for check in failures(verdict):
@@ -76,9 +79,10 @@ def test_a_search_finds_the_bug_without_a_grace_period(name):
 
 
 @pytest.mark.parametrize("pattern", sample(SHIPPED_PATTERNS, "two-phase-commit", "bully"))
-def test_a_correct_pattern_never_fails_for_lack_of_time_and_a_search_clears_it(pattern):
+def test_a_correct_pattern_never_fails_for_lack_of_time(pattern):
     text = 'grace = "0s"\nsettle = "0s"' + LATE_FAULT.format(pattern=pattern, kind="crash")
-    assert not failures(simulated(text)[2])
+    _, _, verdict = simulated(text)
+    assert not failures(verdict)
     result = run_trial(Trial(text, 0))
     assert (result.violated, result.is_suspected) == ([], False), result.why
 
@@ -90,18 +94,21 @@ def test_a_correct_pattern_never_fails_with_timeouts_shorter_than_a_round_trip(p
     usual = {name: getattr(options(), name) for name in durations(options)}
     fixed = [f"system.options.{name}={seconds * 1e3:g}ms" for name, seconds in usual.items() if seconds]
     slow = "network.latency={distribution='constant',mean='100ms'}"
-    assert not failures(simulated(text, slow, "grace=2s", "recovery_timeout=1s", *fixed)[2])
+    _, _, verdict = simulated(text, slow, "grace=2s", "recovery_timeout=1s", *fixed)
+    assert not failures(verdict)
 
 
 @pytest.mark.parametrize("pattern", sample(SHIPPED_PATTERNS, "raft-election"))
 def test_a_correct_pattern_never_fails_when_the_machine_stops_a_node(pattern):
-    plan, recording, _ = simulated(LATE_FAULT.format(pattern=pattern, kind="pause"), "duration=2500ms", "grace=0s")
-    stopped = delayed(dataclasses.replace(recording, faults=[]), 800 * 10**6, 1700 * 10**6)
+    duration_ms = 2500
+    text = LATE_FAULT.format(pattern=pattern, kind="pause")
+    plan, recording, _ = simulated(text, f"duration={duration_ms}ms", "grace=0s")
+    stopped = delayed(dataclasses.replace(recording, faults=[]), FAULT_AT_MS * MS, (duration_ms - FAULT_AT_MS) * MS)
     assert not failures(judge(stopped, plan.experiment.expect, plan.check_names, RunMetrics()))
 
 
 @pytest.mark.parametrize("is_suspected", [False, True])
-def test_searches_and_baselines_tolerate_an_untested_seed_but_no_suspected_one(is_suspected):
+def test_only_suspected_seeds_make_a_search_unknown(is_suspected):
     passed = [Result(seed=seed, verdict="pass", as_expected=True, why="") for seed in range(40)]
     results = [*passed[:-1], Result(seed=39, verdict="unknown", as_expected=False, why="", is_suspected=is_suspected)]
     experiment = plan_of(LATE_FAULT.format(pattern="saga", kind="crash")).experiment

@@ -1,4 +1,4 @@
-"""Clients that hang up: a killed node is asked again as soon as it is back, not when a timeout has passed."""
+"""With `hang_up`, clients notice a crash at once instead of waiting for their timeout."""
 
 import pytest
 
@@ -27,13 +27,18 @@ restart_after = "200ms"
 """
 
 
+MS = 1_000_000
+RESTART_NS = (1000 + 200) * MS  # `at` plus `restart_after`
+SOON_NS = 300 * MS  # Far below the timeout.
+
+
 def ended_by_timeout(run):
     return [row for row in run.finished.recording.operations if row.error == ["net-timeout"]]
 
 
 def answered_soon_after_the_restart(run):
     rows = run.finished.recording.operations
-    return [row for row in rows if row.type == "ok" and 1.2e9 < row.time < 1.5e9]
+    return [row for row in rows if row.type == "ok" and RESTART_NS < row.time < RESTART_NS + SOON_NS]
 
 
 def test_clients_that_hang_up_ask_a_node_as_soon_as_it_is_back(simulate):
@@ -58,17 +63,18 @@ probability = 1.0
 
 
 @pytest.mark.parametrize(
-    ("hang_up", "more", "outcomes"),
+    ("hang_up", "extra_faults", "outcomes"),
     [
         ("true", "", {"connection-broken": "info", "connection-refused": "fail"}),
-        ("true", DUPLICATES, {"connection-broken": "info", "net-timeout": "info"}),  # A copy may have come alive.
+        # A duplicate may reach the restarted node:
+        ("true", DUPLICATES, {"connection-broken": "info", "net-timeout": "info"}),
         ("false", "", {"net-timeout": "info"}),
     ],
 )
-def test_a_request_fails_only_if_it_never_reached_a_running_node(simulate, hang_up, more, outcomes):
+def test_a_request_fails_only_if_it_never_reached_a_running_node(simulate, hang_up, extra_faults, outcomes):
     seen = {}
     for seed in range(5):
-        for row in simulate(SHORT.format(hang_up=hang_up) + more, seed).finished.recording.operations:
+        for row in simulate(SHORT.format(hang_up=hang_up) + extra_faults, seed).finished.recording.operations:
             if row.f == "write" and (row.error or [""])[0].startswith(("conn", "net")):
                 seen.setdefault(row.error[0], set()).add(row.type)
     assert seen == {error: {outcome} for error, outcome in outcomes.items()}

@@ -26,7 +26,7 @@ def bank(**options):
     return Bank(BankOptions(**options), ("n1",), placement)
 
 
-def test_leadership_asks_who_leads_and_takes_leader_and_term_from_the_answer():
+def test_leadership_returns_leader_and_term():
     workload = Leadership(Options(), NODES, {"voter": NODES})
     invocation = workload.next(0, Random(1))
     assert workload.request(invocation) == {"type": "who_leads"}
@@ -40,12 +40,12 @@ def test_consensus_never_proposes_a_value_twice():
     assert len(set(values)) == len(values)
 
 
-def test_consensus_asks_every_learner_in_the_end_and_only_them():
+def test_final_reads_of_consensus_go_to_the_learners():
     workload = Consensus(Options(), ("p",), {"proposer": ("p",), "learner": ("l1", "l2")})
     assert [(op.f, op.node, op.final) for op in workload.final()] == [("learn", "l1", True), ("learn", "l2", True)]
 
 
-def test_a_queue_is_drained_once_however_often_a_request_is_built():
+def test_building_a_request_twice_does_not_lengthen_the_drain():
     workload = Queue(QueueOptions(dequeues=0.0), NODES, {})
     for _ in range(10):
         message = workload.next(0, Random(1))
@@ -118,7 +118,7 @@ def test_transactions_write_unique_values_and_retire_keys():
     assert len({key for key, _value in writes}) > 50
 
 
-def test_a_transaction_is_maelstroms_message_and_its_answer_fills_in_the_reads():
+def test_transactions_use_the_maelstrom_format():
     workload = TxnRwRegister(TxnOptions(), NODES, {})
     invocation = workload.scripted("txn", [["r", 1], ["w", 2, 3]])
     assert workload.request(invocation) == {"type": "txn", "txn": [["r", 1, None], ["w", 2, 3]]}
@@ -140,7 +140,7 @@ def test_a_script_with_no_transaction_is_refused(value):
 
 
 @pytest.mark.parametrize(
-    ("topology", "of_first", "of_fourth"),
+    ("topology", "of_b", "of_d"),
     [
         ("line", ["a", "c"], ["c", "e"]),
         ("grid", ["a", "c", "e"], ["a", "e"]),
@@ -150,9 +150,9 @@ def test_a_script_with_no_transaction_is_refused(value):
         ("total", ["a", "c", "d", "e"], ["a", "b", "c", "e"]),
     ],
 )
-def test_a_topology_is_maelstroms_for_five_nodes(topology, of_first, of_fourth):
-    of = neighbours(topology, tuple("abcde"))
-    assert (sorted(of["b"]), sorted(of["d"])) == (of_first, of_fourth)
+def test_neighbours_match_maelstrom(topology, of_b, of_d):
+    graph = neighbours(topology, tuple("abcde"))
+    assert (sorted(graph["b"]), sorted(graph["d"])) == (of_b, of_d)
 
 
 @pytest.mark.parametrize(
@@ -166,9 +166,9 @@ def test_a_topology_is_maelstroms_for_five_nodes(topology, of_first, of_fourth):
         ("tree4", "ab ac ad ae bf bg bh"),
     ],
 )
-def test_a_topology_has_maelstroms_edges_both_ways_and_no_others(topology, edges):
-    told = {(node, other) for node, others in neighbours(topology, tuple("abcdefgh")).items() for other in others}
-    assert told == {pair for one, other in edges.split() for pair in ((one, other), (other, one))}
+def test_edges_match_maelstrom(topology, edges):
+    links = {(node, other) for node, others in neighbours(topology, tuple("abcdefgh")).items() for other in others}
+    assert links == {pair for one, other in edges.split() for pair in ((one, other), (other, one))}
 
 
 @pytest.mark.parametrize("topology", ["line", "grid", "tree2", "tree3", "tree4", "total"])
@@ -182,7 +182,7 @@ def test_a_non_integer_counter_is_malformed(value):
         PnCounter(GrowingOptions(), NODES, {}).outcome(Invocation("read"), {"type": "read_ok", "value": value})
 
 
-def test_maelstroms_messages_have_its_names():
+def test_field_names_match_maelstrom():
     broadcast = Broadcast(BroadcastOptions(), NODES, {})
     assert broadcast.request(Invocation("broadcast", 7)) == {"type": "broadcast", "message": 7}
     assert broadcast.outcome(Invocation("read"), {"type": "read_ok", "messages": [7]}) == Outcome("ok", [7])
