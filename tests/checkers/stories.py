@@ -27,6 +27,7 @@ from chaosctl.verdict.result import CheckResult
 MS = 1_000_000
 GRACE_START_MS = 8000
 END_MS = 10_000
+STEP_MS = 10
 ROLES = {
     **dict.fromkeys(("voted", "became_candidate", "became_leader", "leader_seen", "stepped_down"), "voter"),
     "granted": "grantor",
@@ -119,6 +120,11 @@ class Story:
             }
             self._rows.append(Operation(index=0, time=round(end_ms * MS), type=kind, **ended))
         return self
+
+    def then(self, f: str, outcome: str = "ok", *, is_answered: bool = True, **row) -> "Story":
+        """Add an operation after all others, for tests in which only the order matters."""
+        begin_ms = max((earlier.time / MS + STEP_MS for earlier in self._rows), default=0)
+        return self.call(f, begin_ms, begin_ms + STEP_MS if is_answered else None, outcome, **row)
 
     def fault(self, from_ms: float, to_ms: float | None, touched: int = 1, **row) -> "Story":
         defaults = {"occurrence": len(self._faults), "name": "split", "kind": "partition"} | row

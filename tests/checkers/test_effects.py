@@ -16,7 +16,10 @@ SAGA = {"done": ["paid", "shipped"], "compensated": ["paid", "refunded"]}
 
 
 def recording(listed, ending="idle", pending=0, *, answers="", error=""):
-    """Clients sent a and b with success, and c without an answer. `listed` has the IDs of the three effects."""
+    """Clients sent a and b with success, and c without an answer.
+
+    `listed` has the IDs found for each effect, as "paid/shipped/refunded". Each character is one ID.
+    """
     story = Story().call("order", 5, 6, "info:net-timeout", value="c")
     for key, result in zip("ab", answers or "ab", strict=True):
         story.call("order", 1, 2, value=key, result=result)
@@ -74,7 +77,7 @@ def test_a_failed_query_proves_nothing():
     assert judge_check("effects", recording("//", "deadline", error="db is down")).valid == "unknown"
 
 
-def test_lost_writes_counts_only_what_is_acknowledged_and_not_merely_late():
+def test_lost_writes_excludes_late_and_unacknowledged_effects():
     def lost(ending):
         values = measure_all(recording("abc/a/", ending)).values_of("lost-writes")
         return [value.value for value in values if value.phase == "all"]

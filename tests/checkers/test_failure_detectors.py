@@ -5,7 +5,9 @@ import pytest
 from chaosctl.checkers import load
 from tests.metrics.written import Written
 
-DEFAULTS = {"placement": {"monitor": ("n1", "n3"), "watched": ("n2",)}, "grace": 1.0}
+CRASH_MS, RESTART_MS = 2000, 6000
+GRACE_MS = 1000
+DEFAULTS = {"placement": {"monitor": ("n1", "n3"), "watched": ("n2",)}, "grace": GRACE_MS / 1000}
 
 
 def monitored_run(*events: tuple[int, str, str], **declared) -> Written:
@@ -21,24 +23,27 @@ def monitored_run(*events: tuple[int, str, str], **declared) -> Written:
     return run
 
 
-SEEN_BY_N3 = ((2200, "n3", "suspected"), (6100, "n3", "trusted"))
+SEEN_BY_N3 = ((CRASH_MS + 200, "n3", "suspected"), (RESTART_MS + 100, "n3", "trusted"))
 
 
 @pytest.mark.parametrize(
     ("verdict", "events"),
     [
         ("pass", []),
-        ("pass", [(2200, "n1", "suspected"), (6100, "n1", "trusted")]),
-        ("pass", [(1900, "n1", "suspected")]),
-        ("fail", [(3100, "n1", "suspected")]),
-        ("fail", [(2200, "n1", "suspected"), (4000, "n1", "trusted"), (4500, "n1", "suspected")]),
-        ("pass", [(2100, "n1", "killed"), (3000, "n1", "ready"), (3900, "n1", "suspected")]),
-        ("fail", [(2100, "n1", "killed"), (3000, "n1", "ready"), (4100, "n1", "suspected")]),
+        ("pass", [(CRASH_MS + 200, "n1", "suspected"), (RESTART_MS + 100, "n1", "trusted")]),
+        ("pass", [(CRASH_MS - 100, "n1", "suspected")]),
+        ("fail", [(CRASH_MS + GRACE_MS + 100, "n1", "suspected")]),
+        ("fail", [(CRASH_MS + 200, "n1", "suspected"), (4000, "n1", "trusted"), (4500, "n1", "suspected")]),
+        ("pass", [(2100, "n1", "killed"), (3000, "n1", "ready"), (3000 + GRACE_MS - 100, "n1", "suspected")]),
+        ("fail", [(2100, "n1", "killed"), (3000, "n1", "ready"), (3000 + GRACE_MS + 100, "n1", "suspected")]),
         ("pass", [(2100, "n1", "killed"), (5500, "n1", "ready")]),
     ],
 )
 def test_crashed_node_is_suspected(verdict, events):
-    crash = [(2000, "n2", "killed"), (6000, "n2", "started"), (6050, "n2", "ready")] if events else []
+    """While n2 is down, n1 must suspect it within the grace period, counted from the crash or from its own restart."""
+    crash = (
+        [(CRASH_MS, "n2", "killed"), (RESTART_MS, "n2", "started"), (RESTART_MS + 50, "n2", "ready")] if events else []
+    )
     run = monitored_run(*sorted([*events, *crash, *(SEEN_BY_N3 if events else ())]))
     assert load("strong-completeness").judge(run.recording).valid == verdict
 

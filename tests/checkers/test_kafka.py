@@ -9,11 +9,9 @@ def logs(bug: str = "") -> Story:
     """Two messages in log k1 and how they are read, through two nodes; `bug` changes one answer."""
     story, from_start = Story(nodes=2), {"k1": 0}
     first, second = (1, 0) if bug == "offsets against the order" else (0, 1)
-    story.call("send", 0, 5, value=["k1", 71], result=first)
-    story.call(
+    story.then("send", value=["k1", 71], result=first)
+    story.then(
         "send",
-        10,
-        15,
         "fail:temporarily-unavailable" if bug == "refused" else "ok",
         value=["k1", 72],
         result=0 if bug == "one offset for two" else second,
@@ -25,18 +23,18 @@ def logs(bug: str = "") -> Story:
         "backwards": [[1, 72], [0, 71]],
         "offsets against the order": [[0, 72], [1, 71]],
     }.get(bug, [[0, 71], [1, 72]])
-    story.call("poll", 20, 25, value=from_start, result={"k1": log})
-    story.call("commit_offsets", 30, 35, value={"k1": 1}, result={"k1": 1})
+    story.then("poll", value=from_start, result={"k1": log})
+    story.then("commit_offsets", value={"k1": 1}, result={"k1": 1})
     committed = {"k1": 7} if bug == "never committed" else {"k1": 1}
-    story.call("list_committed_offsets", 40, 45, value=["k1"], result=committed)
+    story.then("list_committed_offsets", value=["k1"], result=committed)
     for node in ("n1", "n2"):
         is_behind = node == "n2"
         shown = {"k1": log[:1]} if is_behind and bug in ("lost", "not read to the end") else {"k1": log}
-        story.call("poll", 50, 55, value=from_start, result=shown, node=node, final=True)
+        story.then("poll", value=from_start, result=shown, node=node, final=True)
         if is_behind and bug == "lost":
-            story.call("poll", 60, 65, value={"k1": 1}, result={}, node=node, final=True)
+            story.then("poll", value={"k1": 1}, result={}, node=node, final=True)
         known = {} if is_behind and bug == "forgotten" else {"k1": 1}
-        story.call("list_committed_offsets", 70, 75, value=["k1"], result=known, node=node, final=True)
+        story.then("list_committed_offsets", value=["k1"], result=known, node=node, final=True)
     return story
 
 

@@ -8,9 +8,9 @@ from tests.checkers.stories import Story
 def with_writes(*writes: tuple[int, int]) -> Story:
     """Return a run with acknowledged work, given as (position, token)."""
     story = Story()
-    for number, (position, token) in enumerate(writes):
+    for position, token in writes:
         result = {"holder": "n1", "token": token, "position": position}
-        story.call("work", 10 * number, 10 * number + 5, result=result)
+        story.then("work", result=result)
     return story
 
 

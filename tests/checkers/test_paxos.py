@@ -45,8 +45,8 @@ def test_one_value_is_chosen(events, verdict):
 )
 def test_clients_receive_one_value(answers, verdict):
     story = Story(workload="consensus")
-    for number, (f, value, result) in enumerate(answers):
-        story.call(f, number * 10, number * 10 + 5, value=value, result=result)
+    for f, value, result in answers:
+        story.then(f, value=value, result=result)
     assert story.check("agreement").valid == verdict
 
 

@@ -9,13 +9,17 @@ from tests.checkers.stories import Story
 def store(text):
     """Parse `w1 r1 r R1`: a write, a read, a miss, a final read. `@n2` names the node, and `?` means no answer."""
     story = Story()
-    for step, word in enumerate(text.split()):
+    for word in text.split():
         operation, _, node = word.partition("@")
         number = int(operation[1]) if operation[1:] else None
         f, request = ("write", number) if word[0] == "w" else ("read", None)
-        end = None if "?" in word else 10 * step + 5
-        story.call(
-            f, 10 * step, end, "ok", value=[0, request], result=[0, number], node=node or "n1", final=word[0] == "R"
+        story.then(
+            f,
+            is_answered="?" not in word,
+            value=[0, request],
+            result=[0, number],
+            node=node or "n1",
+            final=word[0] == "R",
         )
     return story.recording()
 
@@ -50,7 +54,7 @@ def test_a_cache_may_forget_and_an_eventual_store_may_lag(text, cache, eventual)
 def test_indeterminate_adds_do_not_hide_a_lost_one(text, valid):
     """`+1` adds 1, `+4?` is an add without an answer, and `=3` reads 3."""
     story = Story()
-    for step, word in enumerate(text.split()):
+    for word in text.split():
         f, request = ("add", int(word[1])) if word[0] == "+" else ("read", None)
-        story.call(f, 10 * step, None if "?" in word else 10 * step + 5, "ok", value=request, result=int(word[1]))
+        story.then(f, is_answered="?" not in word, value=request, result=int(word[1]))
     assert story.check("counter-current").valid == valid

@@ -1,5 +1,6 @@
 """Session guarantees and sequential consistency, on histories that tell them apart."""
 
+import json
 import re
 from random import Random
 
@@ -15,18 +16,19 @@ RYW, MR, MW, WFR = "read-your-writes", "monotonic-reads", "monotonic-writes", "w
 
 
 def sessions(text: str) -> Story:
-    """Parse `A x=1; B x? 1; A y!2`: processes, one after the other; = writes, ? reads, ! writes and has no answer."""
+    """Parse consecutive operations, each after the name of its client.
+
+    `A x=1` writes, `A x!1` writes without an answer, `A x? 1` reads, and `A x? 1+2` reads two siblings.
+    """
     story = Story()
-    for index, clause in enumerate(text.split("; ")):
-        match = re.fullmatch(r"(\w) (\w)(=|\?|!) ?(.+)", clause)
+    for clause in text.split("; "):
+        match = re.fullmatch(r"(\w) (\w)([=?!]) ?(.+)", clause)
         assert match, clause
-        process, key, kind, written = match.groups()
-        value = None if written == "null" else [int(part) for part in written.split("+")]
-        shown = value if value is None else value[0] if len(value) == 1 else {"siblings": value}
-        f = "read" if kind == "?" else "write"
-        request = [key, None if f == "read" else shown]
-        end = None if kind == "!" else 10 * index + 5
-        story.call(f, 10 * index, end, value=request, result=[key, shown], process=ord(process), client=process)
+        client, key, kind, value_text = match.groups()
+        values = [json.loads(part) for part in value_text.split("+")]
+        result = [key, values[0] if len(values) == 1 else {"siblings": values}]
+        f, request = ("read", [key, None]) if kind == "?" else ("write", result)
+        story.then(f, is_answered=kind != "!", value=request, result=result, process=ord(client), client=client)
     return story
 
 
@@ -107,23 +109,30 @@ def test_a_history_too_large_for_the_search_is_unknown(monkeypatch):
 def test_the_search_agrees_with_brute_force(name):
     model, random = GENERATORS[name][0], Random(f"sequential {name}")
     for _ in range(250):
-        story, lanes = Story(), {}
-        for step in history(name, random, max_steps=6):
+        steps = history(name, random, max_steps=6)
+        story, by_process = Story(), {}
+        for step in steps:
             process = random.randrange(3)
-            f, is_answer = step.f, step.f in model.answers
-            request = step.value if not is_answer or name == "multi-register" else None
-            end = None if step.returned is None else step.invoked * 10 + 5
-            lanes.setdefault(process, []).append(step)
-            story.call(f, step.invoked * 10, end, value=_as_json(request), result=_as_json(step.value), process=process)
-        if any(step.returned is not None for lane in lanes.values() for step in lane):
-            alone = [[step] for lane in lanes.values() for step in lane[:-1] if step.returned is None]
-            others = [
-                [step for step in lane if step.returned is not None or step is lane[-1]] for lane in lanes.values()
-            ]
-            expected = "pass" if _interleaves(alone + others, model, model.initial) else "fail"
-            result = judge_check("sequential", story.recording(), model)
-            is_empty = result.valid == "unknown" and result.why.startswith("Nothing was compared")
-            assert ("pass" if is_empty else result.valid) == expected, lanes
+            by_process.setdefault(process, []).append(step)
+            value = _as_json(step.value)
+            request = None if step.f in model.answers and name != "multi-register" else value
+            story.then(step.f, is_answered=step.returned is not None, value=request, result=value, process=process)
+        if all(step.returned is None for step in steps):
+            continue
+        expected = "pass" if _interleaves(_lanes(by_process), model, model.initial) else "fail"
+        result = judge_check("sequential", story.recording(), model)
+        is_trivial = result.valid == "unknown" and result.why.startswith("Nothing was compared")
+        assert ("pass" if is_trivial else result.valid) == expected, by_process
+
+
+def _lanes(by_process):
+    """Return the sequences that must keep their order. A step that its process gave up on is a sequence of its own."""
+    lanes = []
+    for *earlier, last in by_process.values():
+        answered = [step for step in earlier if step.returned is not None]
+        lanes.append([*answered, last])
+        lanes.extend([step] for step in earlier if step.returned is None)
+    return lanes
 
 
 def _as_json(value):

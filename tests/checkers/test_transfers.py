@@ -56,8 +56,8 @@ def test_transfer_is_complete_or_undone(events, verdict):
 )
 def test_answers_match_accepted_transfers(events, outcomes, verdict):
     story = Story(events)
-    for number, outcome in enumerate(outcomes):
-        story.call("transfer", 10 * number + 1, 10 * number + 5, outcome, value={"from": "a0", "to": "a1", "amount": 5})
+    for outcome in outcomes:
+        story.then("transfer", outcome, value={"from": "a0", "to": "a1", "amount": 5})
     assert story.check("acks-settled").valid == verdict
 
 

@@ -8,8 +8,8 @@ from tests.checkers.stories import END_MS, Story
 def updates(*operations, final=None, **others):
     """Build consecutive operations (f, value, outcome) on key 0, and the final read of each node."""
     story = Story(**others)
-    for number, (f, value, outcome) in enumerate(operations):
-        story.call(f, 100 * number, 100 * number + 5, outcome, value=[0, value], result=[0, value])
+    for f, value, outcome in operations:
+        story.then(f, outcome, value=[0, value], result=[0, value])
     for node, value in (final or {}).items():
         story.call("read", END_MS, END_MS + 5, node=node, value=[0, None], result=[0, value], final=True)
     return story

@@ -1,22 +1,22 @@
 """Metrics of a split brain, from a run written by hand."""
 
 from chaosctl.metrics import measure_all
-from tests.metrics.written import Written
+from tests.metrics.written import FINAL_READ_MS, Written
 
 
-def booked(run: Written, at_ms: int, f: str, number: int, amount: int, place: int) -> None:
-    run.call(at_ms, 5, f=f, value={"number": number, "amount": amount, "place": place, "balance": 0})
+def withdraw(run: Written, at_ms: int, number: int, amount: int, place: int) -> None:
+    run.call(at_ms, 5, f="withdraw", value={"number": number, "amount": amount, "place": place, "balance": 0})
 
 
 def test_account_metrics_count_acknowledged_entries():
     run = Written(options={"opening": 100}, workload="account")
-    booked(run, 100, "withdraw", 1, 60, place=1)
-    booked(run, 200, "withdraw", 2, 30, place=2)
-    booked(run, 300, "withdraw", 3, 50, place=2)
-    run.call(9000, 5, f="statement", value=[[1, -60], [3, -50]], final=True)
+    withdraw(run, at_ms=100, number=1, amount=60, place=1)
+    withdraw(run, at_ms=200, number=2, amount=30, place=2)
+    withdraw(run, at_ms=300, number=3, amount=50, place=2)
+    run.call(FINAL_READ_MS, 5, f="statement", value=[[1, -60], [3, -50]], final=True)
     measured = measure_all(run.recording)
     values = {name: measured.value(name) for name in ("conflicting-writes", "lost-writes", "overdrawn")}
-    assert values == {"conflicting-writes": 2, "lost-writes": 1, "overdrawn": 40}
+    assert values == {"conflicting-writes": 2, "lost-writes": 1, "overdrawn": 60 + 30 + 50 - 100}
 
 
 def test_a_run_without_an_account_has_no_such_metrics():

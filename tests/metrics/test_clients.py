@@ -5,7 +5,7 @@ import pytest
 from chaosctl.history.calls import load_of
 from chaosctl.metrics import measure_all
 from chaosctl.metrics.demand import availability_windows
-from tests.metrics.written import Written
+from tests.metrics.written import END_MS, Written
 
 CRASH = '{ kind = "crash", target = "n1", at = "1s", restart_after = "2s" }'
 PAUSE = '{ kind = "pause", target = "n1", at = "1s", duration = "2s" }'
@@ -26,18 +26,19 @@ def about(value, tolerance=0.02):
     return pytest.approx(value, abs=tolerance)
 
 
-def measured(written, name, **wanted):
-    return measure_all(written.recording).find(name, **wanted)
+def measured(run, name, **wanted):
+    return measure_all(run.recording).find(name, **wanted)
 
 
-def every_100_ms(written, fails=lambda _ms: False, **call):
-    for ms in range(0, 10_000, 100):
-        written.call(ms, 10, OUTAGE if fails(ms) else "ok", **call)
-    return written
+def every_100_ms(run, fails=lambda _ms: False, **call):
+    """Add operations that take 10 ms each. An outage of 1 s therefore ends with an answer after 1.01 s."""
+    for ms in range(0, END_MS, 100):
+        run.call(ms, 10, OUTAGE if fails(ms) else "ok", **call)
+    return run
 
 
 @pytest.mark.parametrize("grace", ["500ms", "4s"])
-def test_a_node_that_is_down_half_of_the_duration_is_half_available(simulate, grace):
+def test_half_downtime_gives_half_availability(simulate, grace):
     run = simulate(experiment(CRASH), overrides=[f"grace={grace}"])
     assert run.metric("availability") == about(0.5)
     assert [run.metric("availability", phase=phase) for phase in ("before", "faults", "after")] == [1, 0, 1]
@@ -47,7 +48,7 @@ def test_a_node_that_is_down_half_of_the_duration_is_half_available(simulate, gr
     assert run.metric("recovery-time") == 0
 
 
-def test_a_fault_changes_neither_when_nor_where_operations_are_due(simulate):
+def test_faults_do_not_change_the_request_schedule(simulate):
     def due(faults):
         calls = load_of(simulate(experiment(faults, nodes=3)).finished.recording)
         return [(call.due_ns, call.invoked.node) for call in calls if call.due_ns < 4e9]
@@ -69,7 +70,7 @@ def test_the_first_election_is_no_outage(simulate):
     assert run.metric("availability") == 1
 
 
-def test_a_system_that_starts_for_most_of_the_run_is_unavailable():
+def test_a_long_startup_counts_as_an_outage():
     assert measured(every_100_ms(Written(), lambda ms: ms < 6000), "availability").value == 2 / 8
 
 
@@ -84,13 +85,13 @@ def test_latency_runs_from_when_an_operation_was_due(simulate, clients):
     assert run.metric("throughput", phase="faults") <= 0.5  # One answer may have been on its way.
 
 
-def test_operations_that_no_client_could_send_are_unavailable(simulate):
+def test_unsent_operations_are_unavailable(simulate):
     run = simulate(experiment(CRASH, 'rate = 100, timeout = "100ms", clients = 1, max_clients = 1'))
     assert sum(call.error == "not-sent" for call in load_of(run.finished.recording)) > 150
     assert run.metric("availability") == about(2.1 / 4)  # Those of the last 100 ms can wait for the restart.
 
 
-def test_one_client_that_can_do_half_of_the_rate_gives_half_availability(simulate):
+def test_an_overloaded_client_lowers_availability(simulate):
     """Each operation takes 20 ms. In the 4 s and the 0.45 s that the last ones may wait, 222 of 400 are done."""
     workload = 'rate = 100, timeout = "500ms", clients = 1, max_clients = 1'
     run = simulate(experiment("", workload), overrides=["network.latency=10ms"])
@@ -104,7 +105,7 @@ def test_a_silent_node_gets_one_increment_at_a_time(simulate):
     assert run.metric("availability") == about(0.5)
 
 
-def test_without_a_rate_a_hang_weighs_as_long_as_it_lasts(simulate):
+def test_closed_loop_weights_a_hang_by_its_duration(simulate):
     slow = ['network.latency={distribution="constant", mean="10ms"}']
     run = simulate(experiment(CRASH, 'clients = 2, timeout = "100ms"'), overrides=slow)
     assert run.metric("availability") == about(0.5, 0.03)
@@ -113,11 +114,11 @@ def test_without_a_rate_a_hang_weighs_as_long_as_it_lasts(simulate):
     assert run.metric("latency-p95") == about(2000, 50)
 
 
-def test_without_a_rate_fast_refusals_weigh_little():
-    written = Written(is_closed_loop=True).call(0, 900)
+def test_closed_loop_weights_refusals_by_their_duration():
+    run = Written(is_closed_loop=True).call(0, 900)
     for ms in range(900, 1000):
-        written.call(ms, 1, OUTAGE)
-    assert measured(written, "availability").value == 0.9
+        run.call(ms, 1, OUTAGE)
+    assert measured(run, "availability").value == 0.9
 
 
 def test_a_cas_with_a_wrong_old_value_is_an_answer(simulate):
@@ -126,7 +127,7 @@ def test_a_cas_with_a_wrong_old_value_is_an_answer(simulate):
     assert run.metric("availability") == 1
 
 
-def test_slow_answers_during_a_delay_are_available_up_to_its_end(simulate):
+def test_delayed_answers_count_as_available(simulate):
     delay = '{ kind = "delay", amount = "100ms", at = "1s", duration = "2s" }'
     run = simulate(experiment(delay, "rate = 50", nodes=2))
     assert run.metric("latency-max") > 200
@@ -134,41 +135,41 @@ def test_slow_answers_during_a_delay_are_available_up_to_its_end(simulate):
 
 
 def test_the_gap_between_two_faults_is_no_fault():
-    written = every_100_ms(Written().fault(1000, 2000).fault(6000, 7000), lambda ms: ms // 1000 in (1, 6))
-    assert [measured(written, "availability", phase=phase).value for phase in ("faults", "after")] == [0, 1]
-    assert [window.share for window in availability_windows(written.recording, 5)] == [0.5, 1, 1, 0.5, 1]
+    run = every_100_ms(Written().fault(1000, 2000).fault(6000, 7000), lambda ms: ms // 1000 in (1, 6))
+    assert [measured(run, "availability", phase=phase).value for phase in ("faults", "after")] == [0, 1]
+    assert [window.share for window in availability_windows(run.recording, 5)] == [0.5, 1, 1, 0.5, 1]
 
 
 def test_final_reads_and_late_answers_do_not_raise_availability():
-    written = Written(timeout=0.5).call(0, 400).call(1000, 600).call(2000, 10, final=True)
-    assert measured(written, "availability").value == 0.5
+    run = Written(timeout=0.5).call(0, 400).call(1000, 600).call(2000, 10, final=True)
+    assert measured(run, "availability").value == 0.5
 
 
 def test_reads_that_work_do_not_hide_an_outage_of_writes():
-    written = every_100_ms(every_100_ms(Written()), lambda ms: 1000 <= ms < 4000, f="write")
-    assert measured(written, "longest-unavailability").value == 3.01
-    assert measured(written, "longest-unavailability", f="read").value == 0
+    run = every_100_ms(every_100_ms(Written()), lambda ms: 1000 <= ms < 4000, f="write")
+    assert measured(run, "longest-unavailability").value == 3.01
+    assert measured(run, "longest-unavailability", f="read").value == 0
 
 
 def test_outages_of_two_partitions_are_not_added_up():
-    written = every_100_ms(Written(), node="n2")
+    run = every_100_ms(Written(), node="n2")
     for start_ms in (1000, 5000):
-        written.fault(start_ms, start_ms + 1000, "partition", groups=[["n1"], ["n2", "n3"]])
-    every_100_ms(written, lambda ms: ms // 1000 in (1, 5))
-    assert measured(written, "longest-unavailability").value == 1.01
+        run.fault(start_ms, start_ms + 1000, "partition", groups=[["n1"], ["n2", "n3"]])
+    every_100_ms(run, lambda ms: ms // 1000 in (1, 5))
+    assert measured(run, "longest-unavailability").value == 1.01
 
 
-def test_the_outage_of_a_side_goes_on_after_the_partition_has_healed():
-    written = every_100_ms(Written().fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]]))
-    every_100_ms(written, lambda ms: 1000 <= ms < 5000, node="n2")
-    assert measured(written, "longest-unavailability").value == 4.01
-    assert measured(written, "longest-unavailability", phase="faults").value == 1
+def test_an_outage_can_outlast_its_partition():
+    run = every_100_ms(Written().fault(1000, 2000, "partition", groups=[["n1"], ["n2", "n3"]]))
+    every_100_ms(run, lambda ms: 1000 <= ms < 5000, node="n2")
+    assert measured(run, "longest-unavailability").value == 4.01
+    assert measured(run, "longest-unavailability", phase="faults").value == 1
 
 
-@pytest.mark.parametrize(("last_failure_ms", "is_bound"), [(3500, False), (9900, True)])
+@pytest.mark.parametrize(("last_failure_ms", "is_bound"), [(3500, False), (END_MS - 100, True)])
 def test_recovery_lasts_from_the_end_of_a_fault_to_the_last_failure(last_failure_ms, is_bound):
-    written = every_100_ms(Written().fault(1000, 2000), node="n2")
-    every_100_ms(written, lambda ms: 1000 <= ms <= last_failure_ms and ms != 2500)
-    every_100_ms(written, lambda _ms: True, node="n3", f="write")  # A replica that never takes writes.
-    row = measured(written, "recovery-time")
+    run = every_100_ms(Written().fault(1000, 2000), node="n2")
+    every_100_ms(run, lambda ms: 1000 <= ms <= last_failure_ms and ms != 2500)
+    every_100_ms(run, lambda _ms: True, node="n3", f="write")  # A replica that never takes writes.
+    row = measured(run, "recovery-time")
     assert (row.value, row.is_lower_bound) == ((last_failure_ms - 2000) / 1000, is_bound)

@@ -1,22 +1,22 @@
 """Messages and syncs per operation, counted by hand."""
 
 from chaosctl.metrics import measure_all
-from tests.metrics.written import Written
+from tests.metrics.written import FINAL_READ_MS, Written
 
 
 def by_phase(run, name):
     return {row.phase: row.value for row in measure_all(run.recording).values_of(name)}
 
 
-def test_traffic_is_what_nodes_send_to_other_nodes_during_the_workload():
+def test_only_messages_between_nodes_during_the_workload_count():
     run = Written().call(0, 1).call(10, 1).call(20, 1, "fail:abort")
     run.message(5, "n1", "n2").message(6, "n1", "n3").message(7, "n2", "n1", src="c1")
     run.message(5, "n1", "n1").message(5, "c1", "n1").message(5, "n1", "c1").message(6, "n2", "n1", "delivered")
-    run.message(-5, "n1", "n2").message(9000, "n1", "n2")
+    run.message(-5, "n1", "n2").message(FINAL_READ_MS, "n1", "n2")  # Outside the workload.
     assert by_phase(run, "messages-per-operation")["all"] == 3 / 2
 
 
-def test_costs_that_chaosctl_cannot_see_are_not_zero():
+def test_unobservable_costs_have_no_value():
     run = Written(pattern="", is_service=True).call(0, 1).message(0, "c1", "n1")
     assert by_phase(run, "messages-per-operation") == by_phase(run, "syncs-per-operation") == {}
 

@@ -3,52 +3,53 @@
 import pytest
 
 from chaosctl.metrics import measure_all
-from tests.metrics.written import Written
+from tests.metrics.written import END_MS, MS, Written
 
 
-def pair(*events: tuple[int, str, str]) -> Written:
-    written = Written(2, placement={"monitor": ("n1",), "watched": ("n2",)}, load_end_ns=10 * 10**9)
+def monitored_run(*events: tuple[int, str, str]) -> Written:
+    """Return a run of 10 s in which n1 monitors n2. Events are (time in ms, node, name)."""
+    run = Written(2, placement={"monitor": ("n1",), "watched": ("n2",)}, load_end_ns=END_MS * MS)
     for node in ("n1", "n2"):
-        written.event(0, node, "ready", role="runner")
+        run.event(0, node, "ready", role="runner")
     for at_ms, node, event in events:
         if event in ("killed", "started", "ready"):
-            written.event(at_ms, node, event, role="runner")
+            run.event(at_ms, node, event, role="runner")
         else:
-            written.event(at_ms, node, event, of="n2")
-    return written
+            run.event(at_ms, node, event, of="n2")
+    return run
 
 
-def row(written, name, phase="all"):
-    return next((row for row in measure_all(written.recording)[name].values if row.phase == phase), None)
+def measured(run, name, phase="all"):
+    return next((row for row in measure_all(run.recording)[name].values if row.phase == phase), None)
 
 
-def test_mistakes_are_counted_and_timed_by_the_phase_in_which_they_began():
-    written = pair(
+def test_mistakes_count_in_the_phase_where_they_start():
+    run = monitored_run(
         (1000, "n1", "suspected"), (1500, "n1", "trusted"), (4000, "n1", "suspected"), (4250, "n1", "trusted")
     )
-    written.fault(4000, 6000)
-    assert row(written, "mistake-rate").value == pytest.approx(0.2)
-    assert row(written, "mistake-rate", "faults").value == pytest.approx(0.5)
-    assert row(written, "query-accuracy").value == pytest.approx(1 - 0.075)
+    run.fault(4000, 6000)
+    assert measured(run, "mistake-rate").value == pytest.approx(2 / 10)
+    assert measured(run, "mistake-rate", "faults").value == pytest.approx(1 / 2)
+    assert measured(run, "query-accuracy").value == pytest.approx(1 - (0.5 + 0.25) / 10)
 
 
 def test_suspecting_a_crashed_node_is_no_mistake():
-    written = pair(
+    run = monitored_run(
         (2000, "n2", "killed"),
         (2300, "n1", "suspected"),
         (6900, "n2", "started"),
         (7000, "n2", "ready"),
         (7100, "n1", "trusted"),
     )
-    assert row(written, "mistake-rate").value == 0
-    assert row(written, "query-accuracy").value == pytest.approx(1 - 0.1 / 5)
-    assert row(written, "detect-time").value == pytest.approx(0.3)
+    assert measured(run, "mistake-rate").value == 0
+    assert measured(run, "query-accuracy").value == pytest.approx(1 - 0.1 / 5)
+    assert measured(run, "detect-time").value == pytest.approx(0.3)
 
 
-def test_crash_of_a_suspected_node_ends_the_mistake_and_is_detected_at_once():
-    written = pair((1000, "n1", "suspected"), (1400, "n2", "killed"))
-    assert row(written, "query-accuracy").value == pytest.approx(1 - 0.4 / 1.4)
-    assert row(written, "detect-time").value == 0
+def test_crash_of_a_suspected_node_is_detected_immediately():
+    run = monitored_run((1000, "n1", "suspected"), (1400, "n2", "killed"))
+    assert measured(run, "query-accuracy").value == pytest.approx(1 - 0.4 / 1.4)
+    assert measured(run, "detect-time").value == 0
 
 
 @pytest.mark.parametrize(
@@ -62,11 +63,11 @@ def test_crash_of_a_suspected_node_ends_the_mistake_and_is_detected_at_once():
         ),
     ],
 )
-def test_a_crash_is_detected_when_it_is_suspected_for_good(events, value, at_least):
-    found = row(pair(*events), "detect-time")
-    assert (found.value, found.is_lower_bound) == (pytest.approx(value), at_least)
+def test_detection_time_runs_to_the_last_suspicion(events, value, at_least):
+    detection = measured(monitored_run(*events), "detect-time")
+    assert (detection.value, detection.is_lower_bound) == (pytest.approx(value), at_least)
 
 
 def test_unnoticed_crash_is_no_sample():
-    written = pair((2000, "n2", "killed"), (2050, "n2", "started"), (2060, "n2", "ready"))
-    assert "detect-time" not in measure_all(written.recording)
+    run = monitored_run((2000, "n2", "killed"), (2050, "n2", "started"), (2060, "n2", "ready"))
+    assert "detect-time" not in measure_all(run.recording)

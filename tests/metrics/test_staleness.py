@@ -3,15 +3,15 @@
 import pytest
 
 from chaosctl.metrics import measure_all
-from tests.metrics.written import Written
+from tests.metrics.written import FINAL_READ_MS, Written
 
 
 class Store(Written):
     def __init__(self):
         super().__init__(workload="key-value")
 
-    def call(self, *told, **others):
-        super().call(*told, **others)
+    def call(self, *args, **others):
+        super().call(*args, **others)
         for index, row in enumerate(self.recording.operations):  # As a recorder numbers them: in order of time.
             row.index = index
         return self
@@ -22,14 +22,18 @@ class Store(Written):
     def read(self, at_ms, value, **others):
         return self.call(at_ms, 10, "ok", f="read", value=[0, value], **others)
 
+    def replaced(self, at_ms, value, *, seen):
+        """Report that `value` replaced the values that its writer had seen."""
+        return self.event(at_ms, "n1", "replaced", role="replica", key=0, value=value, values=seen)
 
-def value(written, name, phase="all", kind="", side="", **wanted):
-    found = measure_all(written.recording).find(name, phase=phase, side=side, type=kind, **wanted)
+
+def measured(run, name):
+    found = measure_all(run.recording).find(name)
     return found.value if found else None
 
 
 @pytest.mark.parametrize(
-    ("story", "stale"),
+    ("add_operations", "stale"),
     [
         (lambda s: s.write(0, 1).read(20, 1), 0),
         (lambda s: s.write(0, 1).read(20, None), 1),  # As if nothing had been written.
@@ -41,46 +45,42 @@ def value(written, name, phase="all", kind="", side="", **wanted):
         (lambda s: s.write(0, 1).write(20, 2).read(40, {"siblings": [1, 2]}), 0),
     ],
 )
-def test_a_read_is_stale_only_where_an_acknowledged_write_had_surely_overwritten_it(story, stale):
-    assert value(story(Store()), "stale-reads") == stale
+def test_a_read_is_stale_only_after_an_acknowledged_overwrite(add_operations, stale):
+    assert measured(add_operations(Store()), "stale-reads") == stale
 
 
 def test_siblings_are_counted_in_one_answer():
-    assert value(Store().write(0, 1).write(0, 2).read(40, {"siblings": [1, 2]}), "siblings") == 2
-
-
-def replaced(store, at_ms, value, *values):
-    return store.event(at_ms, "n1", "replaced", role="replica", key=0, value=value, values=list(values))
+    assert measured(Store().write(0, 1).write(0, 2).read(40, {"siblings": [1, 2]}), "siblings") == 2
 
 
 def test_write_is_lost_if_the_final_writer_had_not_seen_it():
-    store = Store().write(0, 1).write(20, 2).write(20, 3).read(9000, 3, final=True)
-    replaced(replaced(replaced(store, 0, 1, None), 20, 2, 1), 20, 3, 1)
-    assert value(store, "lost-writes") == 1  # 2; 3 was made by one that had seen 1.
+    store = Store().write(0, 1).write(20, 2).write(20, 3).read(FINAL_READ_MS, 3, final=True)
+    store.replaced(0, 1, seen=[None]).replaced(20, 2, seen=[1]).replaced(20, 3, seen=[1])
+    assert measured(store, "lost-writes") == 1  # The writer of 3 saw 1, but not 2.
 
 
 def test_siblings_lose_nothing():
-    store = Store().write(0, 1).write(0, 2).read(9000, {"siblings": [1, 2]}, final=True)
-    assert value(replaced(replaced(store, 0, 1), 0, 2), "lost-writes") == 0
+    store = Store().write(0, 1).write(0, 2).read(FINAL_READ_MS, {"siblings": [1, 2]}, final=True)
+    assert measured(store.replaced(0, 1, seen=[]).replaced(0, 2, seen=[]), "lost-writes") == 0
 
 
-def test_what_a_deposed_primary_had_acknowledged_and_dropped_is_lost():
+def test_acknowledged_writes_that_an_old_primary_discards_are_lost():
     store = Store().write(0, 1).write(20, 2).write(40, 3).write(60, 4, outcome="info:net-timeout")
     for number in (1, 2, 3, 4):
         store.event(20 * number - 15, "n1", "sequenced", sequence=number, key=0, value=number)
-    store.event(500, "n1", "discarded", base=1).write(600, 5).read(9000, 5, final=True)
-    assert value(store, "lost-writes") == 2  # The backup had 1, and 4 was not acknowledged.
+    store.event(500, "n1", "discarded", base=1).write(600, 5).read(FINAL_READ_MS, 5, final=True)
+    assert measured(store, "lost-writes") == 2  # The backup had 1, and 4 was not acknowledged.
 
 
-def test_a_write_that_begins_in_the_instant_in_which_another_was_acknowledged_is_the_later_one():
+def test_history_order_breaks_ties_in_time():
     store = Store().write(0, 1, process=9).write(10, 2, process=9).read(40, 1)
-    assert value(store, "stale-reads") == 1
+    assert measured(store, "stale-reads") == 1
 
 
-def test_events_of_other_systems_under_the_same_names_are_passed_over():
-    store = Store().fault(100, 200, kind="partition").write(0, 1).read(9000, 1, final=True)
+def test_unrelated_events_with_the_same_names_are_ignored():
+    store = Store().fault(100, 200, kind="partition").write(0, 1).read(FINAL_READ_MS, 1, final=True)
     for name in ("discarded", "stored", "replaced"):
         store.event(150, "n1", name, role="theirs", values=3)
-    assert value(store, "convergence-time") is None
-    assert value(store, "lost-writes") == 0
-    assert value(Store().event(150, "n1", "discarded", role="server", writes=1), "lost-writes") is None
+    assert measured(store, "convergence-time") is None
+    assert measured(store, "lost-writes") == 0
+    assert measured(Store().event(150, "n1", "discarded", role="server", writes=1), "lost-writes") is None

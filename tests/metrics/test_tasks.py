@@ -1,41 +1,43 @@
 """Metrics of tasks, on recordings small enough to check by hand."""
 
 from chaosctl.metrics import measure_all
-from tests.metrics.written import Written
+from tests.metrics.written import FINAL_READ_MS, Written
 
 
-def value(written, name, phase="all"):
-    rows = measure_all(written.recording).values_of(name)
+def measured(run, name, phase="all"):
+    rows = measure_all(run.recording).values_of(name)
     return next((row.value for row in rows if row.phase == phase), None)
 
 
-def test_a_task_that_is_run_again_counts_and_the_first_time_does_not():
-    written = Written().fault(1000, 2000)
+def test_only_repeated_runs_of_a_task_count():
+    run = Written().fault(1000, 2000)
     for at_ms, task in ((100, 1), (200, 2), (1100, 1), (1200, 1), (2500, 2)):
-        written.event(at_ms, "n3", "started", epoch=1, task=task)
-    assert [value(written, "tasks-repeated", phase) for phase in ("all", "before", "faults", "after")] == [3, 0, 2, 1]
+        run.event(at_ms, "n3", "started", epoch=1, task=task)
+    assert [measured(run, "tasks-repeated", phase) for phase in ("all", "before", "faults", "after")] == [3, 0, 2, 1]
 
 
-def test_a_task_is_lost_that_one_of_the_final_audits_does_not_list():
-    written = (
+def test_a_task_missing_from_any_final_audit_is_lost():
+    run = (
         Written(workload="tasks")
         .event(100, "n1", "accepted", epoch=1, task=1)
         .event(110, "n1", "accepted", epoch=1, task=2)
     )
-    written.call(90, 5, "info", f="task", value=1).call(100, 5, "info", f="task", value=2)
-    written.call(200, 10, f="task", value=3).call(9000, 5, f="audit", final=True).call(9100, 5, f="audit", final=True)
+    run.call(90, 5, "info", f="task", value=1).call(100, 5, "info", f="task", value=2)
+    run.call(200, 10, f="task", value=3).call(FINAL_READ_MS, 5, f="audit", final=True).call(
+        FINAL_READ_MS + 100, 5, f="audit", final=True
+    )
     results = iter([{"task": 3, "run": "a"}, {"1": "a", "2": "a", "3": "a"}, {"1": "a", "3": "a"}])
-    for row in written.recording.operations:
+    for row in run.recording.operations:
         if row.type == "ok":
             row.value = next(results)
-    assert value(written, "lost-writes") == 1
+    assert measured(run, "lost-writes") == 1
 
 
 def test_recovered_tasks_are_counted_after_a_promotion():
-    written = Written().event(100, "n2", "recovered", epoch=2, task=1, run="")
-    assert value(written, "tasks-recovered") is None
-    written.event(110, "n2", "promoted", epoch=2)
-    assert value(written, "tasks-recovered") == 1
+    run = Written().event(100, "n2", "recovered", epoch=2, task=1, run="")
+    assert measured(run, "tasks-recovered") is None
+    run.event(110, "n2", "promoted", epoch=2)
+    assert measured(run, "tasks-recovered") == 1
 
 
 def test_a_run_without_tasks_has_no_such_metric():

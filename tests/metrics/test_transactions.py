@@ -6,69 +6,69 @@ from chaosctl.metrics import load
 from chaosctl.metrics.metric import Observed
 from tests.metrics.written import Written
 
-HALF = [(1000, "n1", "g"), (1400, "n2", "g")]
-UNDONE = [(1000, "n1", "g"), (1400, "n1", "g/back")]
+TWO_STEPS = [(1000, "n1", "g"), (1400, "n2", "g")]
+COMPENSATED = [(1000, "n1", "g"), (1400, "n1", "g/back")]
 
 
 def committed(commits: list[tuple[int, str, str]], participants: tuple[str, ...] = ()) -> Written:
-    written = Written()
+    run = Written()
     if participants:
-        written.event(900, "n3", "began", gid="g", participants=list(participants))
+        run.event(900, "n3", "began", gid="g", participants=list(participants))
     for at_ms, node, gid in commits:
-        written.event(at_ms, node, "committed", gid=gid)
-    return written
+        run.event(at_ms, node, "committed", gid=gid)
+    return run
 
 
-def value(name: str, written: Written) -> float | None:
-    return next((each.value for each in load(name).measure(Observed(written.recording)) if each.phase == "all"), None)
+def measured(name: str, run: Written) -> float | None:
+    return next((each.value for each in load(name).measure(Observed(run.recording)) if each.phase == "all"), None)
 
 
 @pytest.mark.parametrize(
     ("commits", "participants", "seconds"),
     [
-        (HALF, (), 0.4),
-        (UNDONE, (), 0.4),
-        ([*HALF, (1800, "n3", "g/damage")], (), 0.4),  # what damages or repairs is none of it
-        (HALF[:1], (), 0),  # on one node: never half done
-        (HALF[:1], ("n1", "n2"), 9.0),  # to the end of the run
+        (TWO_STEPS, (), 0.4),
+        (COMPENSATED, (), 0.4),
+        ([*TWO_STEPS, (1800, "n3", "g/damage")], (), 0.4),  # Injected damage is not part of the transfer.
+        (TWO_STEPS[:1], (), 0),  # On one node: never half done.
+        (TWO_STEPS[:1], ("n1", "n2"), 9.0),  # To the end of the run.
     ],
 )
 def test_a_transfer_is_half_done_from_its_first_commit_to_its_last(commits, participants, seconds):
-    assert value("convergence-time", committed(commits, participants)) == seconds
+    assert measured("convergence-time", committed(commits, participants)) == seconds
 
 
 @pytest.mark.parametrize(
-    ("commits", "asked_ms", "fractured", "dirty"),
+    ("commits", "audit_ms", "fractured", "dirty"),
     [
-        (HALF, 1100, 1, 0),
-        (HALF, 1500, 0, 0),  # whole by then
-        (HALF, 900, 0, 0),  # before it
-        (UNDONE, 1100, 1, 1),
-        (UNDONE, 1500, 0, 0),
+        (TWO_STEPS, 1100, 1, 0),
+        (TWO_STEPS, 1500, 0, 0),  # After both commits.
+        (TWO_STEPS, 900, 0, 0),  # Before both commits.
+        (COMPENSATED, 1100, 1, 1),
+        (COMPENSATED, 1500, 0, 0),
     ],
 )
-def test_an_audit_that_saw_a_part_is_fractured_and_dirty_where_that_was_undone(commits, asked_ms, fractured, dirty):
-    written = committed(commits).call(asked_ms, 10, f="audit", node="n1").call(5000, 10, f="audit")
-    assert (value("fractured-reads", written), value("dirty-reads", written)) == (fractured / 2, dirty / 2)
+def test_a_partial_read_is_fractured_and_dirty_if_compensated(commits, audit_ms, fractured, dirty):
+    run = committed(commits).call(audit_ms, 10, f="audit", node="n1").call(5000, 10, f="audit")
+    assert (measured("fractured-reads", run), measured("dirty-reads", run)) == (fractured / 2, dirty / 2)
 
 
-def test_messages_are_counted_as_sent_again_absorbed_and_parked():
-    written = Written().event(100, "n1", "message_stored", message="g").event(110, "n1", "checked", gid="g")
-    written.event(120, "n1", "redelivered", message="g", nth=1).event(130, "n2", "absorbed", gid="g")
-    written.event(140, "n1", "redelivered", message="g", nth=2).event(150, "n1", "dead_lettered", message="g")
-    written.event(160, "n1", "message_stored", message="h").event(170, "n1", "message_done", message="h")
+def test_redeliveries_duplicates_and_dead_letters_are_counted():
+    run = Written().event(100, "n1", "message_stored", message="g").event(110, "n1", "checked", gid="g")
+    run.event(120, "n1", "redelivered", message="g", nth=1).event(130, "n2", "absorbed", gid="g")
+    run.event(140, "n1", "redelivered", message="g", nth=2).event(150, "n1", "dead_lettered", message="g")
+    run.event(160, "n1", "message_stored", message="h").event(170, "n1", "message_done", message="h")
     names = ("redeliveries", "duplicates-absorbed", "dead-letters")
-    assert [value(name, written) for name in names] == [2, 1, 1]
+    assert [measured(name, run) for name in names] == [2, 1, 1]
 
 
 @pytest.mark.parametrize("name", ["redeliveries", "dead-letters"])
-def test_a_metric_of_messages_says_nothing_of_a_run_without_any(name):
-    assert value(name, committed(HALF)) is None
+def test_message_metrics_need_messages(name):
+    assert measured(name, committed(TWO_STEPS)) is None
 
 
-def test_a_repair_takes_from_the_injection_to_the_last_repair_or_the_end_of_the_run():
-    written = Written().event(1000, "n2", "damaged", gid="g", kind="missing")
-    written.event(1500, "n1", "repaired", gid="g", kind="missing")
-    assert value("convergence-time", written) == 0.5
-    written.event(2000, "n2", "damaged", gid="h", kind="amount")
-    assert value("convergence-time", written) == 8.0
+def test_repair_time_runs_from_the_damage_to_its_repair():
+    run = Written().event(1000, "n2", "damaged", gid="g", kind="missing")
+    run.event(1500, "n1", "repaired", gid="g", kind="missing")
+    assert measured("convergence-time", run) == 0.5
+    run.event(2000, "n2", "damaged", gid="h", kind="amount")
+    assert measured("convergence-time", run) == 8.0

@@ -26,40 +26,53 @@ def measured(run, name, phase="all"):
     return None
 
 
-def same(f, *values):
+def acknowledged(f, *values):
+    """Return one step per value, whose answer equals its request."""
     return [(f, value, value) for value in values]
 
 
-# Three writes; a read; its answer with all of them, and with only the first.
+# Per workload: (three writes, read operation, its request, answer after all writes, answer after the first).
 DATA_TYPES = {
-    "key-value": (same("write", [0, 1]) + same("cas", [0, [1, 2]], [0, [2, 3]]), "read", [0, None], [0, 3], [0, 1]),
-    "g-set": (same("add", 1, 2, 3), "read", None, [1, 2, 3], [1]),
-    "broadcast": (same("broadcast", 1, 2, 3), "read", None, [3, 2, 1], [1]),
-    "set": (same("add", [0, 1], [0, 2]) + same("remove", [0, 1]), "read", [0, None], [0, [2]], [0, [1]]),
-    "g-counter": (same("add", 2, 2, 2), "read", None, 6, 2),
-    "pn-counter": (same("add", 4, -2, -2), "read", None, 0, 4),
-    "counter": (same("increment", [0, 1], [0, 3], [0, 3]), "read", [0, None], [0, 7], [0, 1]),
+    "key-value": (
+        acknowledged("write", [0, 1]) + acknowledged("cas", [0, [1, 2]], [0, [2, 3]]),
+        "read",
+        [0, None],
+        [0, 3],
+        [0, 1],
+    ),
+    "g-set": (acknowledged("add", 1, 2, 3), "read", None, [1, 2, 3], [1]),
+    "broadcast": (acknowledged("broadcast", 1, 2, 3), "read", None, [3, 2, 1], [1]),
+    "set": (
+        acknowledged("add", [0, 1], [0, 2]) + acknowledged("remove", [0, 1]),
+        "read",
+        [0, None],
+        [0, [2]],
+        [0, [1]],
+    ),
+    "g-counter": (acknowledged("add", 2, 2, 2), "read", None, 6, 2),
+    "pn-counter": (acknowledged("add", 4, -2, -2), "read", None, 0, 4),
+    "counter": (acknowledged("increment", [0, 1], [0, 3], [0, 3]), "read", [0, None], [0, 7], [0, 1]),
     "txn-list-append": (
-        same("txn", *([["append", 0, n]] for n in (1, 2, 3))),
+        acknowledged("txn", *([["append", 0, n]] for n in (1, 2, 3))),
         "txn",
         [["r", 0, None]],
         [["r", 0, [1, 2, 3]]],
         [["r", 0, [1]]],
     ),
     "txn-rw-register": (
-        same("txn", *([["w", 0, n]] for n in (1, 2, 3))),
+        acknowledged("txn", *([["w", 0, n]] for n in (1, 2, 3))),
         "txn",
         [["r", 0, None]],
         [["r", 0, 3]],
         [["r", 0, 1]],
     ),
     "kafka": ([("send", ["k", n], n) for n in (1, 2, 3)], "poll", {"k": 2}, {"k": [[2, 2], [3, 3]]}, {}),
-    "shop": (same("order", *({"number": n} for n in (1, 2, 3))), "books", None, [[1], [2], [3]], [[1]]),
+    "shop": (acknowledged("order", *({"number": n} for n in (1, 2, 3))), "books", None, [[1], [2], [3]], [[1]]),
 }
 
 
 @pytest.mark.parametrize("workload", DATA_TYPES)
-def test_writes_that_arrive_late_make_reads_stale_but_are_not_lost(workload):
+def test_late_writes_are_stale_but_not_lost(workload):
     writes, f, request, new, old = DATA_TYPES[workload]
     run = history(workload, *writes, (f, request, old), (f, request, new), (f"{f}!", request, new))
     is_register = workload in ("key-value", "txn-rw-register")  # No read shows whether the second write ever arrived.
@@ -84,20 +97,27 @@ def test_zero_lost_writes_need_the_final_reads_of_all_nodes(workload):
 
 
 @pytest.mark.parametrize(("received", "unanswered", "lost"), [(3, 0, 0), (1, 0, 2), (1, 2, (">=", 0))])
-def test_a_queue_lost_what_no_dequeue_can_have_taken(received, unanswered, lost):
+def test_unanswered_dequeues_may_explain_missing_messages(received, unanswered, lost):
     dequeues = [("dequeue", None, n) for n in range(received)] + [("dequeue?", None, None)] * unanswered
-    run = history("queue", *same("enqueue", 0, 1, 2), *dequeues, ("dequeue!", None, None))
+    run = history("queue", *acknowledged("enqueue", 0, 1, 2), *dequeues, ("dequeue!", None, None))
     assert measured(run, "lost-writes") == lost
 
 
 def test_a_later_write_does_not_hide_what_a_register_forgot():
-    steps = [*same("write", [0, 1], [0, 2]), *same("read", [0, None]), *same("write", [0, 3]), *same("read!", [0, 3])]
+    steps = [
+        *acknowledged("write", [0, 1], [0, 2]),
+        *acknowledged("read", [0, None]),
+        *acknowledged("write", [0, 3]),
+        *acknowledged("read!", [0, 3]),
+    ]
     assert measured(history("key-value", *steps).fault(120, 150), "lost-writes") == 2
     assert measured(history("key-value", *steps), "lost-writes") == (">=", 0)  # The read may only have been stale.
 
 
-def test_a_list_that_went_on_without_an_append_lost_it():
-    steps = same("txn", [["append", 0, 1]], [["append", 0, 2]], [["r", 0, [2]]]) + same("txn!", [["r", 1, None]])
+def test_an_append_missing_before_a_later_one_is_lost():
+    steps = acknowledged("txn", [["append", 0, 1]], [["append", 0, 2]], [["r", 0, [2]]]) + acknowledged(
+        "txn!", [["r", 1, None]]
+    )
     assert measured(history("txn-list-append", *steps), "lost-writes") == 1
 
 
@@ -111,7 +131,7 @@ def test_convergence_after_a_fault_counts_from_its_end():
 )
 def test_a_lag_that_later_writes_can_hide_is_a_lower_bound(workload, f, values):
     first, own, last = values  # At 300 ms, n2 has only its own write. It has lacked the first one for 290 ms.
-    steps = same(f, first) + same(f"{f}@n2", own) + same(f, last) + same("read@n2", own)
+    steps = acknowledged(f, first) + acknowledged(f"{f}@n2", own) + acknowledged(f, last) + acknowledged("read@n2", own)
     run = history(workload, *steps).fault(0, 250, "partition")
     assert measured(run, "convergence-time") == (">=", 0.19 if workload == "g-counter" else 0.09)
     assert measured(run, "convergence-time", "after") == 0.05
@@ -133,7 +153,7 @@ def test_a_write_that_never_arrives_has_no_upper_bound():
 
 
 @pytest.mark.parametrize("name", ["eventual/set-partition", "eventual/siblings-partition"])
-def test_writes_stay_invisible_to_the_other_side_for_as_long_as_a_partition_lasts(simulate, name):
+def test_convergence_takes_as_long_as_the_partition(simulate, name):
     run = simulate(name, overrides=["faults[0].duration=1s", "workload.rate=200"])
     assert run.metric("convergence-time", phase="faults") == pytest.approx(1, abs=0.25)
     assert run.metric("convergence-time", phase="after") < 0.5

@@ -5,9 +5,11 @@ from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 
 MS = 1_000_000
 GRACE_MS = 2000
+END_MS = 10_000
+FINAL_READ_MS = END_MS - GRACE_MS // 2
 
 
-def declare(nodes: int = 3, *, end_ms: int = 10_000, timeout: float = 1.0, **others) -> RunInfo:
+def declare(nodes: int = 3, *, end_ms: int = END_MS, timeout: float = 1.0, **others) -> RunInfo:
     names = tuple(f"n{i + 1}" for i in range(nodes))
     defaults = {
         "experiment": "by-hand",
@@ -27,7 +29,7 @@ def declare(nodes: int = 3, *, end_ms: int = 10_000, timeout: float = 1.0, **oth
 
 
 class Written:
-    """A recording that grows a row at a time, also after it was measured; each process has one operation."""
+    """Builds a recording row by row. Rows may be added after a measurement. Each operation has its own process."""
 
     def __init__(self, nodes: int = 3, **declared) -> None:
         self.recording = Recording(declare(nodes, **declared))
@@ -52,20 +54,20 @@ class Written:
 
     def event(self, at_ms: float, node: str, event: str, role: str = "voter", incarnation: int = 0, **fields):
         number = len(self.recording.events)
-        identity = "" if role == "runner" else f"{node}/{incarnation}/{number}"
-        row = Event(time=round(at_ms * MS), node=node, event=event, role=role, id=identity, fields=fields)
+        event_id = "" if role == "runner" else f"{node}/{incarnation}/{number}"
+        row = Event(time=round(at_ms * MS), node=node, event=event, role=role, id=event_id, fields=fields)
         row.incarnation = incarnation
         self.recording.events.append(row)
         self.recording.cache.clear()
         return self
 
     def fault(self, from_ms: float, to_ms: float | None, kind: str = "crash", **row):
-        """Add a fault that was applied, and healed where the second time is given."""
+        """Add a fault. It never ends if `to_ms` is None."""
         occurrence = len({fault.occurrence for fault in self.recording.faults})
-        whole = {"occurrence": occurrence, "name": kind, "kind": kind} | row
-        self.recording.faults.append(FaultRow(time=round(from_ms * MS), phase="applied", **whole))
+        fields = {"occurrence": occurrence, "name": kind, "kind": kind} | row
+        self.recording.faults.append(FaultRow(time=round(from_ms * MS), phase="applied", **fields))
         if to_ms is not None:
-            healed = {"touched": 1} | whole
+            healed = {"touched": 1} | fields
             self.recording.faults.append(FaultRow(time=round(to_ms * MS), phase="healed", **healed))
         return self
 
