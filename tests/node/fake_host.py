@@ -1,4 +1,4 @@
-"""A runtime in memory for one node at a time: its lines are kept in a list, its disk survives crashes."""
+"""An in-memory runtime for one node. It collects the node's output, and its disk survives crashes."""
 
 import json
 from collections.abc import Awaitable, Callable, Mapping
@@ -16,7 +16,7 @@ from chaosctl.node.role import Role
 
 def _run_in_virtual_time(test: Callable[[], Awaitable[Any]], *, instruments: Any, **_: Any) -> Any:
     async def bounded() -> Any:
-        with trio.fail_after(3600):  # A test that waits for ever fails, in no time.
+        with trio.fail_after(3600):  # Virtual seconds: a hanging test fails at once.
             return await test()
 
     return trio.run(bounded, instruments=instruments, clock=trio.testing.MockClock(autojump_threshold=0))
@@ -26,21 +26,21 @@ in_virtual_time = pytest.mark.trio(run=_run_in_virtual_time)
 """Marks async tests: waiting takes no time. (pytest-trio's own clock fixture works only where a test asks for it.)"""
 
 
-class Puppet(Role):
-    """A role without handlers, whose calls the tests make (`bench.puppet`)."""
+class Probe(Role):
+    """A role without handlers. Tests call its methods directly, through `Bench.probe`."""
 
-    started: ClassVar[list["Puppet"]] = []
+    started: ClassVar[list["Probe"]] = []
 
     async def start(self) -> None:
-        Puppet.started.append(self)
+        Probe.started.append(self)
 
 
 class FakeDisk:
-    """Completed syncs, one dict each; a sync takes `seconds` and at least `takes`."""
+    """Keeps the writes of each completed sync. Every sync takes `latency_s` longer than requested."""
 
     def __init__(self) -> None:
         self.syncs: list[dict[str, bytes | None]] = []
-        self.takes = 0.0
+        self.latency_s = 0.0
 
     def load(self, lost: int) -> dict[str, bytes]:
         if lost:
@@ -51,7 +51,7 @@ class FakeDisk:
         return {key: value for key, value in kept.items() if value is not None}
 
     async def commit(self, writes: Mapping[str, bytes | None], seconds: float) -> None:
-        await trio.sleep(self.takes + seconds)
+        await trio.sleep(self.latency_s + seconds)
         self.syncs.append(dict(writes))
 
 
@@ -62,8 +62,8 @@ class FakeHost:
         self.disk = disk or FakeDisk()
         self.points = points if points is not None else {}
         self.lines: list[dict[str, Any]] = []
-        self.died: str | None = None
-        self.bug: BaseException | None = None
+        self.exit_reason: str | None = None
+        self.exception: BaseException | None = None
         self.scope = trio.CancelScope()
         self.drained = True
         self.began = trio.current_time()
@@ -78,7 +78,7 @@ class FakeHost:
         return trio.move_on_after(seconds)
 
     def transmit(self, line: bytes) -> None:
-        if self.died is None:
+        if self.exit_reason is None:
             self.lines.append(json.loads(line))
 
     def is_drained(self) -> bool:
@@ -89,7 +89,7 @@ class FakeHost:
         await trio.sleep_forever()
 
     def end(self, why: str) -> None:
-        self.died = why
+        self.exit_reason = why
         self.scope.cancel()
 
     def recall_points(self) -> Mapping[str, int]:
@@ -108,7 +108,7 @@ class Bench:
         self.incarnation = -1
 
     async def start(self, *, init: bool = True, **settings: Any) -> FakeHost:
-        """Begin the next incarnation; with init, wait until it has answered that."""
+        """Start the next incarnation. With `init`, send the init message and let the node handle it."""
         self.incarnation += 1
         self.host = FakeHost(self.disk, self.points)
         given = Settings(**{"incarnation": self.incarnation, "events": True, **settings})
@@ -120,31 +120,36 @@ class Bench:
         return self.host
 
     @property
-    def puppet(self) -> Puppet:
-        """The role of class Puppet that started last."""
-        return Puppet.started[-1]
+    def probe(self) -> Probe:
+        """The role of class Probe that started last."""
+        return Probe.started[-1]
 
     def init(self) -> None:
-        self.tell("c0", type="init", msg_id=1, node_id="n1", node_ids=list(self.nodes))
+        self.deliver("c0", type="init", msg_id=1, node_id="n1", node_ids=list(self.nodes))
 
-    def tell(self, src: str, **body: Any) -> None:
+    def deliver(self, src: str, **body: Any) -> None:
         self.node.receive(json.dumps({"src": src, "dest": "n1", "body": body}).encode())
 
     async def ask(self, src: str = "c1", **body: Any) -> dict[str, Any]:
         """Send a message, and return the body of the next line to its sender."""
         before = len(self.host.lines)
-        self.tell(src, **body)
+        self.deliver(src, **body)
         await self.settle()
         answers = [line["body"] for line in self.host.lines[before:] if line["dest"] == src]
         assert answers, f"no answer to {body}"
         return answers[0]
 
     async def settle(self) -> None:
-        """Let every task that can run, run; no time passes."""
+        """Run all tasks until they block. No virtual time passes."""
         await trio.testing.wait_all_tasks_blocked()
 
     def crash(self) -> None:
         self.host.end("killed")
+
+    async def restart(self, **settings: Any) -> None:
+        self.crash()
+        await self.settle()
+        await self.start(**settings)
 
     async def _run(self, host: FakeHost, node: Node) -> None:
         """Run the node. If it raises an exception, keep the traceback."""
@@ -152,12 +157,12 @@ class Bench:
             with host.scope:
                 await node.run()
         except* Exception as bugs:
-            host.bug = bugs.exceptions[0]
+            host.exception = bugs.exceptions[0]
             host.end("a bug")
 
-    def said(self, kind: str) -> list[dict[str, Any]]:
+    def sent(self, kind: str) -> list[dict[str, Any]]:
         """Return the bodies of this type that the incarnation wrote, in order."""
         return [line["body"] for line in self.host.lines if line["body"]["type"] == kind]
 
     def events(self, name: str) -> list[dict[str, Any]]:
-        return [body for body in self.said("event") if body["event"] == name]
+        return [body for body in self.sent("event") if body["event"] == name]

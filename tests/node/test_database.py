@@ -1,4 +1,4 @@
-"""Local transactions: atomic, isolated by row locks, durable at their end, and prepared ones in doubt over a crash."""
+"""Local transactions: atomicity, row locks, durability, and recovery of prepared transactions."""
 
 import pytest
 import trio
@@ -6,54 +6,48 @@ import trio
 from chaosctl.node.messages import RpcError
 from chaosctl.node.pattern import Options, Pattern
 from chaosctl.node.role import LockTimeout
-from tests.node.fake_host import Puppet, in_virtual_time
+from tests.node.fake_host import Probe, in_virtual_time
 
 pytestmark = in_virtual_time
 
 
-class Impatient(Options):
+class ShortLockTimeout(Options):
     lock_timeout: float = 0.5
 
 
 class Refused(Exception):
-    """A business rule said no."""
+    """A business rule lines_before no."""
 
 
 @pytest.fixture
 async def node(bench):
-    node = bench(pattern=Pattern("bank", "", {"puppet": Puppet}, (), (), options=Impatient))
+    node = bench(pattern=Pattern("bank", "", {"probe": Probe}, (), (), options=ShortLockTimeout))
     await node.start()
-    async with node.puppet.database.transaction() as tx:
+    async with node.probe.database.transaction() as tx:
         await tx.put("a", 100)
         await tx.put("b", 100)
     return node
 
 
-async def restart(node):
-    node.crash()
-    await node.settle()
-    await node.start()
-
-
 async def read(node, key):
-    async with node.puppet.database.transaction() as tx:
+    async with node.probe.database.transaction() as tx:
         return await tx.get(key, int)
 
 
 async def prepare(node, gid="g1", **rows):
-    async with node.puppet.database.transaction(gid=gid) as tx:
+    async with node.probe.database.transaction(gid=gid) as tx:
         for key, value in rows.items():
             await tx.put(key, value)
         await tx.prepare()
 
 
 async def test_transaction_is_durable_when_its_block_ends(node):
-    await restart(node)
+    await node.restart()
     assert (await read(node, "a"), await read(node, "c")) == (100, None)
 
 
 async def test_transaction_writes_all_its_rows_in_one_sync(node):
-    assert sorted(node.disk.syncs[0]) == ["puppet/db/row/a", "puppet/db/row/b"]
+    assert sorted(node.disk.syncs[0]) == ["probe/db/row/a", "probe/db/row/b"]
 
 
 async def test_transaction_that_only_reads_does_not_sync(node):
@@ -63,7 +57,7 @@ async def test_transaction_that_only_reads_does_not_sync(node):
 
 async def test_transaction_that_raises_changes_nothing_and_frees_its_rows(node):
     async def refuse():
-        async with node.puppet.database.transaction() as tx:
+        async with node.probe.database.transaction() as tx:
             await tx.put("a", 0)
             raise Refused
 
@@ -73,15 +67,15 @@ async def test_transaction_that_raises_changes_nothing_and_frees_its_rows(node):
 
 
 async def test_transaction_that_is_timed_out_changes_nothing_and_frees_its_rows(node):
-    with node.puppet.timeout(1.0):
-        async with node.puppet.database.transaction() as tx:
+    with node.probe.timeout(1.0):
+        async with node.probe.database.transaction() as tx:
             await tx.put("a", 0)
             await trio.sleep_forever()
     assert await read(node, "a") == 100
 
 
-async def test_transaction_sees_its_own_writes_and_nobody_else_does(node):
-    async with node.puppet.database.transaction() as tx, node.puppet.database.transaction() as other:
+async def test_uncommitted_writes_are_private(node):
+    async with node.probe.database.transaction() as tx, node.probe.database.transaction() as other:
         await tx.put("a", 1)
         await tx.delete("b")
         await tx.put("c", 3)
@@ -91,11 +85,11 @@ async def test_transaction_sees_its_own_writes_and_nobody_else_does(node):
 
 
 async def test_row_is_shown_to_others_only_when_it_is_durable(node, nursery):
-    node.disk.takes = 1.0
-    async with node.puppet.database.transaction() as other:
+    node.disk.latency_s = 1.0
+    async with node.probe.database.transaction() as other:
 
         async def write():
-            async with node.puppet.database.transaction() as tx:
+            async with node.probe.database.transaction() as tx:
                 await tx.put("a", 1)
 
         nursery.start_soon(write)
@@ -105,15 +99,15 @@ async def test_row_is_shown_to_others_only_when_it_is_durable(node, nursery):
         assert (await other.scan("a", int)) == {"a": 1}
 
 
-async def test_rows_are_no_keys_of_the_roles_store(node):
-    assert not node.puppet.store.scan("", int)
+async def test_rows_are_hidden_from_the_store(node):
+    assert not node.probe.store.scan("", int)
 
 
 async def test_locks_are_granted_in_order(node, nursery):
     order = []
 
     async def add(name, seconds):
-        async with node.puppet.database.transaction() as tx:
+        async with node.probe.database.transaction() as tx:
             value = await tx.get("a", int)
             await trio.sleep(seconds)
             await tx.put("a", value + 1)
@@ -128,7 +122,7 @@ async def test_locks_are_granted_in_order(node, nursery):
 
 
 async def test_lock_wait_times_out(node):
-    async with node.puppet.database.transaction() as holder:
+    async with node.probe.database.transaction() as holder:
         await holder.put("a", 1)
         began = trio.current_time()
         with pytest.raises(LockTimeout, match="a stayed locked"):
@@ -138,9 +132,9 @@ async def test_lock_wait_times_out(node):
 
 
 async def test_cancelled_waiter_is_skipped(node, nursery):
-    async with node.puppet.database.transaction() as holder:
+    async with node.probe.database.transaction() as holder:
         await holder.get("a", int)
-        with node.puppet.timeout(0.1):
+        with node.probe.timeout(0.1):
             await read(node, "a")
         nursery.start_soon(read, node, "a")
         await node.settle()
@@ -149,20 +143,20 @@ async def test_cancelled_waiter_is_skipped(node, nursery):
 
 async def test_prepared_transaction_shows_nothing_and_keeps_its_rows_locked(node):
     await prepare(node, a=1)
-    assert node.puppet.database.prepared() == ["g1"]
-    async with node.puppet.database.transaction() as tx:
+    assert node.probe.database.prepared() == ["g1"]
+    async with node.probe.database.transaction() as tx:
         assert await tx.scan("a", int) == {"a": 100}
     with pytest.raises(LockTimeout):
         await read(node, "a")
 
 
 async def test_prepared_transaction_is_in_doubt_after_a_crash_with_its_rows_locked(node):
-    async with node.puppet.database.transaction(gid="g1") as tx:
+    async with node.probe.database.transaction(gid="g1") as tx:
         await tx.get("b", int)
         await tx.put("a", 1)
         await tx.prepare()
-    await restart(node)
-    assert node.puppet.database.prepared() == ["g1"]
+    await node.restart()
+    assert node.probe.database.prepared() == ["g1"]
     for key in ("a", "b"):
         with pytest.raises(LockTimeout):
             await read(node, key)
@@ -172,68 +166,68 @@ async def test_prepared_transaction_is_in_doubt_after_a_crash_with_its_rows_lock
 async def test_prepared_transaction_is_committed_once_and_durably(node, crashes):
     await prepare(node, a=1, c=3)
     if crashes:
-        await restart(node)
-    assert await node.puppet.database.commit_prepared("g1")
-    assert not await node.puppet.database.commit_prepared("g1")
-    await restart(node)
-    assert (await read(node, "a"), await read(node, "c"), node.puppet.database.prepared()) == (1, 3, [])
+        await node.restart()
+    assert await node.probe.database.commit_prepared("g1")
+    assert not await node.probe.database.commit_prepared("g1")
+    await node.restart()
+    assert (await read(node, "a"), await read(node, "c"), node.probe.database.prepared()) == (1, 3, [])
 
 
 @pytest.mark.parametrize("crashes", [False, True])
 async def test_prepared_transaction_is_rolled_back_once_and_durably(node, crashes):
     await prepare(node, a=1)
     if crashes:
-        await restart(node)
-    assert await node.puppet.database.rollback_prepared("g1")
-    assert not await node.puppet.database.commit_prepared("g1")
-    await restart(node)
-    assert (await read(node, "a"), node.puppet.database.prepared()) == (100, [])
+        await node.restart()
+    assert await node.probe.database.rollback_prepared("g1")
+    assert not await node.probe.database.commit_prepared("g1")
+    await node.restart()
+    assert (await read(node, "a"), node.probe.database.prepared()) == (100, [])
 
 
 async def test_deletion_is_prepared_and_committed_like_any_write(node):
-    async with node.puppet.database.transaction(gid="g1") as tx:
+    async with node.probe.database.transaction(gid="g1") as tx:
         await tx.delete("a")
         await tx.prepare()
-    await restart(node)
-    await node.puppet.database.commit_prepared("g1")
-    await restart(node)
+    await node.restart()
+    await node.probe.database.commit_prepared("g1")
+    await node.restart()
     assert await read(node, "a") is None
 
 
 async def test_gids_in_doubt_are_listed_oldest_first_also_after_a_crash(node):
     for gid, row in (("g9", "a"), ("g1", "b"), ("g5", "c")):
         await prepare(node, gid, **{row: 1})
-    assert node.puppet.database.prepared() == ["g9", "g1", "g5"]
-    await restart(node)
+    assert node.probe.database.prepared() == ["g9", "g1", "g5"]
+    await node.restart()
     await prepare(node, "g0", d=1)
-    assert node.puppet.database.prepared() == ["g9", "g1", "g5", "g0"]
+    assert node.probe.database.prepared() == ["g9", "g1", "g5", "g0"]
 
 
 async def test_crash_before_a_prepare_is_synced_leaves_nothing_in_doubt(node, nursery):
-    node.disk.takes = 1.0
+    node.disk.latency_s = 1.0
     nursery.start_soon(prepare, node)
     await trio.sleep(0.5)
-    assert node.puppet.database.prepared() == []
-    await restart(node)
-    assert node.puppet.database.prepared() == []
+    assert node.probe.database.prepared() == []
+    await node.restart()
+    assert node.probe.database.prepared() == []
 
 
 async def test_second_commit_of_a_gid_is_not_answered_before_the_first_is_durable(node, nursery):
     await prepare(node, a=1)
-    node.disk.takes = 1.0
-    nursery.start_soon(node.puppet.database.commit_prepared, "g1")
+    node.disk.latency_s = 1.0
+    nursery.start_soon(node.probe.database.commit_prepared, "g1")
     await trio.sleep(0.25)
     syncs = len(node.disk.syncs)
-    assert not await node.puppet.database.commit_prepared("g1")
+    assert not await node.probe.database.commit_prepared("g1")
     assert len(node.disk.syncs) == syncs + 1
 
 
-async def test_decision_that_comes_while_the_prepare_is_being_synced_follows_it(node, nursery):
-    node.disk.takes = 1.0
+async def test_rollback_waits_for_a_running_prepare(node, nursery):
+    node.disk.latency_s = 1.0
     nursery.start_soon(prepare, node, "g1")
     await trio.sleep(0.5)
-    assert await node.puppet.database.rollback_prepared("g1")
-    assert node.puppet.database.prepared() == []
+    assert await node.probe.database.rollback_prepared("g1")
+    assert node.probe.database.prepared() == []
 
 
 async def test_gid_that_is_in_doubt_cannot_be_prepared_again(node):
@@ -245,19 +239,19 @@ async def test_gid_that_is_in_doubt_cannot_be_prepared_again(node):
 
 async def test_prepared_transaction_takes_no_further_writes(node):
     async def write_after_prepare():
-        async with node.puppet.database.transaction(gid="g1") as tx:
+        async with node.probe.database.transaction(gid="g1") as tx:
             await tx.prepare()
             await tx.put("a", 1)
 
     with pytest.raises(RuntimeError, match="begin another"):
         await write_after_prepare()
-    assert node.puppet.database.prepared() == ["g1"]
+    assert node.probe.database.prepared() == ["g1"]
 
 
-async def test_commit_that_has_begun_ends_even_if_its_role_is_timed_out(node):
-    node.disk.takes = 1.0
-    with node.puppet.timeout(0.5) as scope:
-        async with node.puppet.database.transaction() as tx:
+async def test_timeout_does_not_interrupt_a_commit(node):
+    node.disk.latency_s = 1.0
+    with node.probe.timeout(0.5) as scope:
+        async with node.probe.database.transaction() as tx:
             await tx.put("a", 1)
     assert scope.cancelled_caught
     await trio.sleep(1)
@@ -265,7 +259,7 @@ async def test_commit_that_has_begun_ends_even_if_its_role_is_timed_out(node):
 
 
 async def test_transaction_and_the_store_are_written_by_the_same_sync(node):
-    async with node.puppet.database.transaction() as tx:
+    async with node.probe.database.transaction() as tx:
         await tx.put("a", 1)
-        node.puppet.store.put("inbox/m1", "seen")
-    assert sorted(node.disk.syncs[-1]) == ["puppet/db/row/a", "puppet/inbox/m1"]
+        node.probe.store.put("inbox/m1", "seen")
+    assert sorted(node.disk.syncs[-1]) == ["probe/db/row/a", "probe/inbox/m1"]

@@ -1,4 +1,4 @@
-"""From a line to a handler, from what a handler raises to the answer; and that handlings do not touch each other."""
+"""Dispatch: routing of messages, error replies, and isolation between handlers."""
 
 from contextvars import ContextVar
 
@@ -7,7 +7,7 @@ import trio
 
 from chaosctl.node.messages import Error, ErrorCode, Message, RpcError
 from chaosctl.node.role import LockTimeout, Role
-from tests.node.fake_host import Puppet, in_virtual_time
+from tests.node.fake_host import Probe, in_virtual_time
 
 pytestmark = in_virtual_time
 
@@ -38,12 +38,12 @@ class Promise(Message):
     ballot: tuple[int, str]
 
 
-class Clerk(Puppet):
+class Server(Probe):
     """Does one of everything that a handler may do."""
 
     def __init__(self, calls) -> None:
         super().__init__(calls)
-        self.tasks, self.promises, self.orders, self.contexts = [], [], [], []
+        self.tasks, self.promises, self.commands, self.contexts = [], [], [], []
 
     async def on_count(self, count: Count) -> None:
         self.tasks.append(trio.lowlevel.current_task())
@@ -68,45 +68,45 @@ class Clerk(Puppet):
         self.promises.append(promise)
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:
-        self.orders.append((command, arguments))
+        self.commands.append((command, arguments))
 
 
-class Griever(Role):
+class ErrorForwarder(Role):
     async def on_error(self, error: Error) -> None:
         await self.send("n9", error)
 
 
 @pytest.fixture
 async def node(bench):
-    node = bench(clerk=Clerk)
+    node = bench(server=Server)
     await node.start()
     return node
 
 
 async def test_message_arrives_as_its_class_with_its_sender(node):
-    node.tell("n3", type="promise", in_reply_to=17, ballot=[3, "n1"])
+    node.deliver("n3", type="promise", in_reply_to=17, ballot=[3, "n1"])
     await node.settle()
-    (promise,) = node.puppet.promises
+    (promise,) = node.probe.promises
     assert (promise.src, promise.in_reply_to, promise.msg_id, promise.ballot) == ("n3", 17, None, (3, "n1"))
 
 
 async def test_reply_that_no_rpc_waits_for_goes_to_the_handler_of_its_type(node):
-    node.tell("n3", type="promise", in_reply_to=17, ballot=[3, "n1"])
+    node.deliver("n3", type="promise", in_reply_to=17, ballot=[3, "n1"])
     await node.settle()
-    assert len(node.puppet.promises) == 1
+    assert len(node.probe.promises) == 1
 
 
-async def test_reply_that_nobody_takes_is_dropped_and_many_are_reported(node):
+async def test_unhandled_replies_are_dropped_and_reported_once(node):
     for _ in range(1_000):
-        node.tell("n3", type="unheard_of", in_reply_to=17, msg_id=3)
-    assert [body["type"] for body in node.said("problem") + node.said("error")] == ["problem"]
-    assert "a reply that no request waits for" in node.said("problem")[0]["what"]
+        node.deliver("n3", type="unheard_of", in_reply_to=17, msg_id=3)
+    assert [body["type"] for body in node.sent("problem") + node.sent("error")] == ["problem"]
+    assert "a reply that no request waits for" in node.sent("problem")[0]["what"]
 
 
 async def test_unknown_keys_of_envelope_and_body_are_ignored(node):
     node.node.receive(b'{"id":4,"src":"c1","dest":"n1","body":{"type":"count","msg_id":2,"to":3,"colour":"red"}}')
     await node.settle()
-    assert node.said("count_ok")[0]["total"] == 3
+    assert node.sent("count_ok")[0]["total"] == 3
 
 
 async def test_request_of_unknown_type_is_answered_not_supported(node):
@@ -122,10 +122,10 @@ async def test_body_that_does_not_fit_its_type_is_answered_malformed(node):
 
 @pytest.mark.parametrize("line", [b"", b"{", b"[]", b'{"src":"n2"}', b'{"src":"n2","body":{}}', b"\xff"])
 async def test_line_that_is_no_message_is_dropped(node, line):
-    said = len(node.host.lines)
+    lines_before = len(node.host.lines)
     node.node.receive(line)
     await node.settle()
-    assert len(node.host.lines) == said
+    assert len(node.host.lines) == lines_before
     assert (await node.ask(type="count", msg_id=1, to=2))["total"] == 2
 
 
@@ -140,94 +140,94 @@ async def test_lock_timeout_that_leaves_a_handler_is_answered_as_a_conflict(node
 
 
 async def test_refusal_of_a_message_without_msg_id_is_not_answered(node):
-    node.tell("n2", type="fail", how="refuse")
-    node.tell("n2", type="fly")
-    node.tell("n2", type="count", to="three")
+    node.deliver("n2", type="fail", how="refuse")
+    node.deliver("n2", type="fly")
+    node.deliver("n2", type="count", to="three")
     await node.settle()
-    assert not node.said("error")
+    assert not node.sent("error")
 
 
-async def test_anything_else_raised_in_a_handler_ends_the_node(node):
-    node.tell("c1", type="wait", msg_id=1, seconds=1.0)
-    node.tell("c1", type="fail", msg_id=2, how="otherwise")
+async def test_unexpected_exception_ends_the_node(node):
+    node.deliver("c1", type="wait", msg_id=1, seconds=1.0)
+    node.deliver("c1", type="fail", msg_id=2, how="otherwise")
     await trio.sleep(2)
-    assert isinstance(node.host.bug, ZeroDivisionError)
-    assert not node.said("wait_ok")
+    assert isinstance(node.host.exception, ZeroDivisionError)
+    assert not node.sent("wait_ok")
 
 
-async def test_error_that_nobody_waits_for_goes_to_on_error(bench):
-    node = bench(griever=Griever)
+async def test_unsolicited_error_goes_to_on_error(bench):
+    node = bench(forwarder=ErrorForwarder)
     await node.start()
-    node.tell("n2", type="error", in_reply_to=8, code=14, text="no")
+    node.deliver("n2", type="error", in_reply_to=8, code=14, text="no")
     await node.settle()
     assert (node.host.lines[-1]["dest"], node.host.lines[-1]["body"]["code"]) == ("n9", 14)
 
 
-async def test_error_that_nobody_waits_for_is_dropped_if_no_role_wants_it(node):
-    said = len(node.host.lines)
-    node.tell("n2", type="error", in_reply_to=8, code=14, text="no")
+async def test_unsolicited_error_without_a_handler_is_dropped(node):
+    lines_before = len(node.host.lines)
+    node.deliver("n2", type="error", in_reply_to=8, code=14, text="no")
     await node.settle()
-    assert len(node.host.lines) == said
-    assert node.host.bug is None
+    assert len(node.host.lines) == lines_before
+    assert node.host.exception is None
 
 
-async def test_runner_gives_orders_to_roles_and_nobody_else_does(node):
-    node.tell("runner", type="operator", command="promote", arguments={"to": "n2"})
+async def test_only_the_runner_sends_operator_commands(node):
+    node.deliver("runner", type="operator", command="promote", arguments={"to": "n2"})
     await node.settle()
     assert (await node.ask(type="operator", msg_id=1, command="promote"))["code"] == ErrorCode.NOT_SUPPORTED
-    assert node.puppet.orders == [("promote", {"to": "n2"})]
+    assert node.probe.commands == [("promote", {"to": "n2"})]
 
 
 async def test_handler_that_waits_does_not_keep_others_waiting(node):
-    node.tell("c1", type="wait", msg_id=1, seconds=1.0)
+    node.deliver("c1", type="wait", msg_id=1, seconds=1.0)
     await node.settle()
     assert (await node.ask(type="count", msg_id=2, to=1))["total"] == 1
     await trio.sleep(1.1)
-    assert node.said("wait_ok")
+    assert node.sent("wait_ok")
 
 
 async def test_idle_task_is_woken_with_the_next_message(node):
     for number in range(3):
         await node.ask(type="count", msg_id=number)
-    assert len(set(node.puppet.tasks)) == 1
+    assert len(set(node.probe.tasks)) == 1
 
 
-async def test_context_variable_that_one_handling_sets_is_not_seen_by_the_next(node):
+async def test_context_variables_do_not_leak_between_handlers(node):
     for number in range(3):
         await node.ask(type="count", msg_id=number)
-    assert node.puppet.contexts == ["clean"] * 3
+    assert node.probe.contexts == ["clean"] * 3
 
 
 async def test_context_of_the_caller_is_not_seen_by_the_handler(node):
     LEAK.set("the deliverer's")
     await node.ask(type="count", msg_id=1)
-    assert node.puppet.contexts == ["clean"]
+    assert node.probe.contexts == ["clean"]
 
 
-async def test_timeout_of_one_handling_does_not_cancel_the_next_on_the_same_task(node):
+async def test_timeout_does_not_leak_into_the_next_handler(node):
     await node.ask(type="wait", msg_id=1, seconds=0.0)
-    node.tell("c1", type="wait", msg_id=2, seconds=4.0)
+    node.deliver("c1", type="wait", msg_id=2, seconds=4.0)
     await trio.sleep(4.5)
-    node.tell("c1", type="wait", msg_id=3, seconds=4.0)  # The first scope's 5 s are over in the middle of this one.
+    node.deliver("c1", type="wait", msg_id=3, seconds=4.0)  # The first scope's 5 s are over in the middle of this one.
     await trio.sleep(4.5)
-    assert [body["in_reply_to"] for body in node.said("wait_ok")] == [1, 2, 3]
-    assert len(set(node.puppet.tasks)) == 1
+    assert [body["in_reply_to"] for body in node.sent("wait_ok")] == [1, 2, 3]
+    assert len(set(node.probe.tasks)) == 1
 
 
-async def test_message_that_comes_while_idle_tasks_are_being_cancelled_wakes_none_twice(node):
+async def test_message_during_shutdown_raises_nothing(node):
     await node.ask(type="count", msg_id=1)
     node.host.scope.cancel()
-    node.tell("c1", type="count", msg_id=2)
+    node.deliver("c1", type="count", msg_id=2)
     await node.settle()
-    node.tell("c1", type="count", msg_id=3)
+    node.deliver("c1", type="count", msg_id=3)
     await node.settle()
-    assert node.host.bug is None
+    assert node.host.exception is None
 
 
-async def test_node_that_has_ended_hears_nothing(node):
+async def test_crashed_node_handles_nothing(node):
     await node.ask(type="count", msg_id=1)
     node.crash()
     await node.settle()
-    node.tell("c1", type="count", msg_id=2)
+    node.deliver("c1", type="count", msg_id=2)
     await node.settle()
-    assert len(node.puppet.tasks) == 1
+    assert len(node.probe.tasks) == 1

@@ -24,7 +24,7 @@ def test_fault_can_aim_at_every_request_that_clients_and_nodes_send(name: str) -
     assert handled <= set(messages_of(name))
 
 
-def test_patterns_messages_are_its_own_whatever_else_is_loaded() -> None:
+def test_messages_of_other_patterns_are_excluded() -> None:
     for name in PATTERNS:
         load_pattern(name)
     assert "half" in messages_of("message-transaction")
@@ -64,7 +64,7 @@ class Answers(Role):
         await self.reply(ask, answer())
 
 
-def test_message_that_a_role_sends_by_way_of_a_function_is_its_own_and_one_that_it_never_names_is_not() -> None:
+def test_messages_include_those_built_by_functions_but_not_unused_ones() -> None:
     assert message_types((Answers,)) == ("answer", "ask", "error")
 
 
