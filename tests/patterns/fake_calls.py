@@ -51,6 +51,10 @@ class FakeCalls:
     def replied(self) -> list[Message]:
         return [entry[2] for entry in self.log if entry[0] == "reply"]
 
+    def position(self, call: str, argument: str) -> int:
+        """Return the index of the first such call in `log`, as in `position("sync", "vote")`. Raises ValueError."""
+        return [entry[:2] for entry in self.log].index((call, argument))
+
     async def send(self, dest: str, body: Message) -> None:
         self.log.append(("send", dest, body))
 

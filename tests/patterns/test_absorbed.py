@@ -4,7 +4,8 @@ import pytest
 
 pytestmark = pytest.mark.thorough
 
-DOUBLED = 'faults=[{ kind = "duplicate", message = "%s", at = "0s", duration = "350ms" }]'
+# The window covers only the first of the two transfers.
+DUPLICATE = 'faults=[{ kind = "duplicate", message = "%s", at = "0s", duration = "350ms" }]'
 
 
 @pytest.mark.parametrize(
@@ -16,14 +17,14 @@ DOUBLED = 'faults=[{ kind = "duplicate", message = "%s", at = "0s", duration = "
         ("tcc/explore", "confirm", 2),
         ("tcc/explore-refused", "cancel", 2),
         ("saga/explore", "execute", 2),
-        ("saga/explore-refused", "execute", 2),  # One carries its step out and one refuses it, each once.
-        ("saga/explore-refused", "compensate", 1),  # Of two: who had refused has nothing to undo, however often.
+        ("saga/explore-refused", "execute", 2),  # One participant executes its step, and the other refuses.
+        ("saga/explore-refused", "compensate", 1),  # The participant that refused has nothing to undo.
         ("outbox/explore", "deliver", 1),
         ("message-transaction/explore", "deliver_parcel", 1),
     ],
 )
-def test_message_that_comes_twice_is_absorbed_once_by_each_participant(experiment, message, participants, simulate):
-    run = simulate(experiment, overrides=[DOUBLED % message])
+def test_each_participant_absorbs_a_duplicate_once(experiment, message, participants, simulate):
+    run = simulate(experiment, overrides=[DUPLICATE % message])
     assert not run.violated, run.why
     assert run.metric("duplicates-absorbed") == participants
     assert len({event["node"] for event in run.events("absorbed")}) == participants
@@ -42,4 +43,4 @@ def test_nothing_is_absorbed_without_duplicates(experiment, simulate):
     ("experiment", "message"), [("two-phase-commit/explore-refused", "rollback"), ("two-phase-commit/explore", "vote")]
 )
 def test_repeated_rollback_or_vote_is_not_counted(experiment, message, simulate):
-    assert simulate(experiment, overrides=[DOUBLED % message]).metric("duplicates-absorbed") == 0
+    assert simulate(experiment, overrides=[DUPLICATE % message]).metric("duplicates-absorbed") == 0

@@ -18,15 +18,15 @@ AIMED = {
     for name, path in sorted(EXPERIMENTS.items())
     if "broken" in (table := tomllib.loads(path.read_text(encoding="utf-8")))["system"]
 }
-"""(pattern, variant) to the experiment that is aimed at it, and the checks that it says must fail."""
+"""Maps (pattern, variant) to its experiment and the checks that must fail."""
 
 
 @pytest.mark.parametrize(("pattern", "variant"), VARIANTS)
 def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
     broken = load_pattern(pattern).broken[variant]
-    [right] = [role for role in load_pattern(pattern).roles.values() if issubclass(broken, role)][:1]
-    [step] = [name for name, what in vars(broken).items() if inspect.isfunction(what)]
-    assert hasattr(right, step)
+    correct = next(role for role in load_pattern(pattern).roles.values() if issubclass(broken, role))
+    [step] = [name for name, member in vars(broken).items() if inspect.isfunction(member)]
+    assert hasattr(correct, step)
     assert not hasattr(Role, step)
     assert broken.violates in CHECKS
     assert broken.violates in (*load_pattern(pattern).checks, "progress")
@@ -37,7 +37,7 @@ def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
 @pytest.mark.parametrize(("pattern", "variant"), sorted(AIMED))
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_variant_fails_with_other_seeds(pattern, variant, seed, simulate):
-    """With the seed that its file names, tests/conformance has it."""
+    """tests/conformance covers the seed in the file."""
     experiment, violates = AIMED[pattern, variant]
     run = simulate(experiment, seed)
     assert run.violated >= set(violates), run.why

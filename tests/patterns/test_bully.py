@@ -1,16 +1,22 @@
-"""What the bully election promises (Garcia-Molina 1982, section IV), of one member and of several."""
+"""The bully election (Garcia-Molina 1982, section IV): single members, then whole runs."""
 
 import pytest
 
+from chaosctl.node.messages import ErrorCode
 from chaosctl.patterns.bully import Alive, AliveAck, Answer, BullyOptions, Coordinator, Election, Member
 from chaosctl.patterns.leadership import WhoLeads, WhoLeadsOk
 from tests.patterns.fake_calls import FakeCalls
+from tests.patterns.runs import sent_messages
 
+HEARTBEAT_MS = 400
 NODES = ["n1", "n2", "n3", "n4", "n5"]
 
 
-def ordered(nodes: int, caller: int = 1, pause: str = "420ms") -> str:
-    """Return one election, the highest being dead: the caller's heartbeat is first, the others sleep through theirs."""
+def one_election(nodes: int, caller: int = 1, pause_ms: int = HEARTBEAT_MS + 20) -> str:
+    """Return an experiment in which the highest node crashes and only `caller` notices.
+
+    The other nodes are paused until just after their first heartbeat is due.
+    """
     others = [f"n{number}" for number in range(1, nodes) if number != caller]
     return f"""
 name = "ordered"
@@ -18,7 +24,7 @@ duration = "2s"
 [system]
 pattern = "bully"
 nodes = {nodes}
-options = {{ heartbeat = "400ms", suspect = "400ms", answer_timeout = "50ms" }}
+options = {{ heartbeat = "{HEARTBEAT_MS}ms", suspect = "{HEARTBEAT_MS}ms", answer_timeout = "50ms" }}
 [workload]
 clients = 1
 [[faults]]
@@ -29,12 +35,13 @@ at = "1ms"
 kind = "pause"
 target = {others}
 at = "1ms"
-duration = "{pause}"
+duration = "{pause_ms}ms"
 """
 
 
 def counts(run, until_ns: int) -> list[int]:
-    sent = [row for row in run.finished.recording.messages() if row.status == "sent" and row.time <= until_ns]
+    """Count the election, answer and coordinator messages sent until `until_ns`."""
+    sent = [row for row in sent_messages(run) if row.time <= until_ns]
     return [sum(row.type == kind for row in sent) for kind in ("election", "answer", "coordinator")]
 
 
@@ -53,12 +60,8 @@ async def coordinator(name: str = "n5", **options) -> tuple[Member, FakeCalls]:
     return role, calls
 
 
-def kinds(calls: FakeCalls) -> list[tuple]:
-    return [entry[:2] for entry in calls.log]
-
-
 @pytest.mark.trio
-async def test_member_asks_all_of_higher_rank_and_nobody_else():
+async def test_member_asks_only_higher_ranks():
     role, calls = await member("n3")
     await role.start_election()
     asked = [dest for dest, body in calls.sent if isinstance(body, Election)]
@@ -66,15 +69,11 @@ async def test_member_asks_all_of_higher_rank_and_nobody_else():
 
 
 @pytest.mark.trio
-async def test_member_announces_itself_to_all_of_lower_rank_when_its_term_is_on_disk():
+async def test_winner_syncs_its_term_before_announcing_to_lower_ranks():
     role, calls = await member("n3")
     await role.start_election()
     assert [dest for dest, body in calls.sent if isinstance(body, Coordinator)] == ["n1", "n2"]
-    assert (
-        kinds(calls).index(("put", "term"))
-        < kinds(calls).index(("sync", "announce"))
-        < kinds(calls).index(("send", "n1"))
-    )
+    assert calls.position("put", "term") < calls.position("sync", "announce") < calls.position("send", "n1")
 
 
 @pytest.mark.trio
@@ -86,7 +85,7 @@ async def test_member_that_was_answered_does_not_announce_itself():
 
 
 @pytest.mark.trio
-async def test_answer_to_an_older_election_stops_nobody():
+async def test_answer_to_an_older_election_is_ignored():
     role, calls = await member("n3")
     calls.sleep = lambda _: role.on_answer(Answer(src="n4", attempt=role.attempt - 1))
     await role.start_election()
@@ -94,7 +93,7 @@ async def test_answer_to_an_older_election_stops_nobody():
 
 
 @pytest.mark.trio
-async def test_no_two_members_ever_use_the_same_term_and_each_new_one_is_higher():
+async def test_terms_are_unique_and_increasing():
     terms = []
     for name in NODES:
         for seen in (0, 3, 12):
@@ -119,13 +118,11 @@ async def test_member_answers_a_heartbeat_only_when_its_term_is_on_disk():
     role, calls = await member("n1")
     await role.on_alive(Alive(src="n5", term=9, round=4))
     assert calls.replied == [AliveAck(term=9, round=4)]
-    assert (
-        kinds(calls).index(("put", "term")) < kinds(calls).index(("sync", "term")) < kinds(calls).index(("reply", "n5"))
-    )
+    assert calls.position("put", "term") < calls.position("sync", "term") < calls.position("reply", "n5")
 
 
 @pytest.mark.trio
-async def test_late_heartbeat_of_an_older_term_answers_no_round_of_the_newer_one():
+async def test_stale_heartbeat_confirms_no_round():
     role, calls = await member("n1")
     await role.on_alive(Alive(src="n5", term=14, round=1))
     await role.on_alive(Alive(src="n5", term=9, round=16))
@@ -136,10 +133,10 @@ async def test_late_heartbeat_of_an_older_term_answers_no_round_of_the_newer_one
 async def test_member_remembers_its_term_after_a_restart():
     role, calls = await member("n1")
     await role.on_alive(Alive(src="n5", term=9, round=1))
-    again = Member(calls)
-    await again.start()
-    await again.on_alive(Alive(src="n3", term=7, round=1))
-    assert (again.coordinator, calls.replied[-1]) == ("", AliveAck(term=9, round=0))
+    restarted = Member(calls)
+    await restarted.start()
+    await restarted.on_alive(Alive(src="n3", term=7, round=1))
+    assert (restarted.coordinator, calls.replied[-1]) == ("", AliveAck(term=9, round=0))
 
 
 @pytest.mark.trio
@@ -192,13 +189,13 @@ async def test_question_is_answered_only_by_a_round_begun_after_it():
 
 
 @pytest.mark.trio
-async def test_coordinator_that_nobody_answers_refuses_those_who_wait():
+async def test_coordinator_without_a_majority_refuses_waiting_clients():
     role, calls = await coordinator("n5")
     for other in ("n1", "n2"):
         await role.on_alive_ack(AliveAck(src=other, term=role.term, round=1))
     await role.on_who_leads(WhoLeads(src="c1"))
     await role.suspect()
-    assert [reply.code for reply in calls.replied] == [11]
+    assert [reply.code for reply in calls.replied] == [ErrorCode.TEMPORARILY_UNAVAILABLE]
     assert not role.serving
 
 
@@ -227,14 +224,14 @@ async def test_without_the_rule_a_coordinator_serves_alone():
 
 
 @pytest.mark.parametrize("nodes", [3, 5, 8])
-def test_election_that_the_lowest_calls_takes_as_many_messages_as_the_paper_counts(nodes, simulate):
-    run = simulate(ordered(nodes), seed=1)
+def test_worst_case_message_count_matches_the_paper(nodes, simulate):
+    run = simulate(one_election(nodes), seed=1)
     elected_ns = min(row.time for row in run.finished.recording.events if row.event == "became_leader")
     n = nodes
     assert counts(run, elected_ns) == [n * (n - 1) // 2, (n - 1) * (n - 2) // 2, n - 2]  # Including those to node n.
 
 
-def test_election_that_all_call_at_once_is_over_with_the_first_announcement(simulate):
+def test_simultaneous_elections_end_with_the_first_announcement(simulate):
     late = 'network.links=[{from="n5", latency={distribution="constant", mean="2ms"}}]'
     run = simulate("bully/no-fault", seed=1, overrides=[late])  # A later question would start a new election.
     n = 5
@@ -243,7 +240,7 @@ def test_election_that_all_call_at_once_is_over_with_the_first_announcement(simu
     assert counts(run, run.finished.recording.info.load_end_ns) == [asked, asked, announced]
 
 
-def test_election_that_the_second_highest_calls_takes_n_minus_1_messages(simulate):
-    run = simulate(ordered(5, caller=4, pause="600ms"), seed=1)
+def test_best_case_takes_n_minus_1_messages(simulate):
+    run = simulate(one_election(5, caller=4, pause_ms=600), seed=1)
     during_pause_ns = 500_000_000
     assert counts(run, during_pause_ns) == [1, 0, 3]

@@ -40,8 +40,11 @@ def test_abort_is_counted_under_its_cause(experiment, cause, overrides, simulate
     run = simulate(experiment, overrides=overrides)
     assert rates(run) == {cause: pytest.approx(run.metric("abort-rate"))}
     assert not run.violated, run.why
-    told = {row.error[0] for row in run.finished.recording.operations if row.type == "fail" and not row.final}
-    assert told == {"abort"} if cause == "business-refusal" else told <= {"temporarily-unavailable"}
+    client_errors = {row.error[0] for row in run.finished.recording.operations if row.type == "fail" and not row.final}
+    if cause == "business-refusal":
+        assert client_errors == {"abort"}
+    else:
+        assert client_errors <= {"temporarily-unavailable"}
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""A client's request that the network brings twice has one effect, or none where it was refused."""
+"""A duplicated request has one effect, or none if the original was refused."""
 
 import pytest
 
@@ -22,11 +22,11 @@ script = [
 [[faults]]
 kind = "delay"
 match = {{ message = "write", count = 2 }}
-amount = "{late}"
+amount = "{delay}"
 [[faults]]
 kind = "duplicate"
 match = {{ message = "write", count = 2 }}
-{more}
+{extra_fault}
 """
 
 CRASH = """
@@ -40,10 +40,10 @@ duration = "50ms"
 
 @pytest.mark.parametrize("pattern", STORES)
 @pytest.mark.parametrize(
-    ("at", "late", "more"),
+    ("at", "delay", "extra_fault"),
     [("1ms", "600ms", ""), ("500ms", "700ms", ""), ("500ms", "700ms", CRASH)],
     ids=["refused", "done", "done-before-a-crash"],
 )
-def test_write_whose_copy_comes_later_than_the_next_write_has_one_effect(pattern, at, late, more, simulate):
-    run = simulate(LATE_COPY.format(pattern=pattern, at=at, late=late, more=more))
+def test_late_duplicate_of_a_write_has_no_second_effect(pattern, at, delay, extra_fault, simulate):
+    run = simulate(LATE_COPY.format(pattern=pattern, at=at, delay=delay, extra_fault=extra_fault))
     assert not run.violated, run.why

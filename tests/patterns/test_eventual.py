@@ -24,16 +24,16 @@ def update(kind, state, actor, number):
 
 
 @st.composite
-def reached(draw, kind):
-    """Return the three copies that a random history of updates and merges ends with."""
-    copies = dict.fromkeys(ACTORS)
+def reachable_states(draw, kind):
+    """Return the three replicas that a random history of updates and merges ends with."""
+    replicas = dict.fromkeys(ACTORS)
     steps = draw(st.lists(st.tuples(st.sampled_from(ACTORS), st.sampled_from((None, *ACTORS))), max_size=12))
     for number, (actor, other) in enumerate(steps):
         if other is None:
-            copies[actor] = update(kind, copies[actor], actor, number)
+            replicas[actor] = update(kind, replicas[actor], actor, number)
         else:
-            copies[actor] = merged(copies[actor], copies[other])
-    return [copies[actor] for actor in ACTORS]
+            replicas[actor] = merged(replicas[actor], replicas[other])
+    return [replicas[actor] for actor in ACTORS]
 
 
 every_kind = pytest.mark.parametrize("kind", [Latest, Siblings, Elements, Counter])
@@ -42,8 +42,8 @@ every_kind = pytest.mark.parametrize("kind", [Latest, Siblings, Elements, Counte
 @every_kind
 @settings(max_examples=40)
 @given(data=st.data())
-def test_merging_is_commutative_associative_and_idempotent_on_states_that_are_reached(kind, data):
-    a, b, c = data.draw(reached(kind))
+def test_merge_is_commutative_associative_and_idempotent(kind, data):
+    a, b, c = data.draw(reachable_states(kind))
     assert merged(a, b) == merged(b, a)
     assert merged(merged(a, b), c) == merged(a, merged(b, c))
     assert merged(a, a) == a
@@ -53,8 +53,8 @@ def test_merging_is_commutative_associative_and_idempotent_on_states_that_are_re
 @every_kind
 @settings(max_examples=40)
 @given(data=st.data())
-def test_update_is_not_undone_by_merging_with_what_it_was_made_from(kind, data):
-    base = merged(*data.draw(reached(kind))[:2])
+def test_update_survives_a_merge_with_its_base(kind, data):
+    base = merged(*data.draw(reachable_states(kind))[:2])
     updated = update(kind, base, "n1/a", 100)
     assert merged(base, updated) == merged(updated, base) == updated
 
@@ -62,8 +62,8 @@ def test_update_is_not_undone_by_merging_with_what_it_was_made_from(kind, data):
 @every_kind
 @settings(max_examples=20)
 @given(data=st.data())
-def test_state_comes_back_from_disk_and_wire_as_it_was(kind, data):
-    for state in data.draw(reached(kind)):
+def test_state_survives_a_json_round_trip(kind, data):
+    for state in data.draw(reachable_states(kind)):
         assert msgspec.json.decode(msgspec.json.encode(state), type=State | None) == state
 
 
@@ -88,6 +88,6 @@ def test_counter_counts_a_repeated_increment_once():
     assert together.shown() == 3
 
 
-def test_key_that_was_used_as_two_types_is_the_same_one_on_all_copies():
+def test_merge_of_different_types_is_commutative():
     one, other = Latest((1.0, "n1/a"), "x"), Counter().increment("n2/b", 1)
     assert merged(one, other) == merged(other, one)

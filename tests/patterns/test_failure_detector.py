@@ -25,16 +25,16 @@ def test_fixed_timeout_counts_from_when_the_last_heartbeat_came():
     assert detector.fresh_until == 1.35
 
 
-def test_nfd_s_counts_from_when_a_heartbeat_was_due_whenever_it_came():
+def test_nfd_s_counts_from_the_scheduled_send_time():
     detector = NfdS(0.1, 0.05, now=0.0)
     detector.heard(0.19, 1)
     assert detector.fresh_until == pytest.approx(0.25)
     detector.heard(0.31, 3)
-    detector.heard(0.32, 2)  # Late, and of no news.
+    detector.heard(0.32, 2)  # An older heartbeat changes nothing.
     assert detector.fresh_until == pytest.approx(0.45)
 
 
-def after(gaps: list[float], threshold: float = 8.0) -> PhiAccrual:
+def phi_after(gaps: list[float], threshold: float = 8.0) -> PhiAccrual:
     detector, now = PhiAccrual(threshold, 0.1, now=0.0), 0.0
     for gap in gaps:
         now += gap
@@ -42,19 +42,19 @@ def after(gaps: list[float], threshold: float = 8.0) -> PhiAccrual:
     return detector
 
 
-def test_phi_accrual_waits_until_a_later_heartbeat_is_as_unlikely_as_its_threshold_says():
-    detector = after([0.08, 0.12] * 100, threshold=3.0)
+def test_phi_accrual_timeout_matches_its_threshold():
+    detector = phi_after([0.08, 0.12] * 100, threshold=3.0)
     deviations = (detector.fresh_until - detector.last - 0.1) / 0.02
     assert 0.5 * math.erfc(deviations / math.sqrt(2)) == pytest.approx(1e-3, rel=1e-6)
 
 
 def test_phi_accrual_waits_longer_for_irregular_heartbeats():
-    even, uneven = after([0.1] * 200), after([0.02, 0.18] * 100)
+    even, uneven = phi_after([0.1] * 200), phi_after([0.02, 0.18] * 100)
     assert 0.1 < even.timeout() < uneven.timeout() / 2
 
 
-def test_phi_accrual_does_not_become_lenient_by_an_outage():
-    assert after([0.1] * 150 + [60.0, 0.1]).timeout() < 2 * after([0.1] * 152).timeout()
+def test_outage_does_not_inflate_the_phi_accrual_timeout():
+    assert phi_after([0.1] * 150 + [60.0, 0.1]).timeout() < 2 * phi_after([0.1] * 152).timeout()
 
 
 def monitor(calls: FakeCalls) -> Monitor:
@@ -63,7 +63,7 @@ def monitor(calls: FakeCalls) -> Monitor:
 
 
 @pytest.mark.trio
-async def test_monitor_suspects_whom_it_never_heard_and_trusts_whom_it_hears_again():
+async def test_monitor_suspects_a_silent_node_until_its_next_heartbeat():
     calls = FakeCalls("n1", ["n1", "n2", "n3"], NfdOptions(), [])
     role = monitor(calls)
     await role.start()
@@ -78,7 +78,7 @@ async def test_monitor_suspects_whom_it_never_heard_and_trusts_whom_it_hears_aga
     assert calls.replied == [SuspectsOk(suspected=["n3"]), SuspectsOk(suspected=[])]
 
 
-def test_nfd_s_makes_the_mistakes_that_its_closed_form_says():
+def test_nfd_s_metrics_match_the_closed_form():
     measured, count = mistakes(Setting("nfd-s", 'shift = "50ms"', 50), heartbeats=3_000)
     formula = closed_form(0.05)
     assert count > 100
@@ -87,7 +87,7 @@ def test_nfd_s_makes_the_mistakes_that_its_closed_form_says():
     assert measured.accuracy == pytest.approx(formula.accuracy, abs=0.01)
 
 
-def test_closed_form_is_that_of_the_paper_where_it_can_be_worked_out_by_hand():
+def test_closed_form_matches_a_hand_calculation():
     formula = closed_form(0.15)  # A mistake begins where two of two heartbeats are missing.
     missing = 0.05 + 0.95 * math.exp(-5)
     begins = (1 - 0.05 - 0.95 * math.exp(-25)) * missing * (0.05 + 0.95 * math.exp(-15))
@@ -104,7 +104,7 @@ def test_detection_time_is_within_its_bound(simulate):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("pattern", ["bully", "ring"])
-def test_election_suspects_its_leader_by_the_detector_that_the_file_names(pattern, simulate):
+def test_election_uses_the_configured_detector(pattern, simulate):
     took = {}
     for detector in ("fixed", "phi-accrual"):
         overrides = [f"system.options.detector='{detector}'"]
@@ -112,4 +112,4 @@ def test_election_suspects_its_leader_by_the_detector_that_the_file_names(patter
         assert run.verdict == "pass"
         assert run.events("suspected")
         took[detector] = run.metric("detect-time")
-    assert took["phi-accrual"] < took["fixed"]  # An even rhythm is known to be even.
+    assert took["phi-accrual"] < took["fixed"]  # Regular heartbeats give phi accrual a short timeout.

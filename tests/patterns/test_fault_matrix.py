@@ -30,36 +30,36 @@ def rows() -> dict[str, tuple[str, str]]:
     return found
 
 
-def cases(shipped: bool) -> list[tuple[str, str, str]]:
-    """Return (id, pattern, case) of every case that is an experiment, or of every one that is a schedule."""
-    of = [(key, pattern, case) for key, (pattern, cell) in rows().items() for case in CASES.findall(cell)]
-    return [each for each in of if (" " not in each[2]) is shipped]
+ALL_CASES = [(key, pattern, case) for key, (pattern, cell) in rows().items() for case in CASES.findall(cell)]
+"""A case is the name of an experiment, or a schedule of the form `[refused] ACTION PLACE`."""
+EXPERIMENT_CASES = [(key, pattern, case) for key, pattern, case in ALL_CASES if " " not in case]
+SCHEDULE_CASES = [(key, pattern, case) for key, pattern, case in ALL_CASES if " " in case]
 
 
-def test_every_fault_of_the_matrix_has_a_row_with_a_case_or_the_reason_why_there_is_none():
+def test_every_row_has_a_case_or_a_reason():
     assert rows().keys() == IDS
     assert not [key for key, (_, cell) in rows().items() if not CASES.search(cell) and not cell.startswith("none: ")]
 
 
-@pytest.mark.parametrize(("key", "pattern", "case"), cases(shipped=True))
-def test_experiment_of_the_matrix_ships_and_is_of_its_pattern(key, pattern, case):
+@pytest.mark.parametrize(("key", "pattern", "case"), EXPERIMENT_CASES)
+def test_listed_experiment_uses_its_pattern(key, pattern, case):
     text = text_of(case)
     assert f'pattern = "{pattern}"' in text, key
 
 
-@pytest.mark.parametrize(("key", "pattern", "case"), cases(shipped=False))
+@pytest.mark.parametrize(("key", "pattern", "case"), SCHEDULE_CASES)
 def test_schedule_of_the_matrix_happens_and_passes(key, pattern, case):
-    schedule, *refused = case.split("refused ")[::-1]
-    what, _, place = schedule.partition(" ")
-    text = text_of(f"{pattern}/explore{'-refused' if refused else ''}")
-    outcome = try_schedule(Attempt(text, 1, (PlacedFault(place_of(place), what),)))
-    assert what in (*AT_POINT, *TO_MESSAGE), key
+    experiment = "explore-refused" if case.startswith("refused ") else "explore"
+    action, _, place = case.removeprefix("refused ").partition(" ")
+    text = text_of(f"{pattern}/{experiment}")
+    outcome = try_schedule(Attempt(text, 1, (PlacedFault(place_of(place), action),)))
+    assert action in (*AT_POINT, *TO_MESSAGE), key
     assert (outcome.verdict, outcome.missed) == ("pass", False), f"{key}: {case}: {outcome.why}"
 
 
-def place_of(words: str) -> Place:
-    """Return a place from its words: `n1/role.point:pre#1`, or `prepare n1->n2#1`."""
-    site, _, nth = words.rpartition("#")
+def place_of(text: str) -> Place:
+    """Parse a point (`n1/role.point:pre#1`) or a message (`prepare n1->n2#1`)."""
+    site, _, nth = text.rpartition("#")
     if " " in site:
         name, _, ends = site.partition(" ")
         node, _, dest = ends.partition("->")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.node.messages import RpcError
+from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.patterns.bully import BULLY, BullyOptions
 from chaosctl.patterns.leadership import Executor, Resource, WhoLeads, WhoLeadsOk, Work, WorkOk, Write, Written
 from tests.patterns.fake_calls import FakeCalls
@@ -14,7 +14,7 @@ ELECTIONS = ("bully", "ring", "raft-election", "lease")
 
 
 class ExecutorCalls(FakeCalls):
-    """Others answer as a test has it: by node and type of message, an answer or an error."""
+    """Answers each RPC from a table that maps (node, message type) to a reply or an error."""
 
     def answer_with(self, answers: dict) -> None:
         self.answers = answers
@@ -27,7 +27,7 @@ class ExecutorCalls(FakeCalls):
         return answer
 
 
-async def play(kind: type, name: str = "n1") -> tuple:
+async def start_role(kind: type, name: str = "n1") -> tuple:
     calls = ExecutorCalls(name, NODES, BullyOptions(), [])
     calls.placement = {role: tuple(hosts) for role, hosts in BULLY.place(NODES, {"resource": ["n6"]}).items()}
     role = kind(calls)
@@ -36,8 +36,8 @@ async def play(kind: type, name: str = "n1") -> tuple:
 
 
 @pytest.mark.trio
-async def test_executor_writes_under_the_term_that_the_elector_beside_it_leads():
-    role, calls = await play(Executor)
+async def test_executor_uses_the_local_term_as_its_token():
+    role, calls = await start_role(Executor)
     calls.answer_with({("n1", WhoLeads): WhoLeadsOk(leader="n1", term=9), ("n6", Write): Written(position=4)})
     await role.on_work(Work(src="c1", msg_id=3))
     assert ("rpc", "n6", Write(token=9, client="c1", client_msg_id=3)) in calls.log
@@ -45,10 +45,10 @@ async def test_executor_writes_under_the_term_that_the_elector_beside_it_leads()
 
 
 @pytest.mark.trio
-async def test_executor_whose_node_does_not_lead_passes_work_on_once():
-    role, calls = await play(Executor)
+async def test_follower_forwards_work_at_most_once():
+    role, calls = await start_role(Executor)
     done = WorkOk(holder="n5", token=9, position=4)
-    calls.answer_with({("n1", WhoLeads): RpcError(11, leader="n5"), ("n5", Work): done})
+    calls.answer_with({("n1", WhoLeads): RpcError(ErrorCode.TEMPORARILY_UNAVAILABLE, leader="n5"), ("n5", Work): done})
     await role.on_work(Work(src="c1"))
     assert calls.replied == [done]
     with pytest.raises(RpcError, match="11"):
@@ -56,17 +56,17 @@ async def test_executor_whose_node_does_not_lead_passes_work_on_once():
 
 
 @pytest.mark.trio
-async def test_executor_whose_elector_is_silent_refuses_and_has_written_nothing():
-    role, calls = await play(Executor)
-    calls.answer_with({("n1", WhoLeads): RpcError(0, "timeout")})
+async def test_executor_writes_nothing_if_the_leader_query_times_out():
+    role, calls = await start_role(Executor)
+    calls.answer_with({("n1", WhoLeads): RpcError(ErrorCode.TIMEOUT, "timeout")})
     with pytest.raises(RpcError, match="11"):
         await role.on_work(Work(src="c1"))
     assert not [entry for entry in calls.log if isinstance(entry[2], Write)]
 
 
 @pytest.mark.trio
-async def test_resource_refuses_tokens_lower_than_one_it_has_seen_over_restarts_too():
-    role, calls = await play(Resource, "n6")
+async def test_resource_refuses_old_tokens_across_restarts():
+    role, calls = await start_role(Resource, "n6")
     await role.on_write(Write(src="n1", token=5))
     await role.on_write(Write(src="n2", token=9))
     for resource in (role, Resource(calls)):
@@ -83,7 +83,7 @@ def test_resource_can_be_placed_apart():
 
 
 @pytest.mark.parametrize("pattern", ELECTIONS)
-def test_leader_that_is_cut_from_all_that_elect_does_no_damage_at_the_resource(pattern, simulate):
+def test_isolated_leader_does_no_damage(pattern, simulate):
     run = simulate("elections/cut-from-members", seed=2, overrides=[f"system.pattern='{pattern}'"])
     assert run.verdict == "pass"
     assert run.metric("damaging-writes") == 0
@@ -93,5 +93,6 @@ def test_fencing_refuses_the_writes_of_a_second_leader(simulate):
     damaged, fenced, ruled = (simulate(f"bully/{name}") for name in ("no-fence", "both-sides-work", "two-sides-work"))
     assert (damaged.verdict, fenced.verdict, ruled.verdict) == ("fail", "pass", "pass")
     assert damaged.metric("damaging-writes") > 10
-    assert (fenced.metric("damaging-writes"), fenced.metric("fenced-writes") > 10) == (0, True)
+    assert fenced.metric("damaging-writes") == 0
+    assert fenced.metric("fenced-writes") > 10
     assert (ruled.metric("damaging-writes"), ruled.metric("fenced-writes")) == (0, 0)

@@ -2,14 +2,19 @@
 
 import pytest
 
+from chaosctl.node.messages import ErrorCode
 from chaosctl.patterns.leadership import WhoLeads, WhoLeadsOk
 from chaosctl.patterns.lease import LEASE, Ask, Granted, Grantor, Holder, LeaseOptions, Refused, Release
 from tests.patterns.fake_calls import FakeCalls, FakeStore
+from tests.patterns.runs import sent_messages
 
+LEASE_S, DRIFT = 0.4, 0.1  # The default options.
+GRANTOR_WAITS_S = LEASE_S * (1 + DRIFT)
+HOLDER_LEADS_S = LEASE_S * (1 - DRIFT)
 NODES = ["n1", "n2", "n3", "n4", "n5", "n6"]
 
 
-async def play(kind: type, name: str = "n1") -> tuple:
+async def start_role(kind: type, name: str = "n1") -> tuple:
     calls = FakeCalls(name, NODES, LeaseOptions(), [])
     calls.placement = {role: tuple(nodes) for role, nodes in LEASE.place(NODES, {}).items()}
     role = kind(calls)
@@ -19,7 +24,7 @@ async def play(kind: type, name: str = "n1") -> tuple:
 
 
 async def holding() -> tuple[Holder, FakeCalls]:
-    role, calls = await play(Holder)
+    role, calls = await start_role(Holder)
     await role.ask()
     for grantor in ("n1", "n2", "n3"):
         await role.on_granted(Granted(src=grantor, token=role.asked))
@@ -29,16 +34,15 @@ async def holding() -> tuple[Holder, FakeCalls]:
 
 
 @pytest.mark.trio
-async def test_grantor_says_a_grant_only_when_its_token_is_on_disk():
-    role, calls = await play(Grantor)
+async def test_grantor_syncs_before_it_grants():
+    role, calls = await start_role(Grantor)
     await role.on_ask(Ask(src="n2", token=6))
-    order = [entry[:2] for entry in calls.log]
-    assert order.index(("put", "highest")) < order.index(("sync", "grant")) < order.index(("reply", "n2"))
+    assert calls.position("put", "highest") < calls.position("sync", "grant") < calls.position("reply", "n2")
 
 
 @pytest.mark.trio
-async def test_grantor_grants_to_one_at_a_time_and_to_that_one_again_under_a_higher_token():
-    role, calls = await play(Grantor)
+async def test_grantor_renews_only_for_the_holder_with_a_higher_token():
+    role, calls = await start_role(Grantor)
     for source, token in (("n2", 6), ("n3", 7), ("n2", 11), ("n2", 11), ("n2", 6)):
         await role.on_ask(Ask(src=source, token=token))
     assert [type(answer) for answer in calls.replied] == [Granted, Refused, Granted, Refused, Refused]
@@ -46,8 +50,8 @@ async def test_grantor_grants_to_one_at_a_time_and_to_that_one_again_under_a_hig
 
 
 @pytest.mark.trio
-async def test_grantor_forgets_a_grant_when_its_own_time_is_over_but_no_renewal():
-    role, calls = await play(Grantor)
+async def test_expiry_of_an_old_grant_keeps_its_renewal():
+    role, calls = await start_role(Grantor)
     await role.on_ask(Ask(src="n2", token=6))
     await role.on_ask(Ask(src="n2", token=11))
     await role.expire(6)
@@ -55,25 +59,25 @@ async def test_grantor_forgets_a_grant_when_its_own_time_is_over_but_no_renewal(
     assert role.lease == (11, "n2")
     await role.expire(11)
     assert role.lease == (0, "")
-    assert [entry[1] for entry in calls.log if entry[0] == "sleep"] == [pytest.approx(0.44)] * 2
+    assert [entry[1] for entry in calls.log if entry[0] == "sleep"] == [pytest.approx(GRANTOR_WAITS_S)] * 2
 
 
 @pytest.mark.trio
-async def test_grantor_is_silent_after_a_restart_until_what_it_may_have_granted_is_over():
-    role, calls = await play(Grantor)
+async def test_restarted_grantor_refuses_until_old_grants_expire():
+    role, calls = await start_role(Grantor)
     await role.on_ask(Ask(src="n2", token=6))
-    again = Grantor(calls)
-    await again.start()
-    await again.on_ask(Ask(src="n3", token=12))
+    restarted = Grantor(calls)
+    await restarted.start()
+    await restarted.on_ask(Ask(src="n3", token=12))
     assert calls.replied[-1] == Refused(asked=12, token=6, holder="")
-    await again.end_silence()
-    await again.on_ask(Ask(src="n3", token=12))
+    await restarted.end_silence()
+    await restarted.on_ask(Ask(src="n3", token=12))
     assert calls.replied[-1] == Granted(token=12)
 
 
 @pytest.mark.trio
 async def test_holder_needs_a_majority_of_distinct_grantors_for_one_token():
-    role, _calls = await play(Holder)
+    role, _calls = await start_role(Holder)
     await role.ask()
     for grantor, token in (("n1", role.asked), ("n1", role.asked), ("n2", role.asked), ("n3", role.asked - 5)):
         await role.on_granted(Granted(src=grantor, token=token))
@@ -84,43 +88,43 @@ async def test_holder_needs_a_majority_of_distinct_grantors_for_one_token():
 
 @pytest.mark.trio
 async def test_concurrent_asks_use_distinct_tokens():
-    role, calls = await play(Holder)
+    role, calls = await start_role(Holder)
 
-    async def order_meanwhile(_point: str) -> None:
+    async def ask_during_sync(_point: str) -> None:
         calls.store.sync = FakeStore(calls.log).sync
         await role.on_operator("ask", {})
 
-    calls.store.sync = order_meanwhile
+    calls.store.sync = ask_during_sync
     await role.ask()
     tokens = [body.token for _, body in calls.sent if isinstance(body, Ask)]
     assert len(set(tokens)) == 2
 
 
 @pytest.mark.trio
-async def test_holder_counts_its_lease_from_before_it_asked_and_less_than_all_of_it():
-    role, calls = await play(Holder)
+async def test_lease_counts_from_the_request_minus_drift():
+    role, calls = await start_role(Holder)
     calls.time = 1.0
     await role.ask()
     calls.time = 1.2
     for grantor in ("n1", "n2", "n3"):
         await role.on_granted(Granted(src=grantor, token=role.asked))
-    assert role.expires == pytest.approx(1.36)
+    assert role.expires == pytest.approx(1.0 + HOLDER_LEADS_S)
 
 
 @pytest.mark.trio
-async def test_holder_leads_no_longer_when_its_time_is_over_even_if_nothing_has_woken_it():
+async def test_expired_holder_refuses_before_its_timer_fires():
     role, calls = await holding()
-    calls.time = 0.35
+    calls.time = HOLDER_LEADS_S - 0.01
     await role.on_who_leads(WhoLeads(src="n1", forwarded=True))
-    calls.time = 0.37
+    calls.time = HOLDER_LEADS_S + 0.01
     await role.on_who_leads(WhoLeads(src="n1", forwarded=True))
     assert calls.replied[0] == WhoLeadsOk(leader="n1", term=role.token)
-    assert calls.replied[1].code == 11
+    assert calls.replied[1].code == ErrorCode.TEMPORARILY_UNAVAILABLE
 
 
 @pytest.mark.trio
-async def test_holder_gives_back_what_it_can_not_use_and_nothing_while_it_leads():
-    role, calls = await play(Holder)
+async def test_holder_releases_minority_grants_unless_it_leads():
+    role, calls = await start_role(Holder)
     await role.ask()
     await role.on_granted(Granted(src="n1", token=role.asked))
     for grantor in ("n2", "n3", "n4"):
@@ -133,14 +137,10 @@ async def test_holder_gives_back_what_it_can_not_use_and_nothing_while_it_leads(
     assert not [body for _, body in calls.sent if isinstance(body, Release)]
 
 
-def test_write_that_outlives_its_holder_is_refused_by_the_token_not_by_the_lease(simulate):
+def test_fencing_token_rejects_the_write_of_a_crashed_holder(simulate):
     run = simulate("lease/late-write", seed=2)
     assert run.verdict == "pass"
-    late = [
-        row
-        for row in run.finished.recording.messages()
-        if row.status == "sent" and row.type == "error" and row.process == "n6"
-    ]
+    late = [row for row in sent_messages(run) if row.type == "error" and row.process == "n6"]
     assert late
     assert all(b"token" in bytes(row.body) for row in late)
 

@@ -4,6 +4,9 @@ from itertools import pairwise
 
 import pytest
 
+from tests.patterns.runs import sent_messages
+
+RETRY_MS = 100  # The default time between two deliveries.
 SLOW_SYNC_NS = 200_000_000  # The sync time in SLOW_COMMIT.
 SLOW_COMMIT = [
     'system.options.check_after="50ms"',
@@ -19,45 +22,53 @@ def slow_commit(simulate):
     return simulate("message-transaction/explore", overrides=SLOW_COMMIT)
 
 
-def sent(run, kind):
-    """Return when messages of a type were sent, in nanoseconds."""
-    return [row.time for row in run.finished.recording.messages() if row.status == "sent" and row.type == kind]
+def send_times(run, kind):
+    """Return the times at which messages of a type were sent, in nanoseconds."""
+    return [row.time for row in sent_messages(run) if row.type == kind]
 
 
-def test_message_is_delivered_once_however_long_the_disk_takes_for_its_commit(slow_commit):
+def test_slow_commit_causes_no_second_delivery(slow_commit):
     assert slow_commit.verdict == "pass", slow_commit.why
-    assert len(sent(slow_commit, "deliver_parcel")) == len(slow_commit.events("message_stored")) == 2
+    assert len(send_times(slow_commit, "deliver_parcel")) == len(slow_commit.events("message_stored")) == 2
     assert not slow_commit.events("absorbed")
     assert len(slow_commit.events("message_done")) == 2
 
 
 def test_no_consumer_sees_a_message_before_its_commit_is_on_disk(slow_commit):
-    assert sent(slow_commit, "deliver_parcel")[0] - sent(slow_commit, "end")[0] > SLOW_SYNC_NS
+    assert send_times(slow_commit, "deliver_parcel")[0] - send_times(slow_commit, "end")[0] > SLOW_SYNC_NS
 
 
-def test_ack_during_a_repeated_commit_counts(
-    simulate,
-):
-    late = '{ kind = "delay", message = "consumed", amount = "215ms", at = "0s", duration = "399ms" }'
-    forgets = (
-        '{ kind = "crash", target = "n1", when = { message = "consumed" }, disk = "lose-tail", restart_after = "50ms" }'
-    )
-    # The delay aims at these timeouts. Their defaults would grow with the slow disk.
-    timeouts = ['system.options.check_after="150ms"', 'system.options.retry="100ms"']
-    run = simulate(
-        "message-transaction/explore", overrides=['disk.sync="30ms"', *timeouts, f"faults=[{late}, {forgets}]"]
-    )
+def test_ack_during_a_repeated_commit_counts(simulate):
+    """The broker loses a commit in a crash, and the consumer's ack arrives while it syncs that commit again."""
+    restart_ms, check_after_ms, sync_ms = 50, 150, 30
+    mid_sync_ms = restart_ms + check_after_ms + sync_ms // 2
+    faults = f"""faults=[
+        {{ kind = "delay", match = {{ message = "consumed", nth = 1 }}, amount = "{mid_sync_ms}ms" }},
+        {{ kind = "crash", target = "n1", when = {{ message = "consumed" }}, disk = "lose-tail" }},
+    ]"""
+    timing = [
+        f'faults[1].restart_after="{restart_ms}ms"',
+        f'disk.sync="{sync_ms}ms"',
+        f'system.options.check_after="{check_after_ms}ms"',
+        f'system.options.retry="{RETRY_MS}ms"',  # The default would grow with the sync time.
+    ]
+    run = simulate("message-transaction/explore", overrides=[faults, *timing])
     assert run.verdict == "pass", run.why
-    assert len(sent(run, "end")) == 3  # The first was asked for once more.
-    assert len(sent(run, "deliver_parcel")) == len(run.events("message_done")) == 2
+    assert len(send_times(run, "end")) == 3  # One per transfer, and the answer to the check-back.
+    assert len(send_times(run, "deliver_parcel")) == len(run.events("message_done")) == 2
 
 
 def test_redelivery_during_parking_gets_all_attempts(simulate):
-    slow = '{ kind = "disk", mode = "slow", sync = "100ms", target = "n1", at = "700ms", duration = "200ms" }'
-    order = '{ kind = "operator", command = "redeliver", target = "n1", at = "800ms" }'
-    run = simulate("message-transaction/poison", overrides=[f"faults=[{slow}, {order}]", "expect.thresholds=[]"])
+    transfer_ms, max_deliveries, sync_ms = 200, 5, 100  # The first two are set in poison.toml.
+    slow_from_ms = transfer_ms + max_deliveries * RETRY_MS  # Parking starts a few message delays later.
+    faults = f"""faults=[
+        {{ kind = "disk", mode = "slow", sync = "{sync_ms}ms", target = "n1", at = "{slow_from_ms}ms" }},
+        {{ kind = "operator", command = "redeliver", target = "n1", at = "{slow_from_ms + sync_ms}ms" }},
+    ]"""
+    overrides = [faults, f'faults[0].duration="{2 * sync_ms}ms"', "expect.thresholds=[]"]
+    run = simulate("message-transaction/poison", overrides=overrides)
     recording = run.finished.recording
-    ordered_ns = next(row.time for row in recording.faults if row.kind == "operator" and row.phase == "applied")
-    again = [row.time for row in recording.events if row.event == "redelivered" and row.time >= ordered_ns]
+    command_ns = next(row.time for row in recording.faults if row.kind == "operator" and row.phase == "applied")
+    again = [row.time for row in recording.events if row.event == "redelivered" and row.time >= command_ns]
     assert len(run.events("dead_lettered")) == 2
-    assert [round((later - earlier) / 1e6) for earlier, later in pairwise(again)] == [100, 100, 100]
+    assert [round((later - earlier) / 1e6) for earlier, later in pairwise(again)] == [RETRY_MS] * 3

@@ -19,7 +19,7 @@ async def acceptor(calls: FakeCalls) -> LogAcceptor:
 
 
 @pytest.mark.trio
-async def test_acceptor_that_forgot_slots_says_in_every_promise_that_they_are_chosen():
+async def test_promise_reports_the_snapshot_slot():
     calls = FakeCalls("n1", ["n1", "n2", "n3"], MultiPaxosOptions(), ["acceptor", "proposer", "store"])
     role = await acceptor(calls)
     for slot in (1, 2, 3):
@@ -30,18 +30,18 @@ async def test_acceptor_that_forgot_slots_says_in_every_promise_that_they_are_ch
     assert calls.replied[-1] == PromiseLog(ballot=(2, "n3"), accepted=[(3, (1, "n2"), WRITE)], snapshot_slot=2)
 
 
-def test_snapshot_has_what_clients_were_answered_so_that_a_retry_has_no_second_effect():
+def test_snapshot_keeps_replies_for_retries():
     machine = Machine(NOTHING)
     machine.apply(WRITE)
     machine.apply(READ)
-    again = Machine(machine.snapshot())
-    again.apply(Command("c2", 1, "write", 0, 8))
-    again.apply(READ)
-    assert again.answer("c1") == ReadOk(value=7)
-    assert again.slot == 4
+    restarted = Machine(machine.snapshot())
+    restarted.apply(Command("c2", 1, "write", 0, 8))
+    restarted.apply(READ)
+    assert restarted.answer("c1") == ReadOk(value=7)
+    assert restarted.slot == 4
 
 
-def test_node_that_was_away_takes_the_state_in_place_of_the_commands(simulate):
+def test_lagging_node_installs_a_snapshot(simulate):
     run = simulate("multi-paxos/away")
     assert run.verdict == "pass"
     assert run.events("installed")
@@ -49,17 +49,18 @@ def test_node_that_was_away_takes_the_state_in_place_of_the_commands(simulate):
 
 
 @pytest.mark.thorough
-def test_stable_leader_prepares_once_and_then_takes_one_round_a_command(simulate):
+def test_stable_leader_prepares_once(simulate):
     run = simulate("multi-paxos/no-fault")
     assert len({str(event["ballot"]) for event in run.events("promised")}) == 1
 
 
-def test_quorums_of_a_log_that_need_not_meet_are_refused(simulate):
+def test_non_overlapping_quorums_are_rejected(simulate):
     with pytest.raises(BadInput, match="may not overlap"):
         simulate("multi-paxos/no-fault", overrides=["system.options.phase_2=2"])
 
 
-HELD_LEADER = """
+# The leader stalls in the middle of the run, long enough to be replaced. The partition heals just before it resumes.
+STALLED_LEADER = """
 name = "held-leader"
 duration = "1900ms"
 grace = "500ms"
@@ -87,6 +88,6 @@ duration = "880ms"
 """
 
 
-def test_what_a_leader_proposed_under_one_ballot_never_goes_out_under_a_later_one(simulate):
-    run = simulate(HELD_LEADER)
+def test_stalled_proposal_is_not_sent_under_a_later_ballot(simulate):
+    run = simulate(STALLED_LEADER)
     assert run.verdict == "pass", run.why

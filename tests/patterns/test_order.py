@@ -1,4 +1,4 @@
-"""What the workload `order` promises: one order is at three services, all or none, and goods and money add up."""
+"""The `order` workload: an order is atomic across three services, and conserves goods and money."""
 
 import pytest
 
@@ -9,13 +9,13 @@ pytestmark = pytest.mark.thorough
 
 PATTERNS = ("two-phase-commit", "tcc", "saga", "outbox", "message-transaction")
 WALLETS = {"message-transaction": 1000}
-"""What each customer has at first, where it is not 100: a payment that can't refuse must be covered."""
+"""Opening balances other than 100. A consumer cannot refuse a payment, so it needs enough funds."""
 
-DOUBLED_AND_LOST = ["network.duplicate=0.3", "network.loss=0.03"]
+LOSSY_NETWORK = ["network.duplicate=0.3", "network.loss=0.03"]
 
 
 def balances(run):
-    """Return what the final audits found, account to balance."""
+    """Return the balance of each account in the final audits of the three services."""
     rows = run.finished.recording.operations
     audits = [row for row in rows if row.f == "audit" and row.type == "ok"][-3:]
     return {account: balance for audit in audits for account, balance in audit.value.items()}
@@ -34,13 +34,13 @@ def test_goods_and_money_are_conserved(pattern, simulate):
     assert earned == spent > 0
     assert found["stock/i0"] == 0
     done = [decided for decided in run.events("decided") if decided["decision"] == "commit"]
-    assert {len(one["participants"]) for one in (*run.events("began"), *done)} == {3}
+    assert {len(event["participants"]) for event in (*run.events("began"), *done)} == {3}
 
 
 @pytest.mark.parametrize("pattern", PATTERNS)
 @pytest.mark.parametrize("seed", every_third(range(1, 4)))
-def test_doubled_and_lost_messages_and_two_crashes_leave_no_order_half_done(pattern, seed, simulate):
-    run = simulate(f"{pattern}/order-crash", seed=seed, overrides=["network.duplicate=0.3", "network.loss=0.03"])
+def test_orders_stay_atomic_under_loss_and_crashes(pattern, seed, simulate):
+    run = simulate(f"{pattern}/order-crash", seed=seed, overrides=LOSSY_NETWORK)
     assert run.verdict == "pass", run.why
 
 
@@ -66,19 +66,19 @@ def test_doubled_and_lost_messages_and_two_crashes_leave_no_order_half_done(patt
 )
 def test_variant_fails_with_orders_too(pattern, broken, check, simulate):
     variant = [f'system.broken="{broken}"']
-    extra = DOUBLED_AND_LOST if broken != "unlogged-decision" else []
+    extra = LOSSY_NETWORK if broken != "unlogged-decision" else []
     runs = (simulate(f"{pattern}/order-crash", seed=seed, overrides=[*variant, *extra]) for seed in range(1, 7))
     assert any(check in failures(run.finished.verdict) for run in runs)
 
 
 @pytest.mark.parametrize("seed", every_third([1, 2, 3]))
-def test_any_service_of_an_outbox_may_refuse_and_all_before_it_is_undone(seed, simulate):
-    run = simulate("outbox/order-undone", seed=seed, overrides=DOUBLED_AND_LOST)
+def test_outbox_refusal_compensates_all_earlier_steps(seed, simulate):
+    run = simulate("outbox/order-undone", seed=seed, overrides=LOSSY_NETWORK)
     assert run.verdict == "pass", run.why
     refused = {row.node for row in run.finished.recording.events if row.event == "refused"}
     assert refused == {"n1", "n2"}  # The orders and the stock; the payment refuses before anything is done.
-    undone = [one for one in run.events("committed") if one["gid"].endswith("/back")]
-    assert len(undone) > len({one["gid"] for one in undone})  # At two services where the third refused.
+    undone = [event for event in run.events("committed") if event["gid"].endswith("/back")]
+    assert len(undone) > len({event["gid"] for event in undone})  # If the third service refuses, two compensate.
 
 
 def test_only_the_missing_consumer_gets_a_redelivery(simulate):
@@ -87,17 +87,17 @@ def test_only_the_missing_consumer_gets_a_redelivery(simulate):
     assert run.verdict == "pass", run.why
     again = [row for row in run.finished.recording.events if row.event == "redelivered"]
     assert again
-    assert not run.events("absorbed")  # The orders had theirs, and said so.
+    assert not run.events("absorbed")  # The order service had acknowledged its part.
 
 
-def test_order_without_cover_is_sold_and_its_payment_a_dead_letter(simulate):
+def test_payment_without_funds_becomes_a_dead_letter(simulate):
     run = simulate("message-transaction/order-unpaid")
     assert run.verdict == "unknown", run.why
-    dead = {one["gid"] for one in run.events("dead_lettered")}
+    dead = {event["gid"] for event in run.events("dead_lettered")}
     paid = {row.fields["gid"] for row in run.finished.recording.events if (row.event, row.node) == ("committed", "n4")}
     sold = {row.fields["gid"] for row in run.finished.recording.events if (row.event, row.node) == ("committed", "n2")}
     assert dead
-    assert dead <= sold - paid  # What is neither is being tried yet: sixteen times take 1.6 s.
+    assert dead <= sold - paid  # The others are still being retried.
     found = balances(run)
     assert sum(60 - found[f"stock/i{item}"] for item in range(4)) == len(sold)
     assert min(balance for account, balance in found.items() if account.startswith("wallet/")) >= 0
@@ -114,7 +114,7 @@ def test_damaged_rows_of_orders_are_found_and_repaired(simulate):
     assert run.verdict == "pass", run.why
 
 
-def test_order_of_what_does_not_exist_is_refused(simulate):
+def test_unknown_customer_is_refused(simulate):
     script = (
         'workload.script=[{at = "10ms", node = "n1", f = "buy", value = { customer = "c99", item = "i0", price = 1 } }]'
     )

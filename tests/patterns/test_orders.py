@@ -5,26 +5,26 @@ import pytest
 pytestmark = pytest.mark.thorough
 
 
-def served(run, f: str) -> float:
+def availability(run, f: str) -> float:
     return run.metric("availability", phase="faults", f=f)
 
 
 def test_single_process_shop_is_down_during_a_crash(simulate):
     run = simulate("base/together")
-    assert all(served(run, f) < 0.1 for f in ("browse", "order", "track"))
+    assert all(availability(run, f) < 0.1 for f in ("browse", "order", "track"))
     assert run.metric("convergence-time") < 0.1
 
 
 def test_split_shop_takes_orders_without_its_stock(simulate):
     run = simulate("base/split")
-    assert served(run, "order") == served(run, "track") == 1
-    assert 0 < served(run, "browse") < 0.6
-    assert 0.5 < run.metric("convergence-time") < 1.5  # They were settled when the stock was back.
+    assert availability(run, "order") == availability(run, "track") == 1
+    assert 0 < availability(run, "browse") < 0.6
+    assert 0.5 < run.metric("convergence-time") < 1.5  # Orders settle when the stock restarts.
 
 
 def test_replicated_shop_stays_available(simulate):
     run = simulate("base/replicated")
-    assert served(run, "browse") == served(run, "order") == served(run, "track") == 1
+    assert availability(run, "browse") == availability(run, "order") == availability(run, "track") == 1
     assert run.metric("convergence-time") < 1.5
 
 

@@ -37,4 +37,5 @@ def test_refused_and_forgotten_transfer_is_refunded_once(simulate):
     faults = """faults=[{ kind = "operator", command = "damage", arguments = { kind = "missing-source" }, target = "n1",
         at = "1500ms", every = "50ms", count = 12 }]"""
     run = simulate("outbox/refusals", overrides=[faults])
-    assert (run.verdict, run.events("refused") != []) == ("pass", True), run.why
+    assert run.verdict == "pass", run.why
+    assert run.events("refused")

@@ -20,6 +20,7 @@ from chaosctl.patterns.paxos import (
     Remind,
 )
 from tests.patterns.fake_calls import FakeCalls
+from tests.patterns.runs import sent_messages
 
 DECIDED_NS = 400_000_000  # After the decision, and before the final reads.
 ROLES = ["proposer", "acceptor", "learner"]
@@ -69,16 +70,15 @@ async def proposer(value: int) -> tuple[Proposer, FakeCalls]:
     ("request_", "point"),
     [(Prepare(src="n2", ballot=(1, "n2")), "promise"), (Accept(src="n2", ballot=(1, "n2"), value=7), "accept")],
 )
-async def test_acceptor_answers_only_what_is_on_disk(request_, point):
+async def test_acceptor_syncs_before_it_replies(request_, point):
     role, calls = await acceptor()
     handle = role.on_prepare if isinstance(request_, Prepare) else role.on_accept
     await handle(request_)
-    kinds = [entry[:2] for entry in calls.log]
-    assert kinds.index(("put", "promised")) < kinds.index(("sync", point)) < kinds.index(("reply", "n2"))
+    assert calls.position("put", "promised") < calls.position("sync", point) < calls.position("reply", "n2")
 
 
 @pytest.mark.trio
-async def test_acceptor_refuses_what_is_below_its_promise_and_answers_the_same_ballot_again():
+async def test_acceptor_refuses_lower_ballots_and_repeats_its_promise():
     role, calls = await acceptor()
     await role.on_prepare(Prepare(src="n3", ballot=(2, "n3")))
     await role.on_prepare(Prepare(src="n3", ballot=(2, "n3")))
@@ -93,11 +93,11 @@ async def test_acceptor_refuses_what_is_below_its_promise_and_answers_the_same_b
 async def test_acceptor_keeps_promise_and_proposal_over_a_restart():
     role, calls = await acceptor()
     await role.on_accept(Accept(src="n2", ballot=(3, "n2"), value=7))
-    again = Acceptor(calls)
-    await again.start()
+    restarted = Acceptor(calls)
+    await restarted.start()
     calls.log.clear()
-    await again.on_accept(Accept(src="n1", ballot=(2, "n1"), value=8))
-    await again.on_prepare(Prepare(src="n3", ballot=(4, "n3")))
+    await restarted.on_accept(Accept(src="n1", ballot=(2, "n1"), value=8))
+    await restarted.on_prepare(Prepare(src="n3", ballot=(4, "n3")))
     accepted = Proposal((3, "n2"), 7)
     assert calls.replied == [
         Refused(ballot=(2, "n1"), promised=(3, "n2")),
@@ -114,7 +114,7 @@ async def test_acceptor_that_accepts_has_promised_that_ballot_too():
 
 
 @pytest.mark.trio
-async def test_acceptor_repeats_to_a_learner_only_what_is_on_disk():
+async def test_acceptor_syncs_before_it_reminds_a_learner():
     role, calls = await acceptor()
     await role.on_accept(Accept(src="n3", ballot=(2, "n3"), value=7))
     calls.log.clear()
@@ -146,19 +146,18 @@ async def test_proposer_counts_distinct_acceptors_of_its_ballot():
 
 
 @pytest.mark.trio
-async def test_proposer_uses_no_ballot_twice_not_even_over_a_crash():
+async def test_restarted_proposer_uses_a_new_ballot():
     role, calls = await proposer(value=9)
     first = role.ballot
-    again = Proposer(calls)
-    await again.start()
-    await again.on_propose(Propose(src="c1", value=8))
-    assert again.ballot > first
-    kinds = [entry[:2] for entry in calls.log]
-    assert kinds.index(("sync", "round")) < kinds.index(("send", "n1"))
+    restarted = Proposer(calls)
+    await restarted.start()
+    await restarted.on_propose(Propose(src="c1", value=8))
+    assert restarted.ballot > first
+    assert calls.position("sync", "round") < calls.position("send", "n1")
 
 
 @pytest.mark.trio
-async def test_outbid_proposer_goes_above_the_ballot_that_beat_it_once():
+async def test_refused_proposer_retries_once_with_a_higher_ballot():
     role, calls = await proposer(value=9)
     beaten = role.ballot
     for acceptor_ in ("n2", "n3"):
@@ -204,33 +203,34 @@ def test_proposers_without_a_majority_wait_and_do_not_guess(simulate):
 
 def test_distinguished_learner_collects_acceptances_and_informs_the_others(simulate):
     run = simulate(APART, seed=1, overrides=['system.options.learners="distinguished"'])
-    rows = [row for row in run.finished.recording.messages() if row.status == "sent" and row.time < DECIDED_NS]
+    rows = [row for row in sent_messages(run) if row.time < DECIDED_NS]
     assert [row.dest for row in rows if row.type == "learn"] == ["l1"] * 3
     assert [(row.src, row.dest) for row in rows if row.type == "inform"] == [("l1", "l2")]
     assert run.outcomes("learn") == ["ok", "ok"]
 
 
 def test_uncontended_decree_message_count(simulate):
+    acceptors, learners = 3, 2
     alone = 'workload.script=[{at="10ms",node="proposer-1",f="propose",value=1}]'
     run = simulate("paxos/roles-apart", overrides=["workload.clients=1", "faults=[]", alone])
-    assert run.metric("messages-per-operation") == 4 * 3 + 3 * 2
+    assert run.metric("messages-per-operation") == 4 * acceptors + acceptors * learners
 
 
-def test_proposers_that_leave_it_to_a_distinguished_one_waste_no_ballot(simulate):
+def test_distinguished_proposer_wastes_no_ballot(simulate):
     duel = simulate("paxos/duel")
-    left = simulate("paxos/duel", overrides=['system.options.proposers="distinguished"'])
-    assert (duel.verdict, left.verdict) == ("pass", "pass")
-    assert duel.metric("ballots-wasted") > left.metric("ballots-wasted") == 0
+    single = simulate("paxos/duel", overrides=['system.options.proposers="distinguished"'])
+    assert (duel.verdict, single.verdict) == ("pass", "pass")
+    assert duel.metric("ballots-wasted") > single.metric("ballots-wasted") == 0
 
 
-def test_quorum_of_phase_two_is_what_the_file_says(simulate):
+def test_phase_2_quorum_is_configurable(simulate):
     run = simulate(APART, seed=1, overrides=["system.options.phase_1=3", "system.options.phase_2=1"])
     assert run.verdict == "pass"
     assert len(run.events("accepted")) == 3
 
 
 @pytest.mark.parametrize(("phase_1", "phase_2"), [(1, 2), (2, 1), (-1, 3), (4, 3)])
-def test_quorums_that_need_not_meet_are_refused(phase_1, phase_2, simulate):
+def test_invalid_quorums_are_rejected(phase_1, phase_2, simulate):
     with pytest.raises(BadInput, match=r"system\.options: (a )?quorum|phase_1: must not be negative"):
         simulate(APART, overrides=[f"system.options.phase_1={phase_1}", f"system.options.phase_2={phase_2}"])
 

@@ -19,12 +19,12 @@ from tests.conftest import plan_of, text_of
         ),
     ],
 )
-def test_role_that_can_never_serve_where_it_is_placed_is_refused(experiment, change, why):
+def test_unusable_placement_is_rejected(experiment, change, why):
     with pytest.raises(BadInput) as refusal:
         plan_of(text_of(experiment), overrides=[change])
     assert why in str(refusal.value)
 
 
-def test_role_follows_the_one_that_it_needs_beside_it():
+def test_role_is_placed_with_the_role_it_depends_on():
     plan = plan_of(text_of("raft-election/no-fault"), overrides=['system.roles.voter=["n1", "n2", "n3"]'])
     assert list(plan.placement["executor"]) == ["n1", "n2", "n3"]

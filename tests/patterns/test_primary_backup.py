@@ -1,4 +1,4 @@
-"""What a primary and its backup promise: both or no answer, one promotion a view, and no way back for the old one."""
+"""Primary-backup: writes need both replicas, each view has one promotion, and an old primary is fenced."""
 
 import pytest
 
@@ -29,7 +29,7 @@ async def server(node: str) -> tuple[Server, FakeCalls]:
 
 
 @pytest.mark.trio
-async def test_primary_that_its_backup_has_not_confirmed_refuses_before_it_writes():
+async def test_unconfirmed_primary_refuses_writes():
     role, calls = await server("n1")
     with pytest.raises(RpcError):
         await role.on_write(Write(src="c1", key=0, value=1))
@@ -37,7 +37,7 @@ async def test_primary_that_its_backup_has_not_confirmed_refuses_before_it_write
 
 
 @pytest.mark.trio
-async def test_promoted_backup_writes_alone_once_its_view_is_led():
+async def test_promoted_backup_serves_once_its_view_is_confirmed():
     role, calls = await server("n2")
     await role.on_operator("promote", {})
     assert not role.leading
@@ -57,7 +57,7 @@ async def test_second_promotion_begins_no_second_view():
 
 @pytest.mark.trio
 @pytest.mark.parametrize("node", ["n1", "n3"])
-async def test_nobody_but_the_backup_can_be_promoted(node):
+async def test_only_the_backup_can_be_promoted(node):
     role, _ = await server(node)
     await role.on_operator("promote", {})
     assert role.view == FIRST
@@ -73,7 +73,7 @@ async def test_promoted_backup_refuses_the_copies_of_the_old_primary():
 
 
 @pytest.mark.trio
-async def test_old_primary_that_hears_of_a_newer_view_leads_no_longer_and_asks_to_join():
+async def test_old_primary_steps_down_and_joins_a_newer_view():
     role, calls = await server("n1")
     role.leading = True
     await role.on_announce(Announce(src="n2", view=View(2, "n2")))
@@ -82,7 +82,7 @@ async def test_old_primary_that_hears_of_a_newer_view_leads_no_longer_and_asks_t
 
 
 @pytest.mark.trio
-async def test_old_primary_counts_what_it_drops_for_the_new_ones_copy():
+async def test_old_primary_reports_discarded_writes():
     role, calls = await server("n1")
     role.keep({"key/0": (4, "mine"), "key/1": (3, "both")})
     await role.on_transfer(Transfer(src="n2", view=View(3, "n2", "n1"), entries={"key/1": (3, "both")}, base=3))
@@ -100,7 +100,7 @@ async def test_transfer_that_comes_late_undoes_nothing():
     assert role.entries == {"key/0": (1, 7)}
 
 
-def test_what_an_asynchronous_primary_had_not_copied_is_lost_and_counted(simulate):
+def test_asynchronous_failover_loses_writes(simulate):
     run = simulate("primary-backup/asynchronous")
     assert "linearizable" in run.violated
     assert sum(int(event["writes"]) for event in run.events("discarded")) > 0

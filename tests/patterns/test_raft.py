@@ -2,6 +2,7 @@
 
 import pytest
 
+from chaosctl.node.messages import ErrorCode
 from chaosctl.patterns.leadership import WhoLeads, WhoLeadsOk
 from chaosctl.patterns.raft import (
     LEADER,
@@ -15,12 +16,13 @@ from chaosctl.patterns.raft import (
     Voter,
 )
 from tests.patterns.fake_calls import FakeCalls
+from tests.patterns.runs import sent_messages, stall
 
 NODES = ["n1", "n2", "n3", "n4", "n5"]
 
 PLAIN = RaftOptions(pre_vote=False, check_quorum=False)
 
-ORDERED = """
+FORCED_ELECTION = """
 name = "ordered"
 duration = "1s"
 [system]
@@ -64,12 +66,11 @@ async def leader(options: RaftOptions = PLAIN) -> tuple[Voter, FakeCalls]:
 
 
 @pytest.mark.trio
-async def test_voter_says_its_vote_only_when_it_is_on_disk():
+async def test_voter_syncs_before_it_grants_a_vote():
     role, calls = await voter()
     await role.on_request_vote(RequestVote(src="n2", term=1, last_log=(0, 1)))
     assert calls.replied == [Vote(term=1, granted=True)]
-    kinds = [entry[:2] for entry in calls.log]
-    assert kinds.index(("put", "vote")) < kinds.index(("sync", "vote")) < kinds.index(("reply", "n2"))
+    assert calls.position("put", "vote") < calls.position("sync", "vote") < calls.position("reply", "n2")
 
 
 @pytest.mark.trio
@@ -84,10 +85,10 @@ async def test_voter_votes_once_a_term_and_for_the_same_candidate_again():
 async def test_voter_remembers_its_vote_after_a_restart():
     role, calls = await voter()
     await role.on_request_vote(RequestVote(src="n2", term=4, last_log=(0, 1)))
-    again = Voter(calls)
-    await again.start()
+    restarted = Voter(calls)
+    await restarted.start()
     calls.log.clear()
-    await again.on_request_vote(RequestVote(src="n3", term=4, last_log=(0, 1)))
+    await restarted.on_request_vote(RequestVote(src="n3", term=4, last_log=(0, 1)))
     assert calls.replied == [Vote(term=4, granted=False)]
 
 
@@ -103,9 +104,8 @@ async def test_candidate_of_an_older_term_is_refused_and_told_the_newer():
 async def test_candidate_counts_its_own_vote_when_it_is_on_disk():
     role, calls = await voter()
     await role.become_candidate()
-    kinds = [entry[:2] for entry in calls.log]
     assert role.votes == {"n1"}
-    assert kinds.index(("send", "n2")) < kinds.index(("sync", "vote"))  # The requests may leave before it.
+    assert calls.position("send", "n2") < calls.position("sync", "vote")  # The requests may leave before it.
 
 
 @pytest.mark.trio
@@ -121,8 +121,7 @@ async def test_candidate_needs_a_majority_of_distinct_voters_of_its_term():
 
 
 def test_candidate_waits_for_its_own_vote_to_sync(simulate):
-    stall = '[[faults]]\nkind = "stall"\nwhen = { point = "n1/voter.vote:pre" }\nduration = "300ms"\n'
-    run = simulate(ORDERED + stall, seed=1)
+    run = simulate(FORCED_ELECTION + stall("n1/voter.vote:pre", "300ms"), seed=1)
     (elected,) = [row for row in run.finished.recording.events if row.event == "became_leader"]
     candidacy_ns, stall_ns = 200_000_000, 300_000_000
     assert elected.time >= candidacy_ns + stall_ns
@@ -130,15 +129,14 @@ def test_candidate_waits_for_its_own_vote_to_sync(simulate):
 
 
 @pytest.mark.trio
-async def test_vote_is_in_the_store_before_anybody_else_can_run():
+async def test_candidate_stores_its_vote_before_it_sends():
     role, calls = await voter()
     await role.become_candidate()
-    kinds = [entry[:2] for entry in calls.log]
-    assert kinds.index(("put", "vote")) < kinds.index(("send", "n2"))  # A stalled send must not write an old term.
+    assert calls.position("put", "vote") < calls.position("send", "n2")  # A stalled send must not write an old term.
 
 
 @pytest.mark.trio
-async def test_voter_refuses_whose_log_is_behind_its_own_and_enters_its_term_all_the_same():
+async def test_voter_refuses_a_stale_log_but_adopts_the_term():
     role, calls = await voter()
     await role.on_request_vote(RequestVote(src="n2", term=3, last_log=(0, 0)))
     await role.on_request_pre_vote(RequestPreVote(src="n2", term=4, last_log=(0, 0)))
@@ -153,7 +151,7 @@ async def test_vote_in_a_newer_term_takes_one_sync():
 
 
 @pytest.mark.trio
-async def test_refusing_a_vote_does_not_put_the_election_off():
+async def test_refused_vote_does_not_reset_the_election_timer():
     role, calls = await voter()
     await role.on_request_vote(RequestVote(src="n2", term=1, last_log=(0, 1)))
     before = role.deadline
@@ -173,14 +171,14 @@ async def test_voter_that_hears_a_leader_grants_no_pre_vote(after, granted):
     assert role.current_term == 3
 
 
-def test_timer_without_a_range_is_waited_out_whatever_its_seconds_round_to(simulate):
+def test_fixed_election_timeout_does_not_hang(simulate):
     timeouts = [f"system.options.election_timeout_{end}='150ms'" for end in ("min", "max")]
-    run = simulate("raft-election/no-fault", seed=3, overrides=timeouts)  # It spun, once a sum of seconds rounded up.
+    run = simulate("raft-election/no-fault", seed=3, overrides=timeouts)  # Rounding can cause a busy loop.
     assert run.finished.recording.complete
 
 
 @pytest.mark.trio
-async def test_pre_candidate_stands_only_when_a_majority_would_vote():
+async def test_pre_candidate_needs_a_majority_to_start_a_term():
     role, _calls = await voter(RaftOptions())
     await role.start_election()
     await role.on_pre_vote(PreVote(src="n2", term=1, granted=True))
@@ -225,7 +223,7 @@ async def test_late_heartbeat_of_an_earlier_term_confirms_no_round_of_this_one()
 
 
 @pytest.mark.trio
-async def test_deposed_leader_waits_a_whole_timeout_before_it_stands():
+async def test_stepping_down_resets_the_election_timer():
     role, calls = await leader()
     calls.time = 0.15
     await role.on_heartbeat_ack(HeartbeatAck(src="n2", term=2, round=1))
@@ -233,7 +231,7 @@ async def test_deposed_leader_waits_a_whole_timeout_before_it_stands():
 
 
 @pytest.mark.trio
-async def test_deposed_leader_confirms_nothing():
+async def test_old_leader_confirms_nothing():
     role, calls = await leader()
     await role.on_who_leads(WhoLeads(src="c1"))
     await role.on_heartbeat_ack(HeartbeatAck(src="n2", term=2, round=1))
@@ -241,20 +239,20 @@ async def test_deposed_leader_confirms_nothing():
     assert role.current_term == 2
     assert calls.replied == []
     await role.leadership.refuse_all()
-    assert [reply.code for reply in calls.replied] == [11]
+    assert [reply.code for reply in calls.replied] == [ErrorCode.TEMPORARILY_UNAVAILABLE]
 
 
 def test_election_of_five_with_one_dead_takes_four_requests_and_three_votes(simulate):
-    run = simulate(ORDERED, seed=1)
-    types = [row.type for row in run.finished.recording.messages() if row.status == "sent"]
+    run = simulate(FORCED_ELECTION, seed=1)
+    types = [row.type for row in sent_messages(run)]
     assert (types.count("request_vote"), types.count("vote")) == (4, 3)
     assert run.outcomes("who-leads") == ["ok"]
 
 
-@pytest.mark.parametrize(("options", "each"), [("pre_vote = true", 4), ("pre_vote = false", 2)])
-def test_election_without_a_rival_asks_each_other_member_once_a_round_and_each_answers(options, each, simulate):
+@pytest.mark.parametrize(("options", "per_voter"), [("pre_vote = true", 4), ("pre_vote = false", 2)])
+def test_uncontested_election_message_count(options, per_voter, simulate):
     run = simulate("raft-election/no-fault", seed=1, overrides=[f"system.options.{options}"])
-    assert run.metric("messages-per-election") == each * 4  # Of five members.
+    assert run.metric("messages-per-election") == per_voter * 4  # Four other voters.
 
 
 def test_leader_with_a_minority_confirms_nothing_and_steps_down(simulate):
@@ -264,7 +262,7 @@ def test_leader_with_a_minority_confirms_nothing_and_steps_down(simulate):
     assert "no-quorum" in [event["why"] for event in run.events("stepped_down")]
 
 
-def test_returning_follower_unseats_the_leader_unless_it_asks_first(simulate):
+def test_pre_vote_prevents_disruption_by_a_returning_follower(simulate):
     assert simulate("raft-election/rejoin", seed=2).metric("elections") == 1
     assert simulate("raft-election/rejoin-plain", seed=2).metric("elections") > 1
 

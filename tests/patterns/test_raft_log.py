@@ -34,16 +34,15 @@ def append(entries: list[Entry], previous: tuple[int, int], term: int = 3, commi
 
 
 @pytest.mark.trio
-async def test_follower_answers_for_entries_only_when_they_are_on_disk():
+async def test_follower_syncs_before_it_acknowledges():
     role, calls = await replica(A)
     await role.on_append_entries(append([C], (1, 1)))
-    kinds = [entry[:2] for entry in calls.log]
-    assert kinds.index(("put", "log/000000000002")) < kinds.index(("sync", "append")) < kinds.index(("reply", "n2"))
+    assert calls.position("put", "log/000000000002") < calls.position("sync", "append") < calls.position("reply", "n2")
 
 
 @pytest.mark.trio
 @pytest.mark.parametrize("previous", [(2, 1), (3, 2)], ids=["of another term", "not there"])
-async def test_follower_refuses_what_does_not_follow_on_its_own_log(previous):
+async def test_follower_refuses_entries_if_prev_log_differs(previous):
     role, calls = await replica(A)
     await role.on_append_entries(append([C], previous, committed=2))
     assert calls.replied == [Appended(term=3, round=1, success=False, index=previous[1] - 1)]
@@ -51,7 +50,7 @@ async def test_follower_refuses_what_does_not_follow_on_its_own_log(previous):
 
 
 @pytest.mark.trio
-async def test_leader_sends_nothing_at_once_to_a_follower_whose_disk_forgot_what_it_had_confirmed():
+async def test_leader_does_not_retry_immediately_below_match_index():
     role, calls = await leader(A, B, term=3)
     await role.on_appended(Appended(src="n2", term=3, round=1, success=True, index=2))
     calls.log.clear()
@@ -60,21 +59,21 @@ async def test_leader_sends_nothing_at_once_to_a_follower_whose_disk_forgot_what
 
 
 @pytest.mark.trio
-async def test_conflict_takes_an_entry_and_all_after_it_away():
+async def test_conflict_truncates_the_log():
     role, _ = await replica(A, B, B, term=2)
     await role.on_append_entries(append([C], (1, 1)))
     assert role.log == [A, C]
 
 
 @pytest.mark.trio
-async def test_late_message_takes_nothing_away():
+async def test_stale_append_does_not_truncate():
     role, _ = await replica(A, B, C, term=3)
     await role.on_append_entries(append([B], (1, 1)))
     assert role.log == [A, B, C]
 
 
 @pytest.mark.trio
-async def test_follower_commits_no_further_than_its_log_is_the_leaders():
+async def test_follower_commits_only_verified_entries():
     role, _ = await replica(A, B, term=2)
     await role.on_append_entries(append([], (1, 1), committed=2))
     assert role.commit_index == 1
@@ -107,7 +106,7 @@ async def test_command_that_is_under_way_is_not_appended_twice():
 
 
 @pytest.mark.trio
-async def test_one_round_of_heartbeats_confirms_all_reads_that_came_before_it_and_none_after():
+async def test_heartbeat_round_confirms_only_earlier_reads():
     role, calls = await leader(A, B, term=4)
     await role.leadership.begin_round()
     for number in (1, 2):
@@ -130,7 +129,7 @@ async def test_read_waits_for_the_no_op_of_a_new_leader():
 
 
 @pytest.mark.thorough
-def test_log_under_raft_goes_on_after_its_leader_has_died(simulate):
+def test_log_survives_a_leader_crash(simulate):
     run = simulate("raft/crash")
     assert run.verdict == "pass"
     assert run.metric("longest-unavailability") > run.metric("takeover-time")

@@ -6,9 +6,10 @@ from itertools import permutations
 import msgspec
 import pytest
 
-from chaosctl.node.messages import RpcError
+from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.patterns.ring import Elected, Passed, Pong, RingMember, RingOptions, Token, rank
 from tests.patterns.fake_calls import FakeCalls
+from tests.patterns.runs import sent_messages
 
 ELECTED_NS = 450_000_000  # After the first election, and before the next heartbeat.
 NODES = ["n1", "n2", "n3", "n4", "n5"]
@@ -27,14 +28,14 @@ clients = 1
 
 
 class RingCalls(FakeCalls):
-    """`dead` do not acknowledge; all others do, with term 0."""
+    """RPCs to the `crashed` nodes time out. All other nodes acknowledge with term 0."""
 
-    dead: frozenset[str] = frozenset()
+    crashed: frozenset[str] = frozenset()
 
     async def rpc(self, dest, body, _timeout, _answer):
         self.log.append(("rpc", dest, body))
-        if dest in self.dead:
-            raise RpcError(0, "timeout")
+        if dest in self.crashed:
+            raise RpcError(ErrorCode.TIMEOUT, "timeout")
         return Passed(term=0)
 
     @property
@@ -42,9 +43,9 @@ class RingCalls(FakeCalls):
         return [(entry[1], entry[2]) for entry in self.log if entry[0] == "rpc"]
 
 
-async def member(name: str, dead: str = "") -> tuple[RingMember, RingCalls]:
+async def member(name: str, crashed: str = "") -> tuple[RingMember, RingCalls]:
     calls = RingCalls(name, NODES, RingOptions(), ["ring-member"])
-    calls.dead = frozenset(dead.split())
+    calls.crashed = frozenset(crashed.split())
     role = RingMember(calls)
     await role.start()
     calls.log.clear()
@@ -54,7 +55,7 @@ async def member(name: str, dead: str = "") -> tuple[RingMember, RingCalls]:
 @pytest.mark.trio
 @pytest.mark.parametrize(
     ("candidate", "passed_on"),
-    [("n4", "n4"), ("n2", "n3")],  # A lower one is swallowed, and one stands instead of it.
+    [("n4", "n4"), ("n2", "n3")],  # The member replaces a lower candidate with itself.
 )
 async def test_member_passes_on_the_higher_of_a_candidate_and_itself(candidate, passed_on):
     role, calls = await member("n3")
@@ -63,7 +64,7 @@ async def test_member_passes_on_the_higher_of_a_candidate_and_itself(candidate, 
 
 
 @pytest.mark.trio
-async def test_member_that_stands_swallows_lower_candidates():
+async def test_candidate_drops_lower_tokens():
     role, calls = await member("n3")
     await role.start_election()
     await role.on_token(Token(src="n2", round=1, candidate="n2"))
@@ -71,7 +72,7 @@ async def test_member_that_stands_swallows_lower_candidates():
 
 
 @pytest.mark.trio
-async def test_token_whose_candidate_is_dead_does_not_circle_for_ever():
+async def test_token_of_a_crashed_candidate_is_forwarded_once():
     role, calls = await member("n3")
     for _ in range(3):
         await role.on_token(Token(src="n2", round=1, candidate="n5"))
@@ -87,8 +88,8 @@ async def test_token_of_an_older_round_is_dropped():
 
 
 @pytest.mark.trio
-async def test_dead_are_skipped_until_they_answer_again():
-    role, calls = await member("n3", dead="n4 n5")
+async def test_crashed_members_are_skipped_until_they_answer():
+    role, calls = await member("n3", crashed="n4 n5")
     await role.start_election()
     assert [dest for dest, _ in calls.passed_on] == ["n4", "n5", "n1"]
     calls.log.clear()
@@ -98,7 +99,7 @@ async def test_dead_are_skipped_until_they_answer_again():
 
 @pytest.mark.trio
 async def test_member_that_is_alone_wins_and_does_not_serve():
-    role, _calls = await member("n3", dead="n1 n2 n4 n5")
+    role, _calls = await member("n3", crashed="n1 n2 n4 n5")
     await role.start_election()
     assert (role.leader, role.serving) == ("n3", False)
 
@@ -107,10 +108,10 @@ async def test_member_that_is_alone_wins_and_does_not_serve():
 async def test_leader_serves_after_a_majority_circuit():
     role, _calls = await member("n5")
     await role.on_token(Token(src="n4", round=1, candidate="n5"))
-    word = {"src": "n4", "term": role.term, "leader": "n5", "circuit": 1}
-    await role.on_elected(Elected(passed=["n5", "n4"], **word))
+    announcement = {"src": "n4", "term": role.term, "leader": "n5", "circuit": 1}
+    await role.on_elected(Elected(passed=["n5", "n4"], **announcement))
     assert not role.serving
-    await role.on_elected(Elected(passed=["n5", "n1", "n4"], **word))
+    await role.on_elected(Elected(passed=["n5", "n1", "n4"], **announcement))
     assert role.serving
 
 
@@ -118,8 +119,7 @@ async def test_leader_serves_after_a_majority_circuit():
 async def test_member_syncs_the_term_before_forwarding():
     role, calls = await member("n1")
     await role.on_elected(Elected(src="n5", term=9, leader="n5", circuit=1, passed=["n5"]))
-    order = [entry[:2] for entry in calls.log]
-    assert order.index(("put", "term")) < order.index(("sync", "term")) < order.index(("rpc", "n2"))
+    assert calls.position("put", "term") < calls.position("sync", "term") < calls.position("rpc", "n2")
     assert calls.passed_on[0][1].passed == ["n5", "n1"]
 
 
@@ -139,24 +139,24 @@ def test_candidates_are_ordered_by_their_numbers():
 @pytest.mark.parametrize(
     ("nodes", "tokens"),
     [
-        ('["n1", "n2", "n3", "n4", "n5"]', 9),  # 2N - 1: each candidate but the highest dies at the next member.
-        ('["n5", "n4", "n3", "n2", "n1"]', 15),  # N(N + 1) / 2: each goes on until it meets the highest.
-        ('["n2", "n5", "n1", "n4", "n3"]', 12),  # Each as far as the next higher, the highest round: 1, 5, 1, 3, 2.
+        ('["n1", "n2", "n3", "n4", "n5"]', 9),  # 2N - 1: every token but the highest travels one hop.
+        ('["n5", "n4", "n3", "n2", "n1"]', 15),  # N(N + 1) / 2: every token travels to the highest node.
+        ('["n2", "n5", "n1", "n4", "n3"]', 12),  # Hops to the next higher node: 1 + 5 + 1 + 3 + 2.
     ],
 )
-def test_election_that_all_begin_takes_as_many_tokens_as_the_paper_counts(nodes, tokens, simulate):
+def test_token_count_matches_the_paper(nodes, tokens, simulate):
     run = simulate(ONE_ELECTION.format(nodes=nodes), seed=1)
-    sent = [row for row in run.finished.recording.messages() if row.status == "sent" and row.time < ELECTED_NS]
+    sent = [row for row in sent_messages(run) if row.time < ELECTED_NS]
     assert sum(row.type == "token" for row in sent) == tokens
-    words = [msgspec.json.decode(row.body)["circuit"] for row in sent if row.type == "elected"]
-    assert words.count(1) == 5  # N for the word, which later goes round again as a heartbeat.
+    circuits = [msgspec.json.decode(row.body)["circuit"] for row in sent if row.type == "elected"]
+    assert circuits.count(1) == 5  # The announcement takes N messages. Later circuits are heartbeats.
 
 
 def test_mean_token_count_is_n_times_harmonic_n(simulate):
     counts = []
-    for others in permutations(["n1", "n2", "n3"]):  # Rings that differ by a turn are one.
+    for others in permutations(["n1", "n2", "n3"]):  # Rotations of a ring are equivalent.
         run = simulate(ONE_ELECTION.format(nodes=str(["n4", *others]).replace("'", '"')), seed=1)
-        sent = [row for row in run.finished.recording.messages() if row.status == "sent" and row.time < ELECTED_NS]
+        sent = [row for row in sent_messages(run) if row.time < ELECTED_NS]
         counts.append(sum(row.type == "token" for row in sent))
     harmonic = Fraction(1) + Fraction(1, 2) + Fraction(1, 3) + Fraction(1, 4)
     assert Fraction(sum(counts), len(counts)) == 4 * harmonic

@@ -2,7 +2,9 @@
 
 import pytest
 
-ONE = """
+from tests.patterns.runs import crash, final_balances, sent_messages, syncing_nodes, types_between_nodes
+
+ONE_TRANSFER = """
 name = "one-transfer"
 duration = "1s"
 [system]
@@ -18,57 +20,59 @@ node = "n1"
 f = "transfer"
 value = { from = "a0", to = "a1", amount = %d }
 """
+ACCEPTED = ONE_TRANSFER % 10
+REFUSED = ONE_TRANSFER % 11  # a1 starts at 100, so this exceeds its limit.
 
-
-def crash(point: str) -> str:
-    return f'[[faults]]\nkind = "crash"\nwhen = {{ point = "{point}" }}\nrestart_after = "30ms"\n'
-
-
-def balances(run) -> dict[str, int]:
-    rows = [row for row in run.finished.recording.operations if row.final and row.type == "ok"]
-    return {account: balance for row in rows for account, balance in row.value.items() if account in ("a0", "a1")}
+MUTE_N2_AFTER_ITS_STEP = """
+[[faults]]
+kind = "partition"
+shape = "one-way"
+from = "n2"
+when = { message = "execute", to = "n3" }
+duration = "400ms"
+"""
 
 
 def test_transfer_between_two_nodes_takes_four_messages_and_four_syncs(simulate):
-    run = simulate(ONE % 10, seed=1)
-    rows = [row for row in run.finished.recording.messages() if row.status == "sent"]
-    inner = [row.type for row in rows if row.process != row.dest and not {row.process[0], row.dest[0]} & {"c"}]
-    assert inner == ["execute", "done"] * 2
-    assert len([row for row in run.finished.recording.events if row.event == "synced" and row.time > 0]) == 4
-    assert balances(run) == {"a0": 90, "a1": 110}
+    run = simulate(ACCEPTED, seed=1)
+    assert types_between_nodes(run) == ["execute", "done"] * 2
+    assert len(syncing_nodes(run)) == 4
+    assert final_balances(run) == {"a0": 90, "a1": 110}
 
 
 def test_transfer_is_undone_and_fails_if_its_last_step_is_refused(simulate):
-    run = simulate(ONE % 11, seed=1)
+    run = simulate(REFUSED, seed=1)
     assert run.outcomes("transfer") == ["fail"]
     assert [event["gid"] for event in run.events("committed")] == ["c1-1", "c1-1/back"]
-    assert balances(run) == {"a0": 100, "a1": 100}
+    assert final_balances(run) == {"a0": 100, "a1": 100}
 
 
 @pytest.mark.parametrize("point", ["begin:post", "rpc.execute:post", "end:pre", "end:post"])
-def test_orchestrator_that_dies_on_the_way_goes_on_forward(point, simulate):
-    run = simulate(ONE % 10 + crash(f"n1/orchestrator.{point}"), seed=1)
-    assert "fail" not in run.verdict, run.why
-    assert balances(run) == {"a0": 90, "a1": 110}
+def test_orchestrator_resumes_its_steps_after_a_crash(point, simulate):
+    run = simulate(ACCEPTED + crash(f"n1/orchestrator.{point}"), seed=1)
+    assert run.verdict != "fail", run.why
+    assert final_balances(run) == {"a0": 90, "a1": 110}
 
 
-def test_no_step_is_given_up_after_a_crash_for_the_last_one_may_be_done(simulate):
-    silent = '[[faults]]\nkind = "partition"\nshape = "one-way"\nfrom = "n2"\nat = "212ms"\nduration = "400ms"\n'
-    run = simulate(ONE % 10 + crash("n1/orchestrator.end:pre") + silent, seed=1)
-    assert "fail" not in run.verdict, run.why
-    assert balances(run) == {"a0": 90, "a1": 110}
+def test_restarted_orchestrator_retries_a_step_that_times_out(simulate):
+    """The last step may be done already, so a timeout of the repeated first step must not start a compensation."""
+    run = simulate(ACCEPTED + crash("n1/orchestrator.end:pre") + MUTE_N2_AFTER_ITS_STEP, seed=1)
+    executed_at = [row.dest for row in sent_messages(run) if row.type == "execute"]
+    assert executed_at[:4] == ["n2", "n3", "n2", "n2"]
+    assert run.verdict != "fail", run.why
+    assert final_balances(run) == {"a0": 90, "a1": 110}
 
 
 @pytest.mark.parametrize("point", ["decision:pre", "decision:post", "rpc.compensate:post"])
-def test_orchestrator_that_dies_turning_back_goes_on_backward(point, simulate):
-    run = simulate(ONE % 11 + crash(f"n1/orchestrator.{point}"), seed=1)
-    assert "fail" not in run.verdict, run.why
-    assert balances(run) == {"a0": 100, "a1": 100}
+def test_orchestrator_resumes_compensation_after_a_crash(point, simulate):
+    run = simulate(REFUSED + crash(f"n1/orchestrator.{point}"), seed=1)
+    assert run.verdict != "fail", run.why
+    assert final_balances(run) == {"a0": 100, "a1": 100}
 
 
 @pytest.mark.parametrize("step", ["step:pre", "step:post", "refuse:post", "compensate:pre", "compensate:post"])
 @pytest.mark.parametrize("node", ["n2", "n3"])
-def test_participant_that_dies_at_any_step_does_each_once(node, step, simulate):
-    run = simulate(ONE % 11 + crash(f"{node}/resource-manager.{step}"), seed=1)
-    assert "fail" not in run.verdict, run.why
-    assert balances(run) == {"a0": 100, "a1": 100}
+def test_participant_crash_repeats_no_effect(node, step, simulate):
+    run = simulate(REFUSED + crash(f"{node}/resource-manager.{step}"), seed=1)
+    assert run.verdict != "fail", run.why
+    assert final_balances(run) == {"a0": 100, "a1": 100}

@@ -73,7 +73,7 @@ def test_files_of_a_split_brain_differ_in_one_line_of_the_system():
 
 
 @pytest.mark.thorough
-def test_two_files_of_the_demo_differ_in_one_line_which_makes_the_difference(simulate):
+def test_demo_files_differ_only_in_the_majority_rule(simulate):
     folder = Path(__file__).parents[2] / "examples" / "split-brain"
     texts = [(folder / f"{name}.toml").read_text() for name in ("both-sides-serve", "smaller-side-refuses")]
     changed = [pair for pair in zip(*(text.splitlines() for text in texts), strict=True) if pair[0] != pair[1]]
@@ -92,7 +92,7 @@ async def account(**options):
 
 
 @pytest.mark.trio
-async def test_copy_takes_nothing_more_from_a_leader_whose_successor_it_has_promised():
+async def test_replica_refuses_entries_below_its_promise():
     role, calls = await account()
     await role.on_ask(Ask(src="n4", msg_id=1, term=13))
     await role.on_append(Append(src="n5", msg_id=2, term=9, after=0, entries=[Entry(1, 5)]))
@@ -101,7 +101,7 @@ async def test_copy_takes_nothing_more_from_a_leader_whose_successor_it_has_prom
 
 
 @pytest.mark.trio
-async def test_late_copy_of_fewer_entries_takes_none_away():
+async def test_stale_append_does_not_truncate():
     role, calls = await account()
     first, second = Entry(1, 5), Entry(2, 6)
     await role.on_append(Append(src="n5", msg_id=1, term=9, after=0, entries=[first, second]))
@@ -120,13 +120,13 @@ async def test_half_of_the_members_are_enough_only_with_the_tie_breaker_among_th
 
 
 @pytest.mark.trio
-async def test_attempt_to_take_over_that_fails_leaves_the_one_for_a_newer_term_alone():
+async def test_failed_takeover_does_not_cancel_a_newer_one():
     role, calls = await account()
 
-    async def meanwhile(_seconds: float) -> None:
-        role.taking_over = 14  # The attempt for term 14 has begun; it gathers still when this one ends.
+    async def start_newer_takeover(_seconds: float) -> None:
+        role.taking_over = 14  # Still running when the takeover of term 9 fails.
 
-    calls.sleep = meanwhile
+    calls.sleep = start_newer_takeover
     with pytest.raises(RpcError):
         await role.take_over(9)
     assert role.taking_over == 14
@@ -139,7 +139,7 @@ async def test_term_is_taken_over_once():
     calls.sleep = lambda _seconds: role.on_have(Have(src="n2", term=9, entries_term=4, entries=[Entry(1, 5)]))
     await role.take_over(9)
     role.write([Entry(2, 6)], after=1)
-    calls.sleep = None  # Nobody gathers anything once more.
+    calls.sleep = None  # A second takeover would call this and raise.
     await role.take_over(9)
     assert role.entries == [Entry(1, 5), Entry(2, 6)]
 
@@ -155,15 +155,15 @@ async def test_waiting_clients_do_not_carry_over_to_the_next_term():
     ]
     role.copied = {"n1": 1, "n2": 1, "n3": 1}
 
-    async def deposed(_request, _answer) -> None:
+    async def promise_newer_term(_request, _answer) -> None:
         role.promise(14)
 
-    calls.reply = deposed
+    calls.reply = promise_newer_term
     await role.answer_copied()
     assert role.waiting == []
 
 
-def test_disks_slower_than_a_takeover_end_no_node(simulate):
+def test_no_node_exits_when_syncs_outlast_a_takeover(simulate):
     slow = '[[faults]]\nkind = "disk"\nmode = "slow"\nsync = "300ms"\ntarget = "all"\nat = "0s"\n'
     run = simulate(text_of("split-brain/two-three-both-serve") + slow)
     assert run.events("exited") == []

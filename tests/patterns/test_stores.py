@@ -26,7 +26,7 @@ def test_quorum_store_is_consistent_and_serves_the_majority(simulate):
 
 
 @pytest.mark.thorough
-def test_siblings_lose_nothing_in_a_split_in_which_the_last_writer_wins_loses_writes(simulate):
+def test_siblings_keep_writes_that_last_writer_wins_loses(simulate):
     kept, lost = simulate("eventual/siblings-partition"), simulate("eventual/partition")
     assert kept.metric("siblings") > 1
     assert kept.metric("lost-writes") == 0
@@ -44,14 +44,14 @@ def test_slow_clock_breaks_wall_stamps_but_not_lamport_stamps(simulate):
 
 
 @pytest.mark.thorough
-def test_one_copy_read_and_one_written_of_three_is_no_register(simulate):
+def test_r1_w1_is_not_linearizable(simulate):
     run = simulate("quorum-register/r1-w1")
     assert run.violated == {"linearizable"}
     assert simulate("quorum-register/r1-w1", overrides=["system.options.w=3"]).metric("stale-reads") == 0
 
 
 @pytest.mark.thorough
-def test_two_copies_on_the_ring_are_two_of_five_nodes_and_every_node_serves_them(simulate):
+def test_replication_factor_two_stores_each_key_on_two_nodes(simulate):
     sizes = [f"system.options.{name}=2" for name in "nrw"]
     run = simulate("eventual/no-fault", overrides=[*sizes, "system.options.stamps=wall"])
     assert run.verdict == "pass"

@@ -3,8 +3,9 @@
 import pytest
 
 from tests.mutants.mutant import Edit, Mutant, failures, installed
+from tests.patterns.runs import crash, final_balances, stall, syncing_nodes, types_between_nodes
 
-ONE = """
+ONE_TRANSFER = """
 name = "one-transfer"
 duration = "1s"
 [system]
@@ -21,15 +22,11 @@ value = { from = "a0", to = "a1", amount = %d }
 """
 
 
-def crash(point: str, restart_after: str) -> str:
-    return f'[[faults]]\nkind = "crash"\nwhen = {{ point = "{point}" }}\nrestart_after = "{restart_after}"\n'
+def operator(command: str, at: str) -> str:
+    return f'[[faults]]\nkind = "operator"\ncommand = "{command}"\ntarget = "n2"\nat = "{at}"\n'
 
 
-def stall(point: str, duration: str) -> str:
-    return f'[[faults]]\nkind = "stall"\nwhen = {{ point = "{point}" }}\nduration = "{duration}"\n'
-
-
-def ends(run) -> dict[str, set[str]]:
+def outcomes_by_node(run) -> dict[str, set[str]]:
     """Return how each participant ended the transfer."""
     return {
         node: {event for event in ("committed", "aborted") if any(e["node"] == node for e in run.events(event))}
@@ -37,47 +34,38 @@ def ends(run) -> dict[str, set[str]]:
     }
 
 
-def balances(run) -> dict[str, int]:
-    rows = [row for row in run.finished.recording.operations if row.final and row.type == "ok"]
-    return {account: balance for row in rows for account, balance in row.value.items() if account in ("a0", "a1")}
-
-
 def test_transfer_between_two_nodes_takes_eight_messages_and_five_syncs(simulate):
-    run = simulate(ONE % 10, seed=1)
-    rows = [row for row in run.finished.recording.messages() if row.status == "sent"]
-    inner = [row.type for row in rows if row.process != row.dest and not {row.process[0], row.dest[0]} & {"c"}]
-    assert sorted(inner) == sorted(["prepare", "vote", "commit", "committed"] * 2)
-    synced = [row for row in run.finished.recording.events if row.event == "synced" and row.time > 0]
+    run = simulate(ONE_TRANSFER % 10, seed=1)
+    assert sorted(types_between_nodes(run)) == sorted(["prepare", "vote", "commit", "committed"] * 2)
+    synced = syncing_nodes(run)
     assert len(synced) == 5
-    assert balances(run) == {"a0": 90, "a1": 110}
+    assert final_balances(run) == {"a0": 90, "a1": 110}
 
 
-GUARANTEED = ONE.replace("nodes = 3", "nodes = 4").replace("amount = %d", 'amount = %d, guarantor = "a2"')
+GUARANTEED = ONE_TRANSFER.replace("nodes = 3", "nodes = 4").replace("amount = %d", 'amount = %d, guarantor = "a2"')
 
 
 def test_read_only_participant_writes_nothing_and_gets_no_decision(simulate):
     run = simulate(GUARANTEED % 10, seed=1)
-    rows = [row for row in run.finished.recording.messages() if row.status == "sent"]
-    inner = [row.type for row in rows if row.process != row.dest and not {row.process[0], row.dest[0]} & {"c"}]
-    assert sorted(inner) == sorted(["prepare", "vote"] * 3 + ["commit", "committed"] * 2)
-    synced = [row.node for row in run.finished.recording.events if row.event == "synced" and row.time > 0]
+    assert sorted(types_between_nodes(run)) == sorted(["prepare", "vote"] * 3 + ["commit", "committed"] * 2)
+    synced = syncing_nodes(run)
     assert len(synced) == 5
     assert "n4" not in synced
     assert [event["node"] for event in run.events("read_only")] == ["n4"]
-    assert balances(run) == {"a0": 90, "a1": 110}
+    assert final_balances(run) == {"a0": 90, "a1": 110}
 
 
-def test_guarantor_without_cover_refuses_the_transfer_for_all(simulate):
-    empty = """
+def test_guarantor_without_funds_aborts_the_transfer(simulate):
+    drain_guarantor = """
 [[workload.script]]
 at = "100ms"
 node = "n1"
 f = "transfer"
 value = { from = "a2", to = "a0", amount = 95 }
 """
-    run = simulate(GUARANTEED % 10 + empty, seed=1)
+    run = simulate(GUARANTEED % 10 + drain_guarantor, seed=1)
     assert sorted(run.outcomes("transfer")) == ["fail", "ok"]
-    assert balances(run) == {"a0": 195, "a1": 100}
+    assert final_balances(run) == {"a0": 195, "a1": 100}
     assert not run.violated, run.why
 
 
@@ -95,11 +83,11 @@ def test_guarantor_is_a_third_account_that_exists(guarantor, simulate):
     assert "a third account" in str(refused.error)
 
 
-def test_transfer_that_is_not_covered_is_refused_and_changes_nothing(simulate):
-    run = simulate(ONE % 101, seed=1)
+def test_transfer_without_funds_changes_nothing(simulate):
+    run = simulate(ONE_TRANSFER % 101, seed=1)
     assert run.outcomes("transfer") == ["fail"]
-    assert balances(run) == {"a0": 100, "a1": 100}
-    assert ends(run)["n3"] == {"aborted"}
+    assert final_balances(run) == {"a0": 100, "a1": 100}
+    assert outcomes_by_node(run)["n3"] == {"aborted"}
 
 
 @pytest.mark.parametrize(
@@ -112,102 +100,99 @@ def test_transfer_that_is_not_covered_is_refused_and_changes_nothing(simulate):
     ],
 )
 @pytest.mark.parametrize("restart_after", ["5ms", "400ms"])
-def test_manager_that_crashes_decides_by_what_is_on_its_disk(point, decision, restart_after, simulate):
-    run = simulate(ONE % 10 + crash(point, restart_after), seed=1)
+def test_restarted_manager_follows_its_log(point, decision, restart_after, simulate):
+    run = simulate(ONE_TRANSFER % 10 + crash(point, restart_after), seed=1)
     assert not run.violated, run.why
-    assert set().union(*ends(run).values()) == {decision}
+    assert set().union(*outcomes_by_node(run).values()) == {decision}
 
 
 def test_participants_are_in_doubt_while_the_manager_is_down(simulate):
-    run = simulate(ONE % 10 + crash("n1/transaction-manager.decision:pre", "400ms"), seed=1)
+    run = simulate(ONE_TRANSFER % 10 + crash("n1/transaction-manager.decision:pre", "400ms"), seed=1)
     assert run.metric("in-doubt-time") == pytest.approx(0.4, abs=0.1)
     assert {event["node"] for event in run.events("asked")} == {"n2", "n3"}
 
 
-def test_inquiry_is_answered_neither_way_while_the_decision_is_being_written(simulate):
-    run = simulate(ONE % 10 + stall("n1/transaction-manager.decision:pre", "300ms"), seed=1)
+def test_inquiry_waits_while_the_decision_syncs(simulate):
+    run = simulate(ONE_TRANSFER % 10 + stall("n1/transaction-manager.decision:pre", "300ms"), seed=1)
     assert run.events("asked")
-    assert ends(run) == {"n2": {"committed"}, "n3": {"committed"}}
+    assert outcomes_by_node(run) == {"n2": {"committed"}, "n3": {"committed"}}
 
 
 @pytest.mark.parametrize("restart_after", ["5ms", "400ms"])
-def test_participant_that_crashes_after_its_prepare_finds_itself_in_doubt_and_asks(restart_after, simulate):
-    run = simulate(ONE % 10 + crash("n2/resource-manager.prepare:post", restart_after), seed=1)
+def test_prepared_participant_asks_for_the_outcome_after_a_crash(restart_after, simulate):
+    run = simulate(ONE_TRANSFER % 10 + crash("n2/resource-manager.prepare:post", restart_after), seed=1)
     assert not run.violated, run.why
-    assert ends(run)["n2"] == {"aborted"}
+    assert outcomes_by_node(run)["n2"] == {"aborted"}
 
 
 @pytest.mark.parametrize("message", ["transfer", "prepare", "vote", "commit", "committed", "transfer_ok"])
 @pytest.mark.parametrize("how", ["duplicate", "late", "lost"])
-def test_message_that_is_doubled_late_or_lost_leaves_the_transfer_whole(message, how, simulate):
+def test_transfer_stays_atomic_under_a_message_fault(message, how, simulate):
     match = f'match = {{ message = "{message}", nth = 1 }}'
     fault = {
         "duplicate": f'[[faults]]\nkind = "duplicate"\n{match}\n',
         "late": f'[[faults]]\nkind = "delay"\namount = "300ms"\n{match}\n',
         "lost": f'[[faults]]\nkind = "loss"\n{match}\n',
     }[how]
-    run = simulate(ONE % 10 + fault, seed=1)
-    assert not run.violated - {"progress"}, run.why  # The one transfer there is may be the one that is lost.
-    assert sum(balances(run).values()) == 200
-    assert len({"committed" in how_it_ended for how_it_ended in ends(run).values()}) == 1
+    run = simulate(ONE_TRANSFER % 10 + fault, seed=1)
+    assert not run.violated - {"progress"}, run.why  # The lost message may be the only request.
+    assert sum(final_balances(run).values()) == 200
+    assert len({"committed" in outcomes for outcomes in outcomes_by_node(run).values()}) == 1
 
 
 def test_duplicate_commit_message_commits_once(simulate):
-    run = simulate(ONE % 10 + stall("n2/resource-manager.commit-prepared:pre", "300ms"), seed=1)
+    run = simulate(ONE_TRANSFER % 10 + stall("n2/resource-manager.commit-prepared:pre", "300ms"), seed=1)
     assert not run.violated, run.why
     assert len([event for event in run.events("committed") if event["node"] == "n2"]) == 1
 
 
-def test_prepare_that_comes_after_the_abort_is_undone_by_asking(simulate):
+def test_prepare_after_the_abort_is_rolled_back(simulate):
     late = '[[faults]]\nkind = "delay"\namount = "300ms"\nmatch = { message = "prepare", to = "n3", nth = 1 }\n'
-    run = simulate(ONE % 10 + late, seed=1)
+    run = simulate(ONE_TRANSFER % 10 + late, seed=1)
     assert run.outcomes("transfer") == ["fail"]
     assert "n3" in {event["node"] for event in run.events("asked")}
-    assert ends(run)["n3"] == {"aborted"}
-    assert balances(run) == {"a0": 100, "a1": 100}
+    assert outcomes_by_node(run)["n3"] == {"aborted"}
+    assert final_balances(run) == {"a0": 100, "a1": 100}
 
 
-@pytest.mark.parametrize(("order", "mixed"), [("abort", ["n2"]), ("commit", [])])
-def test_wrong_heuristic_decision_is_reported(order, mixed, simulate):
-    operator = f'[[faults]]\nkind = "operator"\ncommand = "{order}"\ntarget = "n2"\nat = "400ms"\n'
-    run = simulate(ONE % 10 + crash("n1/transaction-manager.decision:post", "400ms") + operator, seed=1)
+@pytest.mark.parametrize(("command", "mixed"), [("abort", ["n2"]), ("commit", [])])
+def test_wrong_heuristic_decision_is_reported(command, mixed, simulate):
+    run = simulate(
+        ONE_TRANSFER % 10 + crash("n1/transaction-manager.decision:post", "400ms") + operator(command, "400ms"), seed=1
+    )
     assert [event["node"] for event in run.events("heuristic_mixed")][:1] == mixed
     assert ("atomic-commit" in run.violated) == bool(mixed)
 
 
-def operator(order: str, at: str) -> str:
-    return f'[[faults]]\nkind = "operator"\ncommand = "{order}"\ntarget = "n2"\nat = "{at}"\n'
-
-
-@pytest.mark.parametrize(("order", "mixed"), [("commit", ["n2"]), ("abort", [])])
-@pytest.mark.parametrize("lost", [False, True])
-def test_wrong_heuristic_decision_is_reported_under_presumed_abort(order, mixed, lost, simulate):
-    faults = crash("n1/transaction-manager.decision:pre", "400ms") + operator(order, "300ms")
-    if lost:  # n2 crashes before it has heard: what an operator ordered is on its disk.
+@pytest.mark.parametrize(("command", "mixed"), [("commit", ["n2"]), ("abort", [])])
+@pytest.mark.parametrize("crashes", [False, True])
+def test_wrong_heuristic_decision_is_reported_under_presumed_abort(command, mixed, crashes, simulate):
+    faults = crash("n1/transaction-manager.decision:pre", "400ms") + operator(command, "300ms")
+    if crashes:  # n2 crashes before it learns the outcome, and must find the heuristic decision on disk.
         faults += '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "400ms"\nrestart_after = "100ms"\n'
-    run = simulate(ONE % 10 + faults, seed=1)
+    run = simulate(ONE_TRANSFER % 10 + faults, seed=1)
     assert [event["node"] for event in run.events("heuristic_mixed")] == mixed
     assert ("atomic-commit" in run.violated) == bool(mixed)
 
 
 def test_heuristic_decision_survives_a_crash(simulate):
     faults = crash("n1/transaction-manager.decision:post", "400ms") + operator("abort", "300ms")
-    run = simulate(ONE % 10 + faults + crash("n2/resource-manager.heuristic:post", "50ms"), seed=1)
-    assert ends(run) == {"n2": {"aborted"}, "n3": {"committed"}}
+    run = simulate(ONE_TRANSFER % 10 + faults + crash("n2/resource-manager.heuristic:post", "50ms"), seed=1)
+    assert outcomes_by_node(run) == {"n2": {"aborted"}, "n3": {"committed"}}
     assert [event["node"] for event in run.events("heuristic_mixed")] == ["n2"]
 
 
-def test_right_guess_is_compared_once_though_the_manager_forgets(simulate):
+def test_correct_heuristic_decision_is_not_reported_after_a_duplicate_commit(simulate):
     twice = '[[faults]]\nkind = "duplicate"\nmatch = { message = "commit", to = "n2", nth = 1 }\n'
     faults = crash("n1/transaction-manager.decision:post", "400ms") + operator("commit", "300ms") + twice
-    run = simulate(ONE % 10 + faults, seed=1)
+    run = simulate(ONE_TRANSFER % 10 + faults, seed=1)
     assert not run.events("heuristic_mixed")
     assert not run.violated, run.why
 
 
 def test_deadlock_between_two_resource_managers_ends_by_the_lock_timeout(simulate):
-    against = (
-        ONE % 10
+    opposite_transfers = (
+        ONE_TRANSFER % 10
         + """
 [[workload.script]]
 at = "200ms"
@@ -221,10 +206,10 @@ value = { from = "a1", to = "a0", amount = 10 }
         f'match = {{ message = "prepare", to = "{node}", nth = {nth} }}\n'
         for node, nth in (("n3", 1), ("n2", 2))
     )
-    run = simulate(against + late, seed=1)
+    run = simulate(opposite_transfers + late, seed=1)
     assert {event["why"] for event in run.events("voted_no")} == {"a row is locked"}
     assert not run.violated, run.why
-    assert balances(run) == {"a0": 100, "a1": 100}
+    assert final_balances(run) == {"a0": 100, "a1": 100}
 
 
 @pytest.mark.parametrize(
@@ -250,17 +235,17 @@ def test_unreported_heuristic_damage_fails(experiment, edit, simulate):
         assert "heuristics-told" in failed()
 
 
-def test_shipped_deadlock_ends_by_the_lock_timeout_and_the_next_transfer_goes_through(simulate):
+def test_transfer_succeeds_after_a_deadlock(simulate):
     run = simulate("two-phase-commit/deadlock")
     assert run.verdict == "pass", run.why
     assert [event["why"] for event in run.events("voted_no")] == ["a row is locked"] * 2
     assert [event["decision"] for event in run.events("decided")] == ["commit", "abort", "abort", "commit"]
 
 
-def test_rows_that_stay_locked_until_participants_ask_are_noticed(simulate):
-    told_by_nobody = Edit(
+def test_missing_commit_messages_fail_the_availability_threshold(simulate):
+    skip_commit_message = Edit(
         "TransactionManager.tell_commit", "await self.send(participant, Commit(gid=transaction.gid))", "pass"
     )
-    with installed(Mutant("two-phase-commit", "commits-when-asked", (told_by_nobody,))):
+    with installed(Mutant("two-phase-commit", "commits-when-asked", (skip_commit_message,))):
         run = simulate("two-phase-commit/rows-unlocked")
     assert failures(run.finished.verdict) == {"availability"}
