@@ -17,7 +17,7 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).parent.parent))
 
 from chaosctl.search.pool import Died, Pool
-from tests.mutants.hunt import Bound, Found, Hunt, Report, Subject, hunt, subjects
+from tests.mutants.hunt import Hunt, Report, SearchLimit, SearchResult, Subject, hunt, subjects
 
 Row = tuple[Subject, Report]
 
@@ -25,7 +25,7 @@ Row = tuple[Subject, Report]
 def main() -> None:
     """Hunt, print, and with --check end with status 1 where an aimed schedule misses its bug."""
     asked = _options()
-    bound = Bound(asked.seeds, asked.seconds)
+    bound = SearchLimit(asked.seeds, asked.seconds)
     wanted = [each for each in subjects() if asked.only in f"{each.pattern}.{each.name}"]
     rows = sorted(_hunted(wanted, bound, asked.workers), key=lambda row: wanted.index(row[0]))
     if asked.json:
@@ -36,7 +36,7 @@ def main() -> None:
         sys.exit(1)
 
 
-def _hunted(wanted: Sequence[Subject], bound: Bound, workers: int) -> Iterator[Row]:
+def _hunted(wanted: Sequence[Subject], bound: SearchLimit, workers: int) -> Iterator[Row]:
     for done, (job, report) in enumerate(Pool(hunt, workers=workers).run(Hunt(each, bound) for each in wanted), 1):
         assert not isinstance(report, Died), f"{job.subject.pattern}.{job.subject.name}: {report.how}"
         print(f"\r{done} of {len(wanted)}", end="", file=sys.stderr, flush=True)
@@ -44,7 +44,7 @@ def _hunted(wanted: Sequence[Subject], bound: Bound, workers: int) -> Iterator[R
     print(file=sys.stderr)
 
 
-def _print(rows: Sequence[Row], bound: Bound) -> None:
+def _print(rows: Sequence[Row], bound: SearchLimit) -> None:
     print(f"{'variant (v) or mutant (m)':<46} {'must be detected by':<36} {'aimed: runs, s':>14}  blind: seeds, s, by")
     for subject, report in rows:
         name = f"{subject.kind[0]} {subject.pattern}.{subject.name}"
@@ -56,13 +56,13 @@ def _print(rows: Sequence[Row], bound: Bound) -> None:
         print(line)
 
 
-def _cells(found: Found | None, unit: str) -> str:
+def _cells(found: SearchResult | None, unit: str) -> str:
     if found is None:
         return "nothing to try"
     return f"{found.seeds} {found.cpu_s:8.3f}" if found.violated else f"none of {found.seeds} {unit}"
 
 
-def _summary(rows: Sequence[Row], bound: Bound) -> Iterator[str]:
+def _summary(rows: Sequence[Row], bound: SearchLimit) -> Iterator[str]:
     for kind in ("variant", "mutant"):
         reports = [report for subject, report in rows if subject.kind == kind]
         aimed = [report.aimed for report in reports if report.aimed is not None]
@@ -83,7 +83,7 @@ def _summary(rows: Sequence[Row], bound: Bound) -> Iterator[str]:
             yield f"  of those found the median took {seeds:g} seeds, {cpu_s:.2f} s"
 
 
-def _document(rows: Sequence[Row], bound: Bound) -> dict[str, Any]:
+def _document(rows: Sequence[Row], bound: SearchLimit) -> dict[str, Any]:
     return {
         "bound": asdict(bound),
         "subjects": [

@@ -4,14 +4,14 @@
 conformance` runs all of them in both runtimes.
 """
 
-import os
+import tomllib
 
 import pytest
 
 from chaosctl.backends import BACKEND_SERVERS
 from chaosctl.experiment import library
 from tests.backends.conftest import need
-from tests.conftest import EXPERIMENTS, text_of
+from tests.conftest import EXPERIMENTS, IS_FULL, text_of
 
 BUILT_IN = set(library.names())
 
@@ -30,8 +30,8 @@ HEAVY = {"leader-workers/bottleneck", "eventual/counter-partition"}
 
 def runtimes_of(name: str) -> list[str]:
     """Return the runtimes that an experiment's file allows."""
-    lines = [line for line in text_of(name).splitlines() if line.startswith("runtimes")]
-    return ["processes", "simulation"] if not lines else [r for r in ("processes", "simulation") if r in lines[0]]
+    expect = tomllib.loads(text_of(name)).get("expect", {})
+    return expect.get("runtimes", ["processes", "simulation"])
 
 
 def _marks(number: int, name: str) -> list[pytest.MarkDecorator]:
@@ -55,10 +55,10 @@ def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
 
 @pytest.mark.thorough
 @pytest.mark.processes
-@pytest.mark.parametrize("name", EXPERIMENTS if os.environ.get("CHAOSCTL_CONFORMANCE") else SAMPLE)
+@pytest.mark.parametrize("name", EXPERIMENTS if IS_FULL else SAMPLE)
 def test_an_experiment_ends_as_it_expects_on_processes(name, on_processes):
     if "processes" not in runtimes_of(name):
-        pytest.skip("its file says that it runs in simulation alone")
+        pytest.skip("the experiment runs only in simulation")
     need(*(kind for kind in BACKEND_SERVERS if f'"{kind}"' in text_of(name)))
     run = on_processes(name)
     assert run.as_expected, run.why

@@ -5,12 +5,12 @@ from tests.mutants.mutant import Edit, Mutant
 RAFT_ELECTION = (
     Mutant(  # Heartbeats of the newer term make it step down anyway.
         "raft-election",
-        "deaf-to-answers",
+        "ignores-term-of-acks",
         (Edit("Voter.on_heartbeat_ack", "await self.adopt_term(ack.term)", "pass"),),
     ),
-    Mutant(  # They time out, or are answered with the next term.
+    Mutant(  # Waiting clients time out, or get their answer in the next term.
         "raft-election",
-        "leaves-the-waiting-alone",
+        "keeps-waiting-clients",
         (Edit("Voter.step_down", "self.spawn(self.leadership.refuse_all)", "pass"),),
     ),
     Mutant(  # A pre-vote promises nothing.
@@ -84,7 +84,7 @@ PAXOS = (
             ),
         ),
     ),
-    Mutant(  # A proposal above the ballot that is promised was free to choose, or had to be what this one must be too.
+    Mutant(  # A proposal with a higher ballot carries the chosen value too, if there is one.
         "paxos",
         "reports-what-it-accepted-meanwhile",
         (
@@ -108,7 +108,7 @@ PAXOS = (
     ),
     Mutant(  # Acceptors answer a repeated request in the same way.
         "paxos",
-        "asks-everybody-again",
+        "asks-all-again",
         (Edit("Proposer.tell_acceptors", "if acceptor not in answered:", "if True:"),),
     ),
 )
@@ -125,7 +125,7 @@ QUORUM_REGISTER = (
             ),
         ),
     ),
-    Mutant(  # What a quorum already has on disk needs no writing back; in memory alone it would (a mutant).
+    Mutant(  # A value that a quorum has synced needs no write-back.
         "quorum-register",
         "no-writeback-of-what-is-durable",
         (
@@ -152,7 +152,7 @@ QUORUM_REGISTER = (
     ),
     Mutant(  # A set absorbs duplicate answers.
         "quorum-register",
-        "asks-everybody-again",
+        "asks-all-again",
         (Edit("Replica.send_phase", "if node not in round_.answers:", "if True:"),),
     ),
 )
@@ -182,7 +182,7 @@ TWO_PHASE_COMMIT = (
     ),
     Mutant(
         "two-phase-commit",
-        "tells-everybody-again",
+        "tells-all-again",
         (
             Edit(
                 "TransactionManager.tell_commit",
@@ -198,7 +198,7 @@ TWO_PHASE_COMMIT = (
     ),
     Mutant(  # A participant in doubt asks.
         "two-phase-commit",
-        "tells-nobody-of-an-abort",
+        "sends-no-rollback",
         (Edit("TransactionManager.abort", "await self.send(participant, Rollback(gid=transaction.gid))", "pass"),),
     ),
 )

@@ -1,15 +1,13 @@
 """Correct patterns pass the schedules that are aimed at their variants and mutants."""
 
-import os
-
 import pytest
 
-from tests.conftest import SHIPPED_PATTERNS
+from tests.conftest import IS_FULL, SHIPPED_PATTERNS
 from tests.mutants.hunt import aimed_texts
 from tests.mutants.mutant import failures
 
-MORE_SEEDS = (1, 2, 3) if os.environ.get("CHAOSCTL_CONFORMANCE") else ()
-"""Beside the seed that a file names."""
+MORE_SEEDS = (1, 2, 3) if IS_FULL else ()
+"""Seeds to run in addition to the one in the file."""
 
 
 @pytest.mark.conformance

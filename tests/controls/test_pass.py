@@ -31,6 +31,6 @@ def test_control_passes_a_soak(control):
     assert sum(result.verdict == "pass" for result in results) > len(SEEDS) / 2
 
 
-def test_control_is_no_mutant_and_comes_once():
+def test_controls_are_unique_and_name_no_check():
     assert len({str(control) for control in CONTROLS}) == len(CONTROLS)
     assert not any(control.check for control in CONTROLS)

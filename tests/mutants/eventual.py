@@ -5,7 +5,7 @@ from tests.mutants.mutant import Edit, Mutant
 JOIN = ("Replica.join", "return merged(one, other)")
 
 EVENTUAL = (
-    Mutant(  # No higher than what is replaced: a clock that is behind loses every write.
+    Mutant(  # A node whose clock is behind loses every write.
         "eventual",
         "wall-clock",
         (Edit("Replica.stamp", "return (base[0] + 1, self.actor)", "return (self.now(), self.actor)"),),
@@ -85,7 +85,7 @@ EVENTUAL = (
         "no-resurrection",
         "eventual/removed-on-one-side",
     ),
-    Mutant(  # Of siblings the one that came first stays.
+    Mutant(  # Keeps only the first sibling.
         "eventual",
         "drops-a-sibling",
         (
@@ -166,7 +166,7 @@ EVENTUAL = (
         "eventual/missed-more-meanwhile",
         ('faults=[{ kind = "crash", target = "n3", at = "1ms", restart_after = "1900ms" }]',),
     ),
-    Mutant(  # Push alone: who has nothing to say never hears of it.
+    Mutant(  # A node that receives no push never catches up.
         "eventual",
         "push-without-pull",
         (

@@ -57,7 +57,7 @@ class Subject:
 
 
 @dataclass(frozen=True)
-class Bound:
+class SearchLimit:
     """Limits of a blind search: the number of seeds, and the CPU seconds after which no run starts."""
 
     seeds: int
@@ -65,7 +65,7 @@ class Bound:
 
 
 @dataclass(frozen=True)
-class Found:
+class SearchResult:
     """The cost of a search, and the checks that failed in its last run, if any."""
 
     seeds: int
@@ -75,22 +75,22 @@ class Found:
 
 @dataclass(frozen=True)
 class Hunt:
-    """A job: a subject and how far to go."""
+    """A job for `hunt`: one bug, and the limit of its blind search."""
 
     subject: Subject
-    bound: Bound
+    bound: SearchLimit
 
 
 @dataclass(frozen=True)
 class Report:
     """The results of both searches. None means that there was no schedule to run."""
 
-    aimed: Found | None = None
-    blind: Found | None = None
+    aimed: SearchResult | None = None
+    blind: SearchResult | None = None
 
 
 def hunt(job: Hunt) -> Report:
-    """Hunt a subject, aimed and blind."""
+    """Run the aimed and the blind search for one bug."""
     subject = job.subject
     with subject.installed():
         aimed = _aimed(subject) if subject.text else None
@@ -103,19 +103,19 @@ def aimed_texts(pattern: str) -> list[str]:
 
     The thresholds of a variant's experiment are removed, because they describe the variant.
     """
-    shipped = [
+    of_variants = [
         dump(load(without_broken(text), catalogue(), overrides=["expect.thresholds=[]"]))
-        for (of, _), (text, _) in _aimed_experiments().items()
-        if of == pattern
+        for (variant_pattern, _), (text, _) in _aimed_experiments().items()
+        if variant_pattern == pattern
     ]
-    ours = [
+    of_mutants = [
         dump(load(each.text, catalogue(), overrides=list(each.overrides)))
         for each in MUTANTS
         if each.pattern == pattern
     ]
     paths = sorted((HERE / "schedules" / pattern).glob("*.toml"))  # Some are aimed at generated mutants only.
     files = [dump(load(path.read_text(encoding="utf-8"), catalogue())) for path in paths]
-    return list(dict.fromkeys([*shipped, *ours, *files]))
+    return list(dict.fromkeys([*of_variants, *of_mutants, *files]))
 
 
 def subjects() -> list[Subject]:
@@ -123,25 +123,25 @@ def subjects() -> list[Subject]:
     return [*_variants(), *map(_of_mutant, MUTANTS)]
 
 
-def _aimed(subject: Subject) -> Found:
+def _aimed(subject: Subject) -> SearchResult:
     begun = time.process_time()
     first = tomllib.loads(subject.text).get("seed", 1)
     for tried, seed in enumerate(range(first, first + AIMED_SEEDS), 1):
         violated = run_trial(Trial(subject.text, seed)).violated
         if set(subject.checks) <= set(violated):
-            return Found(tried, time.process_time() - begun, tuple(violated))
-    return Found(AIMED_SEEDS, time.process_time() - begun)
+            return SearchResult(tried, time.process_time() - begun, tuple(violated))
+    return SearchResult(AIMED_SEEDS, time.process_time() - begun)
 
 
-def _blind(text: str, bound: Bound) -> Found:
+def _blind(text: str, bound: SearchLimit) -> SearchResult:
     begun = time.process_time()
     seed = 0
     while seed < bound.seeds and time.process_time() - begun < bound.seconds:
         result = run_trial(Trial(text, seed, swarm=True))
         seed += 1
         if result.verdict == "fail":
-            return Found(seed, time.process_time() - begun, tuple(result.violated))
-    return Found(seed, time.process_time() - begun)
+            return SearchResult(seed, time.process_time() - begun, tuple(result.violated))
+    return SearchResult(seed, time.process_time() - begun)
 
 
 def _of_mutant(mutant: Mutant) -> Subject:

@@ -199,7 +199,7 @@ LEADER_WORKERS = (
         "tasks-recovered",
         "leader-workers/cold-automatic",
     ),
-    Mutant(  # Nobody leads until the last leader is back.
+    Mutant(  # No node leads until the last leader restarts.
         "leader-workers",
         "led-last-for-ever",
         (

@@ -2,19 +2,19 @@
 
 from tests.mutants.mutant import Edit, Mutant
 
-RM, TM = "ResourceManager", "TransactionManager"
+
+def _tcc(name: str, step: str, line: str, replacement: str, check: str, schedule: str, *overrides: str) -> Mutant:
+    return Mutant("tcc", name, (Edit(step, line, replacement),), check, f"tcc/{schedule}", overrides)
 
 
-def _tcc(name: str, step: str, line: str, becomes: str, check: str, schedule: str, *overrides: str) -> Mutant:
-    return Mutant("tcc", name, (Edit(step, line, becomes),), check, f"tcc/{schedule}", overrides)
+def _outbox(name: str, step: str, line: str, replacement: str, check: str, schedule: str) -> Mutant:
+    return Mutant("outbox", name, (Edit(step, line, replacement),), check, f"outbox/{schedule}")
 
 
-def _outbox(name: str, step: str, line: str, becomes: str, check: str, schedule: str) -> Mutant:
-    return Mutant("outbox", name, (Edit(step, line, becomes),), check, f"outbox/{schedule}")
-
-
-def _message(name: str, step: str, line: str, becomes: str, check: str, schedule: str) -> Mutant:
-    return Mutant("message-transaction", name, (Edit(step, line, becomes),), check, f"message-transaction/{schedule}")
+def _message(name: str, step: str, line: str, replacement: str, check: str, schedule: str) -> Mutant:
+    return Mutant(
+        "message-transaction", name, (Edit(step, line, replacement),), check, f"message-transaction/{schedule}"
+    )
 
 
 TCC = (
@@ -60,16 +60,23 @@ TCC = (
     ),
     _tcc(
         "confirms-the-undecided",
-        f"{TM}.start",
+        "TransactionManager.start",
         "self.put(gid, CANCELLING, log.participants)",
         "self.put(gid, CONFIRMING, log.participants)",
         "atomic-commit",
         "crashes",
     ),
-    _tcc("tells-once", f"{TM}.finish", "while missing:", "for _ in range(1):", "nothing-in-doubt", "late-and-double"),
+    _tcc(
+        "tells-once",
+        "TransactionManager.finish",
+        "while missing:",
+        "for _ in range(1):",
+        "nothing-in-doubt",
+        "late-and-double",
+    ),
     _tcc(
         "audits-what-is-to-be-had",
-        f"{RM}.on_audit",
+        "ResourceManager.on_audit",
         "await self.reply(audit, AuditOk(balances=await accounts.balances(self.database)))",
         """
         balances = await accounts.balances(self.database)
@@ -84,7 +91,7 @@ TCC = (
 OUTBOX = (
     _outbox(
         "sends-once",
-        f"{RM}.relay",
+        "ResourceManager.relay",
         "if sent_at is None or self.clock.now() >= sent_at + self.options.retry:",
         "if sent_at is None:",
         "eventual-atomicity",
@@ -92,7 +99,7 @@ OUTBOX = (
     ),
     _outbox(
         "pays-the-wrong-one-back",
-        f"{RM}.compensate",
+        "ResourceManager.compensate",
         'await self.keep(transaction, OutboxMessage(f"{message.gid}/back", message.undo))',
         'await self.keep(transaction, OutboxMessage(f"{message.gid}/back", message.steps))',
         "eventual-atomicity",
@@ -100,7 +107,7 @@ OUTBOX = (
     ),
     _outbox(
         "undoes-the-last-step-alone",
-        f"{RM}.compensate",
+        "ResourceManager.compensate",
         'await self.keep(transaction, OutboxMessage(f"{message.gid}/back", message.undo))',
         'await self.keep(transaction, OutboxMessage(f"{message.gid}/back", message.undo[:1]))',
         "eventual-atomicity",
@@ -116,7 +123,7 @@ OUTBOX = (
     ),
     _outbox(
         "cursor-by-id",
-        f"{RM}.relay",
+        "ResourceManager.relay",
         "for message in messages.values():",
         """
         cursor = getattr(self, "cursor", "")
@@ -207,7 +214,7 @@ MESSAGE_TRANSACTION = (
     ),
     _message(
         "acknowledges-first",
-        f"{RM}.on_deliver_parcel",
+        "ResourceManager.on_deliver_parcel",
         "payload = deliver.payload",
         """
         payload = deliver.payload
@@ -218,7 +225,7 @@ MESSAGE_TRANSACTION = (
     ),
     _message(
         "half-unacknowledged",
-        f"{RM}.attempt",
+        "ResourceManager.attempt",
         "await self.rpc(broker, Half(gid=forward.gid, payloads=payloads), self.options.half_timeout, HalfOk)",
         "await self.send(broker, Half(gid=forward.gid, payloads=payloads))",
         "atomic-commit",

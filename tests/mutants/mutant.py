@@ -27,7 +27,7 @@ from tests.conftest import EXPERIMENTS
 HERE = Path(__file__).parent
 
 
-class LineGone(Exception):
+class StaleEdit(Exception):
     """The line of an edit does not occur exactly once in its method. Update the mutant."""
 
 
@@ -37,7 +37,7 @@ class Edit:
 
     step: str
     line: str
-    becomes: str
+    replacement: str
 
 
 @dataclass(frozen=True)
@@ -92,43 +92,43 @@ def replaced(name: str, pattern: Pattern) -> Iterator[None]:
     """Register `pattern` under `name`, in this process, until the block ends."""
     module_name, _, attribute = PATTERNS[name].partition(":")
     module = import_module(module_name)
-    right = getattr(module, attribute)
+    original = getattr(module, attribute)
     setattr(module, attribute, pattern)
     try:
         yield
     finally:
-        setattr(module, attribute, right)
+        setattr(module, attribute, original)
 
 
 @cache
 def mutated(mutant: Mutant) -> Pattern:
-    """Return the pattern as its module declares it once the lines are changed; raises LineGone."""
-    return made_of(mutant.pattern, sources(mutant))
+    """Return the pattern as its module declares it once the lines are changed; raises StaleEdit."""
+    return build_pattern(mutant.pattern, sources(mutant))
 
 
-def made_of(name: str, sources: dict[str, str]) -> Pattern:
+def build_pattern(name: str, sources: dict[str, str]) -> Pattern:
     """Build a pattern from `sources`, which replace the source code of some of its modules."""
-    fresh = _compiled(modules_of(load_pattern(name)), sources)
+    fresh = _compile_modules(modules_of(load_pattern(name)), sources)
     module, _, attribute = PATTERNS[name].partition(":")
     return replace(fresh[module][attribute], broken={})
 
 
 def sources(mutant: Mutant) -> dict[str, str]:
-    """Return the edited source of each module that a mutant changes; raises LineGone."""
+    """Return the edited source of each module that a mutant changes; raises StaleEdit."""
     pattern = load_pattern(mutant.pattern)
     edits = defaultdict(list)
     for edit in mutant.edits:
         edits[_module_of(pattern, edit)].append(edit)
-    return {module: _edited(source_of(module), of) for module, of in edits.items()}
+    return {module: _apply_edits(source_of(module), module_edits) for module, module_edits in edits.items()}
 
 
 def _module_of(pattern: Pattern, edit: Edit) -> str:
     """Return the module that defines the edited method. The roles' own modules are searched first."""
     own = [role.__module__ for role in pattern.roles.values()]
     for module in [*own, *modules_of(pattern)]:
-        if _step(source_of(module), edit.step) is not None:
+        if _method_lines(source_of(module), edit.step) is not None:
             return module
-    raise LineGone(f"no role of {pattern.name} stands in a module that has {edit.step}")
+    raise StaleEdit(f"no module of {pattern.name} defines {edit.step}")
 
 
 def modules_of(pattern: Pattern) -> dict[str, set[str]]:
@@ -149,47 +149,47 @@ def source_of(module: str) -> str:
     return Path(str(sys.modules[module].__file__)).read_text(encoding="utf-8")
 
 
-def _edited(source: str, edits: list[Edit]) -> str:
+def _apply_edits(source: str, edits: list[Edit]) -> str:
     lines = source.splitlines()
     places = {}
     for edit in edits:
-        step = _step(source, edit.step)
+        step = _method_lines(source, edit.step)
         assert step is not None, "only modules that have the step are edited"
         found = [number for number in step if lines[number].partition("  # ")[0].strip() == edit.line]
         if len(found) != 1:
-            raise LineGone(f"{edit.step} has the line `{edit.line}` {len(found)} times, not once")
-        places[found[0]] = edit.becomes
-    for number, becomes in places.items():
+            raise StaleEdit(f"{edit.step} has the line `{edit.line}` {len(found)} times, not once")
+        places[found[0]] = edit.replacement
+    for number, replacement in places.items():
         indentation = lines[number][: len(lines[number]) - len(lines[number].lstrip())]
-        lines[number] = textwrap.indent(textwrap.dedent(becomes).strip("\n"), indentation)
+        lines[number] = textwrap.indent(textwrap.dedent(replacement).strip("\n"), indentation)
     return "\n".join(lines) + "\n"
 
 
 _parsed = cache(ast.parse)
 
 
-def _step(source: str, step: str) -> range | None:
+def _method_lines(source: str, step: str) -> range | None:
     """Return a method's line numbers, from 0, or None if the module has no such method."""
     class_name, _, method = step.partition(".")
     for node in _parsed(source).body:
         if isinstance(node, ast.ClassDef) and node.name == class_name:
             for each in node.body:
                 if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef) and each.name == method:
-                    assert each.end_lineno is not None, "what was parsed has an end"
+                    assert each.end_lineno is not None, "parsed nodes have an end position"
                     return range(each.lineno - 1, each.end_lineno)
     return None
 
 
-def _compiled(imports: dict[str, set[str]], sources: dict[str, str]) -> dict[str, dict[str, Any]]:
+def _compile_modules(imports: dict[str, set[str]], sources: dict[str, str]) -> dict[str, dict[str, Any]]:
     """Compile the edited modules and their importers, and return the namespace of each."""
     fresh: dict[str, ModuleType] = {}
-    right = {module: sys.modules[module] for module in imports}
+    original = {module: sys.modules[module] for module in imports}
     try:
         for module, parts in imports.items():
             if module in sources or parts & fresh.keys():
                 source = sources.get(module) or source_of(module)
-                made = fresh[module] = sys.modules[module] = ModuleType(module)
-                exec(compile(source, f"<mutant of {module}>", "exec"), made.__dict__)  # noqa: S102 - ours, a line changed.
+                compiled = fresh[module] = sys.modules[module] = ModuleType(module)
+                exec(compile(source, f"<mutant of {module}>", "exec"), compiled.__dict__)  # noqa: S102 - ours, a line changed.
     finally:
-        sys.modules.update(right)
-    return {module: made.__dict__ for module, made in fresh.items()}
+        sys.modules.update(original)
+    return {module: compiled.__dict__ for module, compiled in fresh.items()}

@@ -24,16 +24,14 @@ from chaosctl.search.trial import BROKEN, Result, Trial, plan_of, run_trial
 from tests.conftest import EXPERIMENTS
 from tests.mutants.equivalent import EQUIVALENT
 from tests.mutants.hunt import SOAKS, aimed_texts
-from tests.mutants.mutant import made_of, modules_of, replaced, source_of
+from tests.mutants.mutant import build_pattern, modules_of, replaced, source_of
 from tests.mutants.operators import Change, changes
 
 FIRST_SEEDS = 5
 """These seeds of a soak find most mutants, so they run before anything slower."""
 
-BUGS = ("A bug in chaosctl ended", "never waited", "maximum number of steps")
-"""What an unknown verdict says if a node raised an exception, or never came to rest. In a soak, others may be unknown
-by chance.
-"""
+BUG_REASONS = ("A bug in chaosctl ended", "never waited", "maximum number of steps")
+"""Reasons for `unknown` that count as a detection: a node raised or looped. Other reasons can occur by chance."""
 
 
 @dataclass(frozen=True)
@@ -53,8 +51,8 @@ class Mutant:
 
 
 @dataclass(frozen=True)
-class Hunt:
-    """A job: a mutant, with how many seeds of a soak and how many schedules of explore to try at most."""
+class MutationJob:
+    """A mutant, and the maximum numbers of soak seeds and explore schedules to try."""
 
     mutant: Mutant
     seeds: int
@@ -76,14 +74,14 @@ def mutants() -> list[Mutant]:
     ]
 
 
-def noticed(job: Hunt) -> str:
+def first_detection(job: MutationJob) -> str:
     """Describe the first run that detects a mutant, or return "" if it survives."""
     mutant = job.mutant
     changed = {mutant.module: mutant.change.applied(source_of(mutant.module))}
     explore.prepared.cache_clear()  # It has the pattern of the last job.
     for name in mutant.patterns:
         try:
-            pattern = made_of(name, changed)
+            pattern = build_pattern(name, changed)
         except Exception as error:
             return f"{type(error).__name__} on import"
         with replaced(name, pattern):
@@ -92,39 +90,39 @@ def noticed(job: Hunt) -> str:
     return ""
 
 
-def _findings(pattern: str, job: Hunt) -> Iterator[str]:
+def _findings(pattern: str, job: MutationJob) -> Iterator[str]:
     """Yield what fails, the quickest to try first."""
     soak = load_file(SOAKS / f"{pattern}.toml", catalogue())
-    yield from _soaked(soak, range(min(FIRST_SEEDS, job.seeds)))
+    yield from _soak_failures(soak, range(min(FIRST_SEEDS, job.seeds)))
     for name, experiment in _experiments(pattern).items():
-        yield from _compared(name, experiment)
+        yield from _baseline_regressions(name, experiment)
     for name, experiment in _experiments(pattern).items():
-        yield from _run(name, experiment)
+        yield from _unexpected_verdict(name, experiment)
     for text in aimed_texts(pattern):
         verdict, why = _verdict(Trial(text, load(text, catalogue()).seed or 0))
         if verdict in ("fail", BROKEN):
             yield f"aimed at another bug: {why}"
-    yield from _soaked(soak, range(FIRST_SEEDS, job.seeds))
+    yield from _soak_failures(soak, range(FIRST_SEEDS, job.seeds))
     for name, experiment in _experiments(pattern).items():
         if "/explore" in name:
-            yield from _explored(name, experiment, job.schedules)
+            yield from _explore_failures(name, experiment, job.schedules)
 
 
-def _soaked(soak: Experiment, seeds: range) -> Iterator[str]:
+def _soak_failures(soak: Experiment, seeds: range) -> Iterator[str]:
     text = dump(soak)
     for seed in seeds:
         verdict, why = _verdict(Trial(text, seed, swarm=True))
-        if verdict in ("fail", BROKEN) or any(bug in why for bug in BUGS):
+        if verdict in ("fail", BROKEN) or any(bug in why for bug in BUG_REASONS):
             yield f"soak, seed {seed}: {why}"
 
 
-def _run(name: str, experiment: Experiment) -> Iterator[str]:
+def _unexpected_verdict(name: str, experiment: Experiment) -> Iterator[str]:
     verdict, why = _verdict(Trial(dump(experiment), experiment.seed or 0))
     if verdict != experiment.expect.verdict:
         yield f"{name}: {verdict}: {why}"
 
 
-def _compared(name: str, experiment: Experiment) -> Iterator[str]:
+def _baseline_regressions(name: str, experiment: Experiment) -> Iterator[str]:
     """Yield what got worse than the experiment's baseline, if it has one."""
     if not baseline.path_of(EXPERIMENTS[name]).is_file():
         return
@@ -140,7 +138,7 @@ def _compared(name: str, experiment: Experiment) -> Iterator[str]:
     yield f"baseline of {name}: {worst.what} ({worst.phase}): {worst.why or f'from {worst.before} to {worst.now}'}"
 
 
-def _explored(name: str, experiment: Experiment, schedules: int) -> Iterator[str]:
+def _explore_failures(name: str, experiment: Experiment, schedules: int) -> Iterator[str]:
     text, seed = dump(experiment), experiment.seed or 0
     bare = explore.try_schedule(explore.Attempt(text, seed, (), occurrences=1))
     faults = [fault for _, place in bare.places for fault in explore.faults_at(place)]
@@ -173,29 +171,29 @@ def _experiments(pattern: str) -> dict[str, Experiment]:
 
 def main() -> None:
     """Choose mutants, hunt them, and say which survived."""
-    asked = _options()
+    options = _options()
     everything = mutants()
-    chosen = [each for each in Random(asked.seed).sample(everything, len(everything)) if asked.only in each.place]
-    jobs = [Hunt(each, asked.seeds, asked.schedules) for each in chosen[: asked.count]]
+    chosen = [each for each in Random(options.seed).sample(everything, len(everything)) if options.only in each.place]
+    jobs = [MutationJob(each, options.seeds, options.schedules) for each in chosen[: options.count]]
     equivalent = [job for job in jobs if job.mutant.place in EQUIVALENT]
-    rows: list[tuple[Mutant, str]] = []
-    for job, found in Pool(noticed, workers=asked.workers).run(job for job in jobs if job not in equivalent):
-        rows.append((job.mutant, found.how if isinstance(found, Died) else found))
-        place, by = rows[-1][0].place, rows[-1][1]
-        print(f"{'found   ' if by else 'SURVIVED'}  {place}\n          {by}", flush=True)
+    detections: list[str] = []
+    for job, found in Pool(first_detection, workers=options.workers).run(job for job in jobs if job not in equivalent):
+        detection = found.how if isinstance(found, Died) else found
+        detections.append(detection)
+        print(f"{'found   ' if detection else 'SURVIVED'}  {job.mutant.place}\n          {detection}", flush=True)
     for job in equivalent:
         print(f"equivalent  {job.mutant.place}\n          {EQUIVALENT[job.mutant.place]}")
-    count = sum(1 for _, by in rows if by)
-    print(f"{count} of {len(rows)} mutants found, {count / max(1, len(rows)):.0%}; {len(equivalent)} are equivalent")
+    count, total = sum(map(bool, detections)), len(detections)
+    print(f"{count} of {total} mutants found, {count / max(1, total):.0%}; {len(equivalent)} are equivalent")
 
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--seed", type=int, default=1, help="chooses the mutants (default %(default)s)")
-    parser.add_argument("--count", type=int, default=50, help="how many (default %(default)s)")
-    parser.add_argument("--seeds", type=int, default=40, help="of a soak, at most (default %(default)s)")
-    parser.add_argument("--schedules", type=int, default=100, help="of explore, at most (default %(default)s)")
-    parser.add_argument("--only", default="", help="those whose place has this in it")
+    parser.add_argument("--count", type=int, default=50, help="number of mutants (default %(default)s)")
+    parser.add_argument("--seeds", type=int, default=40, help="soak seeds per mutant (default %(default)s)")
+    parser.add_argument("--schedules", type=int, default=100, help="schedules to explore (default %(default)s)")
+    parser.add_argument("--only", default="", help="only mutants whose description contains this text")
     parser.add_argument("--workers", type=int, default=2, help="processes (default %(default)s)")
     return parser.parse_args()
 

@@ -23,8 +23,8 @@ COMPARISONS: dict[type[ast.cmpop], str] = {
     ast.IsNot: "is",
 }
 OTHER_CALL = {"min": "max", "max": "min", "any": "all", "all": "any"}
-NO_PROTOCOL = ("Options", "Message", "Event", "Struct")
-"""Classes whose names or bases end so declare what there is, and do nothing."""
+DECLARATION_SUFFIXES = ("Options", "Message", "Event", "Struct")
+"""A class whose name or base has such a suffix only declares data, and is not mutated."""
 
 
 @dataclass(frozen=True)
@@ -46,7 +46,7 @@ class Change:
 def changes(source: str) -> list[Change]:
     """Return every change of a module's functions and methods, in the order of the text.
 
-    Declarations, what is only reported, and assertions stay as they are: a protocol does the same without them.
+    Declarations, events and assertions are skipped, because they do not affect the protocol.
     """
     return sorted(_Changes(source).of_module(), key=lambda change: (change.start, change.end, change.operator))
 
@@ -54,9 +54,9 @@ def changes(source: str) -> list[Change]:
 class _Changes:
     def __init__(self, source: str) -> None:
         self._source = source.encode()
-        self._lines = [0]  # Where each begins.
+        self._line_offsets = [0]  # In bytes.
         for line in self._source.splitlines(keepends=True):
-            self._lines.append(self._lines[-1] + len(line))
+            self._line_offsets.append(self._line_offsets[-1] + len(line))
         self._step = ""
 
     def of_module(self) -> Iterator[Change]:
@@ -64,7 +64,9 @@ class _Changes:
             if (
                 isinstance(node, ast.ClassDef)
                 and not _is_broken_variant(node)
-                and not any(ast.unparse(name).endswith(NO_PROTOCOL) for name in (ast.Name(node.name), *node.bases))
+                and not any(
+                    ast.unparse(name).endswith(DECLARATION_SUFFIXES) for name in (ast.Name(node.name), *node.bases)
+                )
             ):
                 yield from self._of_functions(node.body, f"{node.name}.")
             yield from self._of_functions([node], "")
@@ -84,11 +86,11 @@ class _Changes:
             yield from self._of_statement(statement)
 
     def _of_statement(self, node: ast.stmt) -> Iterator[Change]:
-        if isinstance(node, ast.Assert) or _is_report(node) or _is_docstring(node):
+        if isinstance(node, ast.Assert) or _is_emit(node) or _is_docstring(node):
             return
-        if isinstance(node, ast.If) and not node.orelse and all(map(_is_report, node.body)):
+        if isinstance(node, ast.If) and not node.orelse and all(map(_is_emit, node.body)):
             return
-        if _can_go(node):
+        if _is_removable(node):
             yield self._change("skip a sync" if _is_sync(node) else "drop a statement", node, node, "pass")
         if isinstance(node, ast.If | ast.While) and not isinstance(node.test, ast.Constant):
             yield self._change("negate a condition", node.test, node.test, f"not ({self._text(node.test)})")
@@ -107,7 +109,7 @@ class _Changes:
         waiting = [top]
         while waiting:
             node = waiting.pop()
-            if _is_report(node):
+            if _is_emit(node):
                 continue
             waiting += ast.iter_child_nodes(node)
             match node:
@@ -139,14 +141,15 @@ class _Changes:
 
     def _place(self, node: ast.expr | ast.stmt) -> slice:
         assert node.end_lineno is not None
-        assert node.end_col_offset is not None, "what was parsed has an end"
+        assert node.end_col_offset is not None, "parsed nodes have an end position"
         return slice(
-            self._lines[node.lineno - 1] + node.col_offset, self._lines[node.end_lineno - 1] + node.end_col_offset
+            self._line_offsets[node.lineno - 1] + node.col_offset,
+            self._line_offsets[node.end_lineno - 1] + node.end_col_offset,
         )
 
 
 def _is_broken_variant(node: ast.ClassDef) -> bool:
-    """Return whether a class is wrong already, and says which check finds it."""
+    """Return whether the class declares `violates`."""
     return any(isinstance(each, ast.Assign) and ast.unparse(each.targets[0]) == "violates" for each in node.body)
 
 
@@ -155,7 +158,7 @@ def _returns_placement(node: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
 
 
 def _is_simple(node: ast.stmt) -> bool:
-    return isinstance(node, ast.Expr | ast.Assign | ast.AugAssign) and not _is_report(node) and not _is_docstring(node)
+    return isinstance(node, ast.Expr | ast.Assign | ast.AugAssign) and not _is_emit(node) and not _is_docstring(node)
 
 
 def _is_awaited(node: ast.stmt) -> bool:
@@ -166,14 +169,14 @@ def _is_docstring(node: ast.stmt) -> bool:
     return isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
 
 
-def _is_report(node: ast.AST) -> bool:
+def _is_emit(node: ast.AST) -> bool:
     """Return whether this only tells the runner what happened."""
     call = node.value if isinstance(node, ast.Expr) else node
     return isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute) and call.func.attr == "emit"
 
 
-def _can_go(node: ast.stmt) -> bool:
-    """Return whether the rest still has a meaning without it: it is no local name's only value."""
+def _is_removable(node: ast.stmt) -> bool:
+    """Return whether the statement can be dropped without leaving a local name unbound."""
     if isinstance(node, ast.Assign):
         parts = [part for target in node.targets for part in _parts(target)]
         return any(isinstance(part, ast.Attribute | ast.Subscript) for part in parts)
@@ -191,7 +194,7 @@ def _is_sync(node: ast.stmt) -> bool:
 
 
 def _is_text(*nodes: ast.expr) -> bool:
-    """Return whether one of these is a text or a sequence: without a meaning for minus, it would fail at once."""
+    """Return whether an operand is a string or a sequence, for which subtraction would only raise."""
     return any(
         isinstance(node, ast.JoinedStr | ast.List | ast.Tuple | ast.ListComp)
         or (isinstance(node, ast.Constant) and isinstance(node.value, str))

@@ -3,8 +3,8 @@
 from tests.mutants.mutant import Edit, Mutant
 
 
-def _mutant(name: str, step: str, line: str, becomes: str, check: str, schedule: str) -> Mutant:
-    return Mutant("orders", name, (Edit(step, line, becomes),), check, f"orders/{schedule}")
+def _mutant(name: str, step: str, line: str, replacement: str, check: str, schedule: str) -> Mutant:
+    return Mutant("orders", name, (Edit(step, line, replacement),), check, f"orders/{schedule}")
 
 
 ORDERS = (

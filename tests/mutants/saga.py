@@ -2,38 +2,38 @@
 
 from tests.mutants.mutant import Edit, Mutant
 
-RM, SEC = "ResourceManager", "Orchestrator"
 
-
-def _saga(name: str, step: str, line: str, becomes: str, schedule: str, check: str = "eventual-atomicity") -> Mutant:
-    return Mutant("saga", name, (Edit(step, line, becomes),), check, f"saga/{schedule}")
+def _saga(
+    name: str, step: str, line: str, replacement: str, schedule: str, check: str = "eventual-atomicity"
+) -> Mutant:
+    return Mutant("saga", name, (Edit(step, line, replacement),), check, f"saga/{schedule}")
 
 
 SAGA = (
     _saga(
         "spares-the-first",
-        f"{SEC}.compensate_steps",
+        "Orchestrator.compensate_steps",
         "for step in reversed(saga.steps[: saga.undo]):",
         "for step in reversed(saga.steps[1 : saga.undo]):",
         "refusals",
     ),
     _saga(
         "compensates-once",
-        f"{SEC}.compensate_steps",
+        "Orchestrator.compensate_steps",
         "while not await self.is_compensated(gid, step):",
         "for _ in range(1 - await self.is_compensated(gid, step)):",
         "late-and-double",
     ),
     _saga(
         "takes-silence-for-yes",
-        f"{SEC}.execute",
+        "Orchestrator.execute",
         "await self.sleep(self.options.retry)",
         "return None",
         "late-and-double",
     ),
     _saga(
         "executes-again",
-        f"{RM}.carry_out",
+        "ResourceManager.carry_out",
         "if fence == EXECUTED:",
         'if fence == "never":',
         "late-and-double",
@@ -41,7 +41,7 @@ SAGA = (
     ),
     _saga(
         "compensation-unnoted",
-        f"{RM}.on_compensate",
+        "ResourceManager.on_compensate",
         'if fence in ("", EXECUTED):',
         'if fence == "":',
         "refusals",
@@ -49,7 +49,7 @@ SAGA = (
     ),
     _saga(
         "acknowledges-first",
-        f"{RM}.on_execute",
+        "ResourceManager.on_execute",
         "await self.carry_out(request)",
         """
         await self.reply(request, Done())
@@ -62,7 +62,7 @@ SAGA = (
         "steps-by-halves",
         (
             Edit(
-                f"{RM}.carry_out",
+                "ResourceManager.carry_out",
                 "balance = await accounts.change(transaction, account, amount)",
                 """
                 async with self.database.transaction("half") as half:

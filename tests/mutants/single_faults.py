@@ -24,7 +24,7 @@ NO_FAULT = "no fault at all"
 
 
 @dataclass(frozen=True)
-class Single:
+class Counterexample:
     """A counterexample: the experiment, the fault (None if it needs none), and the failed checks."""
 
     experiment: str
@@ -50,13 +50,13 @@ def transactions() -> list[Subject]:
     )
 
 
-def find_single_fault(subject: Subject) -> Single | None:
+def find_single_fault(subject: Subject) -> Counterexample | None:
     """Return the first single fault that fails the expected checks, or else the first that fails any."""
-    other: Single | None = None
+    other: Counterexample | None = None
     with installed(subject):
         for experiment in explored_files(subject.pattern):
             for fault, outcome in _attempts(text_for(experiment, subject)):
-                found = Single(experiment, fault, outcome.violated)
+                found = Counterexample(experiment, fault, outcome.violated)
                 if set(subject.checks) <= set(outcome.violated):
                     return found
                 other = other or (found if outcome.violated else None)
@@ -103,7 +103,7 @@ def _attempts(text: str) -> Iterator[tuple[PlacedFault | None, Outcome]]:
             yield fault, try_schedule(Attempt(text, seed, (fault,)))
 
 
-def _row(subject: Subject, found: Single | None) -> str:
+def _row(subject: Subject, found: Counterexample | None) -> str:
     assert found is not None, f"no single fault exposes {name_of(subject)}"
     case = f"`{found.fault.what} {found.fault.place}`" if found.fault else NO_FAULT
     what = subject.checks if set(subject.checks) <= set(found.violated) else found.violated[:1]
@@ -113,7 +113,7 @@ def _row(subject: Subject, found: Single | None) -> str:
 def main() -> None:
     """Try all, and write the table."""
     wanted = transactions()
-    found: dict[str, Single | None] = {}
+    found: dict[str, Counterexample | None] = {}
     for subject, single in Pool(find_single_fault, workers=2).run(wanted):
         assert not isinstance(single, Died), f"{name_of(subject)}: {single.how}"
         found[name_of(subject)] = single

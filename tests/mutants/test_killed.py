@@ -7,7 +7,7 @@ import pytest
 
 from chaosctl.search.trial import run_trial
 from tests.conftest import every_third
-from tests.mutants.hunt import Bound, Hunt, hunt, subjects
+from tests.mutants.hunt import Hunt, SearchLimit, hunt, subjects
 from tests.mutants.mutant import failures, installed, schedule_text, sources
 from tests.mutants.table import CONTROLS, MUTANTS
 
@@ -20,7 +20,7 @@ def test_mutant_fails_its_check(mutant, simulate):
     assert mutant.check in failures(run.finished.verdict), run.why
 
 
-def test_every_line_that_a_mutant_changes_is_there():
+def test_every_edit_applies():
     for mutant in (*MUTANTS, *CONTROLS):
         assert sources(mutant)
 
@@ -30,7 +30,7 @@ def test_hunt_begins_with_the_seed_that_the_aimed_schedule_names(monkeypatch):
     subject = replace(subject, mutant=replace(subject.mutant, overrides=("seed=6", "duration='100ms'")))
     trials = Mock(wraps=run_trial)
     monkeypatch.setattr("tests.mutants.hunt.run_trial", trials)
-    hunt(Hunt(subject, Bound(seeds=0, seconds=0.0)))
+    hunt(Hunt(subject, SearchLimit(seeds=0, seconds=0.0)))
     assert trials.call_args_list[0].args[0].seed == 6
 
 
@@ -44,5 +44,5 @@ def test_control_passes_the_schedules_of_mutants(control, simulate):
     assert not {schedule: safety for schedule, names in failed.items() if (safety := names - {"progress"})}
 
 
-def test_no_row_comes_twice():
+def test_mutant_names_are_unique():
     assert len({str(mutant) for mutant in (*MUTANTS, *CONTROLS)}) == len(MUTANTS) + len(CONTROLS)

@@ -6,14 +6,14 @@ import pytest
 
 from chaosctl.catalogue import load_pattern
 from chaosctl.patterns.paxos import Acceptor
-from tests.mutants.mutant import Edit, LineGone, Mutant, installed, mutated
+from tests.mutants.mutant import Edit, Mutant, StaleEdit, installed, mutated
 
 LOOSE = Mutant(
     "paxos", "loose", (Edit("Acceptor.may_accept", "return ballot >= self.promised", "return True  # Loose."),)
 )
 
 
-def test_mutant_stands_in_for_its_pattern_until_it_is_taken_out():
+def test_installed_mutant_replaces_its_pattern():
     with installed(LOOSE):
         roles = load_pattern("paxos").roles
         assert roles["acceptor"] is not Acceptor
@@ -21,7 +21,7 @@ def test_mutant_stands_in_for_its_pattern_until_it_is_taken_out():
     assert load_pattern("paxos").roles["acceptor"] is Acceptor
 
 
-def test_mutant_is_taken_out_when_its_run_breaks():
+def test_pattern_is_restored_after_an_exception():
     with pytest.raises(ZeroDivisionError), installed(LOOSE):
         raise ZeroDivisionError
     assert load_pattern("paxos").roles["acceptor"] is Acceptor
@@ -38,11 +38,11 @@ def test_mutant_is_taken_out_when_its_run_breaks():
     ids=["another line", "no such method", "no such class", "in another method"],
 )
 def test_mutant_whose_line_is_gone_is_an_error(edit):
-    with pytest.raises(LineGone, match=edit.step):
+    with pytest.raises(StaleEdit, match=edit.step):
         mutated(replace(LOOSE, edits=(edit,)))
 
 
-def test_line_that_stands_twice_in_its_step_is_an_error():
+def test_ambiguous_line_is_an_error():
     edit = Edit("Voter.on_who_leads", "await self.refuse(request)", "pass")
-    with pytest.raises(LineGone, match="2 times"):
+    with pytest.raises(StaleEdit, match="2 times"):
         mutated(Mutant("raft-election", "silent", (edit,)))

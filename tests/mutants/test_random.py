@@ -1,4 +1,4 @@
-"""Mutants at random places: each is one change that still compiles, and tests of its pattern notice what matters."""
+"""Generated mutants compile, leave events alone, and are detected by the experiments."""
 
 import ast
 
@@ -7,8 +7,8 @@ import pytest
 from chaosctl.catalogue import load_pattern
 from chaosctl.search.trial import Trial, run_trial
 from tests.mutants.equivalent import EQUIVALENT
-from tests.mutants.mutant import made_of, replaced, schedule_text, source_of
-from tests.mutants.mutation import Hunt, mutants, noticed
+from tests.mutants.mutant import build_pattern, replaced, schedule_text, source_of
+from tests.mutants.mutation import MutationJob, first_detection, mutants
 from tests.mutants.operators import changes
 
 STEP = """
@@ -23,7 +23,7 @@ class Acceptor(Role):
 """
 
 
-def test_operators_change_what_a_step_does_and_not_what_it_reports():
+def test_operators_change_behaviour_but_not_events():
     found = {" ".join(change.applied(STEP).split()) for change in changes(STEP)}
     right = " ".join(STEP.split())
     for before, after in (
@@ -40,7 +40,7 @@ def test_operators_change_what_a_step_does_and_not_what_it_reports():
     assert all("self.emit(Took(number=1))" in each for each in found)
 
 
-def test_every_pattern_has_mutants_that_compile_and_equivalent_ones_are_among_them():
+def test_mutants_compile_and_include_the_equivalent_ones():
     everything = mutants()
     assert len({name for mutant in everything for name in mutant.patterns}) > 20
     for mutant in everything[::100]:
@@ -54,7 +54,7 @@ def test_every_pattern_has_mutants_that_compile_and_equivalent_ones_are_among_th
 def test_vote_that_is_not_on_disk_is_noticed():
     place = "raft.Voter.on_request_vote: await self.sync_vote() -> pass"
     (mutant,) = (each for each in mutants() if each.place == place)
-    assert noticed(Hunt(mutant, seeds=40, schedules=0))
+    assert first_detection(MutationJob(mutant, seeds=40, schedules=0))
 
 
 @pytest.mark.parametrize(
@@ -72,5 +72,5 @@ def test_schedule_kills_generated_mutants(schedule, role, step, operator):
     chosen = [change for change in changes(source) if (change.step, change.operator) == (step, operator)]
     assert chosen
     for change in chosen:
-        with replaced(pattern, made_of(pattern, {module: change.applied(source)})):
+        with replaced(pattern, build_pattern(pattern, {module: change.applied(source)})):
             assert run_trial(trial).verdict == "fail", change

@@ -21,8 +21,8 @@ from tests.patterns.test_fault_matrix import place_of
 
 ROW = re.compile(r"\| `([\w.-]+)` \| `([\w/-]+)` \| (?:`([\w-]+) ([^`]+)`|([^|`]+)) \| ([\w, -]+) \|")
 ROWS = [match.groups() for match in ROW.finditer(PAGE.read_text(encoding="utf-8").partition(HEADING)[2])]
-FIRST_OPERATION = 0.01
-"""Seconds into the load."""
+FIRST_OPERATION_S = 0.01
+"""When the explore experiments send their first operation."""
 
 
 @cache
@@ -38,8 +38,8 @@ def test_every_variant_and_mutant_of_the_transactions_has_a_row():
 
 @pytest.mark.parametrize("experiment", [each for pattern in PATTERNS for each in explored_files(pattern)])
 def test_delayed_messages_arrive_before_the_run_ends(experiment):
-    of, _, timing = prepared(text_of(experiment))
-    assert timing.late < of.duration - FIRST_OPERATION
+    loaded, _, timing = prepared(text_of(experiment))
+    assert timing.late < loaded.duration - FIRST_OPERATION_S
 
 
 @pytest.mark.thorough
