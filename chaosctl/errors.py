@@ -101,6 +101,15 @@ BUG = "This is a bug in chaosctl: "
 REFUSED = "chaosctl cannot go on: "
 """Prefix of that line if the cause is the machine, such as a full disk, and not the pattern."""
 
+NODE_EXIT = "chaosctl node: "
+"""Prefix of that line if a built-in node kills itself, for example after a failed sync."""
+
+ADAPTER_EXIT = "chaosctl: "
+"""Prefix of that line if an adapter gives up, for example because its service never became ready."""
+
+SERVICE_EXIT = "chaosctl adapter: "
+"""Prefix of that line if an adapter only follows its service. The cause is then in the service's own output."""
+
 MAX_MESSAGE_CHARS = 100
 """Longer exception messages are truncated to leave room for the file and line."""
 

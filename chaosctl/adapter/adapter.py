@@ -25,7 +25,7 @@ import msgspec
 
 from chaosctl.adapter.driver import FILE, Instructions, SystemDriver
 from chaosctl.adapter.query import QueryRequest
-from chaosctl.errors import REFUSED
+from chaosctl.errors import ADAPTER_EXIT, REFUSED, SERVICE_EXIT
 from chaosctl.events import TERMINATED
 from chaosctl.linux.namespaces import enter
 from chaosctl.linux.power_cut import DISK, restore_power, sync_disk
@@ -86,7 +86,7 @@ def main() -> None:
             threading.Thread(target=_terminate, args=(programs, output.report), daemon=True).start()
         elif message["body"]["type"] == "exit":
             threads.shutdown()
-            _exit("the service ended after SIGTERM", status=0)
+            _exit("the service ended after SIGTERM", status=0, prefix=SERVICE_EXIT)
     _exit("the runner has gone")
 
 
@@ -151,7 +151,8 @@ def _watch(service: subprocess.Popen[bytes], stopping: threading.Event) -> None:
     if stopping.is_set():
         return
     how = f"by signal {-status}" if status < 0 else f"with status {status}"
-    _exit(f"the service ended {how}" + ("; it must stay in the foreground" if status == 0 else ""), max(status, 1))
+    advice = "; it must stay in the foreground" if status == 0 else ""
+    _exit(f"the service ended {how}{advice}", max(status, 1), prefix=SERVICE_EXIT)
 
 
 def _terminate(programs: list[subprocess.Popen[bytes]], report: Callable[[str], None]) -> None:
@@ -239,7 +240,7 @@ def _abort(why: str) -> NoReturn:
     _exit(why, prefix=REFUSED)
 
 
-def _exit(why: str, status: int = 1, prefix: str = "chaosctl: ") -> NoReturn:
+def _exit(why: str, status: int = 1, prefix: str = ADAPTER_EXIT) -> NoReturn:
     """Kill all processes of the service, print the reason, and exit."""
     _exit_lock.acquire()  # Never released, so that no other thread reports the exits that this one causes.
     _kill_descendants()

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.events import runner_events
+from chaosctl.history.event_types.runner import Exited
+from chaosctl.history.events import events_of
 from chaosctl.history.findings import Findings
 from chaosctl.history.folder import StoredRun, below, last_lines
 from chaosctl.reports.run_summary import value_of
@@ -57,7 +58,7 @@ def _broadcast_storm(run: StoredRun) -> Iterator[str]:
 def _stderr_of_suspects(run: StoredRun, verdict: Findings) -> Iterator[str]:
     """Quote the last error of each node that appears in the evidence or exited on its own."""
     suspects = {evidence.node for check in verdict.checks.values() for evidence in check.evidence}
-    suspects |= {event.node for event in runner_events(run.recording, "exited") if not event.fields.get("expected")}
+    suspects |= {event.node for event in events_of(run.recording, Exited) if not event.expected}
     for node in run.recording.info.nodes:
         if node in suspects and (line := _last_error(run, node)):
             yield f"{node} wrote to stderr: {line}"

@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.history.calls import Call
-from chaosctl.history.events import runner_events
+from chaosctl.history.event_types.runner import NotTried, StepEnded
+from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
 from chaosctl.metrics.demand import demand_of
 from chaosctl.text import printable
@@ -28,7 +29,7 @@ HEADINGS = StepRow("fault", "at", "clients saw", "afterwards")
 
 def step_rows(recording: Recording) -> Iterator[StepRow]:
     """Yield a row for each fault that had an effect."""
-    ends = {str(event.fields.get("fault")): event for event in runner_events(recording, "step_ended")}
+    ends = {event.fault: event for event in events_of(recording, StepEnded)}
     if not ends:
         return
     demand, ineffective = demand_of(recording), _without_traffic(recording)
@@ -39,7 +40,7 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
         calls = [call for call in demand.calls if fault.start_ns <= demand.charged_at(call) < end.time]
         counts = Counter(map(_result, calls))
         results = [f"{counts[word]} {word}" for word in RESULTS if counts[word]]
-        recovery = "recovered within" if end.fields.get("has_recovered") else "not recovered after"
+        recovery = "recovered within" if end.has_recovered else "not recovered after"
         yield StepRow(
             printable(fault.row.name),
             f"{fault.start_ns / 1e9:.1f} s",
@@ -51,14 +52,14 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
 def not_tried(recording: Recording) -> Iterator[str]:
     """Yield a sentence for each reason why faults or operations were left out."""
     faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
-    for event in runner_events(recording, "not_tried"):
-        faults_by_reason[str(event.fields.get("why"))].append(str(event.fields.get("fault")))
+    for event in events_of(recording, NotTried):
+        faults_by_reason[event.why].append(event.fault)
     for name in _without_traffic(recording):
         faults_by_reason["chaosctl saw no traffic between these nodes"].append(name)
     for why, faults in faults_by_reason.items():
         yield printable(f"Not tried: {', '.join(faults)} ({why.removesuffix('.')}).")
-    if steps := runner_events(recording, "step_ended"):
-        for f in steps[0].fields.get("held_back", ()):
+    if steps := events_of(recording, StepEnded):
+        for f in steps[0].held_back:
             yield printable(f"Not tried: {f} during faults. Availability there is that of the other operations.")
 
 

@@ -5,6 +5,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from chaosctl.history.event_types.runner import Problem
+from chaosctl.history.events import events_of
 from chaosctl.history.findings import ThresholdResult
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.measurements import Measured, MeasuredValue, RunMetrics
@@ -157,12 +159,10 @@ def _problem_counts(counts: object) -> str:
 def _first_of_each_problem(run: StoredRun) -> list[str]:
     """Return, for each node and problem, when it was first seen, with the reason and the line."""
     first: dict[tuple[str, str], str] = {}
-    for event in run.recording.events:
-        if event.fields.get("problem") and (event.node, event.event) not in first:
-            details = [event.fields[key] for key in ("why", "line", "said") if event.fields.get(key)]
-            if details:
-                text = ": ".join([event.event, *map(str, details)])
-                first[event.node, event.event] = f"{event.node} at {time_text(event.time)}: {text}"
+    for problem in events_of(run.recording, *Problem.subtypes().values()):
+        if details := [detail for detail in (problem.why, problem.line) if detail]:
+            text = ": ".join([problem.name, *details])
+            first.setdefault((problem.node, problem.name), f"{problem.node} at {time_text(problem.time)}: {text}")
     return list(first.values())
 
 

@@ -12,10 +12,11 @@ import msgspec
 
 from chaosctl.errors import RunError
 from chaosctl.experiment.model import Experiment
-from chaosctl.history.effects import Attempt, Contract, Ending, FinalReading, Reading, Trace, trace_ids
+from chaosctl.history.effects import Attempt, Contract, EffectsRead, Ending, FinalReading, Reading, Trace, trace_ids
+from chaosctl.history.event_types.runner import Died
 from chaosctl.history.records import Operation, Unserved
 from chaosctl.network.network import Network
-from chaosctl.node.messages import RUNNER, ErrorCode, error_name
+from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
@@ -56,7 +57,7 @@ class Application:
                 await self._succeed_once(operation, f"system.services.{name}.operations.{operation}")
         timeout_ns = max(self._timeout_ns, self._deadline_ns)
         if problem := await self._wait_for_outcomes(0, timeout_ns):
-            exited = [node for node in self.plan.nodes if self.journal.problems[node, "died"]]
+            exited = [node for node in self.plan.nodes if self.journal.problems[node, Died.event_name()]]
             advice = f"{exited[0]} exited: see its stderr.log." if exited else "Check the queries and the logs."
             raise RunError(f"effects were missing after {timeout_ns / 1e9:g} s without any fault: {problem} {advice}")
         if error := (await self.queries.read()).error:
@@ -81,7 +82,7 @@ class Application:
                 break
             await self.clock.sleep(READ_INTERVAL_NS)
         final = FinalReading(self._contracts, reading, ending, since_ns, asked_ns)
-        self.journal.event(RUNNER, "effects_read", final=msgspec.to_builtins(final))
+        self.journal.event(EffectsRead, final=final)
         for name, service in self._services.items():
             if service.kind and name not in self.network.connected:
                 why = f"No program connected to {name}, so its faults tested nothing. Pass its address, or remove it."

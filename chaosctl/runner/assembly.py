@@ -7,6 +7,7 @@ cannot be constructor arguments, so `_connect` sets them last.
 from functools import partial
 
 from chaosctl.faults.schedule import Schedule
+from chaosctl.history.event_types.runner import MalformedAnswer
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.records import FaultRow, Operation
 from chaosctl.network.network import Network
@@ -164,4 +165,4 @@ class _ClientWire:
         if self.preflight is not None and row.type != "invoke":
             self.preflight.last = row
         if row.error and row.error[0] == "malformed":
-            self._journal.problem(row.node, "malformed-answer", f=row.f, why=str(row.error[1]))
+            self._journal.event(MalformedAnswer, node=row.node, f=row.f, why=str(row.error[1]))

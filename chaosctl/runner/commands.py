@@ -8,7 +8,7 @@ import subprocess
 import sys
 from typing import NamedTuple
 
-from chaosctl.node.messages import RUNNER
+from chaosctl.history.event_types.runner import CommandFailed
 from chaosctl.runner.journal import Journal
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from chaosctl.runner._command_process import main; main()"
@@ -60,7 +60,7 @@ class Commands:
                 failures = "a command of a fault does not end"
             process.stdout.close()
             for why in failures.splitlines():
-                self._journal.problem(RUNNER, "command-failed", why=why)
+                self._journal.event(CommandFailed, why=why)
         self._running.clear()
 
 

@@ -36,6 +36,9 @@ GOSSIP_ROUNDS = 3
 MAX_SETTLE_NS = 10_000_000_000
 """Maelstrom's settle time. Nodes that gossip more slowly need `settle` in the experiment file."""
 
+MAX_QUOTED_CHARS = 60
+"""How much of a malformed line is quoted if the system does not start."""
+
 MAX_NAMES_SHOWN = 3
 
 
@@ -182,11 +185,11 @@ class Conductor:
         return "the system did not start: " + "; ".join(reasons)
 
     def _stdout_hint(self, node: str) -> str:
-        malformed = self.journal.first_malformed_line(node)
+        malformed = self.journal.first_malformed_lines.get(node)
         if malformed is None:
             return ""
-        line, why = malformed
-        advice = why if line.startswith("{") else "write log lines to stderr"
+        line = malformed.line[:MAX_QUOTED_CHARS]
+        advice = malformed.why if line.startswith("{") else "write log lines to stderr"
         return f", and wrote {line!r} to stdout, which is not a message: {advice}"
 
 

@@ -5,8 +5,11 @@ Time 0 is when every node has answered init or timed out. Earlier rows are buffe
 
 from collections import Counter
 from collections.abc import Callable
-from typing import Any
+from typing import ParamSpec
 
+import msgspec
+
+from chaosctl.history.event_types.runner import PastNetwork, Problem, RunnerEvent
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
@@ -18,8 +21,7 @@ MAX_EARLY_ROWS = 100_000
 MAX_RECORDED_PROBLEMS = 3
 """Per node and kind of problem. Further ones are only counted."""
 
-MAX_QUOTED_CHARS = 60
-"""How much of a malformed line is quoted if the system does not start."""
+P = ParamSpec("P")
 
 
 class Journal:
@@ -33,6 +35,8 @@ class Journal:
         self.is_history_closed = False
         self.problems: Counter[tuple[str, str]] = Counter()
         """Counts by node and kind of problem."""
+        self.first_malformed_lines: dict[str, Problem] = {}
+        """By node, from before time 0. Such a line often explains why a node did not start."""
         self.message: Callable[[MessageRow], None] = self._buffer
         """Records a message row. This is the hot path, so `begin` rebinds it to the recorder's own method."""
         self._early: list[Event | MessageRow] = []
@@ -63,11 +67,25 @@ class Journal:
         self.is_history_closed = True
         self.message = lambda _row: None
 
-    def event(self, node: str, event: str, role: str = RUNNER, **fields: Any) -> Event:
-        """Record an event that the runner itself saw, and return it."""
-        row = Event(time=self.now_ns(), node=node, event=event, role=role, fields=fields)
-        self.record(row)
-        return row
+    def event(self, kind: Callable[P, RunnerEvent], /, *args: P.args, **fields: P.kwargs) -> None:
+        """Record an event that the runner itself saw: `journal.event(Ready, node="n1", incarnation=0)`.
+
+        The keywords are checked against the type. The row holds those that are given and not None.
+        Every `Problem` is counted, but only the first few per node and kind are recorded.
+        """
+        assert not args, "fields are given by keyword"
+        event = kind(*args, **fields)
+        name = event.event_name()
+        given = {key: value for key, value in fields.items() if key != "node" and value is not None}
+        row_fields = msgspec.to_builtins(given)
+        if isinstance(event, Problem):
+            self.problems[event.node, name] += 1
+            if self.problems[event.node, name] > MAX_RECORDED_PROBLEMS:
+                return
+            row_fields = {"problem": True, **row_fields}
+            if event.line and self.zero_ns is None:
+                self.first_malformed_lines.setdefault(event.node, event)
+        self.record(Event(time=self.now_ns(), node=event.node, event=name, role=RUNNER, fields=row_fields))
 
     def record(self, row: Event) -> None:
         """Record an event that is already stamped with `now_ns()`."""
@@ -88,22 +106,9 @@ class Journal:
         self.recorder.fault(row)
         self.recorder.flush()
 
-    def problem(self, node: str, problem: str, **fields: Any) -> None:
-        """Count a problem of a node, and record the first few as events."""
-        self.problems[node, problem] += 1
-        if self.problems[node, problem] <= MAX_RECORDED_PROBLEMS:
-            self.event(node, problem, problem=True, **fields)
-
     def reached_past_network(self, node: str, why: str) -> None:
         """Record that a peer connected to this node directly, out of reach of network faults."""
-        self.problem(node, "past-network", why=why)
-
-    def first_malformed_line(self, node: str) -> tuple[str, str] | None:
-        """Return the first non-message that a node wrote before time 0, and why it was rejected."""
-        for row in self._early:
-            if isinstance(row, Event) and row.node == node and "line" in row.fields:
-                return str(row.fields["line"])[:MAX_QUOTED_CHARS], str(row.fields.get("why"))
-        return None
+        self.event(PastNetwork, node=node, why=why)
 
     def _buffer(self, row: Event | MessageRow) -> None:
         if len(self._early) < MAX_EARLY_ROWS:

@@ -3,7 +3,7 @@
 `verdict/machine.py` reads these events.
 """
 
-from chaosctl.node.messages import RUNNER
+from chaosctl.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
 from chaosctl.runtimes.delays import MAX_LATENESS_RATIO, slowdown_for
@@ -42,25 +42,25 @@ class Lateness:
         shortest, timeout = self._plan.shortest_delay, self._plan.shortest_timeout
         limit_s, key = timeout if delay.longest_ns > timeout.seconds * 1e9 else shortest
         if delay.longest_ns > limit_s * 1e9:
+            zero_ns = self._journal.zero_ns or 0
             self._journal.event(
-                RUNNER,
-                "machine_busy",
+                MachineBusy,
                 process=delay.process,
                 delay_ns=delay.longest_ns,
                 timeout_ns=round(limit_s * 1e9),
                 timeout_key=key,
-                delays=[[at - (self._journal.zero_ns or 0), ns] for at, ns in delay.per_window if ns > limit_s * 1e9],
+                delays=tuple((at_ns - zero_ns, ns) for at_ns, ns in delay.per_window if ns > limit_s * 1e9),
                 slowdown_needed=self._slowdown_needed(delay.longest_ns, shortest.seconds),
             )
         late_ns = delay.mean_ns + self._sync_delay_ns / max(1, message_count)
         if late_ns > MAX_LATENESS_RATIO * self._plan.latency * 1e9:
             needed = self._slowdown_needed(late_ns, MAX_LATENESS_RATIO * self._plan.latency)
-            self._journal.event(RUNNER, "messages_late", mean_ns=round(late_ns), slowdown_needed=needed)
+            self._journal.event(MessagesLate, mean_ns=round(late_ns), slowdown_needed=needed)
 
     def record_lag(self, tally: Tally) -> None:
         """Record an event if chaosctl itself sent too many operations late."""
         if tally.lagged > MAX_LAGGED_SHARE * tally.invoked:
-            self._journal.event(RUNNER, "rate_not_kept", late=tally.lagged, due=tally.invoked, lag_ns=tally.max_lag_ns)
+            self._journal.event(RateNotKept, late=tally.lagged, due=tally.invoked, lag_ns=tally.max_lag_ns)
 
     def _slowdown_needed(self, delay_ns: float, limit_s: float) -> float:
         """Return the slowdown that would have kept a delay below the limit, or 0 if none helps."""

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from chaosctl.faults.schedule import Schedule
+from chaosctl.history.event_types.runner import MalformedLine, NodeProblem, PointReached, Synced
 from chaosctl.history.records import Event
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.runner.journal import Journal
@@ -18,7 +19,7 @@ from chaosctl.runner.script import Script
 MAX_QUOTED_BYTES = 200
 
 
-class Emitted(msgspec.Struct, tag_field="type", tag="event"):
+class EventReport(msgspec.Struct, tag_field="type", tag="event"):
     """A node emitted an event. `id` is node, incarnation and sequence number, such as "n1/0/17"."""
 
     event: str = ""
@@ -27,7 +28,7 @@ class Emitted(msgspec.Struct, tag_field="type", tag="event"):
     fields: dict[str, Any] = {}
 
 
-class Synced(msgspec.Struct, tag_field="type", tag="synced"):
+class SyncReport(msgspec.Struct, tag_field="type", tag="synced"):
     """A node synced its disk. `late_ns` is how much longer that took than configured."""
 
     writes: int | None = None
@@ -35,7 +36,7 @@ class Synced(msgspec.Struct, tag_field="type", tag="synced"):
     late_ns: int = 0
 
 
-class PointReached(msgspec.Struct, tag_field="type", tag="point_reached"):
+class PointReport(msgspec.Struct, tag_field="type", tag="point_reached"):
     """A node reached a named point for the nth time."""
 
     point: str = ""
@@ -45,13 +46,13 @@ class PointReached(msgspec.Struct, tag_field="type", tag="point_reached"):
     """If a trigger for any point fired, the number of points that it counted; otherwise 0."""
 
 
-class Problem(msgspec.Struct, tag_field="type", tag="problem"):
+class ProblemReport(msgspec.Struct, tag_field="type", tag="problem"):
     """A node hit an error that no fault explains."""
 
     what: str = ""
 
 
-_decode_report = msgspec.json.Decoder(Emitted | Synced | PointReached | Problem).decode
+_decode_report = msgspec.json.Decoder(EventReport | SyncReport | PointReport | ProblemReport).decode
 
 
 class NodeListener:
@@ -81,22 +82,22 @@ class NodeListener:
         try:
             report = _decode_report(body)
         except msgspec.MsgspecError:
-            self._journal.problem(
-                node, "malformed-line", line=bytes(body)[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
+            self._journal.event(
+                MalformedLine, node=node, line=bytes(body)[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
             )
             return
         match report:
-            case Emitted():
+            case EventReport():
                 self._on_event(node, report)
-            case Synced():
-                self._journal.event(node, "synced", writes=report.writes, duration_ns=report.duration_ns)
+            case SyncReport():
+                self._journal.event(Synced, node=node, writes=report.writes, duration_ns=report.duration_ns)
                 self._lateness.saw_sync(report.late_ns)
-            case PointReached():
+            case PointReport():
                 self._on_point(node, report)
-            case Problem():
-                self._journal.problem(node, "node-problem", why=report.what)
+            case ProblemReport():
+                self._journal.event(NodeProblem, node=node, why=report.what)
 
-    def _on_event(self, node: str, report: Emitted) -> None:
+    def _on_event(self, node: str, report: EventReport) -> None:
         event = Event(
             time=self._journal.now_ns(),
             node=node,
@@ -112,9 +113,9 @@ class NodeListener:
         if self._script.waiting:
             self._script.saw_event(event)
 
-    def _on_point(self, node: str, report: PointReached) -> None:
+    def _on_point(self, node: str, report: PointReport) -> None:
         point, nth = report.point, report.nth
-        self._journal.event(node, "point_reached", point=point, nth=nth)
+        self._journal.event(PointReached, node=node, point=point, nth=nth)
         member = self._members.members[node]
         member.points_seen[point] = nth
         if report.armed:  # This trigger fires once, so do not arm it again after a restart.

@@ -17,6 +17,7 @@ import trio
 
 from chaosctl.errors import BUG, REFUSED, RunError
 from chaosctl.events import TERMINATED
+from chaosctl.history.event_types.runner import Died, Exited, Killed, NoInitOk, Ready, Started, Unread
 from chaosctl.history.records import Event
 from chaosctl.linux.power_cut import cut_power
 from chaosctl.node.host import ArmedPoint, Settings
@@ -135,7 +136,7 @@ class Members:
             lose_tail=lost,
         )
         member.started_ns = self._runtime.now_ns()
-        self._journal.event(name, "started", incarnation=member.incarnation, wiped=wipe, lost_syncs=lost)
+        self._journal.event(Started, node=name, incarnation=member.incarnation, wiped=wipe, lost_syncs=lost)
         command, is_service = self._launch.command, self._launch.is_service
         self._runtime.start(Launch(name, member.incarnation, command, settings, wipe, leaves_group=is_service))
         self._request(name, {"type": "init", "node_id": name, "node_ids": list(self.names)}, INIT_MSG_ID)
@@ -153,7 +154,7 @@ class Members:
         elif message_type == "init_ok" or (greeting is not None and in_reply_to == GREETING_MSG_ID):
             member.state = "up"
             self.not_ready.pop(name, None)
-            self._journal.event(name, "ready", incarnation=member.incarnation)
+            self._journal.event(Ready, node=name, incarnation=member.incarnation)
             self._readiness_changed.set()
 
     def are_settled(self) -> bool:
@@ -291,10 +292,10 @@ class Members:
         is_disk_failure = member.is_exit_expected and status == -signal.SIGKILL and not member.is_exiting
         expected = member.is_exiting or is_disk_failure
         if unread := self._runtime.inbox_left(name):
-            self._journal.event(name, "unread", count=unread)
+            self._journal.event(Unread, node=name, count=unread)
         was_starting = member.state == "starting"
         if expected:
-            self._journal.event(name, "exited", incarnation=incarnation, status=status, expected=True)
+            self._journal.event(Exited, node=name, incarnation=incarnation, status=status, expected=True)
         else:
             self._record_unexpected_exit(member, status)
         self._went_down(member)
@@ -311,7 +312,7 @@ class Members:
             self._kill(member)
 
     def _kill(self, member: Member) -> None:
-        self._journal.event(member.name, "killed", incarnation=member.incarnation)
+        self._journal.event(Killed, node=member.name, incarnation=member.incarnation)
         self._went_down(member)
         member.is_exiting = True
         self._runtime.kill(member.name)
@@ -319,10 +320,16 @@ class Members:
     def _record_unexpected_exit(self, member: Member, status: int) -> None:
         """Record an exit with its likely cause. Raises RunError if the node refused to run."""
         name = member.name
-        cause: dict[str, Any] = {"was_starting": member.state == "starting", "error": self._error_of(name)}
-        if bug := self._last_line(name, BUG):
-            cause["bug"] = bug
-        self._journal.event(name, "exited", incarnation=member.incarnation, status=status, expected=False, **cause)
+        self._journal.event(
+            Exited,
+            node=name,
+            incarnation=member.incarnation,
+            status=status,
+            expected=False,
+            was_starting=member.state == "starting",
+            error=self._runtime.stderr_excerpt(name).cause,
+            bug=self._last_line(name, BUG) or None,
+        )
         if refusal := self._last_line(name, REFUSED):
             raise RunError(f"{name} ended: {refusal}")
 
@@ -331,7 +338,7 @@ class Members:
         self._has_lost_node = not self._launch.restarts_by_itself
         when = " before it answered init" if was_starting else ""
         why = f"ended{when} ({_status_text(status)}){self._stderr_summary(member.name)}"
-        self._journal.problem(member.name, "died", status=status, why=why)
+        self._journal.event(Died, node=member.name, status=status, why=why)
         if was_starting:
             self.not_ready[member.name] = f"ended before answering init ({_status_text(status)})"
         elif not self._launch.restarts_by_itself:
@@ -376,34 +383,23 @@ class Members:
         asked = "init, or the topology," if self._launch.greeting(member.name) else "init"
         self.not_ready[member.name] = f"did not answer {asked} {how_long}"
         why = f"no answer {how_long}{self._stderr_summary(member.name)}"
-        self._journal.problem(member.name, "no-init-ok", incarnation=member.incarnation, why=why)
-
-    def _error_of(self, name: str) -> str:
-        """Return the line of a node's stderr that most likely says why it ended."""
-        match self._runtime.stderr_edges(name):
-            case [_, cause, _] | [cause]:
-                return cause
-            case _:
-                return ""
+        self._journal.event(NoInitOk, node=member.name, incarnation=member.incarnation, why=why)
 
     def _last_line(self, name: str, prefix: str) -> str:
         """Return the rest of a pattern's or adapter's last stderr line, if it starts with `prefix`."""
         is_ours = not self.is_external or self._launch.is_service
-        edges = self._runtime.stderr_edges(name)
-        last = edges[-1] if edges else ""
+        last = self._runtime.stderr_excerpt(name).last
         return last.removeprefix(prefix) if is_ours and last.startswith(prefix) else ""
 
     def _stderr_summary(self, name: str) -> str:
         """Return a clause that quotes the first and last stderr line, or "" if there is no output."""
         if bug := self._last_line(name, BUG):
             return f" by a bug in chaosctl: {bug}"
-        match self._runtime.stderr_edges(name):
-            case [first, _, last]:
-                return f"; its stderr begins with {first!r} and ends with {last!r}"
-            case [first]:
-                return f"; its stderr begins with {first!r}"
-            case _:
-                return ""
+        stderr = self._runtime.stderr_excerpt(name)
+        if not stderr.first:
+            return ""
+        ending = f" and ends with {stderr.last!r}" if stderr.last != stderr.first else ""
+        return f"; its stderr begins with {stderr.first!r}{ending}"
 
 
 def _status_text(status: int) -> str:

@@ -2,10 +2,8 @@
 
 from collections.abc import Awaitable, Callable
 
-import msgspec
-
+from chaosctl.history.event_types.runner import NotRecovered, RecoveredLate
 from chaosctl.history.records import Unserved
-from chaosctl.node.messages import RUNNER
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.members import Members
 
@@ -34,8 +32,7 @@ class RecoveryTimer:
         unserved = await wait(timeout_ns)
         if unserved:
             self._has_given_up = True
-            rows = msgspec.to_builtins(unserved)
-            self._journal.event(RUNNER, "not_recovered", since_ns=since_ns, timeout_ns=timeout_ns, unserved=rows)
+            self._journal.event(NotRecovered, since_ns=since_ns, timeout_ns=timeout_ns, unserved=unserved)
         elif (waited_ns := self._journal.now_ns() - since_ns) >= MIN_REPORTED_WAIT_NS:
-            self._journal.event(RUNNER, "recovered_late", waited_ns=waited_ns)
+            self._journal.event(RecoveredLate, waited_ns=waited_ns)
         return not unserved and not self._members.is_any_gone()

@@ -12,6 +12,16 @@ from typing import Any, Protocol
 
 import msgspec
 
+from chaosctl.history.event_types.runner import (
+    ForeignSource,
+    InboxFull,
+    MalformedAnswer,
+    MalformedLine,
+    NeverAsked,
+    Problem,
+    UnknownDestination,
+    UnknownSource,
+)
 from chaosctl.history.records import MessageRow
 from chaosctl.network.network import Delivery, Effect, Message, Network
 from chaosctl.node.messages import RUNNER
@@ -20,9 +30,6 @@ from chaosctl.runner.maelstrom_services import Service
 from chaosctl.runner.members import INIT_CLIENT, Members
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
-
-NEVER_ASKED = "never-asked"
-"""The reason for dropping an answer whose `in_reply_to` matches no request."""
 
 MAX_QUOTED_BYTES = 200
 """How much of a malformed line is recorded."""
@@ -92,12 +99,12 @@ class Router:
     def node_wrote(self, node: str, line: bytes) -> None:
         """Route a line from a node's stdout. An invalid line is recorded as a problem of the node."""
         if self._members.is_external and _is_too_deep(line):
-            self._report(node, "malformed-line", line, f"lists and objects more than {MAX_JSON_DEPTH} levels deep")
+            self._report(node, MalformedLine, line, f"lists and objects more than {MAX_JSON_DEPTH} levels deep")
             return
         try:
             envelope = _decode_envelope(line)
         except msgspec.MsgspecError as error:
-            self._report(node, "malformed-line", line, str(error))
+            self._report(node, MalformedLine, line, str(error))
             return
         if envelope.dest == RUNNER:
             if self.listener is not None:
@@ -107,15 +114,15 @@ class Router:
             header = _decode_header(envelope.body)
         except msgspec.MsgspecError as error:
             is_answer = self._is_client(envelope.dest) and bytes(envelope.body).startswith(b"{")
-            self._report(node, "malformed-answer" if is_answer else "malformed-line", line, str(error))
+            self._report(node, MalformedAnswer if is_answer else MalformedLine, line, str(error))
             return
         if envelope.src != node:
             self._report_wrong_source(node, envelope.src, line)
         self._route(node, envelope, header, line)
 
-    def node_garbled(self, node: str, why: str, line: bytes) -> None:
+    def node_garbled(self, node: str, problem: type[Problem], line: bytes) -> None:
         """Record output that was not a complete line."""
-        self._report(node, why, line, "the line is incomplete")
+        self._report(node, problem, line, "the line is incomplete")
 
     def client_sent(self, client: str, dest: str, body: dict[str, Any]) -> None:
         raw = _encode(body)
@@ -148,7 +155,7 @@ class Router:
         elif self._is_client(envelope.dest):
             self._send(node, envelope, header, line)
         else:
-            self._report(node, "unknown-destination", line, f"there is no node or client {envelope.dest!r}")
+            self._report(node, UnknownDestination, line, f"there is no node or client {envelope.dest!r}")
 
     def _note_silence(self, node: str) -> None:
         now_ns = self._runtime.now_ns()
@@ -158,10 +165,10 @@ class Router:
     def _report_wrong_source(self, node: str, name: str, line: bytes) -> None:
         """Record a `src` that is not the sender. A known name is only a remark, since the node may be forwarding."""
         if self.home(name) is None and name not in self.services:
-            self._report(node, "unknown-source", line, f"there is no node or client {name!r}")
+            self._report(node, UnknownSource, line, f"there is no node or client {name!r}")
         elif self._members.is_external:
             self._report(
-                node, "foreign-source", line, f"src is {name}. This is correct only if the node forwards a message"
+                node, ForeignSource, line, f"src is {name}. This is correct only if the node forwards a message"
             )
 
     def _send(self, process: str, envelope: Envelope, header: Header, line: bytes) -> None:
@@ -238,7 +245,7 @@ class Router:
                 return "dest-dead"
             if self._runtime.deliver(dest, line):
                 return ""
-            self._journal.problem(dest, "inbox-full")
+            self._journal.event(InboxFull, node=dest)
             return "inbox-full"
         if dest in self.services:
             return self._serve(message, line)
@@ -254,10 +261,10 @@ class Router:
                 return ""
             if self.clients.has_asked(client, _decode_header(envelope.body).in_reply_to):
                 return "late"
-            self._report(node, NEVER_ASKED, line, f"{client} sent no request with this msg_id")
-            return NEVER_ASKED
+            self._report(node, NeverAsked, line, f"{client} sent no request with this msg_id")
+            return "never-asked"
         except msgspec.MsgspecError as error:
-            self._report(node, "malformed-answer", line, str(error))
+            self._report(node, MalformedAnswer, line, str(error))
             return "malformed"
 
     def _serve(self, message: Message, line: bytes) -> str:
@@ -268,7 +275,7 @@ class Router:
         try:
             request = _decode_body(envelope.body)
         except msgspec.MsgspecError as error:
-            self._report(message.process, "malformed-line", line, str(error))
+            self._report(message.process, MalformedLine, line, str(error))
             return "malformed"
         msg_id = request.get("msg_id")
         reply = self.services[service].answer(envelope.src, request)
@@ -287,9 +294,9 @@ class Router:
     def _is_client(self, name: str) -> bool:
         return self.clients is not None and self.clients.of(name) is not None
 
-    def _report(self, node: str, problem: str, line: bytes, why: str) -> None:
+    def _report(self, node: str, problem: type[Problem], line: bytes, why: str) -> None:
         shown = line[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
-        self._journal.problem(node, problem, line=shown, why=why)
+        self._journal.event(problem, node=node, line=shown, why=why)
 
 
 def _apply_changes(line: bytes, delivery: Delivery) -> bytes:

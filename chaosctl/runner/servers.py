@@ -8,7 +8,6 @@ import secrets
 from collections.abc import Collection
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import trio
@@ -16,6 +15,7 @@ import trio
 from chaosctl.backends.launch import is_serving, server
 from chaosctl.backends.redis_server import PROMISES
 from chaosctl.errors import RunError
+from chaosctl.history.event_types.runner import ServerExited, ServerKilled, ServerStarted
 from chaosctl.linux import small_disk
 from chaosctl.linux.users import copy_owned
 from chaosctl.node.host import Settings
@@ -122,7 +122,7 @@ class Servers:
         state.should_run = False
         if state.is_running:
             state.was_killed = True
-            self._record(state, "server_killed")
+            self._journal.event(ServerKilled, node=state.node, server=name, incarnation=state.incarnation)
             self._runtime.kill(name)
 
     def restart(self, name: str) -> None:
@@ -156,7 +156,14 @@ class Servers:
         uptime_ns = self._runtime.now_ns() - state.started_ns
         is_retry = incarnation > 0 and uptime_ns < MAX_FAILED_START_NS
         is_expected = not state.should_run or state.was_killed or state.is_full or is_retry
-        self._record(state, "server_exited", status=status, expected=is_expected)
+        self._journal.event(
+            ServerExited,
+            node=state.node,
+            server=name,
+            incarnation=state.incarnation,
+            status=status,
+            expected=is_expected,
+        )
         state.was_killed = False
         if state.should_run:
             self._runtime.call_at(self._runtime.now_ns() + RETRY_NS, partial(self._start_if_gone, name))
@@ -172,8 +179,10 @@ class Servers:
         state.is_running, state.started_ns = True, self._runtime.now_ns()
         settings = Settings(directory=str(state.folder))
         (command,) = state.server.start()
-        promise = {"promise": PROMISES[state.server.options.sync]} if name == MESSAGE_BROKER else {}
-        self._record(state, "server_started", kind=state.kind, **promise)
+        promise = PROMISES[state.server.options.sync] if name == MESSAGE_BROKER else ""
+        self._journal.event(
+            ServerStarted, node=state.node, server=name, incarnation=state.incarnation, kind=state.kind, promise=promise
+        )
         self._runtime.start(Launch(name, state.incarnation, tuple(command), settings, leaves_group=True))
 
     async def _wait_until_ready(self, name: str) -> None:
@@ -182,9 +191,6 @@ class Servers:
             if not state.is_running:
                 raise RunError(f"{name} exited before it was ready. See {state.folder.parent / 'stderr.log'}")
             await trio.sleep(POLL_S)
-
-    def _record(self, state: ServerState, event: str, **fields: Any) -> None:
-        self._journal.event(state.node, event, server=state.name, incarnation=state.incarnation, **fields)
 
 
 def _create_data(state: ServerState, template: Path | None) -> None:

@@ -24,8 +24,8 @@ from chaosctl.experiment.fault_validation import POWER_CUT
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.plan import fault_names
 from chaosctl.faults.schedule import Schedule
+from chaosctl.history.event_types.runner import NotTried, StepEnded
 from chaosctl.history.records import Unserved
-from chaosctl.node.messages import RUNNER
 from chaosctl.runner.application import Application
 from chaosctl.runner.clock import POLL_NS, RunClock
 from chaosctl.runner.journal import Journal
@@ -132,8 +132,8 @@ class Steps(msgspec.Struct):
         if has_recovered and self.application is not None:
             has_recovered = await self.timer.run(partial(self.application.wait_for_new_effects, ended_ns))
         workload.is_holding, clients.is_shed = False, None
-        held_back = sorted(workload.held_back)
-        self.journal.event(RUNNER, "step_ended", fault=fault.name, has_recovered=has_recovered, held_back=held_back)
+        held_back = tuple(sorted(workload.held_back))
+        self.journal.event(StepEnded, fault=fault.name, has_recovered=has_recovered, held_back=held_back)
         return has_recovered
 
     async def _recover(self, timeout_ns: int) -> list[Unserved]:
@@ -199,4 +199,4 @@ class Steps(msgspec.Struct):
         return "" if has_data else "no node has stored anything in {data}"
 
     def _skip(self, name: str, why: str) -> None:
-        self.journal.event(RUNNER, "not_tried", fault=name, why=why)
+        self.journal.event(NotTried, fault=name, why=why)

@@ -19,7 +19,7 @@ from typing import NoReturn
 import trio
 
 from chaosctl.backends.servers import ServerBackends
-from chaosctl.errors import BadInput, ExitCode, last_line
+from chaosctl.errors import NODE_EXIT, BadInput, ExitCode, last_line
 from chaosctl.node.host import Disk, Settings, run_time_ns
 from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
@@ -82,7 +82,7 @@ class StdioHost:
     async def crash(self, why: str) -> NoReturn:
         """Drain stdout and kill this process."""
         self.stdout.drain()
-        sys.stderr.write(f"chaosctl node: {why}\n")
+        sys.stderr.write(f"{NODE_EXIT}{why}\n")
         sys.stderr.flush()
         os.kill(os.getpid(), signal.SIGKILL)
         raise AssertionError("SIGKILL does not return")

@@ -26,13 +26,14 @@ import msgspec
 import trio
 
 from chaosctl.errors import RunError
+from chaosctl.history.event_types.runner import LineTooLong, Problem, UnfinishedLine
 from chaosctl.linux.process_tree import descendants, is_waiting, signal_tree
 from chaosctl.node.messages import RUNNER
 from chaosctl.runtimes.delays import MANY_NODES, waited_ns
 from chaosctl.runtimes.lines import LineSplitter
 from chaosctl.runtimes.pipes import PIPE_BYTES, Outbox, copy_to_log, read_chunks
 from chaosctl.runtimes.runtime import MAX_INBOX_LINES, Launch, Timer
-from chaosctl.runtimes.stderr_log import edges_of_log
+from chaosctl.runtimes.stderr_log import StderrExcerpt, read_excerpt
 from chaosctl.runtimes.supervisor import Exited, Forget, Order, Report, Start, Started, Supervisor
 from chaosctl.runtimes.timers import Timers
 
@@ -58,7 +59,7 @@ class Processes:
     def __init__(self, supervisor: Supervisor, *, slowdown: float = 1.0) -> None:
         self.on_line: Callable[[str, bytes], None] = _ignore
         self.on_exit: Callable[[str, int, int], None] = _ignore
-        self.on_problem: Callable[[str, str, bytes], None] = _ignore
+        self.on_problem: Callable[[str, type[Problem], bytes], None] = _ignore
         self._socket = supervisor.socket
         self.slowdown = slowdown
         self._timers = Timers(slowdown)
@@ -159,8 +160,8 @@ class Processes:
     def inbox_left(self, node: str) -> int:
         return self._unread_lines.get(node, 0)
 
-    def stderr_edges(self, node: str) -> list[str]:
-        return edges_of_log(*self._logs[node]) if node in self._logs else []
+    def stderr_excerpt(self, node: str) -> StderrExcerpt:
+        return read_excerpt(*self._logs[node]) if node in self._logs else StderrExcerpt()
 
     def roots(self) -> dict[str, int]:
         """Return the ID of each running node's top process."""
@@ -243,7 +244,7 @@ class Processes:
                 with suppress(BlockingIOError):
                     self._report_lines(launch.node, lines, os.read(stdout, PIPE_BYTES))
             if lines.rest() and not incarnation.is_killed:
-                self.on_problem(launch.node, "unfinished-line", lines.rest())
+                self.on_problem(launch.node, UnfinishedLine, lines.rest())
             self._unread_lines[launch.node] = incarnation.inbox.lines_left(stdin)
         finally:
             for descriptor in descriptors:
@@ -276,7 +277,7 @@ class Processes:
         for line in lines.feed(data):
             self.on_line(node, line)
         for head in lines.take_too_long():
-            self.on_problem(node, "line-too-long", head)
+            self.on_problem(node, LineTooLong, head)
 
 
 @dataclass

@@ -7,8 +7,10 @@ from typing import Protocol
 
 import msgspec
 
+from chaosctl.history.event_types.runner import Problem
 from chaosctl.node.host import Settings
 from chaosctl.runtimes.delays import Delay
+from chaosctl.runtimes.stderr_log import StderrExcerpt
 
 MAX_INBOX_LINES = 10_000
 """Unread lines that a runtime queues per node. Further lines are dropped."""
@@ -28,8 +30,8 @@ class Runtime(Protocol):
     """Called with (node, line) for each line of output, without the newline."""
     on_exit: Callable[[str, int, int], None]
     """Called with (node, incarnation, status) after the last line of output. A negative status is a signal."""
-    on_problem: Callable[[str, str, bytes], None]
-    """Called with (node, reason, excerpt) for malformed output: "line-too-long" or "unfinished-line"."""
+    on_problem: Callable[[str, type[Problem], bytes], None]
+    """Called with (node, problem, excerpt) for malformed output: `LineTooLong` or `UnfinishedLine`."""
 
     def now_ns(self) -> int:
         """Return the run time since the runtime was created, which is before the workload's time 0."""
@@ -64,8 +66,8 @@ class Runtime(Protocol):
     def inbox_left(self, node: str) -> int:
         """Return how many delivered lines were unread when the node last exited."""
 
-    def stderr_edges(self, node: str) -> list[str]:
-        """Return the `edge_lines` of what the node's last incarnation wrote to stderr."""
+    def stderr_excerpt(self, node: str) -> StderrExcerpt:
+        """Return an excerpt of what the node's last incarnation wrote to stderr."""
 
 
 class Launch(msgspec.Struct, frozen=True):

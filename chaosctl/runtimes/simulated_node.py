@@ -14,7 +14,7 @@ import trio
 from outcome import Error, Value, acapture
 from trio.lowlevel import wait_task_rescheduled
 
-from chaosctl.errors import BUG, where
+from chaosctl.errors import BUG, NODE_EXIT, where
 from chaosctl.node.host import Disk
 from chaosctl.runtimes.memory_disk import MemoryDisk
 from chaosctl.runtimes.runtime import MAX_INBOX_LINES
@@ -136,7 +136,7 @@ class SimulatedHost:
         return True
 
     async def crash(self, why: str) -> None:
-        self._machine.stderr.append(f"chaosctl node: {why}\n")
+        self._machine.stderr.append(f"{NODE_EXIT}{why}\n")
         self.end(KILLED)
         await trio.sleep_forever()
 

@@ -14,6 +14,7 @@ import trio
 from outcome import Error, capture
 
 from chaosctl.errors import RunError
+from chaosctl.history.event_types.runner import Problem
 from chaosctl.node.seeds import LazyRandom, stream
 from chaosctl.runtimes.delays import Delay
 from chaosctl.runtimes.fixed_order import run_in_fixed_order
@@ -21,7 +22,7 @@ from chaosctl.runtimes.guard import guarded, inside_node, watched
 from chaosctl.runtimes.memory_disk import MemoryDisk
 from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.simulated_node import KILLED, Machine, Program, SimulatedHost
-from chaosctl.runtimes.stderr_log import edge_lines
+from chaosctl.runtimes.stderr_log import StderrExcerpt, excerpt_of
 from chaosctl.runtimes.virtual_clock import SECOND_NS, VirtualClock
 
 T = TypeVar("T")
@@ -79,7 +80,7 @@ class Simulation:
     def __init__(self, seed: int, clock: VirtualClock, nursery: trio.Nursery, start: ProgramFactory) -> None:
         self.on_line: Callable[[str, bytes], None] = _ignore
         self.on_exit: Callable[[str, int, int], None] = _ignore
-        self.on_problem: Callable[[str, str, bytes], None] = _ignore  # Simulated output is never malformed.
+        self.on_problem: Callable[[str, type[Problem], bytes], None] = _ignore  # Simulated lines are always whole.
         self.call_at = clock.call_at
         self.sleep_until = clock.sleep_until
         self._seed, self._clock, self._nursery, self._start = seed, clock, nursery, start
@@ -130,8 +131,8 @@ class Simulation:
     def inbox_left(self, node: str) -> int:
         return len(self._hosts[node].inbox)
 
-    def stderr_edges(self, node: str) -> list[str]:
-        return edge_lines("".join(self._machine(node).stderr[self._hosts[node].stderr_start :]))
+    def stderr_excerpt(self, node: str) -> StderrExcerpt:
+        return excerpt_of("".join(self._machine(node).stderr[self._hosts[node].stderr_start :]))
 
     def stderr(self, node: str) -> str:
         """Return all that the node wrote to stderr, over all its incarnations."""

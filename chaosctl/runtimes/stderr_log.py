@@ -1,10 +1,14 @@
 """Picks the lines of a node's stderr that most likely explain why it exited.
 
 Some languages print the cause first (Go, Java), and others last (Python), so both edges of the log matter.
+chaosctl's own lines need no guessing: they carry the prefixes of `chaosctl.errors`.
 """
 
 import re
 from pathlib import Path
+from typing import NamedTuple
+
+from chaosctl.errors import ADAPTER_EXIT, NODE_EXIT, REFUSED, SERVICE_EXIT
 
 EDGE_BYTES = 4096
 """How much is read from the start and from the end of a log."""
@@ -14,35 +18,43 @@ MAX_LINE_CHARS = 200
 
 ERROR_LINE = re.compile(r"(error|exception|panic|panicked|fatal)\b", re.IGNORECASE)
 
-SERVICE_ENDED = "chaosctl: the service ended"
-"""Start of the line that the adapter appends to the output of a service."""
+
+class StderrExcerpt(NamedTuple):
+    """Three lines of a log, which may be the same. All are empty if the log is."""
+
+    first: str = ""
+    cause: str = ""
+    """The last line that looks like an error, or else simply the node's last line."""
+    last: str = ""
 
 
-def edge_lines(text: str) -> list[str]:
-    """Return [first line, likely cause, last line], or all lines if there are fewer than two.
-
-    The likely cause is the node's last line that looks like an error, or else simply its last line.
-    """
+def excerpt_of(text: str) -> StderrExcerpt:
+    """Return the excerpt of a log, ignoring blank lines."""
     lines = [line for line in text.splitlines() if line.strip()]
-    edges = lines if len(lines) < 2 else [lines[0], _likely_cause(lines), lines[-1]]
-    return [line.strip()[:MAX_LINE_CHARS] for line in edges]
+    if not lines:
+        return StderrExcerpt()
+    return StderrExcerpt(first=_shorten(lines[0]), cause=_shorten(_likely_cause(lines)), last=_shorten(lines[-1]))
 
 
-def edges_of_log(path: Path, offset: int) -> list[str]:
-    """Return the `edge_lines` of a file from a byte offset on, or [] if it cannot be read."""
+def read_excerpt(path: Path, offset: int) -> StderrExcerpt:
+    """Return the excerpt of a file from a byte offset on. It is empty if the file cannot be read."""
     try:
         with path.open("rb") as log:
             log.seek(offset)
             head = log.read(EDGE_BYTES)
             log.seek(max(log.tell(), path.stat().st_size - EDGE_BYTES))
-            return edge_lines((head + log.read()).decode("utf-8", "replace"))
+            return excerpt_of((head + log.read()).decode("utf-8", "replace"))
     except OSError:
-        return []
+        return StderrExcerpt()
+
+
+def _shorten(line: str) -> str:
+    return line.strip()[:MAX_LINE_CHARS]
 
 
 def _likely_cause(lines: list[str]) -> str:
-    node_lines = [line for line in lines if not line.startswith(SERVICE_ENDED)] or lines
-    if node_lines[-1].startswith("chaosctl"):  # A built-in node states the cause last.
+    node_lines = [line for line in lines if not line.startswith(SERVICE_EXIT)] or lines
+    if node_lines[-1].startswith((NODE_EXIT, ADAPTER_EXIT, REFUSED)):
         return node_lines[-1]
     for line in reversed(node_lines):
         is_stack_frame = line[0].isspace()

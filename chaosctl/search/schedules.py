@@ -20,6 +20,7 @@ from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.values import Range, duration_text
 from chaosctl.faults.link_faults import Delay, Duplicate, Loss
 from chaosctl.faults.node_faults import Crash, Operator, Stall
+from chaosctl.history.event_types.runner import PointReached, Ready
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, MessageRow
 from chaosctl.node.messages import RUNNER
@@ -217,12 +218,13 @@ def _points(events: Sequence[Event]) -> Iterator[tuple[int, Place]]:
     """Yield the points that were reached after every node had been ready for the first time."""
     last_start = max((i for i, event in enumerate(events) if _is_first_start(event)), default=-1)
     for event in events[last_start + 1 :]:
-        if event.event == "point_reached" and event.role == RUNNER:
-            yield event.time, Place(event.node, event.fields["point"], "", event.fields["nth"])
+        if event.event == PointReached.event_name() and event.role == RUNNER:
+            reached = PointReached.from_row(event)
+            yield reached.time, Place(reached.node, reached.point, "", reached.nth)
 
 
 def _is_first_start(event: Event) -> bool:
-    return event.event == "ready" and event.role == RUNNER and event.fields.get("incarnation") == 0
+    return event.event == Ready.event_name() and event.role == RUNNER and Ready.from_row(event).incarnation == 0
 
 
 def _messages(rows: Iterator[MessageRow]) -> Iterator[tuple[int, Place]]:

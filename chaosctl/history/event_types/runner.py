@@ -1,18 +1,34 @@
 """Events that the runner records about processes, their output and the machine. Times are in nanoseconds."""
 
+from typing import Self
+
 from chaosctl.history.event_types import RecordedEvent
 from chaosctl.history.records import Unserved
+from chaosctl.node.messages import RUNNER
 
 
-class RunnerEvent(RecordedEvent):
+class RunnerEvent(RecordedEvent, kw_only=True):
     """Something that the runner observed. `node` is the node that it concerns, if there is one."""
 
     from_runner = True
 
+    # These have defaults here, so that a call of `Journal.event` can leave them out.
+    name: str = ""
+    time: int = 0
+    node: str = RUNNER
+    role: str = RUNNER
+    incarnation: int = 0
+    id: str = ""
+
     @classmethod
-    def subtypes(cls) -> dict[str, type["RunnerEvent"]]:
+    def event_name(cls) -> str:
+        """Return the name of this type in events.jsonl."""
+        return str(cls.__struct_config__.tag)
+
+    @classmethod
+    def subtypes(cls) -> dict[str, type[Self]]:
         """Return this type and all that derive from it, by event name."""
-        types = {str(cls.__struct_config__.tag): cls}
+        types = {cls.event_name(): cls}
         for subclass in cls.__subclasses__():
             types |= subclass.subtypes()
         return types
@@ -51,6 +67,45 @@ class Exited(RunnerEvent):
     """The exception, if the node ran a built-in pattern."""
 
 
+class Unread(RunnerEvent):
+    """A node ended with `count` delivered messages still in its input."""
+
+    count: int
+
+
+class Synced(RunnerEvent):
+    """A node synced its disk."""
+
+    writes: int | None = None
+    duration_ns: int | None = None
+
+
+class PointReached(RunnerEvent):
+    """A node reached an armed point for the nth time."""
+
+    point: str
+    nth: int
+
+
+# Recovery.
+
+
+class StepEnded(RunnerEvent):
+    """In a stepwise run, a fault and the wait for recovery from it are over."""
+
+    fault: str
+    has_recovered: bool = False
+    held_back: tuple[str, ...] = ()
+    """Operations that clients did not send during the fault."""
+
+
+class NotTried(RunnerEvent):
+    """A stepwise run skipped a fault."""
+
+    fault: str
+    why: str
+
+
 class NotRecovered(RunnerEvent):
     """The runner gave up waiting for the system to serve again after the last fault."""
 
@@ -76,6 +131,16 @@ class Problem(RunnerEvent):
     """The start of the offending line of output, if there is one."""
 
 
+class Died(Problem):
+    """A node exited on its own."""
+
+    status: int | None = None
+
+
+class NodeProblem(Problem, tag="node-problem"):
+    """A node reported an error of its own."""
+
+
 class NoInitOk(Problem, tag="no-init-ok"):
     """A node did not answer `init` in time."""
 
@@ -84,8 +149,31 @@ class MalformedLine(Problem, tag="malformed-line"):
     """A node wrote a line that is not a message."""
 
 
+class LineTooLong(Problem, tag="line-too-long"):
+    """A node wrote a line that exceeds the size limit."""
+
+
+class UnfinishedLine(Problem, tag="unfinished-line"):
+    """A node's output ended without a newline."""
+
+
+class UnknownDestination(Problem, tag="unknown-destination"):
+    """The `dest` of a message does not exist."""
+
+
+class UnknownSource(Problem, tag="unknown-source"):
+    """The `src` of a message does not exist."""
+
+
+class ForeignSource(Problem, tag="foreign-source"):
+    """The `src` of a message exists, but is not the node that wrote it."""
+
+
 class MalformedAnswer(Problem, tag="malformed-answer"):
     """A node sent an answer that its client cannot read."""
+
+    f: str = ""
+    """The operation, if it is known."""
 
 
 class NeverAsked(Problem, tag="never-asked"):
@@ -132,6 +220,9 @@ class ServerKilled(ServerEvent):
 
 class ServerExited(ServerEvent):
     """The server's process ended."""
+
+    status: int | None = None
+    expected: bool = True
 
 
 # The machine.
