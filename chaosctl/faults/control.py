@@ -9,6 +9,7 @@ from typing import Any, Protocol
 
 from chaosctl.network.network import Effect
 from chaosctl.node.host import ArmedPoint
+from chaosctl.node.messages import Message
 
 
 class Control(Protocol):
@@ -58,8 +59,8 @@ class Control(Protocol):
     def free(self, server: str) -> None:
         """Undo `fill`."""
 
-    def tell(self, node: str, body: dict[str, Any]) -> None:
-        """Send a node one of `node.messages.ORDERS`, bypassing the network."""
+    def send_control(self, node: str, message: Message) -> None:
+        """Send a node a control message, such as `Clock` or `Disk`, bypassing the network."""
 
     def arm(self, node: str, point: ArmedPoint) -> None:
         """Arm a named point on a node, for this and later incarnations."""

@@ -14,6 +14,7 @@ from chaosctl.faults.fault import Fault
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve
+from chaosctl.node import messages
 from chaosctl.node.host import MAX_LOST_SYNCS
 from chaosctl.node.pattern import node_of
 
@@ -186,11 +187,11 @@ class Clock(NodeFault):
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
-            nodes.add_order(node, occurrence, {"type": "clock", "offset": self.offset, "rate": 1.0 + self.drift})
+            nodes.impair(node, occurrence, messages.Clock(offset=self.offset, rate=1.0 + self.drift))
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
-            nodes.remove_order(node, occurrence, {"type": "clock", "offset": 0.0, "rate": 1.0})
+            nodes.repair_clock(node, occurrence)
 
     def details(self) -> dict[str, Any]:
         return {"offset": self.offset, "drift": self.drift}
@@ -231,12 +232,16 @@ class Disk(NodeFault):
         return ("node", "server") if self.mode == "full" else ("node",)
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        fields = {"slow": self.sync} if self.mode == "slow" else {self.mode.replace("-", "_"): True}
+        message = {
+            "slow": messages.Disk(slow=self.sync),
+            "fsync-error": messages.Disk(fsync_error=True),
+            "full": messages.Disk(full=True),
+        }[self.mode]
         for node in occurrence.targets:
             if node in nodes.control.servers:
                 nodes.fill(node, occurrence)
             else:
-                nodes.add_order(node, occurrence, {"type": "disk", **fields})
+                nodes.impair(node, occurrence, message)
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         """Repair the disks, and start the nodes that exited because of them."""
@@ -244,7 +249,7 @@ class Disk(NodeFault):
             if node in nodes.control.servers:
                 nodes.free(node, occurrence)
             else:
-                nodes.remove_order(node, occurrence, {"type": "disk", "heal": True})
+                nodes.repair(node, occurrence, messages.Disk(heal=True))
                 nodes.revive(node)
 
     def details(self) -> dict[str, Any]:
@@ -264,11 +269,11 @@ class Disconnect(NodeFault):
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for server in occurrence.targets:
-            nodes.add_order(node_of(server), occurrence, {"type": "disconnect"})
+            nodes.impair(node_of(server), occurrence, messages.Disconnect())
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for server in occurrence.targets:
-            nodes.remove_order(node_of(server), occurrence, {"type": "disconnect", "heal": True})
+            nodes.repair(node_of(server), occurrence, messages.Disconnect(heal=True))
 
 
 class Operator(NodeFault):
@@ -286,11 +291,11 @@ class Operator(NodeFault):
         return "kind"
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
-        order = {"type": "operator", "command": self.command, "arguments": self.arguments}
+        message = messages.Operator(command=self.command, arguments=self.arguments)
         for node in occurrence.targets:
             if node in nodes.control.live():
                 occurrence.affected.add(node)
-                nodes.control.tell(node, order)
+                nodes.control.send_control(node, message)
 
     def details(self) -> dict[str, Any]:
         return {"command": self.command, "arguments": self.arguments}

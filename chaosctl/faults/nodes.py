@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from math import prod
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
 from chaosctl.faults.control import Control
 from chaosctl.faults.occurrence import Occurrence
+from chaosctl.node.messages import Clock, Disconnect, Disk, Message
 
 _DISK_SEVERITY = ("keep", "lose-unsynced", "lose-tail", "wipe")
 """The values of `Crash.disk`, from least to most data lost."""
@@ -27,7 +28,7 @@ class Nodes:
         self.control = control
         self._down: dict[str, list[Occurrence]] = defaultdict(list)
         self._paused: dict[str, list[Occurrence]] = defaultdict(list)
-        self._orders: dict[tuple[str, str], list[_Order]] = defaultdict(list)  # By node and message type.
+        self._impairments: dict[tuple[str, type[Message]], list[_Impairment]] = defaultdict(list)
         self._clocks: dict[str, MachineClock] = defaultdict(MachineClock)
         self._disks: dict[str, tuple[str, int]] = {}  # `disk` and `lost` for each node's restart.
         self._full: dict[str, list[Occurrence]] = defaultdict(list)
@@ -63,7 +64,10 @@ class Nodes:
     def started(self, node: str) -> None:
         """Send the active clock and disk faults to a node that has just started."""
         self._paused.pop(node, None)  # A pause does not carry over to a new incarnation.
-        self._resend_orders(node, is_new=True)
+        clock = self._clocks[node]
+        if drifted := clock.drifted_at(self.control.now_ns()):
+            self.control.send_control(node, Clock(offset=clock.offset, rate=clock.rate, drifted=drifted))
+        self._resend_impairments(node)
 
     def pause(self, node: str, occurrence: Occurrence) -> None:
         """Pause a node until `resume`. Does nothing if it is down."""
@@ -78,7 +82,7 @@ class Nodes:
         """Resume a node, unless another fault pauses it or it has restarted meanwhile."""
         if occurrence in self._paused[node] and not self._release(node, occurrence, self._paused):
             self.control.resume(node)
-            self._resend_orders(node)
+            self._resend_impairments(node)
 
     def fill(self, server: str, occurrence: Occurrence) -> None:
         """Fill a server's disk until `free`."""
@@ -91,26 +95,32 @@ class Nodes:
         if not self._release(server, occurrence, self._full):
             self.control.free(server)
 
-    def add_order(self, node: str, occurrence: Occurrence, body: dict[str, Any]) -> None:
-        """Send a node an order that holds until `remove_order`. Clock orders combine; otherwise the latest wins."""
-        orders = self._orders[node, body["type"]]
-        orders.append(_Order(occurrence, body))
-        if body["type"] == "clock":
-            body = self._set_clock(node)
+    def impair(self, node: str, occurrence: Occurrence, message: Clock | Disk | Disconnect) -> None:
+        """Send a control message that stays in force until repaired. Clocks combine; otherwise the latest wins."""
+        self._impairments[node, type(message)].append(_Impairment(occurrence, message))
+        if isinstance(message, Clock):
+            message = self._combine_clocks(node)
         if node in self.control.live() and not self._paused[node]:
             occurrence.affected.add(node)
-            self.control.tell(node, body)
+            self.control.send_control(node, message)
 
-    def remove_order(self, node: str, occurrence: Occurrence, normal: dict[str, Any]) -> None:
-        """Withdraw an order: send `normal`, then the latest remaining order of the same type."""
-        orders = self._orders[node, normal["type"]]
-        orders[:] = [order for order in orders if order.occurrence is not occurrence]
-        if normal["type"] == "clock":  # One message: a reset in between would make the clock jump twice.
-            self.control.tell(node, self._set_clock(node))
-            return
-        self.control.tell(node, normal)
-        if orders:
-            self.control.tell(node, orders[-1].body)
+    def repair(self, node: str, occurrence: Occurrence, reset: Disk | Disconnect) -> None:
+        """Undo `impair`: send `reset`, then the latest message of that type that is still in force."""
+        remaining = self._withdraw(node, occurrence, type(reset))
+        self.control.send_control(node, reset)
+        if remaining:
+            self.control.send_control(node, remaining[-1].message)
+
+    def repair_clock(self, node: str, occurrence: Occurrence) -> None:
+        """Undo `impair` with a single message. A reset in between would make the clock jump twice."""
+        self._withdraw(node, occurrence, Clock)
+        self.control.send_control(node, self._combine_clocks(node))
+
+    def _withdraw(self, node: str, occurrence: Occurrence, kind: type[Message]) -> list[_Impairment]:
+        """Remove an occurrence's impairment, and return the others of its kind."""
+        remaining = [other for other in self._impairments[node, kind] if other.occurrence is not occurrence]
+        self._impairments[node, kind] = remaining
+        return remaining
 
     def _release(self, node: str, occurrence: Occurrence, holders: dict[str, list[Occurrence]]) -> bool:
         """Remove an occurrence's hold on a node, and return whether others remain. Those now count as affecting it."""
@@ -119,26 +129,24 @@ class Nodes:
             other.affected.add(node)
         return bool(holders[node])
 
-    def _set_clock(self, node: str) -> dict[str, Any]:
-        clock = self._clocks[node]
-        clock.set([body for _, body in self._orders[node, "clock"]], self.control.now_ns())
-        return clock.body()
+    def _combine_clocks(self, node: str) -> Clock:
+        faults = [message for _, message in self._impairments[node, Clock] if isinstance(message, Clock)]
+        self._clocks[node].set(faults, self.control.now_ns())
+        return self._clocks[node].message()
 
-    def _resend_orders(self, node: str, *, is_new: bool = False) -> None:
-        if is_new and (drifted := self._clocks[node].drifted_at(self.control.now_ns())):
-            self.control.tell(node, self._clocks[node].body() | {"drifted": drifted})
-        for (name, kind), orders in self._orders.items():
-            if name == node and orders and node in self.control.live():
-                occurrence, body = orders[-1]
-                occurrence.affected.add(node)
-                self.control.tell(node, self._clocks[node].body() if kind == "clock" else body)
+    def _resend_impairments(self, node: str) -> None:
+        for (name, kind), impairments in self._impairments.items():
+            if name == node and impairments and node in self.control.live():
+                latest = impairments[-1]
+                latest.occurrence.affected.add(node)
+                self.control.send_control(node, self._clocks[node].message() if kind is Clock else latest.message)
 
 
-class _Order(NamedTuple):
-    """A message to a node that stays in force while its occurrence is active."""
+class _Impairment(NamedTuple):
+    """A control message that stays in force while its occurrence is active."""
 
     occurrence: Occurrence
-    body: dict[str, Any]
+    message: Message
 
 
 class MachineClock(msgspec.Struct):
@@ -153,17 +161,16 @@ class MachineClock(msgspec.Struct):
     """Seconds that the clock had gained at `since_ns`, without the offset."""
     since_ns: int = 0
 
-    def set(self, orders: list[dict[str, Any]], now_ns: int) -> None:
-        """Replace the active clock orders."""
+    def set(self, faults: list[Clock], now_ns: int) -> None:
+        """Replace the active clock faults."""
         self.drifted = self.drifted_at(now_ns)
         self.since_ns = now_ns
-        self.offset = sum(body["offset"] for body in orders)
-        self.rate = prod(body["rate"] for body in orders)
+        self.offset = sum(fault.offset for fault in faults)
+        self.rate = prod(fault.rate for fault in faults)
 
     def drifted_at(self, now_ns: int) -> float:
         """Return the seconds gained by `now_ns`; negative if the clock is behind."""
         return self.drifted + (now_ns - self.since_ns) / 1e9 * (self.rate - 1.0)
 
-    def body(self) -> dict[str, Any]:
-        """Return the `clock` message for the node."""
-        return {"type": "clock", "offset": self.offset, "rate": self.rate}
+    def message(self) -> Clock:
+        return Clock(offset=self.offset, rate=self.rate)

@@ -98,6 +98,14 @@ class Arm(Message):
     stall: float = 0.0
 
 
+class Terminate(Message):
+    """From the runner to an adapter: send SIGTERM to the service."""
+
+
+class Exit(Message):
+    """From the runner to an adapter: the runner knows that the service has terminated, so exit too."""
+
+
 class Disarm(Message):
     """From the runner: disarm all points, because the workload has ended."""
 

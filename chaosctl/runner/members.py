@@ -21,7 +21,7 @@ from chaosctl.history.event_types.runner import Died, Exited, Killed, NoInitOk, 
 from chaosctl.history.records import Event
 from chaosctl.linux.power_cut import cut_power
 from chaosctl.node.host import ArmedPoint, Settings
-from chaosctl.node.messages import RUNNER
+from chaosctl.node.messages import RUNNER, Arm, Disarm, Exit, Terminate
 from chaosctl.runner.journal import Journal
 from chaosctl.runtimes.runtime import Launch, Runtime
 
@@ -211,7 +211,7 @@ class Members:
         elif event.event == self._launch.stepped_down_event:
             self.members[event.node].led_term = None
         elif event.event == TERMINATED and self._launch.is_service:
-            self.tell(event.node, {"type": "exit"})
+            self.send_control(event.node, Exit())
             self._went_down(self.members[event.node])
 
     def terminate(self, name: str, grace_s: float) -> None:
@@ -222,7 +222,7 @@ class Members:
             return
         self.resume(name)
         member.is_exiting, member.next_launch = True, None
-        self.tell(name, {"type": "terminate"})
+        self.send_control(name, Terminate())
         deadline_ns = self._runtime.now_ns() + round(grace_s * 1e9)
         self._runtime.call_at(deadline_ns, partial(self._end_grace, member, member.incarnation))
 
@@ -267,22 +267,22 @@ class Members:
             if member.state != "down":
                 self._runtime.resume(name)
 
-    def tell(self, name: str, body: dict[str, Any]) -> None:
+    def send_control(self, name: str, message: msgspec.Struct) -> None:
         """Send a control message to a node if it is live, bypassing the network."""
         if self.is_live(name):
-            self._runtime.deliver(name, msgspec.json.encode({"src": RUNNER, "dest": name, "body": body}))
+            self._runtime.deliver(name, msgspec.json.encode({"src": RUNNER, "dest": name, "body": message}))
 
     def arm(self, name: str, point: ArmedPoint) -> None:
         """Arm a named point for this incarnation and those to come."""
         self.members[name].armed.append(point)
-        self.tell(name, {"type": "arm"} | msgspec.to_builtins(point))
+        self.send_control(name, Arm(**msgspec.structs.asdict(point)))
 
     def disarm(self) -> None:
         """Disarm all named points on all nodes."""
         for name, member in self.members.items():
             if member.armed:
                 member.armed.clear()
-                self.tell(name, {"type": "disarm"})
+                self.send_control(name, Disarm())
 
     def exited(self, name: str, incarnation: int, status: int) -> None:
         """Record the exit of a process and do any pending restart. Raises RunError if the node refused to run."""

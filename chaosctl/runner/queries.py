@@ -57,7 +57,7 @@ class Queries:
             return QueryResult(error=f"{service} is down.")
         file = Path(self._members.directory(node)).with_name(f"query-{next(self._numbers)}.json")
         (source,) = query.sources().values()
-        self._members.tell(node, msgspec.to_builtins(QueryRequest(source, query.answer, str(file))))
+        self._members.send_control(node, QueryRequest(source, query.answer, str(file)))
         await self._clock.wait_while(
             lambda: not file.exists() and self._members.is_listening(node), timeout_ns=round(MAX_QUERY_S * 1e9)
         )

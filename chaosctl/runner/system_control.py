@@ -1,7 +1,6 @@
 """Applies faults, such as crashes and partitions, to the nodes, servers and network of a running system."""
 
-from typing import Any
-
+from chaosctl.node.messages import Disk, Message
 from chaosctl.node.seeds import stream
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.commands import Commands
@@ -57,13 +56,14 @@ class SystemControl:
     def resume(self, node: str) -> None:
         self._owner(node).resume(node)
 
-    def tell(self, node: str, body: dict[str, Any]) -> None:
+    def send_control(self, node: str, message: Message) -> None:
         """Send a control message. A node exits when its disk fails, so announce that to `Members` first."""
-        if body.get("fsync_error") or body.get("full"):
-            self.members.expect_exit(node)
-        elif body["type"] == "disk" and body.get("heal"):
-            self.members.repair_disk(node)
-        self.members.tell(node, body)
+        match message:
+            case Disk(fsync_error=True) | Disk(full=True):
+                self.members.expect_exit(node)
+            case Disk(heal=True):
+                self.members.repair_disk(node)
+        self.members.send_control(node, message)
 
     def _owner(self, name: str) -> Members | Servers:
         return self.backend_servers if name in self.servers else self.members

@@ -12,6 +12,7 @@ from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.faults.schedule import Schedule
 from chaosctl.history.records import Event, FaultRow
 from chaosctl.network.network import Delivery, Effect, Message, Network
+from chaosctl.node import messages
 from chaosctl.node.host import ArmedPoint
 
 S = 1_000_000_000
@@ -90,8 +91,8 @@ class FakeControl:
     def resume(self, node: str) -> None:
         self._log_call("resume", node)
 
-    def tell(self, node: str, body: dict[str, Any]) -> None:
-        self._log_call("tell", node, body)
+    def send_control(self, node: str, message: messages.Message) -> None:
+        self._log_call("send", node, message)
 
     def arm(self, node: str, point: ArmedPoint) -> None:
         self._log_call("arm", node, point.name, point.nth, point.action, point.stall)

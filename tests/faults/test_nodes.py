@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from chaosctl.node.messages import Clock, Disconnect, Disk, Message, Operator
 from tests.faults.fake_run import WORKLOAD_END, FakeRun
 
 CRASH = {"kind": "crash", "target": "n1"}
@@ -16,9 +17,9 @@ def actions(run: FakeRun) -> list[str]:
     return [f"{seconds:g} {method} {node}" for seconds, method, node, *_ in run.calls]
 
 
-def bodies(run: FakeRun) -> list[dict[str, Any]]:
+def bodies(run: FakeRun) -> list[Message]:
     """Return the control messages that nodes received."""
-    return [arguments[0] for _, method, _, *arguments in run.calls if method == "tell"]
+    return [arguments[0] for _, method, _, *arguments in run.calls if method == "send"]
 
 
 def affected(run: FakeRun) -> dict[str, int]:
@@ -85,8 +86,8 @@ def test_overlapping_pauses_resume_when_the_last_ends() -> None:
 def test_operator_command_goes_once_to_each_running_node() -> None:
     command = {"kind": "operator", "target": "all", "command": "promote", "arguments": {"to": "n2"}, "at": "1s"}
     run = FakeRun(CRASH, command, nodes=3)
-    body = {"type": "operator", "command": "promote", "arguments": {"to": "n2"}}
-    assert run.at(1).calls[1:] == [(1, "tell", "n2", body), (1, "tell", "n3", body)]
+    body = Operator(command="promote", arguments={"to": "n2"})
+    assert run.at(1).calls[1:] == [(1, "send", "n2", body), (1, "send", "n3", body)]
     assert run.history("operator") == [(1, "applied"), (1, "healed")]
     assert affected(run) == {"operator": 2}
 
@@ -94,13 +95,13 @@ def test_operator_command_goes_once_to_each_running_node() -> None:
 def test_clock_is_reset_when_the_fault_ends() -> None:
     run = FakeRun({**CLOCK, "offset": "-5s", "drift": 0.1, "duration": "2s"}).end()
     wrong, right = {"offset": -5.0, "rate": 1.1}, {"offset": 0.0, "rate": 1.0}
-    assert run.calls == [(0, "tell", "n2", {"type": "clock", **wrong}), (2, "tell", "n2", {"type": "clock", **right})]
+    assert run.calls == [(0, "send", "n2", Clock(**wrong)), (2, "send", "n2", Clock(**right))]
 
 
 def test_clock_offsets_add_and_rates_multiply() -> None:
     long = {**CLOCK, "name": "long", "offset": "1s", "drift": 1.0}
     run = FakeRun(long, {**CLOCK, "name": "short", "offset": "9s", "drift": 0.5, "at": "1s", "duration": "1s"}).end()
-    assert [(seconds, body["offset"], body["rate"]) for seconds, _, _, body in run.calls] == [
+    assert [(seconds, body.offset, body.rate) for seconds, _, _, body in run.calls] == [
         (0, 1, 2),
         (1, 10, 3),
         (2, 1, 2),
@@ -111,29 +112,29 @@ def test_clock_offsets_add_and_rates_multiply() -> None:
 def test_restarted_node_keeps_the_offset_of_an_earlier_drift() -> None:
     run = FakeRun({**CLOCK, "drift": 0.5, "duration": "2s"}, {**CLOCK, "drift": -0.5, "at": "4s", "duration": "1s"})
     run.at(5.5).control.start("n2")
-    assert run.calls[-1][3] == {"type": "clock", "offset": 0, "rate": 1, "drifted": 0.5}
+    assert run.calls[-1][3] == Clock(offset=0, rate=1, drifted=0.5)
 
 
 def test_clock_fault_survives_a_crash() -> None:
     run = FakeRun({**CLOCK, "offset": "9s"}, {**CRASH, "target": "n2", "at": "1s", "restart_after": "1s"}).at(3)
-    assert actions(run) == ["0 tell n2", "1 crash n2", "2 restart n2", "2 tell n2"]
-    assert run.calls[-1][3]["offset"] == 9.0
+    assert actions(run) == ["0 send n2", "1 crash n2", "2 restart n2", "2 send n2"]
+    assert run.calls[-1][3].offset == 9.0
 
 
 def test_clock_fault_survives_an_exit() -> None:
     run = FakeRun({**CLOCK, "offset": "9s", "duration": "5s"}).at(1)
     run.control.down.add("n2")
     run.control.start("n2")
-    assert actions(run) == ["0 tell n2", "1 tell n2"]
+    assert actions(run) == ["0 send n2", "1 send n2"]
     run.at(6).control.start("n2")
-    assert actions(run)[2:] == ["5 tell n2"]  # Its clock is right by then, and stays so.
+    assert actions(run)[2:] == ["5 send n2"]  # Its clock is right by then, and stays so.
 
 
 def test_pause_does_not_survive_an_exit() -> None:
     run = FakeRun({**PAUSE, "target": "n2", "duration": "3s"}, {**CLOCK, "offset": "9s", "at": "1s"}).at(2)
     run.control.down.add("n2")
     run.control.start("n2")
-    assert actions(run.at(4)) == ["0 pause n2", "2 tell n2"]
+    assert actions(run.at(4)) == ["0 pause n2", "2 send n2"]
 
 
 @pytest.mark.parametrize(
@@ -146,7 +147,7 @@ def test_pause_does_not_survive_an_exit() -> None:
 )
 def test_disk_fault_is_applied_and_reverted(keys: dict[str, str], body: dict[str, Any]) -> None:
     run = FakeRun({"kind": "disk", "target": "n3", "duration": "1s", **keys}).end()
-    assert bodies(run) == [{"type": "disk", **body}, {"type": "disk", "heal": True}]
+    assert bodies(run) == [Disk(**body), Disk(heal=True)]
 
 
 def test_node_that_exited_restarts_when_the_disk_fault_ends() -> None:
@@ -167,13 +168,13 @@ FAILING = {"kind": "disk", "name": "failing", "target": "n3", "mode": "fsync-err
 
 def test_disk_fault_reaches_a_paused_node_when_it_resumes() -> None:
     run = FakeRun(FROZEN, {**FAILING, "duration": "4s"}).end()
-    assert actions(run) == ["1 pause n3", "4 resume n3", "4 tell n3", "6 tell n3"]
+    assert actions(run) == ["1 pause n3", "4 resume n3", "4 send n3", "6 send n3"]
     assert affected(run) == {"frozen": 1, "failing": 1}
 
 
 def test_disk_fault_within_a_pause_has_no_effect() -> None:
     run = FakeRun(FROZEN, {**FAILING, "duration": "1s"}).end()
-    assert bodies(run) == [{"type": "disk", "heal": True}]
+    assert bodies(run) == [Disk(heal=True)]
     assert affected(run) == {"frozen": 1, "failing": 0}
 
 
@@ -187,5 +188,5 @@ def test_server_disk_stays_full_until_the_last_fault_ends() -> None:
 
 def test_node_is_notified_when_a_disconnect_starts_and_ends() -> None:
     run = FakeRun({"kind": "disconnect", "target": "n2-db", "duration": "2s"}, servers=("n2-db",)).end()
-    assert [call[1:3] for call in run.calls] == [("tell", "n2"), ("tell", "n2")]
-    assert bodies(run) == [{"type": "disconnect"}, {"type": "disconnect", "heal": True}]
+    assert [call[1:3] for call in run.calls] == [("send", "n2"), ("send", "n2")]
+    assert bodies(run) == [Disconnect(), Disconnect(heal=True)]
