@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from chaosctl.history.event_types.runner import Problem
+from chaosctl.history.event_types.runner import LimitReached, Problem
 from chaosctl.history.events import events_of
 from chaosctl.history.findings import ThresholdResult
 from chaosctl.history.folder import StoredRun
@@ -159,7 +159,8 @@ def _problem_counts(counts: object) -> str:
 def _first_of_each_problem(run: StoredRun) -> list[str]:
     """Return, for each node and problem, when it was first seen, with the reason and the line."""
     first: dict[tuple[str, str], str] = {}
-    for problem in events_of(run.recording, *Problem.subtypes().values()):
+    kinds = set(Problem.subtypes().values()) - {LimitReached}  # The verdict already states that one.
+    for problem in events_of(run.recording, *kinds):
         if details := [detail for detail in (problem.why, problem.line) if detail]:
             text = ": ".join([problem.name, *details])
             first.setdefault((problem.node, problem.name), f"{problem.node} at {time_text(problem.time)}: {text}")

@@ -13,6 +13,7 @@ import pytest
 import trio
 
 from chaosctl.errors import RunError
+from chaosctl.history.event_types.runner import LineTooLong, UnfinishedLine
 from chaosctl.node.host import Settings
 from chaosctl.runtimes.delays import MANY_NODES
 from chaosctl.runtimes.processes import Processes
@@ -245,7 +246,7 @@ def test_line_that_is_too_long_is_reported_and_skipped_and_the_next_one_comes(ru
         seen.start("n1", sys.executable, "-c", "print('before'); print('y' * 3_000_000); print('after')")
         await seen.until(lambda: ("n1", 0) in seen.exits)
         assert seen.lines["n1"] == [b"before", b"after"]
-        assert [(node, why, len(line)) for node, why, line in seen.problems] == [("n1", "line-too-long", 1024)]
+        assert [(node, why, len(line)) for node, why, line in seen.problems] == [("n1", LineTooLong, 1024)]
 
     run(test)
 
@@ -255,7 +256,7 @@ def test_line_without_an_end_is_reported_when_its_writer_ended_by_itself(run):
         seen.start("n1", "printf", "whole\\nhalf")
         await seen.until(lambda: ("n1", 0) in seen.exits)
         assert seen.lines["n1"] == [b"whole"]
-        assert seen.problems == [("n1", "unfinished-line", b"half")]
+        assert seen.problems == [("n1", UnfinishedLine, b"half")]
 
     run(test)
 
