@@ -142,7 +142,7 @@ class Conductor:
         service = self.plan.experiment.system.service
         if service and service.endpoints and self.clients.tally.invoked > invoked:
             await self.recovery.read_finally(0)  # The service outlives the run: leave no lock and no message in it.
-        self.members.end()
+        self.members.report_still_starting()
 
     def close(self) -> None:
         """End any active faults and flush the recording. Must be called however the run ends."""

@@ -108,7 +108,7 @@ class NodeListener:
             fields=report.fields,
         )
         self._journal.record(event)
-        self._members.saw(event)
+        self._members.saw_event(event)
         self._schedule.saw_event(event)
         if self._script.waiting:
             self._script.saw_event(event)

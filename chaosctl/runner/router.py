@@ -149,7 +149,7 @@ class Router:
                 self._note_silence(node)
             self._send(node, envelope, header, line)
         elif envelope.dest == INIT_CLIENT:
-            self._members.answered(node, header.type, header.in_reply_to)
+            self._members.saw_init_reply(node, header.type, header.in_reply_to)
             if self.clients is not None:
                 self.clients.node_is_back(node)
         elif self._is_client(envelope.dest):

@@ -60,7 +60,7 @@ class SystemControl:
         """Send a control message. A node exits when its disk fails, so announce that to `Members` first."""
         match message:
             case Disk(fsync_error=True) | Disk(full=True):
-                self.members.expect_exit(node)
+                self.members.break_disk(node)
             case Disk(heal=True):
                 self.members.repair_disk(node)
         self.members.send_control(node, message)
