@@ -3,12 +3,14 @@
 All messages of both runtimes pass through here, so partitions, delays, triggers and the message log have one
 implementation. The link is chosen by the process that wrote the line, not by `src`, since nodes may forward messages.
 
+    node_wrote, client_sent -> _send -> Network.route -> _dispatch -> (latency) -> _arrive -> _deliver
+
 This is the hot path: bodies stay encoded, and the clock is normally read once per message.
 """
 
 import re
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Literal, Protocol
 
 import msgspec
 
@@ -30,6 +32,9 @@ from chaosctl.runner.maelstrom_services import Service
 from chaosctl.runner.members import INIT_CLIENT, Members
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
+
+DropReason = Literal["dest-dead", "inbox-full", "late", "never-asked", "nobody-asked", "malformed"]
+"""Why a message that crossed the network was not delivered, as written in the message log."""
 
 MAX_QUOTED_BYTES = 200
 """How much of a malformed line is recorded."""
@@ -88,23 +93,27 @@ class Router:
         self.listener: Listener | None = None
         self.count = 0
         """Messages sent so far, which is also the id of the latest."""
-        self._runtime, self._members, self._journal = runtime, members, journal
+        self._runtime = runtime
+        self._members = members
+        self._journal = journal
         self._nodes = members.members
         self._is_logged = journal.recorder.messages_wanted
-        self._held: dict[int, bytes] = {}
+        self._held: dict[int, bytes] = {}  # Lines that a fault holds back, by message id.
         self.longest_silence_ns = 0
         """The longest gap between two messages from an external node to its peers: about its gossip interval."""
         self._last_sent_ns: dict[str, int] = {}
 
+    # Entry points.
+
     def node_wrote(self, node: str, line: bytes) -> None:
         """Route a line from a node's stdout. An invalid line is recorded as a problem of the node."""
         if self._members.is_external and _is_too_deep(line):
-            self._report(node, MalformedLine, line, f"lists and objects more than {MAX_JSON_DEPTH} levels deep")
+            self._report_line(node, MalformedLine, line, f"lists and objects more than {MAX_JSON_DEPTH} levels deep")
             return
         try:
             envelope = _decode_envelope(line)
         except msgspec.MsgspecError as error:
-            self._report(node, MalformedLine, line, str(error))
+            self._report_line(node, MalformedLine, line, str(error))
             return
         if envelope.dest == RUNNER:
             if self.listener is not None:
@@ -114,7 +123,7 @@ class Router:
             header = _decode_header(envelope.body)
         except msgspec.MsgspecError as error:
             is_answer = self._is_client(envelope.dest) and bytes(envelope.body).startswith(b"{")
-            self._report(node, MalformedAnswer if is_answer else MalformedLine, line, str(error))
+            self._report_line(node, MalformedAnswer if is_answer else MalformedLine, line, str(error))
             return
         if envelope.src != node:
             self._report_wrong_source(node, envelope.src, line)
@@ -122,13 +131,11 @@ class Router:
 
     def node_garbled(self, node: str, problem: type[Problem], line: bytes) -> None:
         """Record output that was not a complete line."""
-        self._report(node, problem, line, "the line is incomplete")
+        self._report_line(node, problem, line, "the line is incomplete")
 
     def client_sent(self, client: str, dest: str, body: dict[str, Any]) -> None:
-        raw = _encode(body)
-        line = _LINE % (client.encode(), dest.encode(), raw)
-        header = Header(type=body["type"], msg_id=body.get("msg_id"))
-        self._send(client, Envelope(client, dest, msgspec.Raw(raw)), header, line)
+        """Route a client's request."""
+        self._encode_and_send(client, dest, Header(type=body["type"], msg_id=body.get("msg_id")), body)
 
     def remove_effect(self, effect: Effect) -> None:
         """Remove an effect from the network, and send the messages that it held back."""
@@ -142,11 +149,13 @@ class Router:
         client = self.clients.of(name) if self.clients else None
         return client.home if client else None
 
+    # From the sender into the network.
+
     def _route(self, node: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Pass a node's message to the network, or to `Members` if it answers init."""
         if envelope.dest in self._nodes or envelope.dest in self.services:
             if self._members.is_external:
-                self._note_silence(node)
+                self._update_longest_silence(node)
             self._send(node, envelope, header, line)
         elif envelope.dest == INIT_CLIENT:
             self._members.saw_init_reply(node, header.type, header.in_reply_to)
@@ -155,21 +164,20 @@ class Router:
         elif self._is_client(envelope.dest):
             self._send(node, envelope, header, line)
         else:
-            self._report(node, UnknownDestination, line, f"there is no node or client {envelope.dest!r}")
+            self._report_line(node, UnknownDestination, line, f"there is no node or client {envelope.dest!r}")
 
-    def _note_silence(self, node: str) -> None:
+    def _is_client(self, name: str) -> bool:
+        return self.clients is not None and self.clients.of(name) is not None
+
+    def _update_longest_silence(self, node: str) -> None:
         now_ns = self._runtime.now_ns()
         self.longest_silence_ns = max(self.longest_silence_ns, now_ns - self._last_sent_ns.get(node, now_ns))
         self._last_sent_ns[node] = now_ns
 
-    def _report_wrong_source(self, node: str, name: str, line: bytes) -> None:
-        """Record a `src` that is not the sender. A known name is only a remark, since the node may be forwarding."""
-        if self.home(name) is None and name not in self.services:
-            self._report(node, UnknownSource, line, f"there is no node or client {name!r}")
-        elif self._members.is_external:
-            self._report(
-                node, ForeignSource, line, f"src is {name}. This is correct only if the node forwards a message"
-            )
+    def _encode_and_send(self, src: str, dest: str, header: Header, body: dict[str, Any]) -> None:
+        raw = _encode(body)
+        line = _LINE % (src.encode(), dest.encode(), raw)
+        self._send(src, Envelope(src, dest, msgspec.Raw(raw)), header, line)
 
     def _send(self, process: str, envelope: Envelope, header: Header, line: bytes) -> None:
         """Log a message, show it to the triggers, and let the network decide what becomes of it."""
@@ -182,6 +190,95 @@ class Router:
             self.listener.saw_message(process, envelope.dest, header.type)
             now_ns = self._runtime.now_ns()  # Log the delivery after the faults that this message triggered.
         self._dispatch(message, self.network.route(message, now_ns), line, now_ns)
+
+    def _dispatch(self, message: Message, delivery: Delivery, line: bytes, now_ns: int) -> None:
+        """Carry out the network's decision: hold the message, drop it, or schedule the arrival of each copy."""
+        if delivery.held:
+            self._held[message.id] = line
+            return
+        if delivery.dropped:
+            self._log_dropped(message, delivery.dropped, list(delivery.faults))
+            return
+        line = _apply_changes(line, delivery) if delivery.changing else line
+        for due_ns in delivery.deliver_at:
+            if due_ns <= now_ns:
+                self._arrive(message, line, delivery, now_ns)
+            else:
+                arrive = partial(self._arrive, message, line, delivery)
+                self._runtime.call_at(due_ns, arrive, self.network.rank(message, due_ns))
+
+    # From the network to the destination.
+
+    def _arrive(self, message: Message, line: bytes, delivery: Delivery, now_ns: int | None = None) -> None:
+        """Deliver a message that is due, unless its link was cut while it was in transit."""
+        now_ns = self._runtime.now_ns() if now_ns is None else now_ns
+        occurrence = self.network.is_cut(message, now_ns)
+        if occurrence is not None:
+            self._log_dropped(message, "cut", [occurrence])
+            return
+        why = self._deliver(message, line)
+        if why:
+            self._log_dropped(message, why, list(delivery.faults))
+            if why == "dest-dead" and len(delivery.deliver_at) == 1:  # A duplicate might still reach the node.
+                self._refuse_connection(message.process, line)
+        elif self._is_logged:
+            self._log_delivered(message, delivery, now_ns)
+
+    def _deliver(self, message: Message, line: bytes) -> DropReason | None:
+        """Pass a line to its destination. Return None on success."""
+        if message.dest in self._nodes:
+            return self._deliver_to_node(message.dest, line)
+        if message.dest in self.services:
+            return self._deliver_to_service(message, line)
+        return self._deliver_to_client(message, line)
+
+    def _deliver_to_node(self, node: str, line: bytes) -> DropReason | None:
+        if not self._members.is_listening(node):
+            return "dest-dead"
+        if not self._runtime.deliver(node, line):
+            self._journal.event(InboxFull, node=node)
+            return "inbox-full"
+        return None
+
+    def _deliver_to_client(self, message: Message, line: bytes) -> DropReason | None:
+        assert self.clients is not None, "only a run with clients has messages to them"
+        node, client = message.process, message.dest
+        try:
+            envelope = _decode_envelope(line)
+            if self.clients.receive(client, bytes(envelope.body)):
+                return None
+            if self.clients.has_asked(client, _decode_header(envelope.body).in_reply_to):
+                return "late"
+            self._report_line(node, NeverAsked, line, f"{client} sent no request with this msg_id")
+            return "never-asked"
+        except msgspec.MsgspecError as error:
+            self._report_line(node, MalformedAnswer, line, str(error))
+            return "malformed"
+
+    def _deliver_to_service(self, message: Message, line: bytes) -> DropReason | None:
+        """Let a Maelstrom service answer a request. Its reply crosses the network too."""
+        service, envelope = message.dest, _decode_envelope(line)
+        if self.home(envelope.src) is None:
+            return "nobody-asked"
+        try:
+            request = _decode_body(envelope.body)
+        except msgspec.MsgspecError as error:
+            self._report_line(message.process, MalformedLine, line, str(error))
+            return "malformed"
+        msg_id = request.get("msg_id")
+        reply = self.services[service].answer(envelope.src, request)
+        if msg_id is not None:
+            reply = reply | {"in_reply_to": msg_id}
+        header = Header(type=str(reply["type"]), in_reply_to=msg_id if isinstance(msg_id, int) else None)
+        self._encode_and_send(service, envelope.src, header, reply)
+        return None
+
+    def _refuse_connection(self, sender: str, line: bytes) -> None:
+        """If a client sent this line, let it know that its node is down."""
+        if self.clients and self.clients.of(sender):
+            self.clients.node_was_dead(sender, _decode_header(_decode_envelope(line).body).msg_id)
+
+    # Recording.
 
     def _log_sent(self, message: Message, envelope: Envelope, header: Header, now_ns: int) -> None:
         row = MessageRow(
@@ -198,103 +295,26 @@ class Router:
         )
         self._journal.message(row)
 
-    def _dispatch(self, message: Message, delivery: Delivery, line: bytes, now_ns: int) -> None:
-        """Carry out the network's decision: hold the message, drop it, or schedule the arrival of each copy."""
-        if delivery.held:
-            self._held[message.id] = line
-            return
-        if delivery.dropped:
-            self._drop(message, delivery.dropped, list(delivery.faults))
-            return
-        line = _apply_changes(line, delivery) if delivery.changing else line
-        for due_ns in delivery.deliver_at:
-            if due_ns <= now_ns:
-                self._arrive(message, line, delivery, now_ns)
-            else:
-                arrive = partial(self._arrive, message, line, delivery)
-                self._runtime.call_at(due_ns, arrive, self.network.rank(message, due_ns))
+    def _log_delivered(self, message: Message, delivery: Delivery, now_ns: int) -> None:
+        time_ns = now_ns - (self._journal.zero_ns or 0)
+        self._journal.message(MessageRow(time=time_ns, id=message.id, status="delivered", faults=list(delivery.faults)))
 
-    def _arrive(self, message: Message, line: bytes, delivery: Delivery, now_ns: int | None = None) -> None:
-        """Deliver a message that is due, unless its link was cut while it was in transit."""
-        now_ns = self._runtime.now_ns() if now_ns is None else now_ns
-        occurrence = self.network.is_cut(message, now_ns)
-        if occurrence is not None:
-            self._drop(message, "cut", [occurrence])
-            return
-        why = self._hand_over(message, line)
-        if why:
-            self._drop(message, why, list(delivery.faults))
-            if why == "dest-dead" and len(delivery.deliver_at) == 1:  # A duplicate might still reach the node.
-                self._refuse_connection(message.process, line)
-        elif self._is_logged:
-            time_ns = now_ns - (self._journal.zero_ns or 0)
-            self._journal.message(
-                MessageRow(time=time_ns, id=message.id, status="delivered", faults=list(delivery.faults))
-            )
-
-    def _refuse_connection(self, sender: str, line: bytes) -> None:
-        """If a client sent this line, let it know that its node is down."""
-        if self.clients and self.clients.of(sender):
-            self.clients.node_was_dead(sender, _decode_header(_decode_envelope(line).body).msg_id)
-
-    def _hand_over(self, message: Message, line: bytes) -> str:
-        """Deliver a line. Return the reason if it must be dropped, otherwise ""."""
-        dest = message.dest
-        if dest in self._nodes:
-            if not self._members.is_listening(dest):
-                return "dest-dead"
-            if self._runtime.deliver(dest, line):
-                return ""
-            self._journal.event(InboxFull, node=dest)
-            return "inbox-full"
-        if dest in self.services:
-            return self._serve(message, line)
-        return self._answer(message, line)
-
-    def _answer(self, message: Message, line: bytes) -> str:
-        """Like `_hand_over`, for a client."""
-        assert self.clients is not None, "only a run with clients has messages to them"
-        node, client = message.process, message.dest
-        try:
-            envelope = _decode_envelope(line)
-            if self.clients.receive(client, bytes(envelope.body)):
-                return ""
-            if self.clients.has_asked(client, _decode_header(envelope.body).in_reply_to):
-                return "late"
-            self._report(node, NeverAsked, line, f"{client} sent no request with this msg_id")
-            return "never-asked"
-        except msgspec.MsgspecError as error:
-            self._report(node, MalformedAnswer, line, str(error))
-            return "malformed"
-
-    def _serve(self, message: Message, line: bytes) -> str:
-        """Like `_hand_over`, for a Maelstrom service. Its reply crosses the network too."""
-        service, envelope = message.dest, _decode_envelope(line)
-        if self.home(envelope.src) is None:
-            return "nobody-asked"
-        try:
-            request = _decode_body(envelope.body)
-        except msgspec.MsgspecError as error:
-            self._report(message.process, MalformedLine, line, str(error))
-            return "malformed"
-        msg_id = request.get("msg_id")
-        reply = self.services[service].answer(envelope.src, request)
-        raw = msgspec.Raw(_encode(reply if msg_id is None else reply | {"in_reply_to": msg_id}))
-        answer = _LINE % (service.encode(), envelope.src.encode(), bytes(raw))
-        header = Header(type=str(reply["type"]), in_reply_to=msg_id if isinstance(msg_id, int) else None)
-        self._send(service, Envelope(service, envelope.src, raw), header, answer)
-        return ""
-
-    def _drop(self, message: Message, why: str, faults: list[int]) -> None:
+    def _log_dropped(self, message: Message, why: str, faults: list[int]) -> None:
         if not self._is_logged:
             return
         row = MessageRow(time=self._journal.now_ns(), id=message.id, status="dropped", why=why, faults=faults)
         self._journal.message(row)
 
-    def _is_client(self, name: str) -> bool:
-        return self.clients is not None and self.clients.of(name) is not None
+    def _report_wrong_source(self, node: str, name: str, line: bytes) -> None:
+        """Record a `src` that is not the sender. A known name is only a remark, since the node may be forwarding."""
+        if self.home(name) is None and name not in self.services:
+            self._report_line(node, UnknownSource, line, f"there is no node or client {name!r}")
+        elif self._members.is_external:
+            self._report_line(
+                node, ForeignSource, line, f"src is {name}. This is correct only if the node forwards a message"
+            )
 
-    def _report(self, node: str, problem: type[Problem], line: bytes, why: str) -> None:
+    def _report_line(self, node: str, problem: type[Problem], line: bytes, why: str) -> None:
         shown = line[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
         self._journal.event(problem, node=node, line=shown, why=why)
 
@@ -313,6 +333,7 @@ def _apply_changes(line: bytes, delivery: Delivery) -> bytes:
 
 
 def _is_too_deep(line: bytes) -> bool:
+    """Return whether JSON is nested deeper than `MAX_JSON_DEPTH`, without decoding it."""
     if line.count(b"[") + line.count(b"{") <= MAX_JSON_DEPTH:
         return False
     depth = 0
