@@ -1,9 +1,13 @@
-"""A `Plan` is an experiment resolved for one run: with its seed, pattern, role placement, workload and defaults."""
+"""A `Plan` is an experiment resolved for one run: with its seed, pattern, role placement, workload and defaults.
+
+The experiment holds what the file says. Defaults that depend on the pattern or the network are derived here, so that
+the runner, the checks and the reports use the same values. Times are in seconds unless a name ends in `_ns`.
+"""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec.structs import asdict
 
@@ -46,7 +50,13 @@ MAX_EVENTS_PER_REQUEST = 50
 MIN_ANSWER_TIME_S = 0.005
 """Used to estimate the request rate of a closed-loop workload."""
 
+MAX_EVENTS_PER_S = 10**9
+
 NEVER_NS = 2**62
+"""A time that no run reaches."""
+
+Placement = dict[str, tuple[str, ...]]
+"""The nodes of each role."""
 
 
 class TimeLimit(NamedTuple):
@@ -64,63 +74,16 @@ class Plan:
     seed: int
     pattern: Pattern | None
     """None for a command or a service."""
-    placement: dict[str, tuple[str, ...]]
-    """The nodes of each role."""
+    placement: Placement
     served: tuple[str, ...]
     """The nodes that clients talk to."""
     workload: Workload
 
+    # The system under test.
+
     @property
     def nodes(self) -> tuple[str, ...]:
         return tuple(self.experiment.system.node_names())
-
-    @property
-    def faults_end_ns(self) -> int:
-        """The run time at which all faults end. A stepwise run has none, since it waits for each recovery."""
-        return NEVER_NS if self.experiment.stepwise else round(self.experiment.duration * 1e9)
-
-    @property
-    def settle(self) -> float:
-        """Idle seconds between the grace period and the final reads."""
-        if self.experiment.settle is not None:
-            return self.experiment.settle
-        if self.pattern is not None:
-            return self.pattern.settle + self.extra_recovery_s if self.pattern.settle else 0.0
-        return self.workload.settle
-
-    @property
-    def grace(self) -> float:
-        """Seconds for which the workload continues after the last fault."""
-        if self.experiment.grace is not None:
-            return self.experiment.grace
-        return self.recovery_s or DEFAULT_GRACE_S
-
-    @property
-    def recovery_s(self) -> float:
-        """How long a pattern may need to recover from its last fault. Unknown for other systems, and therefore 0."""
-        return self.pattern.grace + self.extra_recovery_s if self.pattern else 0.0
-
-    @property
-    def recovery_timeout(self) -> float:
-        """Seconds that chaosctl waits at most for the system to recover."""
-        if self.experiment.recovery_timeout is not None:
-            return self.experiment.recovery_timeout
-        default_s = RECOVERY_MARGIN * self.recovery_s if self.pattern else RECOVERY_TIMEOUT_S
-        return max(default_s, MIN_RECOVERY_TRIES * self.experiment.workload.timeout)
-
-    @property
-    def extra_recovery_s(self) -> float:
-        """Recovery time added by long timeouts, a slow network or slow disks."""
-        return self.timeouts.extra_recovery_s
-
-    @cached_property
-    def timeouts(self) -> Timeouts:
-        """The options that are times, with the defaults for this network."""
-        return Timeouts(self.experiment, self.pattern)
-
-    @property
-    def check_names(self) -> tuple[str, ...]:
-        return check_names(self.experiment, self.pattern)
 
     @property
     def system_class(self) -> type[System] | None:
@@ -150,12 +113,76 @@ class Plan:
     @property
     def server_kinds(self) -> list[str]:
         """The kinds of backend servers that the run starts."""
-        return sorted({*self.servers.values(), *(["redis"] if self.broker else [])})
+        kinds: set[str] = set(self.servers.values())
+        if self.broker:
+            kinds.add("redis")
+        return sorted(kinds)
 
     @property
-    def can_run_slower(self) -> bool:
-        """Whether slow motion is possible. External programs always keep real time."""
-        return self.pattern is not None and not self.server_kinds
+    def small_disks(self) -> frozenset[str]:
+        """The servers whose disks a fault will fill."""
+        disk_faults = [fault for fault in self.experiment.faults if fault.kind == "disk"]
+        targets = {name for fault in disk_faults for name in words_of(fault.target)}
+        return frozenset(server_of(node) for node in self.servers) & targets
+
+    @property
+    def loses_power(self) -> bool:
+        """Whether a fault cuts the power of a service."""
+        cuts = any(getattr(fault, "disk", None) == POWER_CUT for fault in self.experiment.faults)
+        return cuts and self.experiment.system.has_services
+
+    # The phases of the run.
+
+    @property
+    def faults_end_ns(self) -> int:
+        """The run time at which all faults end. A stepwise run has none, since it waits for each recovery."""
+        return NEVER_NS if self.experiment.stepwise else round(self.experiment.duration * 1e9)
+
+    @property
+    def grace(self) -> float:
+        """Seconds for which the workload continues after the last fault."""
+        if self.experiment.grace is not None:
+            return self.experiment.grace
+        return self.recovery_s or DEFAULT_GRACE_S
+
+    @property
+    def recovery_timeout(self) -> float:
+        """Seconds that chaosctl waits at most for the system to recover."""
+        if self.experiment.recovery_timeout is not None:
+            return self.experiment.recovery_timeout
+        default_s = RECOVERY_MARGIN * self.recovery_s if self.pattern else RECOVERY_TIMEOUT_S
+        return max(default_s, MIN_RECOVERY_TRIES * self.experiment.workload.timeout)
+
+    @property
+    def recovery_s(self) -> float:
+        """How long a pattern may need to recover from its last fault. Unknown for other systems, and therefore 0."""
+        return self.pattern.grace + self.extra_recovery_s if self.pattern else 0.0
+
+    @property
+    def extra_recovery_s(self) -> float:
+        """Recovery time added by long timeouts, a slow network or slow disks."""
+        return self.timeouts.extra_recovery_s
+
+    @property
+    def settle(self) -> float:
+        """Idle seconds between the grace period and the final reads."""
+        if self.experiment.settle is not None:
+            return self.experiment.settle
+        return self._pattern_settle_s if self.pattern else self.workload.settle
+
+    @property
+    def _pattern_settle_s(self) -> float:
+        """How long the pattern needs to finish its background work; 0 if it has none."""
+        if self.pattern is None or not self.pattern.settle:
+            return 0.0
+        return self.pattern.settle + self.extra_recovery_s
+
+    # How fast the machine must be.
+
+    @cached_property
+    def timeouts(self) -> Timeouts:
+        """The options that are times, with the defaults for this network."""
+        return Timeouts(self.experiment, self.pattern)
 
     @property
     def shortest_timeout(self) -> TimeLimit:
@@ -180,6 +207,11 @@ class Plan:
         return typical_s(self.experiment.network.latency)
 
     @property
+    def can_run_slower(self) -> bool:
+        """Whether slow motion is possible. External programs always keep real time."""
+        return self.pattern is not None and not self.server_kinds
+
+    @property
     def events_per_s(self) -> int:
         """The mean event rate above which a simulation counts as a runaway and is stopped."""
         workload = self.experiment.workload
@@ -187,19 +219,10 @@ class Plan:
         if requests is None:
             requests = workload.client_count(len(self.served)) / MIN_ANSWER_TIME_S
         nodes = len(self.nodes)
-        return min(10**9, round(nodes * (nodes * MAX_EVENTS_PER_LINK + MAX_EVENTS_PER_REQUEST * requests)))
+        per_node = nodes * MAX_EVENTS_PER_LINK + requests * MAX_EVENTS_PER_REQUEST
+        return min(MAX_EVENTS_PER_S, round(nodes * per_node))
 
-    @property
-    def small_disks(self) -> frozenset[str]:
-        """The servers whose disks a fault will fill."""
-        targets = [words_of(fault.target) for fault in self.experiment.faults if fault.kind == "disk"]
-        return frozenset(server_of(node) for node in self.servers) & {word for target in targets for word in target}
-
-    @property
-    def loses_power(self) -> bool:
-        """Whether a fault cuts the power of a service."""
-        cuts = any(getattr(fault, "disk", None) == POWER_CUT for fault in self.experiment.faults)
-        return cuts and self.experiment.system.has_services
+    # Input for the nodes.
 
     def launch_config(
         self,
@@ -247,11 +270,19 @@ class Plan:
             return command()
         return tuple(system.command) if system.command else None
 
+    # Input for checks and metrics.
+
+    @property
+    def check_names(self) -> tuple[str, ...]:
+        return check_names(self.experiment, self.pattern)
+
     def run_info(self, load_end_ns: int, end_ns: int, *, is_simulated: bool) -> RunInfo:
         """Return the facts that checks and metrics need, given when the faults and the grace period ended."""
-        system, workload = self.experiment.system, self.experiment.workload
+        system = self.experiment.system
+        workload = self.experiment.workload
+        network = self.experiment.network
         pattern = self.pattern
-        elect, decide = self._quorums()
+        election_quorum, decision_quorum = self._quorums()
         options = self._options
         leader_event, stepped_down_event = self.leader_events
         return RunInfo(
@@ -260,24 +291,24 @@ class Plan:
             pattern=system.pattern or "",
             placement=self.placement,
             options=asdict(options) if options else dict(system.options),
-            workload=workload.kind or (pattern.workloads[0] if pattern else ""),
+            workload=_workload_kind(self.experiment, pattern),
             workload_options=asdict(self.workload.options),
-            quorum=decide,
+            quorum=decision_quorum,
             leader_event=leader_event,
             stepped_down_event=stepped_down_event,
             timeout=workload.timeout,
             grace=self.grace,
-            settle_needed_ns=round((pattern.settle + self.extra_recovery_s) * 1e9) if pattern and pattern.settle else 0,
+            settle_needed_ns=round(self._pattern_settle_s * 1e9),
             load_end_ns=load_end_ns,
             end_ns=end_ns,
             tolerates_exits=system.on_exit == "restart",
-            is_lossy=bool(self.experiment.network.loss) or any(link.loss for link in self.experiment.network.links),
-            is_service=self.experiment.system.has_services,
+            is_lossy=bool(network.loss) or any(link.loss for link in network.links),
+            is_service=system.has_services,
             is_stepwise=self.experiment.stepwise,
             promises=self.experiment.expect.promises,
             election_messages=pattern.election_messages if pattern else (),
-            election_quorum=elect,
-            members=self._members(),
+            election_quorum=election_quorum,
+            members=self._quorum_members(),
             lingers=options.lingers() if options else 0.0,
             is_closed_loop=workload.rate is None and not workload.script,
             states=dict(pattern.states) if pattern else {},
@@ -292,9 +323,9 @@ class Plan:
         """Return the sizes of the election quorum and the decision quorum, if the pattern has them."""
         if self.pattern is None or self._options is None or self.pattern.quorum is None:
             return None, None
-        return self._options.quorums(self.pattern.quorum(len(self._members())))
+        return self._options.quorums(self.pattern.quorum(len(self._quorum_members())))
 
-    def _members(self) -> tuple[str, ...]:
+    def _quorum_members(self) -> tuple[str, ...]:
         """Return the nodes that count towards a quorum."""
         role = self.pattern.quorum_role if self.pattern else None
         return self.placement[role] if role else self.nodes
@@ -328,30 +359,41 @@ def make_plan(
 
     Raises BadInput if the workload rejects a scripted value, which the loader cannot check.
     """
-    nodes = experiment.system.node_names()
-    hosts = pattern.place(nodes, experiment.system.roles) if pattern else experiment.system.replicas()
+    system = experiment.system
+    hosts = pattern.place(system.node_names(), system.roles) if pattern else system.replicas()
     placement = {role: tuple(names) for role, names in hosts.items()}
-    served = placement[pattern.serving_role] if pattern and pattern.serving_role else tuple(nodes)
-    if services := experiment.system.services:
-        served = tuple(node for name, replicas in placement.items() if services[name].operations for node in replicas)
-    kind = experiment.workload.kind or (pattern.workloads[0] if pattern else "")
-    workload_class = workload(kind)
-    inherited = {}
-    if pattern is not None:
-        pattern_options = pattern.options(**experiment.system.options)
-        inherited = {name: getattr(pattern_options, name) for name in workload_class.Options.of_pattern}
-    instance = workload_class(workload_class.Options(**(inherited | experiment.workload.options)), served, placement)
+    served = _serving_nodes(experiment, pattern, placement)
+
+    workload_class = workload(_workload_kind(experiment, pattern))
+    options = _inherited_options(experiment, pattern, workload_class) | experiment.workload.options
+    instance = workload_class(workload_class.Options(**options), served, placement)
     if isinstance(instance, ApplicationWorkload):
-        instance.declare(services)
+        instance.declare(system.services)
     _check_script(experiment, instance)
-    return Plan(
-        experiment=experiment,
-        seed=seed,
-        pattern=pattern,
-        placement=placement,
-        served=served,
-        workload=instance,
-    )
+    return Plan(experiment, seed, pattern, placement, served, instance)
+
+
+def _serving_nodes(experiment: Experiment, pattern: Pattern | None, placement: Placement) -> tuple[str, ...]:
+    """Return the nodes that clients talk to."""
+    if services := experiment.system.services:
+        with_operations = [name for name in placement if services[name].operations]
+        return tuple(node for name in with_operations for node in placement[name])
+    if pattern is not None and pattern.serving_role:
+        return placement[pattern.serving_role]
+    return tuple(experiment.system.node_names())
+
+
+def _workload_kind(experiment: Experiment, pattern: Pattern | None) -> str:
+    default = pattern.workloads[0] if pattern and pattern.workloads else ""
+    return experiment.workload.kind or default
+
+
+def _inherited_options(experiment: Experiment, pattern: Pattern | None, workload: type[Workload]) -> dict[str, Any]:
+    """Return the options that a workload takes from the pattern, such as the number of accounts."""
+    if pattern is None:
+        return {}
+    options = pattern.options(**experiment.system.options)
+    return {name: getattr(options, name) for name in workload.Options.of_pattern}
 
 
 def _check_script(experiment: Experiment, workload: Workload) -> None:
