@@ -163,6 +163,6 @@ class _ClientWire:
     def operation(self, row: Operation) -> None:
         self._journal.operation(row)
         if self.preflight is not None and row.type != "invoke":
-            self.preflight.last = row
+            self.preflight.saw_outcome(row)
         if row.error and row.error[0] == "malformed":
             self._journal.event(MalformedAnswer, node=row.node, f=row.f, why=str(row.error[1]))

@@ -6,7 +6,7 @@ history, at time 0: later reads may see what they wrote.
 
 from collections.abc import Awaitable, Callable, Iterator
 from random import Random
-from typing import Any, cast
+from typing import Any, TypeGuard, cast
 
 import msgspec
 import trio
@@ -41,92 +41,121 @@ WRITTEN_FIELDS = {"write": "value", "enqueue": "value", "cas": "to"}
 
 
 class Preflight:
-    """Sends operations one at a time. The caller stores the outcome of each in `last`."""
+    """Sends operations one at a time. `finish` waits for the outcome, which must be passed to `saw_outcome`."""
 
     def __init__(
         self, service: Service, workload: Workload, clients: Clients, finish: Callable[[], Awaitable[None]]
     ) -> None:
-        self._service, self._workload, self._clients, self._finish = service, workload, clients, finish
-        self._requests = service.operations.given()
-        self._written: list[Any] = []
+        self._service = service
+        self._workload = workload
+        self._clients = clients
+        self._finish = finish
+        self._http_requests = service.operations.given()  # Empty if `service.kind` names a driver.
+        self._written_values: list[Any] = []
         self._deadline = 0.0
-        self.last: Operation | None = None
+        self._last_outcome: Operation | None = None
 
     async def run(self, random: Random) -> None:
         """Try all operations. Raises RunError if the file does not fit the service, or it does not serve in time."""
         self._deadline = trio.current_time() + self._service.start_timeout
-        untried = set(self._requests or self._workload.operations)
+        untried = set(self._http_requests or self._workload.operations)
         if self._service.endpoints:
             await self._expect_empty()
         if "write" in untried:
             untried -= await self._try_register(random)
-        successes = 0
-        while untried and successes < MAX_SUCCESSES and (invocation := self._workload.next(0, random)):
-            if await self._try(invocation):
-                if invocation.f == "enqueue" and "enqueue" in untried and self._requests:
-                    await self._read_back("enqueue", self._follow_up("dequeue", None))
-                untried.discard(invocation.f)
-                successes += 1
+        await self._try_remaining(untried, random)
+
+    def saw_outcome(self, row: Operation) -> None:
+        self._last_outcome = row
 
     async def _expect_empty(self) -> None:
         """Raise RunError if the counter or queue of a running service has data from earlier."""
         for change, query in (("add", "read"), ("enqueue", "dequeue")):
-            if change in self._requests:
-                row = await self._send(self._workload.scripted(query, None))
-                if row is not None and row.type == "ok" and row.value:
-                    problem = f"{query} returned {row.value} before the first {change}"
-                    raise RunError(f"{problem}. Reset the service before each run.")
+            if change not in self._http_requests:
+                continue
+            row = await self._send(self._workload.scripted(query, None))
+            if _is_ok(row) and row.value:
+                problem = f"{query} returned {row.value} before the first {change}"
+                raise RunError(f"{problem}. Reset the service before each run.")
+
+    async def _try_remaining(self, untried: set[str], random: Random) -> None:
+        """Send the workload's own operations until each kind in `untried` was served, and remove it from there."""
+        successes = 0
+        while untried and successes < MAX_SUCCESSES:
+            invocation = self._workload.next(0, random)
+            if invocation is None:
+                return
+            if not await self._try(invocation):
+                continue
+            is_first_enqueue = invocation.f == "enqueue" and "enqueue" in untried
+            if is_first_enqueue and self._http_requests:
+                await self._read_back("enqueue", self._follow_up("dequeue", None))
+            untried.discard(invocation.f)
+            successes += 1
 
     async def _try_register(self, random: Random) -> set[str]:
         """Write a key and read it back, then try `cas` on it. Return the operations that need no other try."""
-        drawn = (self._workload.next(0, random) for _ in range(MAX_DRAWS))
-        writes = (invocation for invocation in drawn if invocation and invocation.f == "write")
-        unused = next(writes, None)  # The value 1 would look like a version or a count.
-        for write in writes:
-            if await self._try(write):
-                break
-        else:
+        writes = self._draw_writes(random)
+        skipped = next(writes, None)  # Its value is 1, which in an answer would look like a version or a count.
+        write = await self._write_once(writes)
+        if skipped is None or write is None:
             return set()
-        if self.last is None or self.last.type != "ok":
-            return set()
-        options = cast("KeyValueOptions", self._workload.options)  # Only this workload has writes.
         key, value = write.value
-        tried = {"write"}
-        if await self._read_back("write", self._follow_up("read", key)):
-            tried.add("read")
-        if "cas" in self._requests and options.cas and unused:
-            await self._try_both_cas_outcomes(key, value, unused.value[1], (later.value[1] for later in writes))
+        was_read = await self._read_back("write", self._follow_up("read", key))
+
+        options = cast("KeyValueOptions", self._workload.options)  # Only this workload has writes.
+        if "cas" in self._http_requests and options.cas:
+            await self._try_both_cas_outcomes(key, value, _value_of(skipped), map(_value_of, writes))
         other_key = (key + 1) % options.keys
         await self._send(self._follow_up("read", other_key))  # Shows how the service says "no such key".
-        return tried
+        return {"write", "read"} if was_read else {"write"}
 
-    async def _try_both_cas_outcomes(self, key: Any, current: Any, wrong: Any, new_values: Iterator[Any]) -> None:
+    def _draw_writes(self, random: Random) -> Iterator[Invocation]:
+        """Yield the workload's next writes. Values of our own could collide with those of the run."""
+        for _ in range(MAX_DRAWS):
+            invocation = self._workload.next(0, random)
+            if invocation is not None and invocation.f == "write":
+                yield invocation
+
+    async def _write_once(self, writes: Iterator[Invocation]) -> Invocation | None:
+        """Send writes until the service serves one. Return it, unless the service refused it."""
+        for write in writes:
+            if await self._try(write):
+                return write if _is_ok(self._last_outcome) else None
+        return None
+
+    async def _try_both_cas_outcomes(self, key: int, current: int, wrong: int, new_values: Iterator[int]) -> None:
         """Try a `cas` from the key's current value, then one from a value that it never had."""
         for old, new in zip((current, wrong), new_values, strict=False):
-            should_succeed = old == current
-            await self._try_cas(key, old, new, should_succeed=should_succeed)
-            if should_succeed and not await self._becomes(key, new):
+            if old != current:
+                await self._try_mismatching_cas(key, old, new)
+                return
+            await self._try_matching_cas(key, old, new)
+            if not await self._wait_for_value(key, new):
                 return  # A cas that never works is a finding for the checks, and no error in the file.
 
-    async def _try_cas(self, key: Any, old: Any, new: Any, *, should_succeed: bool) -> None:
-        """Raise RunError if a `cas` did the right thing, but its answer was understood as the opposite."""
+    async def _try_matching_cas(self, key: int, old: int, new: int) -> None:
+        """Raise RunError if the `cas` changes the value, but the file's `success` reads its answer as a failure."""
         row = await self._send(self._follow_up("cas", [key, [old, new]]))
-        if row is None:
+        if row is None or row.type != "fail" or not row.error:
             return
-        if not should_succeed and row.type == "ok" and not await self._becomes(key, new):
+        if self._http_requests["cas"].success is not None and await self._wait_for_value(key, new):
+            raise RunError(f"{OPERATIONS}.cas: {row.error[-1]}, but the value has changed. Correct `success`.")
+
+    async def _try_mismatching_cas(self, key: int, old: int, new: int) -> None:
+        """Raise RunError if the `cas` changes nothing, but its answer is read as a success."""
+        row = await self._send(self._follow_up("cas", [key, [old, new]]))
+        if _is_ok(row) and not await self._wait_for_value(key, new):
             raise RunError(
                 f"{OPERATIONS}.cas: a cas from a wrong value changed nothing, but got a status 2xx. "
                 "Say which body means success, such as success = true or success = { succeeded = true }."
             )
-        is_refused = row.type == "fail" and self._requests["cas"].success is not None
-        if should_succeed and is_refused and row.error and await self._becomes(key, new):
-            raise RunError(f"{OPERATIONS}.cas: {row.error[-1]}, but the value has changed. Correct `success`.")
 
-    async def _becomes(self, key: Any, value: Any) -> bool:
+    async def _wait_for_value(self, key: int, value: int) -> bool:
         """Return whether a key shows this value within MAX_READS reads."""
         for _ in range(MAX_READS):
             row = await self._send(self._follow_up("read", key))
-            if row is not None and row.type == "ok" and row.value[1] == value:
+            if _is_ok(row) and _value_of(row) == value:
                 return True
             await trio.sleep(READ_RETRY_S)
         return False
@@ -135,18 +164,19 @@ class Preflight:
         """Read until a value comes; False if a read fails. Raises RunError if none comes, as with a wrong path."""
         for attempt in range(1, MAX_READS + 1):
             row = await self._send(read, after=change if attempt == MAX_READS else "")
-            if row is None or row.type != "ok":
+            if not _is_ok(row):
                 return False
-            if (row.value[1] if read.f == "read" else row.value) is not None:
+            value = _value_of(row) if read.f == "read" else row.value
+            if value is not None:
                 return True
             await trio.sleep(READ_RETRY_S)
-        raise RunError(f"a {read.f} found no value, but clients have written {self._written[-1]}")
+        raise RunError(f"a {read.f} found no value, but clients have written {self._written_values[-1]}")
 
     async def _try(self, invocation: Invocation) -> bool:
         """Return whether the service served an operation, after a pause if not. Raises RunError past the deadline."""
         row = await self._send(invocation)
         may_refuse = invocation.f != "release"  # Its owner has just acquired the lock.
-        if row is not None and (row.type == "ok" or (may_refuse and row.error and row.error[0] in ORDINARY_REFUSALS)):
+        if _is_ok(row) or (may_refuse and _error_name(row) in ORDINARY_REFUSALS):
             return True
         if trio.current_time() > self._deadline:
             error = row.error[-1] if row is not None and row.error else "net-timeout"
@@ -158,29 +188,54 @@ class Preflight:
     async def _send(self, invocation: Invocation, after: str = "") -> Operation | None:
         """Return the outcome of one operation. `after` names an earlier operation whose value it must find."""
         if field := WRITTEN_FIELDS.get(invocation.f):
-            self._written.append(self._workload.request(invocation)[field])
-        if self._requests:
-            shape = self._shape(invocation.f)
-            expected = msgspec.to_builtins(Expectation(shape, self._written, after)) if shape else {}
-            invocation = msgspec.structs.replace(invocation, extra={"preflight": expected})
-        self.last = None
+            self._written_values.append(self._workload.request(invocation)[field])
+        if self._http_requests:
+            invocation = self._with_expectation(invocation, after)
+        self._last_outcome = None
         self._clients.script(invocation)
         await self._finish()
-        row = self.last
+        row = self._last_outcome
         if row is not None and row.error and row.error[0] == error_name(ErrorCode.NOT_SUPPORTED):
             error = row.error[1]  # The adapter of an HTTP service names the key to correct itself.
             raise RunError(f"system.service.kind: {as_sentence(error)}" if self._service.kind else error)
         return row
 
+    def _with_expectation(self, invocation: Invocation, after: str) -> Invocation:
+        """Attach what the answer should contain. Only the adapter sees the HTTP body, and can explain a mismatch."""
+        shape = self._shape(invocation.f)
+        expected = msgspec.to_builtins(Expectation(shape, self._written_values, after)) if shape else {}
+        return msgspec.structs.replace(invocation, extra={"preflight": expected})
+
     def _follow_up(self, operation: str, value: Any) -> Invocation:
         """Return an operation for the node that answered last: others may be followers that refuse it."""
-        node = self.last.node if self.last else None
+        node = self._last_outcome.node if self._last_outcome else None
         return msgspec.structs.replace(self._workload.scripted(operation, value), node=node)
 
     def _shape(self, operation: str) -> Shape | None:
         """Return what kind of value an operation returns; None if it need not return any."""
-        if operation == "txn" or (operation == "read" and isinstance(self._workload, Set)):
-            return "a list"
-        if operation in ("read", "dequeue") or (operation == "acquire" and self._requests[operation].answer):
-            return "a number"
-        return "a table of numbers" if operation == "audit" else None
+        match operation:
+            case "txn":
+                return "a list"
+            case "read" if isinstance(self._workload, Set):
+                return "a list"
+            case "read" | "dequeue":
+                return "a number"
+            case "acquire" if self._http_requests["acquire"].answer:  # A fencing token.
+                return "a number"
+            case "audit":
+                return "a table of numbers"
+        return None
+
+
+def _is_ok(row: Operation | None) -> TypeGuard[Operation]:
+    return row is not None and row.type == "ok"
+
+
+def _error_name(row: Operation | None) -> str:
+    return str(row.error[0]) if row is not None and row.error else ""
+
+
+def _value_of(operation: Invocation | Operation) -> Any:
+    """Return the value of a register's read or write, without its key."""
+    _key, value = operation.value
+    return value
