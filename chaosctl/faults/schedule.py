@@ -40,7 +40,9 @@ class Schedule:
         self._faults = cast("Sequence[Fault]", faults)  # The loader has built them from `FAULTS`.
         triggers = [when for fault in self._faults for when in (fault.when, fault.ends_at()) if when is not None]
         self.wanted_types = {when.message for when in triggers if when.message is not None}
-        self._control, self._record, self._load_ns = control, record, load_ns
+        self._control = control
+        self._record = record
+        self._load_ns = load_ns
         self._nodes = Nodes(control)
         self._planned: list[PlannedFault] = []
         self._armed: list[PlannedFault] = []  # Faults whose trigger can still fire.
@@ -58,12 +60,12 @@ class Schedule:
         for planned in self._planned:
             planned.why = f'it follows "{planned.fault.after}", which did not end'
             if planned.fault.after is None:
-                self._begin(planned, 0)
+                self._schedule(planned, 0)
 
     def add(self, fault: FaultTable) -> None:
         """Schedule another fault during the run. Its times count from now."""
         self._planned += plan([cast("Fault", fault)], self._control.random, self._load_ns)
-        self._begin(self._planned[-1], self._control.now_ns())
+        self._schedule(self._planned[-1], self._control.now_ns())
 
     def is_busy(self) -> bool:
         """Return whether a fault is active or waits for its target."""
@@ -80,7 +82,7 @@ class Schedule:
             return
         self._notify_triggers(lambda trigger: trigger.saw_event(event), event.node)
         for occurrence in self._without_target[:]:
-            self._aim(occurrence)
+            self._apply_or_wait(occurrence)
 
     def saw_point(self, node: str, point: str, nth: int) -> None:
         """Report that a node has reached an armed point for the `nth` time."""
@@ -109,7 +111,7 @@ class Schedule:
         for planned in self._planned:
             if not planned.happened:
                 why = str(planned.trigger) if planned in self._armed else planned.why
-                self._write(planned, self._take_number(), "never", why=why)
+                self._log(planned, self._take_number(), "never", why=why)
         self._armed.clear()
         self._without_target.clear()
 
@@ -119,13 +121,13 @@ class Schedule:
 
     # Opening windows.
 
-    def _begin(self, planned: PlannedFault, origin_ns: int) -> None:
+    def _schedule(self, planned: PlannedFault, origin_ns: int) -> None:
         planned.has_begun = True
         planned.why = "the workload ended first"
         if planned.fault.when is None:
             self._schedule_window(planned, origin_ns)
         else:
-            self._at(origin_ns + planned.delay_ns, lambda: self._arm(planned))
+            self._call_during_load(origin_ns + planned.delay_ns, lambda: self._arm(planned))
 
     def _schedule_window(self, planned: PlannedFault, origin_ns: int) -> None:
         """Set a timer for the fault's next window. Each window schedules its successor when it opens."""
@@ -135,9 +137,9 @@ class Schedule:
         def open_window() -> None:
             window = planned.windows.pop(0)
             self._schedule_window(planned, origin_ns)
-            self._open(planned, window)
+            self._open_window(planned, window)
 
-        self._at(origin_ns + planned.windows[0].start_ns, open_window)
+        self._call_during_load(origin_ns + planned.windows[0].start_ns, open_window)
 
     def _arm(self, planned: PlannedFault) -> None:
         assert planned.fault.when is not None, "only a fault with a trigger is armed"
@@ -169,16 +171,16 @@ class Schedule:
             self._armed.remove(planned)
         if repeats:
             self._schedule_window(planned, self._control.now_ns())
-        self._open(planned, window, by)
+        self._open_window(planned, window, by)
 
-    def _open(self, planned: PlannedFault, window: Window, by: str | None = None) -> None:
+    def _open_window(self, planned: PlannedFault, window: Window, by: str | None = None) -> None:
         """Apply the fault now, or let it wait for a target until the window closes."""
         occurrence = _Scheduled(planned=planned, window=window, closes_ns=self._closes_ns(window), by=by)
-        self._aim(occurrence)
+        self._apply_or_wait(occurrence)
         if occurrence in self._without_target and occurrence.closes_ns is not None:
-            self._at(occurrence.closes_ns, lambda: self._close(occurrence))
+            self._call_during_load(occurrence.closes_ns, lambda: self._close_window(occurrence))
 
-    def _aim(self, occurrence: _Scheduled) -> None:
+    def _apply_or_wait(self, occurrence: _Scheduled) -> None:
         reason = occurrence.planned.fault.aim(occurrence, self._control)
         if reason:
             occurrence.planned.why = reason
@@ -189,12 +191,12 @@ class Schedule:
             self._without_target.remove(occurrence)
         self._apply(occurrence)
 
-    def _close(self, occurrence: _Scheduled) -> None:
+    def _close_window(self, occurrence: _Scheduled) -> None:
         """Give up a window in which there was no target."""
         if occurrence in self._without_target:
             self._without_target.remove(occurrence)
             occurrence.planned.why += " while it was due"
-            self._begin_followers(occurrence.planned)
+            self._schedule_followers(occurrence.planned)
 
     # Applying and ending occurrences.
 
@@ -203,7 +205,7 @@ class Schedule:
         planned, fault = occurrence.planned, occurrence.planned.fault
         if occurrence.number < 0:
             occurrence.number = self._take_number()
-        self._write(
+        self._log(
             planned,
             occurrence.number,
             "applied",
@@ -235,7 +237,7 @@ class Schedule:
         if occurrence.number in self._active:
             self._undo(occurrence)
             if not self._is_over:
-                self._begin_followers(occurrence.planned)
+                self._schedule_followers(occurrence.planned)
 
     def _undo(self, occurrence: _Scheduled) -> None:
         del self._active[occurrence.number]
@@ -243,18 +245,18 @@ class Schedule:
         if occurrence.effect is not None:
             self._control.remove_effect(occurrence.effect)
         occurrence.planned.active -= 1
-        self._write(
+        self._log(
             occurrence.planned, occurrence.number, "healed", targets=occurrence.targets, touched=occurrence.touched
         )
 
-    def _begin_followers(self, ended: PlannedFault) -> None:
+    def _schedule_followers(self, ended: PlannedFault) -> None:
         """Schedule the faults that come `after` this one, if its last repetition has ended."""
-        is_repeated = ended.fault.every is not None
-        if not ended.happened or ended.active or (is_repeated and (ended.windows or self._waits_for_target(ended))):
+        will_repeat = ended.fault.every is not None and (ended.windows or self._waits_for_target(ended))
+        if not ended.happened or ended.active or will_repeat:
             return
         for planned in self._planned:
             if planned.fault.after == ended.name and not planned.has_begun:
-                self._begin(planned, self._control.now_ns())
+                self._schedule(planned, self._control.now_ns())
 
     def _waits_for_target(self, planned: PlannedFault) -> bool:
         return any(occurrence.planned is planned for occurrence in self._without_target)
@@ -263,22 +265,28 @@ class Schedule:
         return None if window.length_ns is None else self._control.now_ns() + window.length_ns
 
     def _ends_ns(self, occurrence: _Scheduled) -> int | None:
+        """Return when an occurrence that starts now ends by time, at the latest when its window closes."""
         after_ns = occurrence.window.ends_after_ns
         ends = [occurrence.closes_ns, None if after_ns is None else self._control.now_ns() + after_ns]
         return min((end for end in ends if end is not None), default=None)
 
-    def _at(self, time_ns: int, action: Callable[[], object]) -> None:
+    def _call_during_load(self, time_ns: int, action: Callable[[], object]) -> None:
         """Run an action at `time_ns`, or now if that has passed. Skip it if the workload ends first."""
+
+        def unless_over() -> None:
+            if not self._is_over:
+                action()
+
         if time_ns <= self._control.now_ns():
             action()
         elif time_ns < self._load_ns:
-            self._control.call_at(time_ns, lambda: self._is_over or action())
+            self._control.call_at(time_ns, unless_over)
 
     def _take_number(self) -> int:
         self._next_number += 1
         return self._next_number - 1
 
-    def _write(self, planned: PlannedFault, number: int, phase: str, **fields: Any) -> None:
+    def _log(self, planned: PlannedFault, number: int, phase: str, **fields: Any) -> None:
         """Write a row of faults.jsonl."""
         time_ns, kind = self._control.now_ns(), planned.fault.kind
         self._record(FaultRow(time=time_ns, occurrence=number, name=planned.name, kind=kind, phase=phase, **fields))
@@ -317,6 +325,7 @@ class Schedule:
         return nodes if point.node is None or nodes == reaching else []
 
     def _arm_exactly(self, planned: PlannedFault, point: Point, node: str) -> None:
+        """Make a node crash or stall by itself at successive passes of the point, one pass per window."""
         at_point = planned.fault.at_point
         for index, window in enumerate(planned.windows):
             nth, number = point.nth + index, self._take_number()
@@ -327,7 +336,7 @@ class Schedule:
             details: dict[str, Any] = {"point": f"{node}/{point.name}#{nth}"}
             if at_point == "stall":
                 details["stall_ns"] = stall_ns  # A stall cannot be ended early.
-            self._write(planned, number, "armed", targets=[node], details=details)
+            self._log(planned, number, "armed", targets=[node], details=details)
             self._control.arm(node, ArmedPoint(point.name, nth, at_point, stall=stall_ns / 1e9))
 
 

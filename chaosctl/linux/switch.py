@@ -225,7 +225,7 @@ class Switch:
         while self._due and self._due[0][0] <= now_ns:
             _, _, message, packet = heappop(self._due)
             self._queued_bytes[message.process, message.dest] -= message.size + PACKET_OVERHEAD_BYTES
-            if self._network.is_cut(message, now_ns) is None:
+            if self._network.blocking_fault(message) is None:
                 self._send(message.dest, packet)
             else:
                 self._drop(packet, "a partition began while it was under way")

@@ -367,8 +367,7 @@ class _Pipe:
             await self._clock.sleep_until(await self._route(segment))
 
     def _is_cut(self) -> bool:
-        now_ns = self._clock.now_ns()
-        return any(self._network.is_cut(Message(0, *route, OPAQUE, 0), now_ns) is not None for route in self._routes)
+        return any(self._network.blocking_fault(Message(0, *route, OPAQUE, 0)) is not None for route in self._routes)
 
 
 def _size(segment: _Segment) -> int:

@@ -1,8 +1,8 @@
 """Decides whether and when each message arrives.
 
 A `Link` has the latency, loss and duplication that the experiment configures. Active faults add `Effect`s on top. The
-network has no clock and carries no data: callers ask `route` when a message is sent, and `is_cut` when it arrives. A
-partition therefore also drops the messages that are in transit when it starts.
+network has no clock and carries no data: callers ask `route` when a message is sent, and `blocking_fault` when it
+arrives. A partition therefore also drops the messages that are in transit when it starts.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ class Network:
         top_20_bits = hashed >> 44
         return top_20_bits - 2**19
 
-    def is_cut(self, message: Message, now_ns: int) -> int | None:  # noqa: ARG002 - only current cuts matter.
+    def blocking_fault(self, message: Message) -> int | None:
         """Return the occurrence that blocks an arriving message, or None. All that block it count it as affected."""
         if not self._cuts or message.process == message.dest:
             return None

@@ -60,7 +60,8 @@ class Health:
     def __init__(self, workload: Workload, *, all_serve: bool) -> None:
         self.routes: defaultdict[Route, RouteState] = defaultdict(RouteState)
         self.is_probing = False
-        self._workload, self._all_serve = workload, all_serve
+        self._workload = workload
+        self._all_serve = all_serve
         self._fault_ns: int | None = None
         self._refusals: dict[str, int] = {}  # In a row, of each kind that has ever succeeded.
         self._last_refusal: dict[str, Operation] = {}
@@ -90,14 +91,7 @@ class Health:
 
     def unproven(self) -> list[Route]:
         """Return the routes that must serve and have not shown it."""
-        return [
-            route
-            for route, state in self.routes.items()
-            if (state.answers < MIN_ANSWERS or self.is_only_refused(route.kind))
-            and state.is_loaded
-            and state.missed_rounds < MAX_MISSED_ROUNDS
-            and self.must_serve(route)
-        ]
+        return [route for route in self.routes if self._needs_probes(route) and self.must_serve(route)]
 
     def is_failing(self, invocation: Invocation, node: str) -> bool:
         """Return whether this node failed the last operation of this kind, and has yet to recover."""
@@ -144,6 +138,11 @@ class Health:
         error = ": ".join(str(part) for part in row.error or () if part)
         is_required = self.must_serve(route) and not self._may_refuse(state, row)
         return Unserved(route.node, route.kind, error, row.final, is_required=is_required)
+
+    def _needs_probes(self, route: Route) -> bool:
+        state = self.routes[route]
+        can_be_probed = state.is_loaded and state.missed_rounds < MAX_MISSED_ROUNDS
+        return can_be_probed and (state.answers < MIN_ANSWERS or self.is_only_refused(route.kind))
 
     def _may_refuse(self, state: RouteState, row: Operation) -> bool:
         """Return whether a healthy node could fail like this: a lock is held, or the node was always a follower."""

@@ -212,7 +212,7 @@ class Router:
     def _arrive(self, message: Message, line: bytes, delivery: Delivery, now_ns: int | None = None) -> None:
         """Deliver a message that is due, unless its link was cut while it was in transit."""
         now_ns = self._runtime.now_ns() if now_ns is None else now_ns
-        occurrence = self.network.is_cut(message, now_ns)
+        occurrence = self.network.blocking_fault(message)
         if occurrence is not None:
             self._log_dropped(message, "cut", [occurrence])
             return

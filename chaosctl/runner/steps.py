@@ -1,6 +1,6 @@
 """Runs faults one at a time (`stepwise`). The system must recover from each, or a later restart could hide an outage.
 
-    race, calm, hold | fault | nodes answer, read back, end of hold, everything works | race, calm, hold | fault ...
+    race, wait, hold | fault | nodes answer, read back, end of hold, everything works | race, wait, hold | fault ...
 
 In a race, clients send conflicting operations at the same moment. During the hold they keep back the operations in
 `Workload.held_back`, so a queue has a backlog and a lock has an owner when the fault comes.
@@ -43,6 +43,8 @@ RACE_SHARE = 0.5
 """Races take this share of the time between two faults."""
 
 HOLD_NS = 200_000_000
+"""How long before a fault the hold begins."""
+
 READ_BACK_INTERVAL_NS = 1_000_000_000
 
 MAX_WARM_UP_NS = 5_000_000_000
@@ -82,21 +84,21 @@ class Steps(msgspec.Struct):
         for number, (name, fault) in enumerate(zip(names, experiment.faults, strict=True)):
             length = fault.length()
             assert length is not None, "the loader requires an end of each stepwise fault"
-            calm_ns = max(0, round(fault.at.draw(random) * 1e9) - planned_ns) if fault.at else 0
+            gap_ns = max(0, round(fault.at.draw(random) * 1e9) - planned_ns) if fault.at else 0
             is_late = self.application is None and self.clock.now_ns() - planned_ns > MAX_OVERTIME_NS
-            planned_ns += calm_ns + round(length.high * 1e9)
+            planned_ns += gap_ns + round(length.high * 1e9)
             if is_default and is_late and fault.target != "all":
                 self._skip(name, "earlier recoveries took too long")
                 continue
             step = self._prepare(name, fault)
-            await self._calm(calm_ns)
+            await self._race_then_wait(gap_ns)
             if number == 0:
-                await self._become_steady()
+                await self._warm_up()
             if not await self._step(step):
                 for later in names[number + 1 :]:
                     self._skip(later, f"the system did not recover from {step.name}")
                 return
-        await self._calm(round(experiment.duration * 1e9) - planned_ns)
+        await self._race_then_wait(round(experiment.duration * 1e9) - planned_ns)
 
     def _prepare(self, name: str, fault: FaultTable) -> FaultTable:
         """Return a copy of a fault that starts at once. A power cut that cannot work becomes a plain crash."""
@@ -114,6 +116,15 @@ class Steps(msgspec.Struct):
 
     async def _step(self, fault: FaultTable) -> bool:
         """Run one fault, and return whether the system recovered."""
+        assert fault.name is not None, "`_prepare` names each fault"
+        await self._inject(fault)
+        has_recovered = await self._wait_for_recovery()
+        held_back = tuple(sorted(self.plan.workload.held_back))
+        self.journal.event(StepEnded, fault=fault.name, has_recovered=has_recovered, held_back=held_back)
+        return has_recovered
+
+    async def _inject(self, fault: FaultTable) -> None:
+        """Begin the hold, apply a fault, and wait until it has ended."""
         workload, clients = self.plan.workload, self.recovery.clients
         if workload.held_back:
             workload.is_holding = True
@@ -125,15 +136,18 @@ class Steps(msgspec.Struct):
         self.schedule.add(fault)
         await self.clock.wait_while(self.schedule.is_busy)
         workload.preserve()
-        shed_ns, health = self.clock.now_ns() + SHED_AFTER_NS, self.recovery.health
+
+    async def _wait_for_recovery(self) -> bool:
+        """Return whether the system serves again in time. Ends the hold in either case."""
+        clients, health = self.recovery.clients, self.recovery.health
+        shed_ns = self.clock.now_ns() + SHED_AFTER_NS
         clients.is_shed = lambda operation, node: self.clock.now_ns() > shed_ns and health.is_failing(operation, node)
         ended_ns = self.clock.now_ns()
         has_recovered = await self.timer.run(self._recover)
         if has_recovered and self.application is not None:
             has_recovered = await self.timer.run(partial(self.application.wait_for_new_effects, ended_ns))
-        workload.is_holding, clients.is_shed = False, None
-        held_back = tuple(sorted(workload.held_back))
-        self.journal.event(StepEnded, fault=fault.name, has_recovered=has_recovered, held_back=held_back)
+        self.plan.workload.is_holding = False
+        clients.is_shed = None
         return has_recovered
 
     async def _recover(self, timeout_ns: int) -> list[Unserved]:
@@ -163,7 +177,7 @@ class Steps(msgspec.Struct):
             await self.clock.wait_while(lambda: clients.probes >= RACERS and self.clock.now_ns() < deadline_ns)
         await self._finish_probes()
 
-    async def _calm(self, length_ns: int) -> None:
+    async def _race_then_wait(self, length_ns: int) -> None:
         """Spend the time between faults. Races go to one node or to several: a mutex prevents only the first kind."""
         workload, random, start_ns = self.plan.workload, self.recovery.random, self.clock.now_ns()
         while self.clock.now_ns() < start_ns + RACE_SHARE * length_ns:
@@ -172,7 +186,7 @@ class Steps(msgspec.Struct):
             await self._finish_probes(POLL_NS)
         await self.clock.sleep_until(start_ns + length_ns)
 
-    async def _become_steady(self) -> None:
+    async def _warm_up(self) -> None:
         """Give a system that still fails operations more time. A run cannot pass if it did so just before a fault."""
         tally = self.recovery.clients.tally
         failures, deadline_ns = 0, self.clock.now_ns() + MAX_WARM_UP_NS

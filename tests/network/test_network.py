@@ -92,7 +92,7 @@ def test_message_to_self_is_instant_unless_a_rule_names_that_link() -> None:
     net = network()
     net.add_effect(Effect(match_all, cut=True))
     assert net.route(message("n2", "n2"), 0).deliver_at == (0,)
-    assert net.is_cut(message("n2", "n2"), 0) is None
+    assert net.blocking_fault(message("n2", "n2")) is None
 
 
 def test_loss_and_duplication_follow_their_probabilities() -> None:
@@ -111,17 +111,17 @@ def test_partition_drops_new_and_in_flight_messages() -> None:
     net.add_effect(effect)
     delivery = net.route(message(), 0)
     assert (delivery.deliver_at, delivery.dropped, delivery.faults) == ((), "cut", (4,))
-    assert net.is_cut(in_flight, MS) == 4
+    assert net.blocking_fault(in_flight) == 4
     assert net.remove_effect(effect, MS) == []
     assert effect.touched == 2
-    assert net.is_cut(message(), MS) is None
+    assert net.blocking_fault(message()) is None
 
 
 def test_one_way_partition_leaves_the_reverse_link_open() -> None:
     net = network()
     net.add_effect(Effect(match_link("n1", "n2"), cut=True))
     assert net.route(message("n2", "n1"), 0).deliver_at == (MS,)
-    assert net.is_cut(message("n2", "n1"), 0) is None
+    assert net.blocking_fault(message("n2", "n1")) is None
 
 
 def test_overlapping_partitions_both_count_a_dropped_message() -> None:
