@@ -8,7 +8,7 @@ from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
 from chaosctl.runtimes.delays import MAX_LATENESS_RATIO, slowdown_for
 from chaosctl.runtimes.runtime import Runtime
-from chaosctl.workloads.clients import Tally
+from chaosctl.workloads.operation_log import Tally
 
 MAX_SYNC_DELAY_NS = 50_000_000
 """A longer delay of a sync comes from a fault that paused the node, not from the machine."""

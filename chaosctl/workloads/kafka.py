@@ -73,15 +73,15 @@ class Kafka(Workload):
     def next(self, client: int, random: Random) -> Invocation | None:
         if random.random() < self.options.sends:
             return self._send(random.choice(self._keys))
-        ahead = {key: offset for key, offset in self._polled.items() if offset > self._committed.get(key, -1)}
-        match random.randrange(5):
-            case 0 if ahead and not self._is_committing and self.options.commits:
+        uncommitted = {key: offset for key, offset in self._polled.items() if offset > self._committed.get(key, -1)}
+        match random.randrange(5):  # At most a fifth commit, and a fifth list. All others poll.
+            case 0 if uncommitted and not self._is_committing and self.options.commits:
                 self._is_committing = True
-                return Invocation("commit_offsets", ahead)
+                return Invocation("commit_offsets", uncommitted)
             case 1 if self._committed:
-                return Invocation("list_committed_offsets", sorted(list(self._committed)[-self.options.keys :]))
-        back = random.choice((0, 0, 0, random.randint(1, MAX_REREAD_MESSAGES)))
-        return Invocation("poll", {key: max(0, self._polled.get(key, -1) + 1 - back) for key in self._keys})
+                newest_keys = list(self._committed)[-self.options.keys :]
+                return Invocation("list_committed_offsets", sorted(newest_keys))
+        return self._poll(random)
 
     def scripted(self, f: str, value: Any) -> Invocation:
         if f == "send" and not (isinstance(value, list) and len(value) == 2):
@@ -143,6 +143,11 @@ class Kafka(Workload):
         if self._sent[key] == self.options.writes_per_key:
             self._keys[self._keys.index(key)] = next(self._next_keys)
         return Invocation("send", [key, next(self._messages)])
+
+    def _poll(self, random: Random) -> Invocation:
+        reread = random.choice((0, 0, 0, random.randint(1, MAX_REREAD_MESSAGES)))
+        first_unread = {key: self._polled.get(key, -1) + 1 for key in self._keys}
+        return Invocation("poll", {key: max(0, offset - reread) for key, offset in first_unread.items()})
 
     def _next_final_read(self, invocation: Invocation, outcome: Outcome) -> Invocation | None:
         """Return a request for what the node has not shown yet, then a poll of the next log, and finally None."""

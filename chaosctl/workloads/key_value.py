@@ -72,10 +72,11 @@ class KeyValue(Workload):
 
     def preserve(self) -> None:
         """Replace half of the keys with new ones. The others show what becomes of writes on top of recovered data."""
-        for place in range(len(self._keys) // 2, len(self._keys)):
-            self._preserved.append(self._keys[place])
-            self._keys[place] = len(self._keys) + len(self._preserved) - 1
-            self._last_seen[self._keys[place]] = None
+        for slot in range(len(self._keys) // 2, len(self._keys)):
+            new_key = len(self._keys) + len(self._preserved)
+            self._preserved.append(self._keys[slot])
+            self._keys[slot] = new_key
+            self._last_seen[new_key] = None
         self._left_on_key = 0
 
     def read_back(self) -> list[Invocation]:

@@ -72,17 +72,25 @@ class Shop(Workload):
         return {"type": invocation.f, "number" if invocation.f == "track" else "item": invocation.value}
 
     def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
-        if invocation.f == "browse":
-            left = {str(stock): whole(count) for stock, count in reply["left"].items()}
-            return Outcome("ok", {"item": invocation.value, "left": left})
-        if invocation.f == "order":
-            return Outcome("ok", invocation.value | {"status": str(reply["status"])})
-        if invocation.f == "track":
-            return Outcome("ok", {"number": invocation.value, "status": str(reply["status"])})
-        if invocation.f == "charges":
-            return Outcome("ok", [whole(number) for number in reply["charged"]])
-        rows = reply["orders"] if invocation.f == "books" else reply["sold"]
-        return Outcome("ok", [[whole(row[0]), whole(row[1]), *map(str, row[2:])] for row in rows])
+        match invocation.f:
+            case "browse":
+                left = {str(stock): whole(count) for stock, count in reply["left"].items()}
+                return Outcome("ok", {"item": invocation.value, "left": left})
+            case "order":
+                return Outcome("ok", invocation.value | {"status": str(reply["status"])})
+            case "track":
+                return Outcome("ok", {"number": invocation.value, "status": str(reply["status"])})
+            case "charges":
+                return Outcome("ok", [whole(number) for number in reply["charged"]])
+            case "books":
+                return Outcome("ok", [_order_row(row) for row in reply["orders"]])
+            case _:
+                return Outcome("ok", [_order_row(row) for row in reply["sold"]])
 
     def final(self) -> list[Invocation]:
         return [Invocation(f, node=node, final=True) for f, nodes in self.audited.items() for node in nodes]
+
+
+def _order_row(row: list[object]) -> list[int | str]:
+    """Validate a row of a final list: two whole numbers, followed by texts such as the order's status."""
+    return [whole(row[0]), whole(row[1]), *map(str, row[2:])]

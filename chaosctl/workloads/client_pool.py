@@ -1,0 +1,108 @@
+"""The state of a run's clients: which exist, which are idle, and what each one waits for.
+
+*Regular* clients are those of the experiment file. If all clients of a node are busy, the pool adds a *spare* one, so
+that a node that hangs keeps its share of the demand.
+"""
+
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable
+from itertools import count
+
+import msgspec
+
+from chaosctl.workloads.operation_log import Sender
+from chaosctl.workloads.workload import Invocation
+
+
+class ClientPool:
+    """Creates clients, and lends out the idle ones. Each client belongs to one node, its home."""
+
+    def __init__(self, nodes: tuple[str, ...], regular_count: int, max_clients: int) -> None:
+        self._max_per_node = max_clients // len(nodes)
+        self._processes = count()
+        self._clients: list[Client] = []
+        self._by_id: dict[str, Client] = {}  # Former IDs too: late replies are still addressed to them.
+        self._count_by_node: Counter[str] = Counter()
+        self._idle_regulars: defaultdict[str, deque[Client]] = defaultdict(deque)
+        self._idle_spares: defaultdict[str, list[Client]] = defaultdict(list)
+        self.regulars = [self._create(nodes[number % len(nodes)], is_spare=False) for number in range(regular_count)]
+        for client in self.regulars:
+            self.release(client)
+
+    def acquire(self, node: str) -> "Client | None":
+        """Take an idle client of a node, or create one. Return None if the node has its maximum, and all are busy."""
+        if self._idle_regulars[node]:  # These come first, because session checks need long sessions.
+            return self._idle_regulars[node].popleft()
+        if self._idle_spares[node]:
+            return self._idle_spares[node].pop()
+        if self._count_by_node[node] < self._max_per_node:
+            return self._create(node, is_spare=True)
+        return None
+
+    def acquire_regular(self, client: "Client") -> None:
+        """Take one particular regular client, which must be idle."""
+        self._idle_regulars[client.home].remove(client)
+
+    def release(self, client: "Client") -> None:
+        if client.is_spare:
+            self._idle_spares[client.home].append(client)
+        else:
+            self._idle_regulars[client.home].append(client)
+
+    def find(self, client_id: str) -> "Client | None":
+        """Return the client that has or had this ID."""
+        return self._by_id.get(client_id)
+
+    def pending(self) -> "list[Pending]":
+        """Return all operations under way."""
+        return [client.pending for client in self._clients if client.pending is not None]
+
+    def new_sender(self) -> Sender:
+        """Return a process number and a client ID that were never used."""
+        process = next(self._processes)
+        return Sender(process, f"c{process + 1}")
+
+    def renew(self, client: "Client") -> None:
+        """Let a client continue as a new process, with a new ID."""
+        client.sender = self.new_sender()
+        client.msg_id = 0
+        self._by_id[client.id] = client
+
+    def _create(self, home: str, *, is_spare: bool) -> "Client":
+        client = Client(len(self._clients), home, is_spare, self.new_sender())
+        self._clients.append(client)
+        self._by_id[client.id] = client
+        self._count_by_node[home] += 1
+        return client
+
+
+class Client(msgspec.Struct, eq=False):
+    """A client, which has at most one operation under way."""
+
+    number: int
+    """Identifies it to the workload. Unlike `sender`, this never changes."""
+    home: str
+    """The node whose side of a partition it shares."""
+    is_spare: bool
+    sender: Sender
+    msg_id: int = 0
+    """Only a reply to this message is accepted."""
+    pending: "Pending | None" = None
+
+    @property
+    def id(self) -> str:
+        """Its current address on the network."""
+        return self.sender.client_id
+
+
+class Pending(msgspec.Struct, eq=False):
+    """An operation that was sent and has not ended."""
+
+    client: Client
+    invocation: Invocation
+    node: str
+    """The node that was asked last."""
+    sent_ns: int
+    cancel_timeout: Callable[[], object]
+    found_node_down: bool = False
+    """Whether the request reached only a node that was down, and so cannot take effect."""

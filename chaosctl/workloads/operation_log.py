@@ -1,0 +1,77 @@
+"""Records the clients' operations in the history, each as an invocation and an outcome, and counts them."""
+
+from collections.abc import Callable
+from itertools import count
+from typing import NamedTuple
+
+import msgspec
+
+from chaosctl.history.records import Operation
+from chaosctl.workloads.workload import Invocation, Outcome, Workload
+
+
+class OperationLog:
+    """Numbers and timestamps the rows of the history, and passes them to `record`."""
+
+    def __init__(self, workload: Workload, now_ns: Callable[[], int], record: Callable[[Operation], None]) -> None:
+        self.tally = Tally()
+        self._workload = workload
+        self._now_ns = now_ns
+        self._record = record
+        self._indexes = count()
+
+    def invoked(self, sender: "Sender", node: str, invocation: Invocation, due_ns: int) -> None:
+        """Record the start of an operation that should have been sent at `due_ns`."""
+        row = self._new_row("invoke", sender, node, invocation)
+        row.waited = row.time - due_ns
+        if not row.final:
+            self.tally.invoked += 1
+        self._record(row)
+
+    def completed(self, sender: "Sender", node: str, invocation: Invocation, outcome: Outcome) -> Operation:
+        """Record the outcome of an operation, and return its row."""
+        row = self._new_row(outcome.type, sender, node, invocation)
+        if outcome.type == "ok":
+            row.value = outcome.value
+        if outcome.error is not None:
+            row.error = outcome.error
+            row.refused = outcome.error[0] in self._workload.refusals.get(row.f, ())
+        self._record(row)
+        if not row.final:
+            self.tally.outcomes[outcome.type] += 1
+            if row.is_answer:
+                self.tally.answered += 1
+        return row
+
+    def _new_row(self, row_type: str, sender: "Sender", node: str, invocation: Invocation) -> Operation:
+        return Operation(
+            index=next(self._indexes),
+            time=self._now_ns(),
+            process=sender.process,
+            type=row_type,
+            f=invocation.f,
+            value=invocation.value,
+            node=node,
+            client=sender.client_id,
+            final=invocation.final,
+            probe=invocation.probe,
+        )
+
+
+class Sender(NamedTuple):
+    """A client's identity: its process number in the history, and its address on the network."""
+
+    process: int
+    client_id: str
+
+
+class Tally(msgspec.Struct):
+    """Counts of the operations so far. Final reads count only in `final_answers`."""
+
+    invoked: int = 0
+    answered: int = 0
+    final_answers: int = 0
+    lagged: int = 0
+    """Operations that chaosctl got to more than `clients.MAX_LAG_NS`, or a whole timeout, late."""
+    max_lag_ns: int = 0
+    outcomes: dict[str, int] = msgspec.field(default_factory=lambda: {"ok": 0, "fail": 0, "info": 0})
