@@ -89,10 +89,13 @@ def load_of(recording: Recording) -> list[Call]:
     incomplete recording ended.
     """
     last_ns = recording.operations[-1].time if recording.operations else 0
-    calls = [
-        call for call in _all_calls(recording) if not (call.invoked.final or call.invoked.probe) and call.due_ns >= 0
-    ]
-    return [call for call in calls if call.completed or call.deadline_ns <= last_ns]
+    load = []
+    for call in _all_calls(recording):
+        is_preflight = call.due_ns < 0
+        is_cut_off = call.completed is None and call.deadline_ns > last_ns
+        if not (is_preflight or call.invoked.probe or call.invoked.final or is_cut_off):
+            load.append(call)
+    return load
 
 
 @cached_per_recording

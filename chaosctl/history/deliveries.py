@@ -45,12 +45,11 @@ def acknowledged_messages(recording: Recording) -> list[AcknowledgedMessage]:
         return []
     consumed_ns, kept = _consumed_ns(recording), _kept_by_broker(recording)
     withdrawn_ns = {abort.gid: abort.time for abort in reversed(events_of(recording, Aborted))}
-    return [
-        AcknowledgedMessage(
-            name, consumer, event, consumed_ns.get((name, consumer), withdrawn_ns.get(name)), name in kept
-        )
-        for (name, consumer), event in first.items()
-    ]
+    messages = []
+    for (name, consumer), event in first.items():
+        done_ns = consumed_ns.get((name, consumer), withdrawn_ns.get(name))
+        messages.append(AcknowledgedMessage(name, consumer, event, done_ns, is_kept=name in kept))
+    return messages
 
 
 def lost_messages(recording: Recording) -> list[AcknowledgedMessage]:
@@ -79,10 +78,11 @@ def dead_letters(recording: Recording) -> set[str]:
 def _consumed_ns(recording: Recording) -> dict[tuple[str, str], int]:
     """Return the time of the first processing by (message, node). A consumer uses the message's ID as its `gid`."""
     events: list[Committed | StepRefused | Absorbed] = events_of(recording, Committed, StepRefused, Absorbed)
-    return {
-        (event.message if isinstance(event, Absorbed) else event.gid, event.node): event.time
-        for event in reversed(events)
-    }
+    first_ns: dict[tuple[str, str], int] = {}
+    for event in events:
+        message = event.message if isinstance(event, Absorbed) else event.gid
+        first_ns.setdefault((message, event.node), event.time)
+    return first_ns
 
 
 def _kept_by_broker(recording: Recording) -> set[str]:

@@ -23,8 +23,15 @@ class Contract(msgspec.Struct, frozen=True):
 
     effects: list[str]
     exactly_once: list[str]
+    """The effects that may list an ID only once."""
     outcomes: dict[str, list[str]]
+    """The valid combinations of effects, by name."""
     has_id_in_answer: bool
+    """Whether the application chooses the ID, so that a client learns it only from the answer."""
+
+    def outcome_with(self, present: set[str]) -> str | None:
+        """Return the name of the outcome that has exactly these effects, if any."""
+        return next((name for name, effects in self.outcomes.items() if set(effects) == present), None)
 
 
 class Reading(msgspec.Struct, frozen=True):
@@ -102,12 +109,11 @@ def trace_ids(contracts: Mapping[str, Contract], attempts: Sequence[Attempt], re
         ids = _known_ids(contract, (attempt for attempt in attempts if attempt.row.f == operation))
         if contract.has_id_in_answer:  # The answer with the ID may have been lost.
             for effect in _own_effects(operation, contracts):
-                ids |= {each: None for each in listed[effect] if each not in ids}
-        for each, attempt in ids.items():
-            counts = {effect: listed[effect][each] for effect in contract.effects}
+                ids |= {listed_id: None for listed_id in listed[effect] if listed_id not in ids}
+        for traced_id, attempt in ids.items():
+            counts = {effect: listed[effect][traced_id] for effect in contract.effects}
             present = {effect for effect, count in counts.items() if count}
-            outcome = next((name for name, effects in contract.outcomes.items() if set(effects) == present), None)
-            traces.append(Trace(operation, each, attempt, counts, outcome))
+            traces.append(Trace(operation, traced_id, attempt, counts, contract.outcome_with(present)))
     return traces
 
 

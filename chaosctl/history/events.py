@@ -10,7 +10,7 @@ restores each node's own order.
 
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
@@ -62,7 +62,7 @@ def by_node(events: Iterable[E]) -> dict[str, list[E]]:
 def incarnation_of(event: RecordedEvent) -> int:
     """Return the incarnation that emitted an event. A later one may have sent it."""
     parsed = _parse_id(event)
-    return parsed[0] if parsed else event.incarnation
+    return parsed.incarnation if parsed else event.incarnation
 
 
 def key_of(value: Any) -> bytes:
@@ -87,9 +87,14 @@ def _in_emission_order(events: list[E]) -> list[E]:
     return [events[position] for _, position in order] if len(order) == len(events) else events
 
 
-def _parse_id(event: RecordedEvent) -> tuple[int, int] | None:
-    """Return (incarnation, sequence number) from an ID such as "n1/0/17", or None for an ID of another form."""
+class _EventId(NamedTuple):
+    incarnation: int
+    number: int
+
+
+def _parse_id(event: RecordedEvent) -> _EventId | None:
+    """Parse an ID such as "n1/0/17". Return None for an ID of another form."""
     match event.id.rsplit("/", 2):
         case [event.node, incarnation, number] if incarnation.isdecimal() and number.isdecimal():
-            return int(incarnation), int(number)
+            return _EventId(int(incarnation), int(number))
     return None

@@ -183,7 +183,7 @@ def last_lines(log: Path) -> list[str]:
 def read_run(folder: Path) -> StoredRun:
     """Read a run folder. For an interrupted run, `recording.complete` is false and its notes say what is missing."""
     for name in (EXPERIMENT, RUN, VERDICT, METRICS, BASELINE, HISTORY, EVENTS, MESSAGES, FAULTS):
-        below(folder, name)
+        below(folder, name)  # Rejects links and special files.
     about = _read_run_json(folder)
     recording = read_recording(folder, _convert(folder / RUN, about.get("declared"), RunInfo))
     _validate_runner_events(folder / EVENTS, recording.events)
@@ -192,17 +192,15 @@ def read_run(folder: Path) -> StoredRun:
     recording.complete = not torn and bool(about.get("complete", False))
     if not about.get("complete", False):
         recording.notes.append("The run did not finish. The report shows what was recorded.")
-    verdict, metrics, baseline = (_read_json(folder / name) for name in (VERDICT, METRICS, BASELINE))
-    findings = None if verdict is None else _convert(folder / VERDICT, verdict, Findings)
-    measured = None if metrics is None else RunMetrics(_convert(folder / METRICS, metrics, dict[str, Measured]))
+    metrics = _read_optional(folder / METRICS, dict[str, Measured])
     return StoredRun(
         folder,
         about,
         recording,
-        findings,
-        measured,
-        _read_experiment(folder / EXPERIMENT),
-        None if baseline is None else _convert(folder / BASELINE, baseline, BaselineComparison),
+        verdict=_read_optional(folder / VERDICT, Findings),
+        metrics=None if metrics is None else RunMetrics(metrics),
+        experiment=_read_experiment(folder / EXPERIMENT),
+        baseline=_read_optional(folder / BASELINE, BaselineComparison),
     )
 
 
@@ -306,9 +304,9 @@ def _newest_name(results: Path) -> str:
 def _find_run(name: str, results: Path) -> Path:
     if name == LATEST and not Path(name).exists():
         return _newest_of_all(results)
-    for candidate in (Path(name), results / name, results / name.replace("/", "-")):
+    for path in (Path(name), results / name, results / name.replace("/", "-")):
         try:
-            candidate = _resolve(candidate, results)  # noqa: PLW2901
+            candidate = _resolve(path, results)
             if (candidate / RUN).is_file():
                 return candidate
             if runs := _runs_in(candidate):
@@ -390,6 +388,11 @@ def _read_experiment(path: Path) -> ExperimentText:
         raise cannot_read(path, error) from error
     except (ValueError, RecursionError) as error:  # The errors of tomli and msgspec are ValueErrors.
         raise BadInput(f"{path}: invalid run file: {error}") from error
+
+
+def _read_optional(path: Path, kind: type[T]) -> T | None:
+    content = _read_json(path)
+    return None if content is None else _convert(path, content, kind)
 
 
 def _read_json(path: Path) -> Any:

@@ -13,6 +13,7 @@ from typing import Any
 from chaosctl.errors import BadInput, Diagnostic
 from chaosctl.history.nemesis import NEMESIS, Nemesis
 from chaosctl.history.records import Operation
+from chaosctl.text import shorten
 
 MAX_DIAGNOSTICS = 20
 TYPES = ("invoke", "ok", "fail", "info")
@@ -70,6 +71,7 @@ class HistoryBuilder:
     has_times: bool = False
 
     def add_rows(self, rows: list[RawRow]) -> None:
+        """Validate and add all rows of the file. Errors go to `diagnostics`."""
         rows = self._normalize_transactions(rows)
         clients = [row for row in rows if not _is_nemesis(row.process)]
         self.has_times = bool(rows) and all(type(row.time) is int and abs(row.time) < MAX_TIME_NS for row in rows)
@@ -128,7 +130,7 @@ class HistoryBuilder:
             self.report(row.line, f"unknown type {quote(row.type)}. {hint}")
         elif _is_nemesis(row.process):
             if isinstance(row.f, str) and row.type != "invoke":
-                self.nemesis.take(row.f, row.value, self._time(row))
+                self.nemesis.add_operation(row.f, row.value, self._time_ns(row))
         elif row.type == "invoke":
             self._invoke(row)
         else:
@@ -138,13 +140,13 @@ class HistoryBuilder:
         if not isinstance(row.f, str) or not row.f:
             self.report(row.line, f"f must be the name of the operation, not {quote(row.f)}.")
             return
-        process = self._process(_anonymous_name(row) if row.process is None else row.process)
+        process = self._process_number(_anonymous_name(row) if row.process is None else row.process)
         if row.process is None:
             self.anonymous.add(process)
-        self.pending[process] = self._add(row, process, row.f)
+        self.pending[process] = self._add_operation(row, process, row.f)
 
     def _complete(self, row: RawRow) -> None:
-        process = self._match_anonymous(row) if row.process is None else self._process(row.process)
+        process = self._match_anonymous(row) if row.process is None else self._process_number(row.process)
         if process is None:
             return
         if process not in self.pending:
@@ -154,11 +156,11 @@ class HistoryBuilder:
         else:
             self.anonymous.discard(process)
             invoked = self.pending.pop(process)
-            completed = self._add(row, process, invoked.f)
+            completed = self._add_operation(row, process, invoked.f)
             invoked.final = completed.final = invoked.final or completed.final  # One of the two rows may say it.
             invoked.node, completed.node = invoked.node or completed.node, completed.node or invoked.node
 
-    def _process(self, process: Any) -> int:
+    def _process_number(self, process: Any) -> int:
         """Return the number of a process: its own, or one below zero for a name."""
         if type(process) is int:
             return process
@@ -178,7 +180,7 @@ class HistoryBuilder:
             self.report(row.line, "row has no process, and no started operation fits it.")
         return None
 
-    def _add(self, row: RawRow, process: int, f: str) -> Operation:
+    def _add_operation(self, row: RawRow, process: int, f: str) -> Operation:
         if self.operations and row.index is not None and row.index <= self.operations[-1].index:
             before = self.operations[-1].index
             self.report(row.line, f"index {row.index} follows {before}, but indexes must increase.")
@@ -189,7 +191,7 @@ class HistoryBuilder:
         index = len(self.operations) if row.index is None else row.index
         operation = Operation(
             index=index,
-            time=self._time(row),
+            time=self._time_ns(row),
             process=process,
             type=row.type,
             f=f,
@@ -200,7 +202,7 @@ class HistoryBuilder:
         self.operations.append(operation)
         return operation
 
-    def _time(self, row: RawRow) -> int:
+    def _time_ns(self, row: RawRow) -> int:
         """Return the row's time in nanoseconds. Times never decrease, even if the clients' clocks disagree."""
         last = self.operations[-1].time if self.operations else -MAX_TIME_NS
         return max(last, int(row.time)) if self.has_times else len(self.operations) * ROW_NS
@@ -214,7 +216,7 @@ def quote(value: Any) -> str:
 def excerpt(text: str, limit: int = 100) -> str:
     """Shorten untrusted text to `limit` characters, and replace unprintable ones."""
     shown = "".join(char if char.isprintable() else "?" for char in text[: limit + 1])
-    return shown if len(shown) <= limit else shown[: limit - 3] + "..."
+    return shorten(shown, limit)
 
 
 def _is_nemesis(process: Any) -> bool:

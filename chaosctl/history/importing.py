@@ -30,7 +30,11 @@ LOGGER = "jepsen.util"
 """The logger to which Jepsen writes operations, and some warnings."""
 
 LOG_ROW = re.compile(r"(?:.*\bjepsen\.util\b\s*[-:]?\s*)?:?([\w.-]+)\s+:(\w+)\s+:([\w./*+!?-]+)(?:\s+(.*))?")
+"""Captures process, type, operation and value of a line such as `INFO jepsen.util - 3 :ok :read 4`."""
+
 LOGGED_OPERATION = re.compile(rf".*\bjepsen\.util\b\s*[-:]?\s*:?[\w.-]+\s+:(?:{'|'.join(TYPES)})\b")
+"""Tells operations from the logger's other lines."""
+
 EDN_STARTS = ("{", "[", "(", "#", ";")
 JSON_START = re.compile(r'\s*\[?\s*\{\s*"(?:[^"\\]|\\.)*"\s*:')
 
@@ -170,26 +174,31 @@ def _json_lines(builder: HistoryBuilder) -> Iterator[tuple[int, Any]]:
 def _json_values(builder: HistoryBuilder, text: str) -> Iterator[tuple[int, Any]]:
     """Yield (line, value) for the elements of a JSON list, or for values that span several lines."""
     decode = json.JSONDecoder().raw_decode
-    opening = JSON_SEPARATOR.match(text)
-    position, line, counted = opening.end() if opening else 0, 1, 0
+    position = _skip_separator(text, 0)
+    line, start = 1, 0
     while position < len(text):
-        line, counted = line + text.count("\n", counted, position), position
+        line += text.count("\n", start, position)
+        start = position
         try:
             entry, position = decode(text, position)
         except (ValueError, RecursionError) as error:
             is_last = "\n" not in text[position:].strip()
             builder.report(line, f"invalid JSON: {error}.{CUT_SHORT if is_last else ''}")
             return
-        source = text[counted:position]
+        source = text[start:position]
         if _is_too_deep(source, entry):
             builder.report(line, TOO_DEEP)
         elif "\\ud" in source.lower() and not _is_valid_unicode(entry):
             builder.report(line, "a string contains half a character (a lone surrogate).")
         yield line, entry
-        separator = JSON_SEPARATOR.match(text, position)
-        position = separator.end() if separator else position
+        position = _skip_separator(text, position)
     if text.lstrip().startswith("[") and not text.rstrip().endswith("]"):
         builder.report(line, 'the list is never closed. If the file is whole, add "]".')
+
+
+def _skip_separator(text: str, position: int) -> int:
+    separator = JSON_SEPARATOR.match(text, position)
+    return separator.end() if separator else position
 
 
 def _is_too_deep(source: str, entry: Any) -> bool:
@@ -250,7 +259,7 @@ def _log_rows(builder: HistoryBuilder) -> Iterator[RawRow]:
         yield RawRow(number, int(process) if process.isdecimal() else process, kind, f, value, error=error)
 
 
-def _value_and_error(text: str) -> tuple[Any, Any]:
+def _value_and_error(text: str) -> tuple[object, object]:
     """Split the rest of a log row into its EDN value and its error, which may be any text."""
     values = read_all(text)
     _position, value = next(values, (0, None))
@@ -275,10 +284,11 @@ def _edn_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:
 
 def _edn_entries(builder: HistoryBuilder, text: str) -> Iterator[tuple[int, Any]]:
     """Yield (line, value) for EDN in any layout."""
-    line, counted = 1, 0
+    line, start = 1, 0
     try:
         for position, entry in entries(text):
-            line, counted = line + text.count("\n", counted, position), position
+            line += text.count("\n", start, position)
+            start = position
             yield line, entry
     except EdnError as error:
         line = text.count("\n", 0, error.position) + 1

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import pairwise
 from operator import attrgetter
+from typing import NamedTuple
 
 import msgspec
 
@@ -33,6 +34,14 @@ class LeaderTerm:
     end_ns: int
     is_over: bool = False
     """False if the node still led when the run ended."""
+
+
+class LeaderCount(NamedTuple):
+    """How many nodes led throughout an interval."""
+
+    start_ns: int
+    end_ns: int
+    leaders: int
 
 
 class LeaderChange(msgspec.Struct, frozen=True):
@@ -103,15 +112,16 @@ def leader_at(terms: list[LeaderTerm], time_ns: int) -> LeaderTerm | None:
     return max(active, key=attrgetter("term", "start_ns"), default=None)
 
 
-def leaders_between(terms: list[LeaderTerm], start_ns: int, end_ns: int) -> list[tuple[int, int, int]]:
-    """Split an interval at every change of leaders. Return (start, end, number of leaders) for each part."""
+def leaders_between(terms: list[LeaderTerm], start_ns: int, end_ns: int) -> list[LeaderCount]:
+    """Split an interval at every change of leaders, and count the leaders in each part."""
     edges = {start_ns, end_ns}
     for term in terms:
         edges.update(time for time in (term.start_ns, term.end_ns) if start_ns < time < end_ns)
-    return [
-        (start, end, len({term.node for term in terms if term.start_ns <= start and end <= term.end_ns}))
-        for start, end in pairwise(sorted(edges))
-    ]
+    counts = []
+    for start, end in pairwise(sorted(edges)):
+        leaders = {term.node for term in terms if term.start_ns <= start and end <= term.end_ns}
+        counts.append(LeaderCount(start, end, len(leaders)))
+    return counts
 
 
 def _changes(

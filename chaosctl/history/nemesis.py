@@ -25,23 +25,30 @@ class Nemesis:
     """The occurrence number of each active fault, by name."""
     occurrences: int = 0
 
-    def take(self, f: str, value: Any, time: int) -> None:
-        """Start or end a fault for the operation `f` at `time` (ns)."""
+    def add_operation(self, f: str, value: object, time_ns: int) -> None:
+        """Start or end a fault for the operation `f` at `time_ns`."""
         if prefix := END_PREFIX.match(f):
             name = f[prefix.end() :]
-            for ended in [ended for ended in self.active if name in ("", ended)]:
-                self._end(ended, time)
+            for active in list(self.active):
+                if not name or name == active:  # A plain `stop` ends all faults.
+                    self._end(active, time_ns)
         elif f == "start" and "kill" in self.active:
-            self._end("kill", time)
-        elif (name := START_PREFIX.sub("", f, count=1) or NEMESIS) not in self.active:
-            self.active[name] = self.occurrences
-            self.occurrences += 1
-            details = {} if value is None else {"value": value}
-            self._add(name, self.active[name], "applied", time, details)
+            self._end("kill", time_ns)
+        else:
+            name = START_PREFIX.sub("", f, count=1) or NEMESIS
+            self._start(name, value, time_ns)
 
-    def _end(self, name: str, time: int) -> None:
-        self._add(name, self.active.pop(name), "healed", time, {})
+    def _start(self, name: str, value: object, time_ns: int) -> None:
+        if name in self.active:  # The operation's second row.
+            return
+        self.active[name] = self.occurrences
+        self.occurrences += 1
+        details = {} if value is None else {"value": value}
+        self._add(name, self.active[name], "applied", time_ns, details)
 
-    def _add(self, name: str, occurrence: int, phase: str, time: int, details: dict[str, Any]) -> None:
-        row = FaultRow(time=time, occurrence=occurrence, name=name, kind=NEMESIS, phase=phase, details=details)
+    def _end(self, name: str, time_ns: int) -> None:
+        self._add(name, self.active.pop(name), "healed", time_ns, {})
+
+    def _add(self, name: str, occurrence: int, phase: str, time_ns: int, details: dict[str, Any]) -> None:
+        row = FaultRow(time=time_ns, occurrence=occurrence, name=name, kind=NEMESIS, phase=phase, details=details)
         self.faults.append(row)

@@ -13,6 +13,7 @@ import msgspec
 
 from chaosctl.errors import BadInput, Diagnostic, cannot_read
 from chaosctl.node.messages import INDEFINITE, OUTAGES, ErrorCode, error_name
+from chaosctl.text import shorten
 
 ORDINARY_REFUSALS = frozenset(error_name(code) for code in ErrorCode if code not in INDEFINITE | OUTAGES)
 """Errors with which a healthy system refuses an operation too, such as `abort`: they are no sign of an outage."""
@@ -202,5 +203,5 @@ def _rows(path: Path, decode: Callable[[bytes], Row]) -> Iterator[Row]:
 
 def _not_a_row(path: Path, number: int, line: bytes, error: Exception) -> Diagnostic:
     source = line.decode("utf-8", "replace").strip()
-    shown = source if len(source) <= 100 else source[:97] + "..."
+    shown = shorten(source, 100)
     return Diagnostic(str(path), number, 1, "", f"invalid row of {path.name}: {error}", shown, len(shown))

@@ -27,9 +27,8 @@ def stock_levels(recording: Recording) -> dict[tuple[str, int], list[StockLevel]
 
 def had_level(levels: list[StockLevel], units: int, start_ns: int, end_ns: int) -> bool:
     """Return whether exactly this many units were left at some moment of a closed interval."""
-    return any(
-        level.event.left == units and level.event.time <= end_ns and level.end_ns >= start_ns for level in levels
-    )
+    overlapping = (level for level in levels if level.event.time <= end_ns and level.end_ns >= start_ns)
+    return any(level.event.left == units for level in overlapping)
 
 
 def _levels(events: list[StockEvent], run_end_ns: int) -> list[StockLevel]:

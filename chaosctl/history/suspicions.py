@@ -47,10 +47,12 @@ def watches_of(recording: Recording) -> list[Watch]:
 
 def overlaps(spans: list[Span], others: list[Span]) -> list[Span]:
     """Return the sorted intersection of two lists of disjoint intervals."""
-    common = (
-        (max(start, other_start), min(end, other_end)) for start, end in spans for other_start, other_end in others
-    )
-    return sorted((start, end) for start, end in common if start < end)
+    common = []
+    for (start, end), (other_start, other_end) in product(spans, others):
+        latest_start, earliest_end = max(start, other_start), min(end, other_end)
+        if latest_start < earliest_end:
+            common.append((latest_start, earliest_end))
+    return sorted(common)
 
 
 def _suspecting(changes: list[SuspicionChange], start_ns: int, end_ns: int) -> Iterator[Span]:

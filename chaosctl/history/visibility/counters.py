@@ -4,7 +4,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from itertools import accumulate
 
-from chaosctl.history.calls import answered, calls_of
+from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.visibility.accesses import (
     ONLY_KEY,
@@ -18,48 +18,76 @@ from chaosctl.history.visibility.accesses import (
 
 
 def of_counter(recording: Recording) -> Visibility:
-    writes = [
-        Write(call, ONLY_KEY, call.invoked.value) for call in calls_of(recording, "add") if call.outcome != "fail"
-    ]
-    return _sums(recording, writes, [Read(call, ONLY_KEY, [call.result]) for call in answered(recording, "read")])
+    """Compare the reads of a single counter with its `add` operations."""
+    adds = [call for call in calls_of(recording, "add") if call.outcome != "fail"]
+    writes = [Write(call, ONLY_KEY, call.invoked.value) for call in adds]
+    reads = [Read(call, ONLY_KEY, [call.result]) for call in answered(recording, "read")]
+    return _compare_sums(recording, writes, reads)
 
 
 def of_counters(recording: Recording) -> Visibility:
+    """Compare the reads of one counter per key, which return [key, sum], with its `increment` operations."""
     reads = [Read(call, str(call.result[0]), [call.result[1] or 0]) for call in answered(recording, "read")]
-    return _sums(recording, keyed_writes(recording, "increment"), reads)
+    return _compare_sums(recording, keyed_writes(recording, "increment"), reads)
 
 
-def _sums(recording: Recording, writes: list[Write], reads: list[Read]) -> Visibility:
-    """A sum does not say which increments it lacks, so assume the best: the newest, and in a final read the fewest."""
+def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) -> Visibility:
     writes = [write for write in writes if isinstance(write.value, int)]
     reads = [read for read in reads if isinstance(read.values[0], int)]
+    counters = {
+        key: _Increments([write for write in writes if write.key == key], acknowledged)
+        for key, acknowledged in acknowledged_by_key(writes).items()
+    }
     is_exact = True
-    for key, acknowledged in acknowledged_by_key(writes).items():
-        invoked = [write for write in writes if write.key == key]
-        acknowledged_up, acknowledged_down = _totals(acknowledged)
-        invoked_up, invoked_down = _totals(invoked)
-        for read in (read for read in reads if read.key == key):
-            earlier = acknowledged_before(acknowledged, read.call)
-            begun = bisect_left(invoked, read.call.last.index, key=lambda write: write.begun)
-            value = read.values[0] - (recording.info.initial_value(key) or 0)
-            # Acknowledged increments must count. All others that began before the read ended may count.
-            lowest = acknowledged_up[len(earlier)] + invoked_down[begun]
-            highest = acknowledged_down[len(earlier)] + invoked_up[begun]
-            gap = min(max(value, lowest), highest) - value  # The distance to the nearest sum that misses nothing.
-            if gap and read.call.invoked.final:
-                earlier.sort(key=lambda write: abs(write.value))
-                is_exact = False
-            read.missed = list(_covering(gap, reversed(earlier)))
-            read.oldest_hidden = acknowledged[0] if read.missed else None
+    for read in reads:
+        increments = counters.get(read.key)
+        if increments is None:
+            continue
+        initial = recording.info.initial_value(read.key) or 0
+        gap = increments.gap(read.call, read.values[0] - initial)
+        if not gap:
+            continue
+        read.missed = increments.explaining(read.call, gap)
+        if read.missed:
+            read.oldest_hidden = increments.acknowledged[0]
+        if read.call.invoked.final:
+            is_exact = False
     lost = {write for read in reads if read.call.invoked.final for write in read.missed}
     return Visibility(writes, reads, lost, is_exact)
 
 
-def _totals(writes: list[Write]) -> tuple[list[int], list[int]]:
-    """Return the running totals of the positive and of the negative increments, from 0."""
-    up = accumulate((max(0, write.value) for write in writes), initial=0)
-    down = accumulate((min(0, write.value) for write in writes), initial=0)
-    return list(up), list(down)
+class _Increments:
+    """The increments of one counter: all in order of invocation, and the acknowledged in order of acknowledgement."""
+
+    def __init__(self, invoked: list[Write], acknowledged: list[Write]) -> None:
+        self.acknowledged = acknowledged
+        self._invoked = invoked
+        self._acknowledged_totals = _RunningTotals(acknowledged)
+        self._invoked_totals = _RunningTotals(invoked)
+
+    def gap(self, read: Call, value: int) -> int:
+        """Return what must be added to a read's value to reach the nearest sum that misses nothing."""
+        # Increments acknowledged before the read must count. All that began before it ended may count.
+        required = len(acknowledged_before(self.acknowledged, read))
+        possible = bisect_left(self._invoked, read.last.index, key=lambda write: write.begun)
+        lowest = self._acknowledged_totals.positive[required] + self._invoked_totals.negative[possible]
+        highest = self._acknowledged_totals.negative[required] + self._invoked_totals.positive[possible]
+        return min(max(value, lowest), highest) - value
+
+    def explaining(self, read: Call, gap: int) -> list[Write]:
+        """Return increments that fill a gap. A sum does not say which: take the newest, or the fewest if final."""
+        candidates = acknowledged_before(self.acknowledged, read)
+        if read.invoked.final:
+            candidates.sort(key=lambda write: abs(write.value))
+        return list(_covering(gap, reversed(candidates)))
+
+
+class _RunningTotals:
+    """`positive[n]` is the sum of the positive increments among the first n, and `negative[n]` that of the others."""
+
+    def __init__(self, writes: list[Write]) -> None:
+        self.positive: list[int] = list(accumulate((max(0, write.value) for write in writes), initial=0))
+        self.negative: list[int] = list(accumulate((min(0, write.value) for write in writes), initial=0))
 
 
 def _covering(gap: int, writes: Iterable[Write]) -> Iterator[Write]:

@@ -1,6 +1,7 @@
 """The signs that a write is lost and not merely late, for all data types."""
 
 from collections import defaultdict
+from typing import NamedTuple
 
 from chaosctl.history.calls import calls_of
 from chaosctl.history.downtimes import NEVER
@@ -44,7 +45,20 @@ def rolled_back(recording: Recording, vanished: dict[Write, list[Read]], reads: 
 
 def unread_nodes(recording: Recording) -> set[str]:
     """Return the nodes that answered no attempt of some final read."""
-    finals = [call for call in calls_of(recording) if call.invoked.final]
-    asked = [(call.invoked.node, call.invoked.f, key_of(call.invoked.value)) for call in finals]
-    done = {request for request, call in zip(asked, finals, strict=True) if call.outcome == "ok"}
-    return {node for node, _, _ in set(asked) - done}
+    asked: set[_FinalRead] = set()
+    answered: set[_FinalRead] = set()
+    for call in calls_of(recording):
+        if call.invoked.final:
+            read = _FinalRead(call.invoked.node, call.invoked.f, key_of(call.invoked.value))
+            asked.add(read)
+            if call.outcome == "ok":
+                answered.add(read)
+    return {read.node for read in asked - answered}
+
+
+class _FinalRead(NamedTuple):
+    """A hash key that is equal for all attempts of one final read."""
+
+    node: str
+    f: str
+    argument: bytes

@@ -23,21 +23,26 @@ from chaosctl.history.visibility.losses import missed_by_final_reads
 def of_queue(recording: Recording) -> Visibility:
     """A dequeue that finds nothing misses the waiting messages, unless unanswered dequeues may have taken them all."""
     writes = [Write(call, ONLY_KEY, hash_key(call.invoked.value)) for call in answered(recording, "enqueue")]
-    reads = [
-        Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in answered(recording, "dequeue")
-    ]
-    taken = {hash_key(value): read.begun for read in reversed(reads) for value in read.values}
+    dequeues = answered(recording, "dequeue")
+    reads = [Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in dequeues]
+    # Positions in the history: the first dequeue of each message, and the dequeues without an answer.
+    dequeued_at = {hash_key(value): read.begun for read in reversed(reads) for value in read.values}
     unanswered = [call.invoked.index for call in calls_of(recording, "dequeue") if call.outcome == "info"]
-    acknowledged, since = acknowledged_by_key(writes)[ONLY_KEY], -1
-    waiting: list[Write] = []
+
+    acknowledged = acknowledged_by_key(writes)[ONLY_KEY]
+    since = -1
+    waiting: list[Write] = []  # The messages in the queue at the position `since`.
     empty_reads = [read for read in reads if not read.values]
     for read in empty_reads:
         waiting += acknowledged_between(acknowledged, since, read.begun)
         since = read.begun
-        waiting = [write for write in waiting if taken.get(write.value, NEVER) > since]
-        missed = [write for write in waiting if taken.get(write.value, NEVER) > read.call.last.index]
-        read.missed = missed if len(missed) > bisect_left(unanswered, read.call.last.index) else []
-    missing = {write for write in writes if write.value not in taken}
+        waiting = [write for write in waiting if dequeued_at.get(write.value, NEVER) > since]
+        missed = [write for write in waiting if dequeued_at.get(write.value, NEVER) > read.call.last.index]
+        unanswered_so_far = bisect_left(unanswered, read.call.last.index)
+        if len(missed) > unanswered_so_far:
+            read.missed = missed
+
+    missing = {write for write in writes if write.value not in dequeued_at}
     lost = missing.intersection(waiting)
     if len(lost) <= len(unanswered):  # Each unanswered dequeue may have taken one.
         lost = set()
@@ -47,7 +52,8 @@ def of_queue(recording: Recording) -> Visibility:
 def of_logs(recording: Recording) -> Visibility:
     """A poll may stop early. It misses the messages that it skips, or all from its offset on if it returns none."""
     writes = keyed_writes(recording, "send")
-    by_key, reads = acknowledged_by_key(writes), []
+    by_key = acknowledged_by_key(writes)
+    reads = []
     offsets = {write: write.call.result for write in writes}
     for call in answered(recording, "poll"):
         for key, first in call.invoked.value.items():

@@ -35,20 +35,20 @@ def of_key_value(recording: Recording) -> Visibility:
             writes.append(Write(call, str(key), hash_key(value[1] if call.invoked.f == "cas" else value)))
         elif is_pair(call.result):
             reads.append(Read(call, str(call.result[0]), siblings_of(call.result[1])))
-    return _with_reported_losses(recording, _registers(recording, writes, reads))
+    return _with_reported_losses(recording, _compare_values(recording, writes, reads))
 
 
 def of_register_transactions(recording: Recording) -> Visibility:
-    return _registers(recording, *micro_operations(recording, siblings_of))
+    return _compare_values(recording, *micro_operations(recording, siblings_of))
 
 
-def _registers(recording: Recording, writes: list[Write], reads: list[Read]) -> Visibility:
+def _compare_values(recording: Recording, writes: list[Write], reads: list[Read]) -> Visibility:
     """A read misses the writes that began after its value was acknowledged. An unanswered write may apply any time."""
-    ended = {(write.key, write.value): write.acknowledged for write in writes}
+    acknowledged_at = {(write.key, write.value): write.acknowledged for write in writes}
     by_key = acknowledged_by_key(writes)
     for read in reads:
         # The row at which the newest of the returned values was acknowledged; -1 for the initial value.
-        since = max((ended.get((read.key, value), -1) for value in hash_keys(read.values)), default=-1)
+        since = max((acknowledged_at.get((read.key, value), -1) for value in hash_keys(read.values)), default=-1)
         between = acknowledged_between(by_key[read.key], since, read.begun)
         read.missed = [write for write in between if write.begun > since]
         if read.missed:

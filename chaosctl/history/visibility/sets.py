@@ -26,7 +26,7 @@ def of_growing_set(recording: Recording) -> Visibility:
     adds = [call for call in calls_of(recording) if call.invoked.f != "read"]
     writes = [Write(call, ONLY_KEY, hash_key(call.invoked.value)) for call in adds]
     reads = [Read(call, ONLY_KEY, as_list(call.result)) for call in answered(recording, "read")]
-    result = _collections(writes, reads)
+    result = _compare_elements(writes, reads)
     unread = unread_nodes(recording)  # They may still have what they acknowledged.
     result.lost = {write for write in result.lost if write.call.last.node not in unread}
     return result
@@ -36,7 +36,7 @@ def of_sets(recording: Recording) -> Visibility:
     """A read misses an add unless a client has asked to remove the element, and a removal if it has the element."""
     adds, removals = (keyed_writes(recording, f) for f in ("add", "remove"))
     reads = [Read(call, str(call.result[0]), as_list(call.result[1])) for call in answered(recording, "read")]
-    _collections(adds, reads)  # Fills in `missed` as if there were no removals.
+    _compare_elements(adds, reads)  # Fills in `missed` as if there were no removals.
     removed = {(write.key, write.value): write.begun for write in reversed(removals)}
     added = {(write.key, write.value): write.begun for write in adds}
     never_added_again = [write for write in removals if added.get((write.key, write.value), -1) < write.begun]
@@ -52,7 +52,7 @@ def of_sets(recording: Recording) -> Visibility:
 
 def of_list_transactions(recording: Recording) -> Visibility:
     """Retired keys have no final read. There an append is lost if the list went on without it."""
-    result = _collections(*micro_operations(recording, as_list))
+    result = _compare_elements(*micro_operations(recording, as_list))
     begun = {(write.key, write.value): write.begun for write in result.writes}
     vanished = vanished_writes(result.reads)
     for write, reads in vanished.items():
@@ -68,7 +68,7 @@ def of_account(recording: Recording) -> Visibility:
     entries = [call for call in calls_of(recording) if call.invoked.f in ("deposit", "withdraw")]
     writes = [Write(call, ONLY_KEY, call.invoked.value["number"]) for call in entries]
     statements = [Read(call, ONLY_KEY, [row[0] for row in call.result]) for call in answered(recording, "statement")]
-    result = _collections(writes, statements)
+    result = _compare_elements(writes, statements)
     acknowledged = acknowledged_by_key(writes)[ONLY_KEY]
     places = {write: write.call.result["place"] for write in acknowledged}
     for call in answered(recording, "balance"):
@@ -82,20 +82,21 @@ def of_account(recording: Recording) -> Visibility:
 def of_shop(recording: Recording) -> Visibility:
     writes = [Write(call, ONLY_KEY, call.result["number"]) for call in answered(recording, "order")]
     books = [Read(call, ONLY_KEY, [row[0] for row in call.result]) for call in answered(recording, "books")]
-    return _collections(writes, books)
+    return _compare_elements(writes, books)
 
 
 def of_tasks(recording: Recording) -> Visibility:
     """A task that a leader reports as `accepted` must be done too, even if its client stopped waiting."""
     writes = [Write(call, ONLY_KEY, str(call.invoked.value)) for call in calls_of(recording, "task")]
-    result = _collections(writes, [Read(call, ONLY_KEY, list(call.result)) for call in answered(recording, "audit")])
+    audits = [Read(call, ONLY_KEY, list(call.result)) for call in answered(recording, "audit")]
+    result = _compare_elements(writes, audits)
     accepted = {str(event.task) for event in events_of(recording, TaskAccepted)}
     for audit in answered(recording, "audit", final=True):
         result.lost.update(write for write in writes if write.value in accepted and write.value not in audit.result)
     return result
 
 
-def _collections(writes: list[Write], reads: list[Read]) -> Visibility:
+def _compare_elements(writes: list[Write], reads: list[Read]) -> Visibility:
     """A read misses every acknowledged element that it does not return."""
     by_key = acknowledged_by_key(writes)
     for read in reads:
