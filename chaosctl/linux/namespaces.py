@@ -91,7 +91,7 @@ def make(addresses: Iterable[str]) -> list[NodeInterface]:
     ours = os.open("/proc/self/ns/net", os.O_RDONLY)
     interfaces = []
     for number, address in enumerate(addresses):
-        call("unshare", CLONE_NEWNET)
+        call_libc("unshare", CLONE_NEWNET)
         theirs = os.open("/proc/self/ns/net", os.O_RDONLY)
         _create_veth_pair(DEVICE, f"node{number}", ours)
         _configure("lo", IFF_UP)
@@ -100,7 +100,7 @@ def make(addresses: Iterable[str]) -> list[NodeInterface]:
         for setting, value in NODE_SYSCTLS.items():
             with suppress(OSError):  # An older Linux, or a container that may not write there.
                 Path("/proc/sys/net/ipv4", setting).write_text(value)
-        call("setns", ours, CLONE_NEWNET)
+        call_libc("setns", ours, CLONE_NEWNET)
         _configure(f"node{number}", IFF_UP | IFF_NOARP)
         interfaces.append(NodeInterface(theirs, _packet_socket(f"node{number}"), control))
     return interfaces
@@ -124,7 +124,7 @@ def enter(paths: Iterable[str]) -> None:
     """Move this process, which must be single-threaded, into the namespaces at these paths."""
     descriptors = [os.open(path, os.O_RDONLY) for path in paths if not os.path.samefile(path, "/proc/self/ns/user")]
     for descriptor in descriptors:
-        call("setns", descriptor, 0)
+        call_libc("setns", descriptor, 0)
         os.close(descriptor)
 
 
@@ -134,7 +134,7 @@ def why_not() -> str:
     return "" if result.returncode == 0 else result.stderr.strip().splitlines()[-1]
 
 
-def call(name: str, *arguments: object) -> None:
+def call_libc(name: str, *arguments: object) -> None:
     """Call a libc function, and raise OSError unless it returns 0."""
     library = ctypes.CDLL(None, use_errno=True)
     if getattr(library, name)(*arguments) != 0:
@@ -157,7 +157,7 @@ def _explain(error: OSError) -> str:
 
 def _unshare_network() -> None:
     """Enter a new network namespace, and check that we have the required capabilities there."""
-    call("unshare", CLONE_NEWNET)
+    call_libc("unshare", CLONE_NEWNET)
     _configure("lo", IFF_UP)
     socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0).close()
 
@@ -165,7 +165,7 @@ def _unshare_network() -> None:
 def _enter_user_namespace() -> None:
     """Enter a new user namespace, which grants all capabilities under the same user id."""
     user, group = os.geteuid(), os.getegid()
-    call("unshare", CLONE_NEWUSER)
+    call_libc("unshare", CLONE_NEWUSER)
     for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
         Path("/proc/self", name).write_text(text)
 

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from itertools import permutations
 from multiprocessing import Pipe
 from typing import Any
 
@@ -88,8 +89,8 @@ class Packets:
 
     def add_effect(self, effect: Effect) -> bool:
         """Apply an effect in the switch, and return whether it concerns any link between nodes."""
-        nodes = self._setup.addresses
-        links = frozenset((a, b) for a in nodes for b in nodes if a != b and effect.concerns(a, b, OPAQUE))
+        all_links = permutations(self._setup.addresses, 2)
+        links = frozenset((source, dest) for source, dest in all_links if effect.concerns(source, dest, OPAQUE))
         if links:
             picklable = replace(effect, concerns=Links(links), on_spent=None, change=None, max_queue_s=MAX_QUEUE_S)
             self._handles[effect] = self._request(AddEffect(picklable))

@@ -9,6 +9,9 @@ MIN_PORT, MAX_PORT = 10_000, 65_000
 EPHEMERAL_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 """These ports are avoided: Linux could give one to another program while its node is down."""
 
+MIN_CANDIDATES = 1000
+"""If the ephemeral range leaves no more ports than this, it is used too."""
+
 
 @dataclass(frozen=True)
 class Place:
@@ -29,7 +32,7 @@ class Ports:
     def __init__(self) -> None:
         first, last = (int(word) for word in EPHEMERAL_RANGE.read_text().split())
         free = [port for port in range(MIN_PORT, MAX_PORT) if not first <= port <= last]
-        self._candidates = free if len(free) > 1000 else list(range(MIN_PORT, MAX_PORT))
+        self._candidates = free if len(free) > MIN_CANDIDATES else list(range(MIN_PORT, MAX_PORT))
         self._locks: list[socket.socket] = []
 
     def reserve(self) -> int:

@@ -21,7 +21,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from chaosctl.errors import Missing
-from chaosctl.linux.namespaces import call
+from chaosctl.linux.namespaces import call_libc
 from chaosctl.linux.programs import find_program
 from chaosctl.linux.shared_memory import remove_shared_memory
 
@@ -114,7 +114,7 @@ def _unmount(folder: Path, timeout: float) -> None:
     deadline = time.monotonic() + timeout
     while True:
         try:
-            call("umount2", os.fsencode(folder), 0)
+            call_libc("umount2", os.fsencode(folder), 0)
             return
         except OSError as error:
             if error.errno != errno.EBUSY or time.monotonic() > deadline:

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 from chaosctl.errors import RunError
-from chaosctl.linux.namespaces import call
+from chaosctl.linux.namespaces import call_libc
 
 DISK_BYTES = 512 * 1024 * 1024
 """An upper bound. A tmpfs takes memory only for its content."""
@@ -24,8 +24,8 @@ def enter_namespace() -> str:
     if sys.platform != "linux" or os.geteuid() != 0:
         return "only root on Linux can fill a server's disk"
     try:
-        call("unshare", CLONE_NEWNS)
-        call("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
+        call_libc("unshare", CLONE_NEWNS)
+        call_libc("mount", b"none", b"/", None, MS_REC | MS_PRIVATE, None)
     except OSError as error:
         return f"chaosctl cannot mount a disk for a server: {error}"
     return ""
@@ -56,8 +56,8 @@ def free(folder: Path) -> None:
 
 def remove(folder: Path) -> None:
     """Unmount the disk, which discards its content."""
-    call("umount2", os.fsencode(folder), MNT_DETACH)
+    call_libc("umount2", os.fsencode(folder), MNT_DETACH)
 
 
 def _mount(folder: Path, size: int, *, flags: int) -> None:
-    call("mount", b"tmpfs", os.fsencode(folder), b"tmpfs", flags, f"size={size}".encode())
+    call_libc("mount", b"tmpfs", os.fsencode(folder), b"tmpfs", flags, f"size={size}".encode())

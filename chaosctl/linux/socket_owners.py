@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import suppress
 
 from chaosctl.linux.loopback import Loopback
+from chaosctl.linux.namespaces import NETLINK_HEADER_BYTES, NLM_F_REQUEST
 from chaosctl.linux.process_tree import descendants, parent_of
 
 Address = tuple[str, int]
@@ -17,9 +18,10 @@ Address = tuple[str, int]
 MAX_REMEMBERED_PROCESSES = 100
 
 NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY = 4, 20
-ANY = 0xFFFFFFFF
-NETLINK_HEADER_BYTES, INODE_OFFSET = 16, 84
-"""See struct inet_diag_msg in linux/inet_diag.h."""
+ALL_STATES = NO_COOKIE = 0xFFFFFFFF
+
+TYPE_OFFSET, INODE_OFFSET = 4, 84
+"""Positions in the kernel's answer. See struct inet_diag_msg in linux/inet_diag.h."""
 
 
 class Owners:
@@ -82,17 +84,25 @@ def _inode(kernel: socket.socket, client: Address, server: Address) -> int:
 
     An IPv4 query also finds IPv6 sockets that are connected to an IPv4 address, such as Java's.
     """
-    hosts = b"".join(socket.inet_aton(host) + bytes(12) for host, _port in (client, server))
-    connection = struct.pack("!HH", client[1], server[1]) + hosts + struct.pack("=III", 0, ANY, ANY)
-    request = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, ANY) + connection
-    header = struct.pack("=IHHII", NETLINK_HEADER_BYTES + len(request), SOCK_DIAG_BY_FAMILY, 1, 1, 0)
-    kernel.send(header + request)
+    kernel.send(_diag_request(client, server))
     answer = kernel.recv(4096)
-    is_found = struct.unpack_from("=H", answer, 4)[0] == SOCK_DIAG_BY_FAMILY
+    is_found = struct.unpack_from("=H", answer, TYPE_OFFSET)[0] == SOCK_DIAG_BY_FAMILY
     inode = int(struct.unpack_from("=I", answer, INODE_OFFSET)[0]) if is_found else 0
     if not inode:
         raise LookupError(f"the connection from {client} is closed")
     return inode
+
+
+def _diag_request(client: Address, server: Address) -> bytes:
+    """Return a netlink message with a struct inet_diag_req_v2 that selects one connection."""
+    client_host, client_port = client
+    server_host, server_port = server
+    selector = struct.pack("=BB2xI", socket.AF_INET, socket.IPPROTO_TCP, ALL_STATES)
+    ports = struct.pack("!HH", client_port, server_port)
+    hosts = struct.pack("16s16s", socket.inet_aton(client_host), socket.inet_aton(server_host))
+    body = selector + ports + hosts + struct.pack("=4xII", NO_COOKIE, NO_COOKIE)
+    header = struct.pack("=IHHII", NETLINK_HEADER_BYTES + len(body), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 1, 0)
+    return header + body
 
 
 def _open_files(pid: int) -> Iterator[str]:

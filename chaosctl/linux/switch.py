@@ -13,6 +13,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from select import select
 from socket import inet_aton
+from typing import NamedTuple
 
 import msgspec
 
@@ -100,12 +101,12 @@ class Switch:
         self._network = Network(setup.network, {}, stream(setup.seed, "packets"))
         self._interfaces, self._runner = interfaces, runner
         self._nodes = {inet_aton(address): node for node, address in setup.addresses.items()}
-        self._due: list[tuple[int, int, Message, bytes]] = []  # A heap, ordered by due time and then by `_count`.
-        self._count = 0
+        self._queue: list[_QueuedPacket] = []  # A heap.
+        self._serial = 0  # Numbers both effects and queued packets.
         self._last_due_ns: dict[tuple[str, str], int] = {}
         self._queued_bytes: dict[tuple[str, str], int] = {}
         self._effects: dict[int, Effect] = {}
-        self._connections: dict[str, set[frozenset[bytes]]] = {}
+        self._opened_since_power_cut: dict[str, set[frozenset[bytes]]] = {}
         """For each node that lost power, the connections opened since then."""
         has_lossy_link = any(rule.loss or rule.duplicate for rule in setup.network.links)
         self._is_lossy = bool(setup.network.loss or setup.network.duplicate or has_lossy_link)
@@ -124,7 +125,7 @@ class Switch:
         sources = {interface.packets.fileno(): node for node, interface in self._interfaces.items()}
         readable = [self._runner.fileno(), *sources]
         while True:
-            wait_s = max(0, self._due[0][0] - time.monotonic_ns()) / 1e9 if self._due else None
+            wait_s = max(0, self._queue[0].due_ns - time.monotonic_ns()) / 1e9 if self._queue else None
             for descriptor in select(readable, (), (), wait_s)[0]:
                 if descriptor in sources:
                     self._receive(sources[descriptor])
@@ -136,25 +137,24 @@ class Switch:
         request: Request = self._runner.recv()
         match request:
             case AddEffect(effect):
-                self._count += 1
-                self._effects[self._count] = effect
+                self._serial += 1
+                self._effects[self._serial] = effect
                 self._network.add_effect(effect)
-                answer = self._count
+                answer = self._serial
             case RemoveEffect(handle):
                 effect = self._effects.pop(handle)
                 self._network.remove_effect(effect, time.monotonic_ns())
                 answer = effect.touched
             case CutPower(node):
-                self._connections[node] = set()
+                self._opened_since_power_cut[node] = set()
                 answer = 0
         self._limit_packets()
         self._runner.send(answer)
 
     def _limit_packets(self) -> None:
         """Use packets of realistic size only while faults depend on it. Packets of 64 KiB are ten times faster."""
-        is_limited = self._is_lossy or any(
-            effect.is_packet_level or effect.bandwidth for effect in self._effects.values()
-        )
+        has_packet_fault = any(effect.is_packet_level or effect.bandwidth for effect in self._effects.values())
+        is_limited = self._is_lossy or has_packet_fault
         for interface in self._interfaces.values():
             interface.limit_packets(1 if is_limited else namespaces.MAX_SEGMENTS)
 
@@ -166,7 +166,7 @@ class Switch:
             except BlockingIOError:
                 return
             dest = self._nodes.get(packet[DEST_IP])
-            if self._connections and self._predates_power_cut(source, dest, packet):
+            if self._opened_since_power_cut and self._predates_power_cut(source, dest, packet):
                 self._drop(packet, "its sender had lost power before")
             elif dest is not None:
                 self._route(Message(0, source, dest, OPAQUE, len(packet)), packet)
@@ -176,10 +176,11 @@ class Switch:
         connection = connection_of(packet)
         if is_syn(packet):
             for node in (source, dest):
-                if node in self._connections:
-                    self._connections[node].add(connection)
-        since = self._connections.get(source)
-        return since is not None and bool(connection) and connection not in since and not is_reset(packet)
+                if node in self._opened_since_power_cut:
+                    self._opened_since_power_cut[node].add(connection)
+        if source not in self._opened_since_power_cut or not connection or is_reset(packet):
+            return False
+        return connection not in self._opened_since_power_cut[source]
 
     def _route(self, message: Message, packet: bytes) -> None:
         """Ask the network when a packet arrives. Those of one link stay in order, unless a fault reorders them."""
@@ -207,8 +208,8 @@ class Switch:
             self._drop(packet, "the queue of this link is full")
             return
         self._queued_bytes[link] = queued_bytes
-        self._count += 1
-        heappush(self._due, (due_ns, self._count, message, packet))
+        self._serial += 1
+        heappush(self._queue, _QueuedPacket(due_ns, self._serial, message, packet))
 
     def _reset(self, message: Message, packet: bytes) -> None:
         """Break the connection to which a packet belongs."""
@@ -222,8 +223,8 @@ class Switch:
     def _deliver_due(self) -> None:
         """Deliver the packets that are due, unless a partition has begun meanwhile."""
         now_ns = time.monotonic_ns()
-        while self._due and self._due[0][0] <= now_ns:
-            _, _, message, packet = heappop(self._due)
+        while self._queue and self._queue[0].due_ns <= now_ns:
+            _, _, message, packet = heappop(self._queue)
             self._queued_bytes[message.process, message.dest] -= message.size + PACKET_OVERHEAD_BYTES
             if self._network.blocking_fault(message) is None:
                 self._send(message.dest, packet)
@@ -239,3 +240,12 @@ class Switch:
             self._capture.add(packet[VNET_HEADER_BYTES:])
         with suppress(OSError):  # A full buffer or an invalid packet. A real network would drop it too.
             self._interfaces[node].packets.send(packet)
+
+
+class _QueuedPacket(NamedTuple):
+    """A delayed packet. Packets sort by due time, and then in order of arrival."""
+
+    due_ns: int
+    serial: int
+    message: Message
+    packet: bytes

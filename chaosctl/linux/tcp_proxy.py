@@ -89,11 +89,7 @@ class TcpProxy:
             for node in nodes:
                 for number in numbers:
                     listener = resources.enter_context(self._loopback.new_socket())
-                    listener.bind((HOST, 0))
-                    listener.listen(BACKLOG)
-                    port = ProxyPort(node, free.reserve(), listener)
-                    self._ports.append(port)
-                    self.places[node, number] = Place(f"{HOST}:{port.upstream}", f"{HOST}:{listener.getsockname()[1]}")
+                    self.places[node, number] = self._listen(ProxyPort(node, free.reserve(), listener))
             self._resources = resources.pop_all()
 
     def __enter__(self) -> "TcpProxy":
@@ -123,6 +119,13 @@ class TcpProxy:
                 listener = trio.SocketListener(trio.socket.from_stdlib_socket(port.listener))
                 nursery.start_soon(partial(trio.serve_listeners, partial(self._serve, port, owners, links), [listener]))
 
+    def _listen(self, port: "ProxyPort") -> Place:
+        port.listener.bind((HOST, 0))
+        port.listener.listen(BACKLOG)
+        self._ports.append(port)
+        _host, proxy_port = port.listener.getsockname()
+        return Place(inside=f"{HOST}:{port.upstream}", outside=f"{HOST}:{proxy_port}")
+
     async def _serve(self, port: "ProxyPort", owners: Owners, links: "_Links", stream: trio.SocketStream) -> None:
         """Forward one connection until both sides have closed it, or it is reset."""
         links.network.connected.add(port.node)
@@ -138,13 +141,7 @@ class TcpProxy:
             try:
                 await requests.handshake()
                 await server.stream.socket.connect((HOST, port.upstream))
-                async with trio.open_nursery() as nursery:
-                    for pipe in (requests, responses):
-                        nursery.start_soon(pipe.read)
-                        nursery.start_soon(pipe.deliver)
-                    await requests.closed.wait()
-                    await responses.closed.wait()
-                    nursery.cancel_scope.cancel()
+                await _forward(requests, responses)
             except* OSError:
                 client.reset()
                 server.reset()
@@ -174,9 +171,11 @@ class TcpProxy:
         seen: set[tuple[bytes, bytes]] = set()
         while True:
             await trio.sleep(BYPASS_POLL_S)
-            before, seen = seen, set(row.findall(await trio.to_thread.run_sync(self._loopback.tcp_table)))
-            sources = await trio.to_thread.run_sync(owners.nodes_with, {int(inode) for _, inode in seen - before})
-            for port, inode in seen - before:
+            established = set(row.findall(await trio.to_thread.run_sync(self._loopback.tcp_table)))
+            new = established - seen
+            seen = established
+            sources = await trio.to_thread.run_sync(owners.nodes_with, {int(inode) for _, inode in new})
+            for port, inode in new:
                 source = sources.get(int(inode))
                 if source not in (None, nodes[port]):
                     advice = "Let nodes tell others the address of {self}, not of {listen}."
@@ -302,7 +301,7 @@ class _Pipe:
             raise ConnectionResetError
 
     async def read(self) -> None:
-        """Put in flight what the sender does: its data, then its close, its reset, or both."""
+        """Transmit the sender's data, followed by its close, its reset, or both."""
         while data := await self._sender.receive():
             while data:
                 size = await self._take_turn()
@@ -368,6 +367,17 @@ class _Pipe:
 
     def _is_cut(self) -> bool:
         return any(self._network.blocking_fault(Message(0, *route, OPAQUE, 0)) is not None for route in self._routes)
+
+
+async def _forward(requests: _Pipe, responses: _Pipe) -> None:
+    """Run both directions of a connection until both are closed."""
+    async with trio.open_nursery() as nursery:
+        for pipe in (requests, responses):
+            nursery.start_soon(pipe.read)
+            nursery.start_soon(pipe.deliver)
+        await requests.closed.wait()
+        await responses.closed.wait()
+        nursery.cancel_scope.cancel()
 
 
 def _size(segment: _Segment) -> int:
