@@ -39,6 +39,14 @@ class Change(NamedTuple):
     value: bytes | None
 
 
+class Entry(NamedTuple):
+    """A stream entry that stores the value of a key."""
+
+    id: bytes
+    key: str
+    value: bytes
+
+
 class RedisStreams:
     """Implements `connection.Peer`. Calls block, and raise ConnectionLost on any failure."""
 
@@ -79,7 +87,7 @@ class RedisStreams:
         with _translate_errors():
             client.xadd(queue, {"name": name, "posted": payload})
 
-    def fetch(self, client: Any, queue: str) -> list[tuple[Any, bytes]]:
+    def fetch(self, client: Any, queue: str) -> list[tuple[bytes, bytes]]:
         """Return (id, payload) of overdue messages. If there are none, wait up to BLOCK_MS for new ones."""
         with _translate_errors():
             try:
@@ -94,17 +102,17 @@ class RedisStreams:
                 return []
         return [(entry_id, fields[b"posted"]) for entry_id, fields in entries]
 
-    def acknowledge(self, client: Any, queue: str, entry_id: Any) -> None:
+    def acknowledge(self, client: Any, queue: str, entry_id: bytes) -> None:
         with _translate_errors():
             client.xack(queue, GROUP, entry_id)  # In two steps: a pipeline would open a connection of its own.
             client.xdel(queue, entry_id)
 
-    def read_all(self, client: Any, prefix: str) -> list[tuple[bytes, str, bytes]]:
-        """Return (id, key, value) of every entry in the streams that start with `prefix`, in stream order."""
+    def read_all(self, client: Any, prefix: str) -> list[Entry]:
+        """Return every entry in the streams that start with `prefix`, in stream order."""
         with _translate_errors():
             names = sorted(client.scan_iter(f"{prefix}*", count=1000))
             entries = [entry for name in names for entry in client.xrange(name)]
-        return [(entry_id, fields[b"key"].decode(), fields[b"value"]) for entry_id, fields in entries]
+        return [Entry(entry_id, fields[b"key"].decode(), fields[b"value"]) for entry_id, fields in entries]
 
     def replace(self, client: Any, changes: Iterable[Change]) -> list[bytes]:
         """Apply the changes atomically, and return the new id for each (empty for a deletion).

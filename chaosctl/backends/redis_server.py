@@ -40,6 +40,7 @@ class RedisServer(System):
     drivers: ClassVar[dict[str, str]] = {"redis": "'chaosctl[brokers]'"}
     ports = (PORT,)
     Options = RedisOptions
+    options: RedisOptions
 
     def start(self) -> list[list[str]]:
         from chaosctl.backends.redis import SOCKET  # noqa: PLC0415 - an optional dependency.

@@ -67,8 +67,8 @@ class SqlDatabase:
     @asynccontextmanager
     async def transaction(self, point: str = "transaction", gid: str | None = None) -> AsyncIterator["SqlTransaction"]:
         """Yield a transaction that commits when the block ends, and rolls back if it raises."""
-        name = Point.of(self._role, point)
-        await self._points.reach(name.pre)
+        crash_point = Point.of(self._role, point)
+        await self._points.reach(crash_point.pre)
         transaction = SqlTransaction(self, await self._begin(gid), gid)
         try:
             with self._events.holding(transaction.held):
@@ -78,7 +78,7 @@ class SqlDatabase:
         finally:
             if not transaction.is_over:
                 await self._roll_back(transaction)
-        await self._points.reach(name.post)
+        await self._points.reach(crash_point.post)
 
     async def commit_prepared(self, gid: str, point: str = "commit-prepared", then: Then | None = None) -> bool:
         return await self._finish(gid, Point.of(self._role, point), then, commits=True)
@@ -92,9 +92,9 @@ class SqlDatabase:
 
     async def prepare(self, transaction: "SqlTransaction", point: str, then: Then | None) -> None:
         """Make a transaction durable but undecided. Raises RpcError if that fails or the outcome is unknown."""
-        gid, name = transaction.gid, Point.of(self._role, point)
+        gid, crash_point = transaction.gid, Point.of(self._role, point)
         assert gid is not None, "a transaction that is to be prepared begins with its gid"
-        await self._points.reach(name.pre)
+        await self._points.reach(crash_point.pre)
         if gid in self._prepared or gid in self._busy:
             raise RpcError(ErrorCode.TXN_CONFLICT, f"{gid} is already prepared here")
         with self._marked_busy(gid):
@@ -104,7 +104,7 @@ class SqlDatabase:
             transaction.is_over = True
             self._workers.release(transaction.connection, is_usable=not self.dialect.ties_prepared_to_connection)
             await self._store.sync()
-        await self._points.reach(name.post)
+        await self._points.reach(crash_point.post)
 
     async def call(self, transaction: "SqlTransaction", function: Callable[..., T], *arguments: Any) -> T:
         """Call a dialect method within a transaction. Raises RpcError if the server refuses or is unreachable."""
@@ -180,7 +180,8 @@ class SqlDatabase:
         return event in stored_events
 
     async def _roll_back(self, transaction: "SqlTransaction") -> None:
-        transaction.is_over = is_done = True
+        transaction.is_over = True
+        is_done = True
         try:
             if not transaction.connection.is_abandoned:
                 await transaction.connection.call(self.dialect.rollback)
@@ -189,15 +190,15 @@ class SqlDatabase:
         finally:
             self._workers.release(transaction.connection, is_usable=is_done and not transaction.connection.is_abandoned)
 
-    async def _finish(self, gid: str, name: Point, then: Then | None, *, commits: bool) -> bool:
-        await self._points.reach(name.pre)
+    async def _finish(self, gid: str, crash_point: Point, then: Then | None, *, commits: bool) -> bool:
+        await self._points.reach(crash_point.pre)
         while gid in self._busy:
             await self._busy[gid].wait()
         is_known = gid in self._prepared
         if is_known:
             with self._marked_busy(gid):
                 await self._apply_decision(gid, then, commits=commits)
-        await self._points.reach(name.post)
+        await self._points.reach(crash_point.post)
         return is_known
 
     async def _apply_decision(self, gid: str, then: Then | None, *, commits: bool) -> None:

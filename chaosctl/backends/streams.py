@@ -5,7 +5,6 @@ the runner's network, so message faults and partitions do not affect them.
 """
 
 from collections.abc import Awaitable, Callable
-from typing import Any
 
 import msgspec
 import trio
@@ -61,7 +60,7 @@ class StreamBroker:
                 connection.abandon()
             await trio.sleep(RETRY_S)
 
-    async def _acknowledge(self, connection: Connection, queue: str, entry_id: Any) -> None:
+    async def _acknowledge(self, connection: Connection, queue: str, entry_id: bytes) -> None:
         name = Point.of(self._role, "acknowledge")
         await self._incarnation.points.reach(name.pre)
         await connection.call(self._client.acknowledge, queue, entry_id)

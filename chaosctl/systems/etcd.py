@@ -31,6 +31,7 @@ class Etcd(System):
     workloads = ("key-value", "lock")
     failure_timeout_s = 1.0  # etcd's default election timeout.
     Options = EtcdOptions
+    options: EtcdOptions
     _was_leader = False
     """The result of the previous poll."""
 

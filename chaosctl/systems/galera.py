@@ -42,6 +42,7 @@ class Galera(MariaDb):
     failure_timeout_s = 5.0  # Galera's default `evs.suspect_timeout`.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "3m"}  # Peers use fixed ports.
     Options = GaleraOptions
+    options: GaleraOptions
 
     def start(self) -> list[list[str]]:
         """The first node creates the data and bootstraps the cluster. The others join it."""

@@ -63,6 +63,7 @@ class MariaDb(SqlSystem):
         "w": "INSERT INTO objects VALUES (%s, %s) ON DUPLICATE KEY UPDATE content = VALUES(content)",
     }
     Options = MariaDbOptions
+    options: MariaDbOptions
 
     @classmethod
     def isolation_level(cls, options: MariaDbOptions) -> str:

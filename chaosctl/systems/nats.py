@@ -38,6 +38,7 @@ class Nats(System):
     failure_timeout_s = 4.0  # The shortest election timeout of its Raft.
     defaults: ClassVar[dict[str, str]] = {"start_timeout": "1m"}
     Options = NatsOptions
+    options: NatsOptions
     since: ClassVar[dict[str, str]] = {"sync_interval": "2.10"}
 
     def start(self) -> list[list[str]]:

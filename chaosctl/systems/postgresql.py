@@ -79,6 +79,7 @@ class PostgreSql(SqlSystem):
         "w": "INSERT INTO objects VALUES (%s, %s) ON CONFLICT (name) DO UPDATE SET content = excluded.content",
     }
     Options = PostgreSqlOptions
+    options: PostgreSqlOptions
     _readers: ClassVar["WeakKeyDictionary[Connection, Connection]"] = WeakKeyDictionary()
     """For each client, its connection to this node for transactions that only read."""
 

@@ -47,6 +47,7 @@ class RabbitMq(System):
     failure_timeout_s = TICK_S * 0.75
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "5m"}  # Peers use fixed ports.
     Options = RabbitMqOptions
+    options: RabbitMqOptions
 
     def start(self) -> list[list[str]]:
         """Return the command of a node. The nodes form a cluster at their first start."""

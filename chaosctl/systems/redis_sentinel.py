@@ -3,6 +3,7 @@
 K. Kingsbury, "Call me maybe: Redis" (2013): an isolated primary keeps acknowledging writes, which are then lost.
 """
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
@@ -37,6 +38,7 @@ class RedisSentinel(System):
     workloads = ("g-set", "key-value")
     failure_timeout_s = DOWN_AFTER_MS / 1000
     Options = RedisSentinelOptions
+    options: RedisSentinelOptions
 
     def start(self) -> list[list[str]]:
         """Start a server and its sentinel. Both keep state in their config files, so these are written only once."""
@@ -138,9 +140,10 @@ class RedisSentinel(System):
 class _Client:
     """Connections to a node's sentinel and to the primary that it names."""
 
-    def __init__(self, sentinel: "Redis", connect: Any) -> None:
+    def __init__(self, sentinel: "Redis", connect: Callable[[str], "Redis"]) -> None:
         self.sentinel, self._connect = sentinel, connect
-        self._address, self._primary = "", None
+        self._address = ""
+        self._primary: Redis | None = None
 
     def execute(self, command: str, *arguments: Any) -> Any:
         """Run a command on the current primary. An error reply means that nothing changed, and raises Refused."""

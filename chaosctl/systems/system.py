@@ -128,7 +128,9 @@ class System:
     """Where the programs start. Default: the node's data folder."""
 
     def __init__(self, node: Node, options: Any, timeout: float) -> None:
-        self.node, self.options, self.timeout = node, options, timeout
+        self.node = node
+        self.options = options  # An instance of `Options`. Subclasses narrow its type.
+        self.timeout = timeout
 
     def start(self) -> Sequence[Sequence[str]]:
         """Return the commands that start this node, also after a crash. Each must stay in the foreground."""
@@ -188,7 +190,8 @@ class System:
     def too_old_for(cls, options: Mapping[str, Any]) -> str:
         """Return why the installed server cannot have these options; empty if it can."""
         for name, first in cls.since.items():
-            if options.get(name) and (installed := cls.version()) and _parse_version(installed) < _parse_version(first):
+            installed = cls.version() if options.get(name) else ""
+            if installed and _parse_version(installed) < _parse_version(first):
                 return f"{name}: needs {next(iter(cls.programs))} {first} or newer, but {installed} is installed."
         return ""
 

@@ -51,6 +51,7 @@ class ZooKeeper(System):
     # The leader tells the others all addresses as it knows them, so these must be the same everywhere.
     defaults: ClassVar[dict[str, str]] = {"network": "packets", "start_timeout": "2m"}
     Options = ZooKeeperOptions
+    options: ZooKeeperOptions
     _sessions: "Sessions | None" = None
 
     def start(self) -> list[list[str]]:
