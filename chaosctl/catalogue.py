@@ -38,9 +38,11 @@ GROUPS = {
 
 def patterns_by_group() -> dict[str, list[str]]:
     """Return the names of all patterns, by group."""
-    placed = {name for names in GROUPS.values() for name in names}
-    rest = {"replication": [name for name in PATTERNS if name not in placed]}
-    return {group: [name for name in PATTERNS if name in names] for group, names in GROUPS.items()} | rest
+    group_of = {name: group for group, names in GROUPS.items() for name in names}
+    patterns: dict[str, list[str]] = {group: [] for group in GROUPS}
+    for name in PATTERNS:
+        patterns[group_of.get(name, "replication")].append(name)
+    return patterns
 
 
 @cache

@@ -58,8 +58,8 @@ class Diagnostic:
 
     def __str__(self) -> str:
         """Return `file:line:column: path: message`, followed by the underlined source line if there is one."""
-        place = self.file + (f":{self.line}:{self.column}" if self.line else "")
-        head = f"{place}: {self.path + ': ' if self.path else ''}{self.what}"
+        location = f"{self.file}:{self.line}:{self.column}" if self.line else self.file
+        head = f"{location}: {self.path}: {self.what}" if self.path else f"{location}: {self.what}"
         if not self.source:
             return head
         margin = f"{self.line:>5} | "
@@ -247,7 +247,10 @@ def _was_memory_short() -> bool:
     except OSError:
         return False
     peak = re.search(r"VmPeak:\s*(\d+) kB", status)
-    return limit != resource.RLIM_INFINITY and peak is not None and int(peak[1]) * 1024 > limit - MAX_ALLOCATION_BYTES
+    if limit == resource.RLIM_INFINITY or peak is None:
+        return False
+    peak_bytes = int(peak[1]) * 1024
+    return peak_bytes + MAX_ALLOCATION_BYTES > limit
 
 
 def _is_library(file: str) -> bool:

@@ -38,7 +38,9 @@ MAX_LINE_BYTES = 1 << 20
 
 def register(name: str) -> None:
     """Mask the value of a variable from now on, in this process and in those that it starts."""
-    os.environ[SECRETS_VARIABLE] = " ".join(dict.fromkeys([*os.environ.get(SECRETS_VARIABLE, "").split(), name]))
+    names = _secret_variables()
+    if name not in names:
+        os.environ[SECRETS_VARIABLE] = " ".join([*names, name])
 
 
 def store(label: str, value: str) -> str:
@@ -113,9 +115,13 @@ class _Occurrence(NamedTuple):
     variable: str
 
 
+def _secret_variables() -> list[str]:
+    return os.environ.get(SECRETS_VARIABLE, "").split()
+
+
 def _find_secrets(data: bytes) -> list[_Occurrence]:
     """Find whole and truncated secrets, from left to right. At the same offset, the longest comes first."""
-    secrets = tuple((name, os.environ.get(name, "")) for name in os.environ.get(SECRETS_VARIABLE, "").split())
+    secrets = tuple((name, os.environ.get(name, "")) for name in _secret_variables())
     occurrences = []
     for form, variable in _forms(secrets).items():
         start = -1
@@ -128,7 +134,10 @@ def _find_secrets(data: bytes) -> list[_Occurrence]:
 @lru_cache(maxsize=1)
 def _forms(secrets: tuple[tuple[str, str], ...]) -> dict[bytes, str]:
     """Return each way in which a secret may be written, with its variable."""
-    forms = {form: name for name, value in secrets for line in value.splitlines() for form in _encodings(line.strip())}
+    forms: dict[bytes, str] = {}
+    for name, value in secrets:
+        for line in value.splitlines():  # Logs are masked line by line.
+            forms |= dict.fromkeys(_encodings(line.strip()), name)
     return {form: name for form, name in forms.items() if len(form) >= MIN_SECRET_BYTES and form not in NEVER_MASKED}
 
 

@@ -89,7 +89,10 @@ class RoleCalls:
         return self._node.clock.now()
 
     def emit(self, event: Event | str, *, durable: bool = False, **fields: Any) -> None:
-        name, fields = (event, fields) if isinstance(event, str) else (tag_of(type(event)), fields_of(event))
+        if isinstance(event, str):
+            name = event
+        else:
+            name, fields = tag_of(type(event)), fields_of(event)
         self._node.events.emit(self.node_id, self._role, name, fields, durable=durable, held=self._backend_store.held)
 
     def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
@@ -111,7 +114,7 @@ class Incarnation(msgspec.Struct, frozen=True, eq=False, kw_only=True):  # Faste
     nodes: tuple[str, ...]
     placement: dict[str, tuple[str, ...]]
     """The nodes that host each role."""
-    options: Any
+    options: object
     """An instance of the pattern's `Options` class."""
     random: LazyRandom
     host: Host

@@ -46,7 +46,7 @@ class EmbeddedDatabase:
         }
         self._prepared = dict(sorted(recovered.items(), key=lambda item: item[1].number))
         self._preparing: set[str] = set()
-        self._number = max((prepared.number for prepared in recovered.values()), default=0)
+        self._last_number = max((prepared.number for prepared in recovered.values()), default=0)
         for prepared in self._prepared.values():
             self._locks.reacquire(prepared.locked)
 
@@ -68,15 +68,15 @@ class EmbeddedDatabase:
 
     async def prepare(self, transaction: EmbeddedTransaction, point: str, then: Then | None) -> None:
         """Store a transaction's writes and locks without committing. Raises RpcError if the gid is in use."""
-        gid, names = transaction.gid, Point.of(self._role, point)
+        gid, crash_point = transaction.gid, Point.of(self._role, point)
         assert gid is not None, "a transaction that is to be prepared begins with its gid"
-        await self.points.reach(names.pre)
+        await self.points.reach(crash_point.pre)
         if gid in self._prepared or gid in self._preparing:
             raise RpcError(ErrorCode.TXN_CONFLICT, f"{gid} is already prepared here")
-        self._number += 1
+        self._last_number += 1
         writes = {key: msgspec.Raw(value) for key, value in transaction.writes.items() if value is not None}
         deletes = [key for key, value in transaction.writes.items() if value is None]
-        prepared = Prepared(self._number, sorted(transaction.locked), writes, deletes)
+        prepared = Prepared(self._last_number, sorted(transaction.locked), writes, deletes)
         transaction.detach()
         self._preparing.add(gid)
         if then is not None:
@@ -84,7 +84,7 @@ class EmbeddedDatabase:
         self._store.write(self._prepared_prefix + gid, encode(prepared))
         self._store.when_durable(lambda: self._mark_prepared(gid, prepared))
         await self._store.sync()
-        await self.points.reach(names.post)
+        await self.points.reach(crash_point.post)
 
     async def commit(self, transaction: EmbeddedTransaction) -> None:
         """Make a transaction's writes durable, then visible."""
@@ -97,8 +97,8 @@ class EmbeddedDatabase:
         else:
             self._locks.release(sorted(locked))
 
-    async def _resolve(self, gid: str, names: Point, then: Then | None, *, commits: bool) -> bool:
-        await self.points.reach(names.pre)
+    async def _resolve(self, gid: str, crash_point: Point, then: Then | None, *, commits: bool) -> bool:
+        await self.points.reach(crash_point.pre)
         if gid in self._preparing:
             await self._store.sync()
         prepared = self._prepared.pop(gid, None)
@@ -112,7 +112,7 @@ class EmbeddedDatabase:
             self._write_rows(writes)
             self._store.when_durable(lambda: self._publish(writes, prepared.locked))
         await self._store.sync()  # Even for an unknown gid: a concurrent call may still be syncing its outcome.
-        await self.points.reach(names.post)
+        await self.points.reach(crash_point.post)
         return prepared is not None
 
     def _mark_prepared(self, gid: str, prepared: Prepared) -> None:
@@ -198,9 +198,9 @@ class EmbeddedTransaction(LocalTransaction):
 
     _database: EmbeddedDatabase
 
-    def __init__(self, database: EmbeddedDatabase, locks: RowLocks, gid: str | None, names: Point) -> None:
+    def __init__(self, database: EmbeddedDatabase, locks: RowLocks, gid: str | None, crash_point: Point) -> None:
         super().__init__(database, gid)
-        self._rows, self._locks, self._point = database.rows, locks, names
+        self._rows, self._locks, self._point = database.rows, locks, crash_point
         self.locked: set[str] = set()
 
     async def __aenter__(self) -> Self:

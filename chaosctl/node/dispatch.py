@@ -212,26 +212,32 @@ class _Worker:
         self.task = task
 
 
+class HandlerMethod(NamedTuple):
+    """The `on_<type>` method that handles a message class."""
+
+    role: type[Role]
+    name: str
+
+
 class HandlerTable(NamedTuple):
     """The messages that a set of roles accepts."""
 
     decode: Callable[[bytes], Envelope]
     tags: frozenset[str]
     """The `type` strings that `decode` knows."""
-    handlers: Mapping[type[Message], tuple[type[Role], str]]
-    """The role class and method name for each message class."""
+    handlers: Mapping[type[Message], HandlerMethod]
 
 
 @lru_cache(maxsize=256)  # Reading annotations is slow, and a sweep starts thousands of equal nodes.
 def handler_table(roles: tuple[type[Role], ...]) -> HandlerTable:
     """Collect the handlers of these roles. Raises BadInput if one is malformed, or if two handle the same type."""
-    handlers: dict[type[Message], tuple[type[Role], str]] = {}
+    handlers: dict[type[Message], HandlerMethod] = {}
     for role in roles:
         for kind, name in handled_by(role).items():
             if kind in handlers:
-                both = f"{handlers[kind][0].__name__} and {role.__name__}"
+                both = f"{handlers[kind].role.__name__} and {role.__name__}"
                 raise BadInput(f'the roles {both} both handle messages of type "{tag_of(kind)}"')
-            handlers[kind] = role, name
+            handlers[kind] = HandlerMethod(role, name)
     kinds: tuple[type[Message], ...] = (*handlers, *RESERVED)
     return HandlerTable(envelope_decoder(kinds), frozenset(map(tag_of, kinds)), handlers)
 

@@ -59,11 +59,13 @@ class Requests:
     def is_first_delivery(self, request: Request) -> bool:
         """Record a request and return whether it is new. One without a msg_id always is."""
         client, number = name_of(request)
-        key = _key(request, client)
         if not number:
             return True
-        refused = self._store.memory.get(key)
-        if number <= self._highest_seen.get(key, 0) or (refused is not None and number <= value_decoder(int)(refused)):
+        key = _key(request, client)
+        if number <= self._highest_seen.get(key, 0):
+            return False
+        last_refused = self._store.memory.get(key)
+        if last_refused is not None and number <= value_decoder(int)(last_refused):
             return False
         self._highest_seen[key] = number
         return True

@@ -43,8 +43,8 @@ class NodeStore:
         self._in_flight: _Batch | None = None
         self._is_requested = False
         self._committer = ParkingLot()
-        self._disk_sync, self._slow = disk_sync, 0.0
-        self._errno = 0
+        self._sync_s, self._fault_delay_s = disk_sync, 0.0
+        self._fault_errno = 0
         self.before_commit: Callable[[], None] = lambda: None
         self.after_commit: Callable[[int, int, int], None] = lambda _writes, _duration_ns, _late_ns: None
 
@@ -86,13 +86,13 @@ class NodeStore:
     def set_fault(self, disk: Disk) -> None:
         """Start or end a disk fault."""
         if disk.heal:
-            self._slow, self._errno = 0.0, 0
+            self._fault_delay_s, self._fault_errno = 0.0, 0
         if disk.slow is not None:
-            self._slow = disk.slow
+            self._fault_delay_s = disk.slow
         if disk.fsync_error is not None:
-            self._errno = errno.EIO if disk.fsync_error else 0
+            self._fault_errno = errno.EIO if disk.fsync_error else 0
         if disk.full is not None:
-            self._errno = errno.ENOSPC if disk.full else 0
+            self._fault_errno = errno.ENOSPC if disk.full else 0
 
     async def commit_forever(self, fail: Callable[[str], Awaitable[None]]) -> None:
         """Commit on request. After an error the state of the disk is unknown, so `fail` must end the node."""
@@ -114,9 +114,9 @@ class NodeStore:
             batch.waiting.unpark_all()
 
     async def _commit(self, writes: dict[str, bytes | None]) -> None:
-        if self._errno:
-            raise OSError(self._errno, os.strerror(self._errno))
-        start_ns, expected_s = self._host.now_ns(), self._disk_sync + self._slow
+        if self._fault_errno:
+            raise OSError(self._fault_errno, os.strerror(self._fault_errno))
+        start_ns, expected_s = self._host.now_ns(), self._sync_s + self._fault_delay_s
         await self._host.disk.commit(writes, expected_s)
         duration_ns = self._host.now_ns() - start_ns
         self.after_commit(len(writes), duration_ns, duration_ns - round(expected_s * 1e9))
@@ -146,10 +146,10 @@ class RoleStore:
         self._store.track_write()
 
     def scan(self, prefix: str, kind: Any) -> dict[str, Any]:
-        memory, prefix_length, rows = self._store.memory, len(self._prefix), self._prefix + DATABASE_PREFIX
-        keys = sorted(key for key in memory if key.startswith(self._prefix + prefix) and not key.startswith(rows))
+        memory = self._store.memory
+        keys = sorted(key.removeprefix(self._prefix) for key in memory if key.startswith(self._prefix + prefix))
         decode = value_decoder(kind)
-        return {key[prefix_length:]: decode(memory[key]) for key in keys}
+        return {key: decode(memory[self._prefix + key]) for key in keys if not key.startswith(DATABASE_PREFIX)}
 
     async def sync(self, point: str = "sync") -> None:
         name = Point.of(self._role, point)
