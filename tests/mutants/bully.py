@@ -74,11 +74,4 @@ BULLY = (
         "terms-grow",
         "bully/back-to-the-deposed",
     ),
-    Mutant(
-        "bully",
-        "serves-unheard",
-        (Edit("Member.suspect", 'await self.stop_serving("no-majority")', "pass"),),
-        "dual-leader-time",
-        "bully/leader-in-minority",
-    ),
 )

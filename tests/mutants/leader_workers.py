@@ -96,13 +96,6 @@ LEADER_WORKERS = (
     ),
     Mutant(
         "leader-workers",
-        "credits-unsynced",
-        (Edit("Replication.commit", 'await self.supervisor.store.sync("commit")', "await self.supervisor.sleep(0)"),),
-        "recovery-point",
-        "leader-workers/dies-as-it-answers",
-    ),
-    Mutant(
-        "leader-workers",
         "reassigns-what-is-done",
         (
             Edit(
@@ -191,26 +184,6 @@ LEADER_WORKERS = (
         ),
         "no-task-lost",
         "leader-workers/clock-set-back",
-    ),
-    Mutant(
-        "leader-workers",
-        "no-checkpoints",
-        (Edit("LeaderTerm.begin", "supervisor.spawn(self.replication.ship)", "pass"),),
-        "tasks-recovered",
-        "leader-workers/cold-automatic",
-    ),
-    Mutant(  # No node leads until the last leader restarts.
-        "leader-workers",
-        "led-last-for-ever",
-        (
-            Edit(
-                "Supervisor.may_follow",
-                "self.note_led(has_led=False)",
-                "pass",
-            ),
-        ),
-        "takeover-time",
-        "leader-workers/there-and-back",
     ),
     Mutant(  # Three of five nodes are a majority.
         "leader-workers",

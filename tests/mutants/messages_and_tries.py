@@ -240,14 +240,6 @@ MESSAGE_TRANSACTION = (
         "poison",
     ),
     _message(
-        "loses-dead-letters",
-        "Broker.park",
-        'self.store.put(f"dead/{gid}", stored)',
-        "pass",
-        "dead-letters",
-        "dead-letter",
-    ),
-    _message(
         "delivers-poison-for-ever",
         "Broker.process_message",
         "elif stored.tries < self.options.max_deliveries:",

@@ -32,14 +32,6 @@ SAGA = (
         "late-and-double",
     ),
     _saga(
-        "executes-again",
-        "ResourceManager.carry_out",
-        "if fence == EXECUTED:",
-        'if fence == "never":',
-        "late-and-double",
-        "single-effect",
-    ),
-    _saga(
         "compensation-unnoted",
         "ResourceManager.on_compensate",
         'if fence in ("", EXECUTED):',

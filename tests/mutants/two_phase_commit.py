@@ -94,13 +94,6 @@ TWO_PHASE_COMMIT = (
     ),
     Mutant(
         "two-phase-commit",
-        "prepares-twice",
-        (Edit("ResourceManager.on_prepare", "if prepare.gid in self.preparing:", "if False:"),),
-        "atomic-commit",
-        "two-phase-commit/prepare-doubled",
-    ),
-    Mutant(
-        "two-phase-commit",
         "reads-unlocked",
         (
             Edit(
