@@ -1,0 +1,20 @@
+"""Polling for tests that observe other processes."""
+
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+from tests.conftest import HANGS
+
+POLL_INTERVAL_S = 0.02
+
+T = TypeVar("T")
+
+
+def wait_until(condition: Callable[[], T]) -> T:
+    """Call `condition` until its result is truthy, and return that result. Fail the test if it never is."""
+    deadline = time.monotonic() + HANGS
+    while not (result := condition()):
+        assert time.monotonic() < deadline, f"the condition was still false after {HANGS} s"
+        time.sleep(POLL_INTERVAL_S)
+    return result
