@@ -44,7 +44,7 @@ def children_of(parent: int) -> list[int]:
 
 
 def open_pipes_and_sockets(pid: int) -> dict[str, set[str]]:
-    """Return which pipes and sockets a process holds open beyond its stderr, each with its ways: "r", "w", "rw"."""
+    """Map each open pipe and socket of a process, except stderr, to its access modes: "r", "w" or "rw"."""
     held: dict[str, set[str]] = {}
     for path in Path("/proc", str(pid), "fd").iterdir():
         name = os.readlink(path)

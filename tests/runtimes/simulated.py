@@ -1,4 +1,4 @@
-"""Small programs and a driver for tests of the simulation: what a node does is a function of its host and its lines."""
+"""Minimal node programs, and a driver that runs them in a simulation."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -16,7 +16,7 @@ MS = 1_000_000
 
 
 class Scripted:
-    """A program that runs one async function, and answers no line."""
+    """A program that runs one async function, and marks all input as ignored."""
 
     def __init__(self, host: SimulatedHost, body: Callable[[SimulatedHost], Awaitable[None]]) -> None:
         self.host, self.body = host, body
@@ -30,21 +30,20 @@ class Scripted:
 
 
 class Echo:
-    """A program that writes every line back, from a task of its own, with the time at which it did."""
+    """A program that echoes each line from its own task, and appends the time in ms."""
 
     def __init__(self, host: SimulatedHost) -> None:
         self.host = host
         self.task: trio.lowlevel.Task | None = None
-        self.waiting: list[bytes] = []
 
     async def run(self) -> None:
-        def leave(_: object) -> trio.lowlevel.Abort:
+        def abort(_: object) -> trio.lowlevel.Abort:
             self.task = None
             return trio.lowlevel.Abort.SUCCEEDED
 
         while True:
             self.task = trio.lowlevel.current_task()
-            line = await trio.lowlevel.wait_task_rescheduled(leave)
+            line = await trio.lowlevel.wait_task_rescheduled(abort)
             self.host.transmit(b"%s at %d" % (line, self.host.now_ns() // MS))
 
     def receive(self, line: bytes) -> None:
@@ -54,39 +53,46 @@ class Echo:
 
 
 @dataclass
-class Seen:
+class Output:
     """The output and the exits of a run's nodes, in order."""
 
     lines: list[tuple[str, bytes]] = field(default_factory=list)
     exits: list[tuple[str, int, int]] = field(default_factory=list)
-    told: list[str] = field(default_factory=list)
+    log: list[str] = field(default_factory=list)
+
+    def on_line(self, node: str, line: bytes) -> None:
+        self.lines.append((node, line))
+        self.log.append(line.decode())
+
+    def on_exit(self, node: str, incarnation: int, status: int) -> None:
+        self.exits.append((node, incarnation, status))
+        self.log.append(f"exit {status}")
 
     def texts(self) -> list[str]:
         return [line.decode() for _, line in self.lines]
 
 
 def launch(node: str = "n1", incarnation: int = 0, *, wipe: bool = False, **settings: Any) -> Launch:
-    """Return how an incarnation is started."""
     return Launch(node, incarnation, None, Settings(incarnation=incarnation, **settings), wipe)
 
 
 def simulate(
-    conduct: Callable[[Simulation, Seen], Awaitable[None]],
+    scenario: Callable[[Simulation], Awaitable[None]],
     program: Callable[[SimulatedHost], Program] = Echo,
     seed: int = 1,
-) -> Seen:
-    """Run a conductor over programs of one kind, and return their output and exits."""
-    seen = Seen()
+) -> Output:
+    """Simulate `scenario` with `program` on every node."""
+    output = Output()
 
     async def main(simulation: Simulation) -> None:
-        simulation.on_line = lambda node, line: (seen.lines.append((node, line)), seen.told.append(line.decode()))
-        simulation.on_exit = lambda *gone: (seen.exits.append(gone), seen.told.append(f"exit {gone[2]}"))
-        await conduct(simulation, seen)
+        simulation.on_line = output.on_line
+        simulation.on_exit = output.on_exit
+        await scenario(simulation)
 
     run_simulated(seed, main, lambda _, host: program(host))
-    return seen
+    return output
 
 
-def body(function: Callable[[SimulatedHost], Awaitable[None]]) -> Callable[[SimulatedHost], Program]:
+def program_of(function: Callable[[SimulatedHost], Awaitable[None]]) -> Callable[[SimulatedHost], Program]:
     """Return the program that runs this function."""
     return lambda host: Scripted(host, function)

@@ -1,4 +1,4 @@
-"""No process outlives the runner, however and whenever that ends."""
+"""No process outlives the runner, whichever signal ends it."""
 
 import os
 import random
@@ -17,12 +17,21 @@ from tests.runtimes.leftovers import MARK, left_after, marked
 pytestmark = pytest.mark.processes
 
 VICTIM = [sys.executable, str(Path(__file__).with_name("victim.py"))]
-MOMENTS = random.Random(2024)
+SIGNALS = [signal.SIGKILL] * 20 + [signal.SIGTERM] * 5 + [signal.SIGINT] * 5
+STARTUP_RANGE_S = (0.05, 0.9)
+"""Roughly from the runner's first imports to its first restarts."""
+
+TRIO_IDLE_THREAD_TIMEOUT_S = 10
+
+
+def signals_with_delays():
+    rng = random.Random(2024)
+    return [(number, round(rng.uniform(*STARTUP_RANGE_S), 3)) for number in SIGNALS]
 
 
 @pytest.fixture
 def victim(tmp_path):
-    """Start the victim program, in a session of its own as a terminal would have it, under a new mark."""
+    """Return a function that starts victim.py in a new session, and returns the process and its mark."""
     started = []
 
     def start():
@@ -42,15 +51,8 @@ def victim(tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(
-    ("number", "delay"),
-    every_third(
-        (number, round(MOMENTS.uniform(0.05, 0.9), 3))
-        for number, times in ((signal.SIGKILL, 20), (signal.SIGTERM, 5), (signal.SIGINT, 5))
-        for _ in range(times)
-    ),
-)
-def test_nothing_is_left_when_the_runner_is_ended_at_a_random_moment(victim, number, delay):
+@pytest.mark.parametrize(("number", "delay"), every_third(signals_with_delays()))
+def test_a_signal_at_a_random_time_leaves_no_process(victim, number, delay):
     process, mark = victim()
     time.sleep(delay)
     os.killpg(process.pid, number)  # The whole foreground group, as a terminal does.
@@ -58,22 +60,22 @@ def test_nothing_is_left_when_the_runner_is_ended_at_a_random_moment(victim, num
     assert left_after(mark) == []
 
 
-def test_runner_cleans_up_itself_when_it_gets_ctrl_c(victim):
+def test_ctrl_c_cleans_up_before_the_runner_exits(victim):
     process, mark = victim()
     assert process.stdout.readline() == b"up\n"
     assert len(marked(mark)) > 5
     process.send_signal(signal.SIGINT)
     process.wait(timeout=HANGS)
-    assert left_after(mark, timeout_s=0) == []  # Not a moment later: the supervisor was waited for.
+    assert left_after(mark, timeout_s=0) == []  # The runner must wait for its supervisor before it exits.
 
 
 @pytest.mark.conformance
-def test_nodes_and_supervisor_live_on_past_the_end_of_idle_threads(victim):
-    """A parent-death signal that a worker thread's end sets off comes after ten seconds."""
+def test_nodes_survive_the_exit_of_idle_worker_threads(victim):
+    """Linux sends the parent-death signal when the spawning thread exits, even if its process continues."""
     process, mark = victim()
     assert process.stdout.readline() == b"up\n"
     before = {line.split(":")[0] for line in marked(mark)}
-    time.sleep(15)
+    time.sleep(1.5 * TRIO_IDLE_THREAD_TIMEOUT_S)
     assert process.poll() is None
     stayed = [line for line in marked(mark) if line.split(":")[0] in before]
     assert any("cat" in line for line in stayed)

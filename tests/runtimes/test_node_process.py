@@ -1,4 +1,4 @@
-"""A node as a process of its own, as Maelstrom runs it and as our supervisor does."""
+"""A built-in node as a standalone process that speaks Maelstrom's protocol on stdin and stdout."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from tests.conftest import HANGS
 pytestmark = pytest.mark.processes
 
 
-class Process:
+class NodeProcess:
     """`python -m chaosctl.node PATTERN` on two pipes."""
 
     def __init__(self, pattern="paxos", arguments=(), **settings):
@@ -29,13 +29,13 @@ class Process:
         self.lines = []
         self._rest = b""
 
-    def tell(self, *bodies, src="c1"):
+    def send(self, *bodies, src="c1"):
         lines = [json.dumps({"src": src, "dest": "n1", "body": body}) for body in bodies]
         self.popen.stdin.write(("\n".join(lines) + "\n").encode())
         self.popen.stdin.flush()
 
     def init(self):
-        self.tell({"type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n1"]})
+        self.send({"type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n1"]})
 
     def wait_for(self, kind):
         """Read until a body of this type comes, and return it."""
@@ -52,89 +52,91 @@ class Process:
                 self.lines += [json.loads(line)["body"] for line in lines]
         raise AssertionError(f"no {kind} came")
 
-    def end(self):
+    def close(self):
         """Close its stdin and return (exit status, the rest of stdout, stderr)."""
         out, err = self.popen.communicate(timeout=HANGS)
         return self.popen.returncode, out.decode(), err.decode()
 
 
 @pytest.fixture
-def process():
+def start_node():
     started = []
 
     def start(*arguments, **settings):
-        started.append(Process(*arguments, **settings))
+        started.append(NodeProcess(*arguments, **settings))
         return started[-1]
 
     yield start
-    for one in started:
-        if one.popen.poll() is None:
-            one.popen.kill()
-        one.popen.communicate()
+    for node in started:
+        if node.popen.poll() is None:
+            node.popen.kill()
+        node.popen.communicate()
 
 
-def test_node_decides_alone_as_maelstrom_would_run_it(process):
-    node = process()
+def test_node_runs_without_settings_and_emits_no_events(start_node):
+    node = start_node()
     node.init()
     assert node.wait_for("init_ok")["in_reply_to"] == 1
-    node.tell({"type": "propose", "msg_id": 2, "value": "x"})
-    echo_to_itself = node.wait_for("prepare")
-    assert echo_to_itself["msg_id"]
+    node.send({"type": "propose", "msg_id": 2, "value": "x"})
+    prepare = node.wait_for("prepare")
+    assert prepare["msg_id"]
     assert not [body for body in node.lines if body["type"] == "event"]
 
 
-def test_node_reads_several_lines_in_one_read(process):
-    node = process()
+def test_node_reads_several_lines_in_one_read(start_node):
+    node = start_node()
     init = {"type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n1"]}
-    node.tell(init, {"type": "fly", "msg_id": 2}, {"type": "fly", "msg_id": 3})
+    node.send(init, {"type": "fly", "msg_id": 2}, {"type": "fly", "msg_id": 3})
     assert [node.wait_for("error")["in_reply_to"] for _ in range(2)] == [2, 3]
 
 
-def test_node_ends_with_its_stdin(process):
-    node = process()
+def test_node_exits_when_stdin_closes(start_node):
+    node = start_node()
     node.init()
     node.wait_for("init_ok")
-    assert node.end() == (0, "", "")
+    assert node.close() == (0, "", "")
 
 
-def test_node_process_imports_neither_the_command_line_nor_its_packages(process):
-    node = process("paxos", ("-X", "importtime"))
+def test_node_does_not_import_the_cli(start_node):
+    node = start_node("paxos", ("-X", "importtime"))
     node.init()
     node.wait_for("init_ok")
-    _, _, imported = node.end()
+    _, _, imported = node.close()
     assert "trio" in imported
     for package in ("typer", "rich", "pydantic", "chaosctl.cli", "chaosctl.experiment"):
         assert f" {package}\n" not in imported
 
 
-def test_node_keeps_what_it_synced_when_it_is_killed(process, tmp_path):
+def test_synced_state_survives_a_kill(start_node, tmp_path):
     settings = {"pattern": "paxos", "directory": str(tmp_path)}
-    node = process(**settings, incarnation=0)
+    node = start_node(**settings, incarnation=0)
     node.init()
     node.wait_for("init_ok")
-    node.tell({"type": "prepare", "msg_id": 2, "ballot": [7, "n9"]}, src="n9")
+    node.send({"type": "prepare", "msg_id": 2, "ballot": [7, "n9"]}, src="n9")
     node.wait_for("synced")
     node.popen.kill()
-    again = process(**settings, incarnation=1)
-    again.init()
-    again.wait_for("init_ok")
-    again.tell({"type": "prepare", "msg_id": 3, "ballot": [3, "n9"]}, src="n9")
-    assert again.wait_for("refused")["promised"] == [7, "n9"]
+    restarted = start_node(**settings, incarnation=1)
+    restarted.init()
+    restarted.wait_for("init_ok")
+    restarted.send({"type": "prepare", "msg_id": 3, "ballot": [3, "n9"]}, src="n9")
+    assert restarted.wait_for("refused")["promised"] == [7, "n9"]
 
 
-def test_node_kills_itself_at_an_armed_point_after_its_last_message(process, tmp_path):
-    node = process(directory=str(tmp_path), armed=[{"name": "acceptor.reply.promise:pre", "nth": 1, "action": "crash"}])
+def test_node_reports_an_armed_point_and_then_crashes(start_node, tmp_path):
+    node = start_node(
+        directory=str(tmp_path), armed=[{"name": "acceptor.reply.promise:pre", "nth": 1, "action": "crash"}]
+    )
     node.init()
     node.wait_for("init_ok")
-    node.tell({"type": "prepare", "msg_id": 2, "ballot": [7, "n9"]}, src="n9")
+    node.send({"type": "prepare", "msg_id": 2, "ballot": [7, "n9"]}, src="n9")
     assert node.wait_for("point_reached")["nth"] == 1
-    status, rest, why = node.end()
+    status, rest, stderr = node.close()
     assert (status, rest) == (-signal.SIGKILL, "")
-    assert "acceptor.reply.promise:pre#1" in why
+    assert "acceptor.reply.promise:pre#1" in stderr
 
 
 @pytest.mark.parametrize(
-    ("pattern", "settings", "what"),
+    ("pattern", "settings", "message"),
     [
         ("paxoss", {}, 'unknown pattern "paxoss"'),
         ("paxos", {"broken": "nothing"}, 'no broken variant "nothing"'),
@@ -142,24 +144,24 @@ def test_node_kills_itself_at_an_armed_point_after_its_last_message(process, tmp
         ("paxos", {"options": {"retyr": 1}}, "retyr"),
     ],
 )
-def test_node_that_cannot_start_says_why_and_exits_with_2(process, pattern, settings, what):
-    node = process(pattern, **settings)
+def test_invalid_settings_exit_2_with_a_message(start_node, pattern, settings, message):
+    node = start_node(pattern, **settings)
     node.init()
-    status, _, why = node.end()
+    status, _, stderr = node.close()
     assert status == 2
-    assert what in why
-    assert "Traceback" not in why
+    assert message in stderr
+    assert "Traceback" not in stderr
 
 
-def test_node_blocks_on_unread_output_and_loses_no_line(process):
-    node = process()
+def test_node_blocks_on_unread_output_and_loses_no_line(start_node):
+    node = start_node()
     node.init()
     node.wait_for("init_ok")
     bodies = [{"type": "fly" + "x" * 1000, "msg_id": number} for number in range(3000)]
-    writer = threading.Thread(target=node.tell, args=bodies)  # 3 MB: more than the pipes and the buffer take.
+    writer = threading.Thread(target=node.send, args=bodies)  # 3 MB: more than the pipes and the buffer take.
     writer.start()
     writer.join(timeout=0.5)
-    assert writer.is_alive(), "the node did not stand still"
+    assert writer.is_alive(), "the node kept reading although its output was full"
     answers = [node.wait_for("error")["in_reply_to"] for _ in bodies]
     writer.join()
     assert answers == list(range(3000))

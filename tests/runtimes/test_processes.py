@@ -1,7 +1,8 @@
-"""What the runtime `processes` promises the conductor, with small real programs as nodes."""
+"""The process runtime, with small programs such as `cat` and `sh` as nodes."""
 
 import itertools
 import json
+import math
 import os
 import signal
 import sys
@@ -24,36 +25,42 @@ from tests.runtimes.leftovers import MARK, children_of, left_after, marked, open
 
 pytestmark = pytest.mark.processes
 
+MS = 1_000_000
+MIB = 1 << 20
 INIT = b'{"src":"c0","dest":"n1","body":{"type":"init","msg_id":1,"node_id":"n1","node_ids":["n1","n2","n3"]}}'
 
 
-class Seen:
-    """Records the callbacks of a runtime in order."""
+class Cluster:
+    """Starts nodes on a runtime, and records the runtime's callbacks in order."""
 
     def __init__(self, runtime, folder, supervisor):
         self.runtime, self.folder, self.supervisor = runtime, folder, supervisor.process.pid
-        self.all = []
+        self.log = []
         self.lines = defaultdict(list)
         self.exits = {}
-        self.left = {}
+        self.unread = {}
         self.problems = []
-        runtime.on_line, runtime.on_exit, runtime.on_problem = self.line, self.exit, self.problem
+        runtime.on_line, runtime.on_exit, runtime.on_problem = self.on_line, self.on_exit, self.on_problem
 
-    def line(self, node, line):
-        self.all.append((node, line))
+    def on_line(self, node, line):
+        self.log.append((node, line))
         self.lines[node].append(line)
 
-    def exit(self, node, incarnation, status):
-        self.all.append((node, "exit"))
+    def on_exit(self, node, incarnation, status):
+        self.log.append((node, "exit"))
         self.exits[node, incarnation] = status
-        self.left[node] = self.runtime.inbox_left(node)
+        self.unread[node] = self.runtime.inbox_left(node)
 
-    def problem(self, node, why, line):
+    def on_problem(self, node, why, line):
         self.problems.append((node, why, line))
 
     def start(self, node, *command, incarnation=0, wipe=False):
         settings = Settings(directory=str(self.folder / node / "data"), incarnation=incarnation)
         self.runtime.start(Launch(node, incarnation, command, settings, wipe))
+
+    async def wait_for_exit(self, node):
+        """Wait until the node's first incarnation has exited."""
+        await self.until(lambda: (node, 0) in self.exits)
 
     async def until(self, condition):
         with trio.fail_after(HANGS):
@@ -61,226 +68,226 @@ class Seen:
                 await trio.sleep(0.001)
 
 
-def is_there(pid):
+def is_running(pid):
     return Path("/proc", pid.decode()).exists()
 
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
-    """Run an async function with a fresh runtime; nothing that it brought about may live on."""
+    """Run an async function with a fresh runtime, and check that it leaves no process behind."""
     mark = uuid.uuid4().hex
     monkeypatch.setenv(MARK, mark)
 
-    async def with_runtime(test, supervisor):
+    async def with_runtime(scenario, supervisor):
         async with Processes(supervisor) as runtime:
-            await test(Seen(runtime, tmp_path, supervisor))
+            await scenario(Cluster(runtime, tmp_path, supervisor))
 
-    def run_test(test):
+    def run_scenario(scenario):
         with Supervisor() as supervisor:
-            trio.run(with_runtime, test, supervisor)
+            trio.run(with_runtime, scenario, supervisor)
         assert [left for left in marked(mark) if not left.startswith(f"{os.getpid()}:")] == []
 
-    return run_test
+    return run_scenario
 
 
-def test_node_gets_its_lines_and_gives_its_own_in_order(run):
-    async def test(seen):
-        seen.start("n1", "cat")
+def test_input_and_output_keep_their_order(run):
+    async def scenario(cluster):
+        cluster.start("n1", "cat")
         expected = [b'{"number":%d}' % number for number in range(5000)]
         for line in expected:
-            assert seen.runtime.deliver("n1", line)
-        await seen.until(lambda: len(seen.lines["n1"]) == 5000)
-        assert seen.lines["n1"] == expected
+            assert cluster.runtime.deliver("n1", line)
+        await cluster.until(lambda: len(cluster.lines["n1"]) == 5000)
+        assert cluster.lines["n1"] == expected
 
-    run(test)
+    run(scenario)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only /proc tells whether a process waits")
-def test_first_line_comes_to_many_nodes_when_the_slowest_has_started(run):
+def test_a_large_cluster_gets_input_only_after_all_nodes_have_started(run):
     slow = "i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done; echo started; exec cat"
 
-    async def test(seen):
+    async def scenario(cluster):
         others = [f"n{number}" for number in range(2, 2 + MANY_NODES)]
-        seen.start("n1", "sh", "-c", slow)
+        cluster.start("n1", "sh", "-c", slow)
         for node in others:
-            seen.start(node, "cat")
-            seen.runtime.deliver(node, b"first")
-        await seen.until(lambda: all(seen.lines[node] for node in others))
-        assert seen.all[0] == ("n1", b"started")
+            cluster.start(node, "cat")
+            cluster.runtime.deliver(node, b"first")
+        await cluster.until(lambda: all(cluster.lines[node] for node in others))
+        assert cluster.log[0] == ("n1", b"started")
 
-    run(test)
-
-
-def test_exit_is_reported_with_its_status_after_all_the_node_wrote(run):
-    async def test(seen):
-        seen.start("n1", "sh", "-c", "seq 1 9000; exit 3")
-        await seen.until(lambda: ("n1", 0) in seen.exits)
-        assert seen.exits["n1", 0] == 3
-        assert len(seen.lines["n1"]) == 9000
-        assert seen.all[-1] == ("n1", "exit")
-
-    run(test)
+    run(scenario)
 
 
-def test_kill_loses_no_line_that_was_written(run, tmp_path):
+def test_exit_status_is_reported_after_all_output(run):
+    async def scenario(cluster):
+        cluster.start("n1", "sh", "-c", "seq 1 9000; exit 3")
+        await cluster.wait_for_exit("n1")
+        assert cluster.exits["n1", 0] == 3
+        assert len(cluster.lines["n1"]) == 9000
+        assert cluster.log[-1] == ("n1", "exit")
+
+    run(scenario)
+
+
+def test_kill_loses_no_output(run, tmp_path):
     (tmp_path / "lines").write_bytes(b"0123456789\n" * 5000)  # Less than a pipe holds: written by one call.
 
-    async def test(seen):
+    async def scenario(cluster):
         def kill_at_the_first_line(node, line):
-            seen.runtime.kill(node)
-            seen.line(node, line)
+            cluster.runtime.kill(node)
+            cluster.on_line(node, line)
 
-        seen.runtime.on_line = kill_at_the_first_line
+        cluster.runtime.on_line = kill_at_the_first_line
         script = "import os, time; os.write(1, open('../../lines', 'rb').read()); time.sleep(99)"
-        seen.start("n1", sys.executable, "-c", script)
-        await seen.until(lambda: ("n1", 0) in seen.exits)
-        assert seen.exits["n1", 0] == -signal.SIGKILL
-        assert len(seen.lines["n1"]) == 5000
+        cluster.start("n1", sys.executable, "-c", script)
+        await cluster.wait_for_exit("n1")
+        assert cluster.exits["n1", 0] == -signal.SIGKILL
+        assert len(cluster.lines["n1"]) == 5000
 
-    run(test)
-
-
-def test_kill_takes_the_whole_group(run):
-    async def test(seen):
-        seen.start("n1", "sh", "-c", "sleep 1000 & echo $!; wait")
-        await seen.until(lambda: seen.lines["n1"])
-        assert is_there(seen.lines["n1"][0])
-        seen.runtime.kill("n1")
-        await seen.until(lambda: ("n1", 0) in seen.exits and not is_there(seen.lines["n1"][0]))
-
-    run(test)
+    run(scenario)
 
 
-def test_what_a_node_leaves_behind_when_it_ends_by_itself_dies_with_it(run):
-    async def test(seen):
-        seen.start("n1", "sh", "-c", "sleep 1000 & echo $!; exit 0")
-        await seen.until(lambda: ("n1", 0) in seen.exits)
-        await seen.until(lambda: not is_there(seen.lines["n1"][0]))
+def test_kill_ends_the_process_group(run):
+    async def scenario(cluster):
+        cluster.start("n1", "sh", "-c", "sleep 1000 & echo $!; wait")
+        await cluster.until(lambda: cluster.lines["n1"])
+        assert is_running(cluster.lines["n1"][0])
+        cluster.runtime.kill("n1")
+        await cluster.until(lambda: ("n1", 0) in cluster.exits and not is_running(cluster.lines["n1"][0]))
 
-    run(test)
-
-
-def test_what_escaped_from_its_group_neither_holds_up_the_exit_nor_survives_the_run(run):
-    async def test(seen):
-        seen.start("n1", "sh", "-c", "setsid sleep 1000 & setsid sh -c 'setsid sleep 1000 & wait' & exit 5")
-        await seen.until(lambda: seen.exits.get(("n1", 0)) == 5)
-
-    run(test)  # The fixture looks for what is left.
+    run(scenario)
 
 
-def test_node_killed_while_it_is_being_started_dies_and_can_be_started_again_at_once(run):
-    async def test(seen):
+def test_children_are_killed_when_their_node_exits(run):
+    async def scenario(cluster):
+        cluster.start("n1", "sh", "-c", "sleep 1000 & echo $!; exit 0")
+        await cluster.wait_for_exit("n1")
+        await cluster.until(lambda: not is_running(cluster.lines["n1"][0]))
+
+    run(scenario)
+
+
+def test_a_daemonized_child_neither_delays_the_exit_nor_survives_the_run(run):
+    async def scenario(cluster):
+        cluster.start("n1", "sh", "-c", "setsid sleep 1000 & setsid sh -c 'setsid sleep 1000 & wait' & exit 5")
+        await cluster.until(lambda: cluster.exits.get(("n1", 0)) == 5)
+
+    run(scenario)  # The fixture checks for leftover processes.
+
+
+def test_a_node_killed_during_startup_can_restart_immediately(run):
+    async def scenario(cluster):
         def start_again(node, incarnation, status):
-            seen.exit(node, incarnation, status)
+            cluster.on_exit(node, incarnation, status)
             if incarnation < 3:
-                seen.start(node, "cat", incarnation=incarnation + 1)
-                seen.runtime.kill(node)
+                cluster.start(node, "cat", incarnation=incarnation + 1)
+                cluster.runtime.kill(node)
 
-        seen.runtime.on_exit = start_again
-        seen.start("n1", "cat")
-        seen.runtime.kill("n1")
-        await seen.until(lambda: ("n1", 3) in seen.exits)
-        assert set(seen.exits.values()) == {-signal.SIGKILL}
+        cluster.runtime.on_exit = start_again
+        cluster.start("n1", "cat")
+        cluster.runtime.kill("n1")
+        await cluster.until(lambda: ("n1", 3) in cluster.exits)
+        assert set(cluster.exits.values()) == {-signal.SIGKILL}
 
-    run(test)
+    run(scenario)
 
 
-def test_paused_node_keeps_what_fits_its_inbox_and_reads_it_when_resumed(run):
-    async def test(seen):
-        seen.start("n1", "cat")
-        seen.runtime.deliver("n1", b"awake")
-        await seen.until(lambda: seen.lines["n1"])
-        seen.runtime.pause("n1")
+def test_a_paused_node_reads_its_bounded_inbox_after_resuming(run):
+    async def scenario(cluster):
+        cluster.start("n1", "cat")
+        cluster.runtime.deliver("n1", b"awake")
+        await cluster.until(lambda: cluster.lines["n1"])
+        cluster.runtime.pause("n1")
         line = b"x" * 100
-        taken = 0
+        accepted = 0
         for _ in range(40):  # In pieces, so that the writer can fill the pipe in between.
-            taken += sum(seen.runtime.deliver("n1", line) for _ in range(1000))
+            accepted += sum(cluster.runtime.deliver("n1", line) for _ in range(1000))
             await trio.sleep(0.002)
-        assert 10_000 + 500 < taken < 12_000  # 64 KiB in the pipe, as much half written, then 10,000 lines.
-        assert seen.lines["n1"] == [b"awake"]
-        seen.runtime.resume("n1")
-        await seen.until(lambda: len(seen.lines["n1"]) == taken + 1)
+        assert 10_000 + 500 < accepted < 12_000  # 64 KiB in the pipe, as much half written, then 10,000 lines.
+        assert cluster.lines["n1"] == [b"awake"]
+        cluster.runtime.resume("n1")
+        await cluster.until(lambda: len(cluster.lines["n1"]) == accepted + 1)
 
-    run(test)
+    run(scenario)
 
 
-def test_paused_nodes_inbox_is_full_at_64_mebibytes_of_long_lines(run):
-    async def test(seen):
-        seen.start("n1", "cat")
-        seen.runtime.pause("n1")
+def test_the_inbox_is_limited_to_64_mib(run):
+    async def scenario(cluster):
+        cluster.start("n1", "cat")
+        cluster.runtime.pause("n1")
         line = b"x" * 1_000_000
-        assert sum(seen.runtime.deliver("n1", line) for _ in range(100)) == 68
+        assert sum(cluster.runtime.deliver("n1", line) for _ in range(100)) == math.ceil(64 * MIB / len(line))
 
-    run(test)
+    run(scenario)
 
 
-def test_users_own_modules_do_not_stand_in_for_the_standard_librarys(run, tmp_path, monkeypatch):
+def test_user_modules_do_not_shadow_the_standard_library(run, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("selectors.py").write_text("raise SystemExit('the wrong module')")
 
-    async def test(seen):
-        settings = Settings(pattern="raft-election", directory=str(seen.folder / "n1" / "data"))
-        seen.runtime.start(Launch("n1", 0, None, settings))
-        seen.runtime.deliver("n1", INIT)
-        await seen.until(lambda: any(b"init_ok" in line for line in seen.lines["n1"]))
+    async def scenario(cluster):
+        settings = Settings(pattern="raft-election", directory=str(cluster.folder / "n1" / "data"))
+        cluster.runtime.start(Launch("n1", 0, None, settings))
+        cluster.runtime.deliver("n1", INIT)
+        await cluster.until(lambda: any(b"init_ok" in line for line in cluster.lines["n1"]))
 
-    run(test)
+    run(scenario)
 
 
-def test_what_a_killed_node_left_unread_is_counted_to_the_line(run):
-    async def test(seen):
-        seen.start("n1", "sh", "-c", "read line; read line; echo ready; sleep 1000")
+def test_unread_lines_of_a_killed_node_are_counted(run):
+    async def scenario(cluster):
+        cluster.start("n1", "sh", "-c", "read line; read line; echo ready; sleep 1000")
         for number in range(3000):
-            seen.runtime.deliver("n1", b"%040d" % number)
-        await seen.until(lambda: seen.lines["n1"])
+            cluster.runtime.deliver("n1", b"%040d" % number)
+        await cluster.until(lambda: cluster.lines["n1"])
         await trio.sleep(0.01)  # The pipe fills.
-        seen.runtime.kill("n1")
-        await seen.until(lambda: ("n1", 0) in seen.exits)
-        assert seen.left["n1"] == 2998  # A shell's read takes one byte at a time from a pipe.
+        cluster.runtime.kill("n1")
+        await cluster.wait_for_exit("n1")
+        assert cluster.unread["n1"] == 3000 - 2  # A shell's read takes one byte at a time from a pipe.
 
-    run(test)
-
-
-def test_line_that_is_too_long_is_reported_and_skipped_and_the_next_one_comes(run):
-    async def test(seen):
-        seen.start("n1", sys.executable, "-c", "print('before'); print('y' * 3_000_000); print('after')")
-        await seen.until(lambda: ("n1", 0) in seen.exits)
-        assert seen.lines["n1"] == [b"before", b"after"]
-        assert [(node, why, len(line)) for node, why, line in seen.problems] == [("n1", LineTooLong, 1024)]
-
-    run(test)
+    run(scenario)
 
 
-def test_line_without_an_end_is_reported_when_its_writer_ended_by_itself(run):
-    async def test(seen):
-        seen.start("n1", "printf", "whole\\nhalf")
-        await seen.until(lambda: ("n1", 0) in seen.exits)
-        assert seen.lines["n1"] == [b"whole"]
-        assert seen.problems == [("n1", UnfinishedLine, b"half")]
+def test_an_overlong_line_is_reported_and_skipped(run):
+    async def scenario(cluster):
+        cluster.start("n1", sys.executable, "-c", "print('before'); print('y' * 3_000_000); print('after')")
+        await cluster.wait_for_exit("n1")
+        assert cluster.lines["n1"] == [b"before", b"after"]
+        assert [(node, why, len(line)) for node, why, line in cluster.problems] == [("n1", LineTooLong, 1024)]
 
-    run(test)
+    run(scenario)
 
 
-def test_flood_of_one_node_does_not_hold_up_another(run):
-    async def test(seen):
-        seen.start("n1", "yes", '{"src":"n1","dest":"n2","body":{"type":"flood"}}')
-        seen.start("n2", "cat")
+def test_an_unfinished_line_is_reported_on_exit(run):
+    async def scenario(cluster):
+        cluster.start("n1", "printf", "whole\\nhalf")
+        await cluster.wait_for_exit("n1")
+        assert cluster.lines["n1"] == [b"whole"]
+        assert cluster.problems == [("n1", UnfinishedLine, b"half")]
+
+    run(scenario)
+
+
+def test_a_flooding_node_does_not_starve_another(run):
+    async def scenario(cluster):
+        cluster.start("n1", "yes", '{"src":"n1","dest":"n2","body":{"type":"flood"}}')
+        cluster.start("n2", "cat")
         for number in range(50):
-            seen.runtime.deliver("n2", b"%d" % number)
-            await seen.until(lambda number=number: len(seen.lines["n2"]) > number)
+            cluster.runtime.deliver("n2", b"%d" % number)
+            await cluster.until(lambda number=number: len(cluster.lines["n2"]) > number)
 
-    run(test)
+    run(scenario)
 
 
-def test_stderr_goes_to_the_nodes_log_and_no_further_than_its_bound(run, tmp_path):
-    async def test(seen):
-        seen.start("n1", "sh", "-c", "echo I complain >&2; yes x | head -c 12000000 >&2")
-        await seen.until(lambda: ("n1", 0) in seen.exits)
+def test_the_stderr_log_is_truncated_at_10_mib(run, tmp_path):
+    async def scenario(cluster):
+        cluster.start("n1", "sh", "-c", "echo I complain >&2; yes x | head -c 12000000 >&2")
+        await cluster.wait_for_exit("n1")
 
-    run(test)
+    run(scenario)
     log = (tmp_path / "n1" / "stderr.log").read_bytes()
     assert log.startswith(b"I complain\nx\n")
-    assert (10 << 20) < len(log) < (10 << 20) + 200
+    assert 10 * MIB < len(log) < 10 * MIB + 200
     assert b"dropped" in log[-100:]
 
 
@@ -288,120 +295,120 @@ def test_command_runs_in_its_data_directory_and_finds_its_settings(run, tmp_path
     monkeypatch.chdir(tmp_path)
     Path("my_node.py").write_text("import os; print(os.getcwd()); print(os.environ['CHAOSCTL_NODE'])")
 
-    async def test(seen):
-        seen.start("n1", sys.executable, "my_node.py", incarnation=4)
-        await seen.until(lambda: len(seen.lines["n1"]) == 2)
-        assert Path(seen.lines["n1"][0].decode()) == tmp_path / "n1" / "data"
-        assert json.loads(seen.lines["n1"][1])["incarnation"] == 4
+    async def scenario(cluster):
+        cluster.start("n1", sys.executable, "my_node.py", incarnation=4)
+        await cluster.until(lambda: len(cluster.lines["n1"]) == 2)
+        assert Path(cluster.lines["n1"][0].decode()) == tmp_path / "n1" / "data"
+        assert json.loads(cluster.lines["n1"][1])["incarnation"] == 4
 
-    run(test)
+    run(scenario)
 
 
-def test_wiped_node_finds_nothing_of_what_it_had_and_another_all(run):
-    async def test(seen):
+def test_wipe_deletes_the_data_of_one_node_only(run):
+    async def scenario(cluster):
         for node in ("n1", "n2"):
-            seen.start(node, "sh", "-c", "mkdir -p deep; echo kept >deep/file")
-        await seen.until(lambda: len(seen.exits) == 2)
+            cluster.start(node, "sh", "-c", "mkdir -p deep; echo kept >deep/file")
+        await cluster.until(lambda: len(cluster.exits) == 2)
         for node in ("n1", "n2"):
-            seen.start(node, "sh", "-c", "cat deep/file || echo nothing", incarnation=1, wipe=node == "n1")
-        await seen.until(lambda: len(seen.exits) == 4)
-        assert (seen.lines["n1"], seen.lines["n2"]) == ([b"nothing"], [b"kept"])
+            cluster.start(node, "sh", "-c", "cat deep/file || echo nothing", incarnation=1, wipe=node == "n1")
+        await cluster.until(lambda: len(cluster.exits) == 4)
+        assert (cluster.lines["n1"], cluster.lines["n2"]) == ([b"nothing"], [b"kept"])
 
-    run(test)
+    run(scenario)
 
 
-def test_program_that_is_not_there_breaks_the_run_by_name(run):
-    async def test(seen):
+def test_a_missing_program_is_a_run_error(run):
+    async def scenario(cluster):
         with pytest.raises(RunError, match="no such program: no-such-program"):
-            seen.start("n1", "no-such-program", "--option")
+            cluster.start("n1", "no-such-program", "--option")
 
-    run(test)
+    run(scenario)
 
 
-def test_program_that_cannot_be_executed_ends_with_the_shells_status_and_says_why(run, tmp_path):
+def test_a_missing_interpreter_exits_127_with_a_message(run, tmp_path):
     script = tmp_path / "script"
     script.write_text("#!/no/such/interpreter\n")
     script.chmod(0o755)
 
-    async def test(seen):
-        seen.start("n1", str(script))
-        await seen.until(lambda: seen.exits.get(("n1", 0)) == 127)
+    async def scenario(cluster):
+        cluster.start("n1", str(script))
+        await cluster.until(lambda: cluster.exits.get(("n1", 0)) == 127)
 
-    run(test)
+    run(scenario)
     assert "cannot execute" in (tmp_path / "n1" / "stderr.log").read_text()
 
 
-def test_run_breaks_and_nothing_is_left_when_the_supervisor_is_killed(tmp_path, monkeypatch):
+def test_a_killed_supervisor_is_a_run_error_and_leaves_no_process(tmp_path, monkeypatch):
     mark = uuid.uuid4().hex
     monkeypatch.setenv(MARK, mark)
 
-    async def test(supervisor):
+    async def scenario(supervisor):
         async with Processes(supervisor) as runtime:
-            seen = Seen(runtime, tmp_path, supervisor)
-            seen.start("n1", "sh", "-c", "sleep 1000 & echo up; wait")
-            await seen.until(lambda: seen.lines["n1"])
+            cluster = Cluster(runtime, tmp_path, supervisor)
+            cluster.start("n1", "sh", "-c", "sleep 1000 & echo up; wait")
+            await cluster.until(lambda: cluster.lines["n1"])
             supervisor.process.kill()
             await trio.sleep(HANGS)
 
     with Supervisor() as supervisor, pytest.raises(RunError, match="process that starts the nodes ended"):
-        trio.run(test, supervisor)
+        trio.run(scenario, supervisor)
     assert left_after(mark) == []
 
 
-def test_due_actions_run_in_order_and_never_early(run):
-    async def test(seen):
+def test_timers_fire_in_order_and_never_early(run):
+    async def scenario(cluster):
         ran = []
-        runtime = seen.runtime
+        runtime = cluster.runtime
         start_ns = runtime.now_ns()
         for name, milliseconds in (("c", 6), ("a", 2), ("d", 6), ("b", 4)):
-            due_ns = start_ns + milliseconds * 1_000_000
+            due_ns = start_ns + milliseconds * MS
             runtime.call_at(due_ns, lambda name=name, due_ns=due_ns: ran.append((name, runtime.now_ns() >= due_ns)))
-        runtime.call_at(start_ns + 3_000_000, lambda: ran.append(("cancelled", False))).cancel()
-        await runtime.sleep_until(start_ns + 7_000_000)
-        assert runtime.now_ns() >= start_ns + 7_000_000
-        await seen.until(lambda: len(ran) == 4)
+        runtime.call_at(start_ns + 3 * MS, lambda: ran.append(("cancelled", False))).cancel()
+        await runtime.sleep_until(start_ns + 7 * MS)
+        assert runtime.now_ns() >= start_ns + 7 * MS
+        await cluster.until(lambda: len(ran) == 4)
         assert ran == [("a", True), ("b", True), ("c", True), ("d", True)]
 
-    run(test)
+    run(scenario)
 
 
-def test_error_inside_the_block_comes_out_as_it_is(run):
-    async def test(seen):
-        seen.start("n1", "cat")
+def test_exceptions_propagate_unwrapped(run):
+    async def scenario(cluster):
+        cluster.start("n1", "cat")
         raise RunError("it is mine")
 
     with pytest.raises(RunError, match="it is mine"):
-        run(test)
+        run(scenario)
 
 
-def test_node_of_our_own_answers_init_is_killed_and_comes_back(run):
-    async def test(seen):
+def test_a_built_in_node_answers_init_after_each_restart(run):
+    async def scenario(cluster):
         for incarnation in range(3):
             settings = Settings(
-                pattern="raft-election", directory=str(seen.folder / "n1" / "data"), incarnation=incarnation
+                pattern="raft-election", directory=str(cluster.folder / "n1" / "data"), incarnation=incarnation
             )
-            seen.runtime.start(Launch("n1", incarnation, None, settings))
-            seen.runtime.deliver("n1", INIT)
-            await seen.until(lambda: any(b"init_ok" in line for line in seen.lines["n1"]))
-            seen.runtime.kill("n1")
-            await seen.until(lambda i=incarnation: seen.exits.get(("n1", i)) == -signal.SIGKILL)
-            seen.lines.clear()
+            cluster.runtime.start(Launch("n1", incarnation, None, settings))
+            cluster.runtime.deliver("n1", INIT)
+            await cluster.until(lambda: any(b"init_ok" in line for line in cluster.lines["n1"]))
+            cluster.runtime.kill("n1")
+            await cluster.until(lambda i=incarnation: cluster.exits.get(("n1", i)) == -signal.SIGKILL)
+            cluster.lines.clear()
 
-    run(test)
+    run(scenario)
 
 
-def test_forked_nodes_share_no_pipe_and_not_the_supervisors_socket(run):
-    """A descriptor too many, and some end of file never comes."""
+def test_forked_nodes_share_no_descriptors(run):
+    """An inherited descriptor would keep a pipe open, so its reader would never see EOF."""
 
-    async def test(seen):
-        settings = Settings(pattern="raft-election", directory=str(seen.folder / "n" / "data"))
+    async def scenario(cluster):
+        settings = Settings(pattern="raft-election", directory=str(cluster.folder / "n" / "data"))
         for node in ("n1", "n2", "n3"):
-            seen.runtime.start(Launch(node, 0, None, settings))
-            seen.runtime.deliver(node, INIT)
-        await seen.until(lambda: len(seen.lines) == 3)  # Who answers has closed what it doesn't want.
-        held = [open_pipes_and_sockets(pid) for pid in (seen.supervisor, *children_of(seen.supervisor))]
+            cluster.runtime.start(Launch(node, 0, None, settings))
+            cluster.runtime.deliver(node, INIT)
+        await cluster.until(lambda: len(cluster.lines) == 3)  # A node closes inherited descriptors before it answers.
+        held = [open_pipes_and_sockets(pid) for pid in (cluster.supervisor, *children_of(cluster.supervisor))]
         for one, other in itertools.combinations(held, 2):
             assert not one.keys() & other.keys()
-        assert all(len(ways) == 1 for node in held[1:] for ways in node.values())  # Nor its own pipe's other end.
+        assert all(len(modes) == 1 for node in held[1:] for modes in node.values())  # Only one end of each pipe.
 
-    run(test)
+    run(scenario)

@@ -1,4 +1,4 @@
-"""The services that Maelstrom's nodes may ask: what each promises, and no more."""
+"""The consistency guarantees of Maelstrom's services: lin-kv, seq-kv, lww-kv and lin-tso."""
 
 from random import Random
 
@@ -9,69 +9,70 @@ from chaosctl.runner.maelstrom_services import KEPT_STATES, services
 
 
 @pytest.fixture
-def ask():
-    """Ask a service of one run: `ask("lin-kv", "read", key=1)`; returns the answer's type, value or error code."""
+def call():
+    """Return a function that sends a request, and returns the reply's error code, value, timestamp or type."""
     random = Random(7)
-    made = services(lambda: random)
+    by_name = services(lambda: random)
 
-    def tell(service, kind, src="n1", **fields):
-        reply = made[service].answer(src, {"type": kind, **{key.rstrip("_"): value for key, value in fields.items()}})
-        return reply.get("code", reply.get("value", reply.get("ts", reply["type"])))
+    def request(service, kind, src="n1", **fields):
+        body = {name.rstrip("_"): value for name, value in fields.items()}  # `from` is a keyword.
+        reply = by_name[service].answer(src, {"type": kind, **body})
+        return next(reply[field] for field in ("code", "value", "ts", "type") if field in reply)
 
-    return tell
+    return request
 
 
 @pytest.mark.parametrize("service", ["lin-kv", "seq-kv"])
-def test_key_value_store_reads_writes_and_swaps(ask, service):
-    assert ask(service, "read", key=1) == ErrorCode.KEY_DOES_NOT_EXIST
-    assert ask(service, "cas", key=1, from_=0, to=1) == ErrorCode.KEY_DOES_NOT_EXIST
-    assert ask(service, "cas", key=1, from_=0, to=1, create_if_not_exists=True) == "cas_ok"
-    assert ask(service, "cas", key=1, from_=0, to=2) == ErrorCode.PRECONDITION_FAILED
-    assert ask(service, "cas", key=1, from_=True, to=2) == ErrorCode.PRECONDITION_FAILED
-    assert ask(service, "write", key="1", value=[3]) == "write_ok"
-    assert (ask(service, "read", key=1), ask(service, "read", key="1")) == (1, [3])
+def test_key_value_store_reads_writes_and_swaps(call, service):
+    assert call(service, "read", key=1) == ErrorCode.KEY_DOES_NOT_EXIST
+    assert call(service, "cas", key=1, from_=0, to=1) == ErrorCode.KEY_DOES_NOT_EXIST
+    assert call(service, "cas", key=1, from_=0, to=1, create_if_not_exists=True) == "cas_ok"
+    assert call(service, "cas", key=1, from_=0, to=2) == ErrorCode.PRECONDITION_FAILED
+    assert call(service, "cas", key=1, from_=True, to=2) == ErrorCode.PRECONDITION_FAILED
+    assert call(service, "write", key="1", value=[3]) == "write_ok"
+    assert (call(service, "read", key=1), call(service, "read", key="1")) == (1, [3])
 
 
-def test_who_wrote_to_seq_kv_reads_that_and_who_only_reads_is_stale_by_a_bound(ask):
+def test_seq_kv_has_read_your_writes_and_bounded_staleness(call):
     for value in range(200):
-        ask("seq-kv", "write", key="x", value=value, src="n1")
-        assert ask("seq-kv", "read", key="x", src="n1") == value
-        read = ask("seq-kv", "read", key="x", src=f"n{value + 2}")  # A new client may get the oldest state.
+        call("seq-kv", "write", key="x", value=value, src="n1")
+        assert call("seq-kv", "read", key="x", src="n1") == value
+        read = call("seq-kv", "read", key="x", src=f"n{value + 2}")  # A new client may get the oldest state.
         assert read == ErrorCode.KEY_DOES_NOT_EXIST or value - KEPT_STATES < read <= value
 
 
-def test_seq_kv_reads_are_monotonic(ask):
+def test_seq_kv_reads_are_monotonic(call):
     seen = -1
     for value in range(100):
-        ask("seq-kv", "write", key="x", value=value, src="n1")
-        read = ask("seq-kv", "read", key="x", src="n2")
+        call("seq-kv", "write", key="x", value=value, src="n1")
+        read = call("seq-kv", "read", key="x", src="n2")
         if read != ErrorCode.KEY_DOES_NOT_EXIST or seen >= 0:
             assert read >= seen
             seen = read
-    assert seen < 99  # Sometimes it was stale: else it would prove nothing.
+    assert seen < 99  # Without stale reads, monotonicity would be trivial.
 
 
-def test_lww_kv_forgets_writes_that_it_had_acknowledged(ask):
+def test_lww_kv_loses_acknowledged_writes(call):
     reads = []
     for value in range(100):
-        ask("lww-kv", "write", key="x", value=value)
-        reads.append(ask("lww-kv", "read", key="x"))
+        call("lww-kv", "write", key="x", value=value)
+        reads.append(call("lww-kv", "read", key="x"))
     assert reads != list(range(100))
 
 
-def test_lin_tso_counts(ask):
-    assert [ask("lin-tso", "ts") for _ in range(3)] == [0, 1, 2]
+def test_lin_tso_counts(call):
+    assert [call("lin-tso", "ts") for _ in range(3)] == [0, 1, 2]
 
 
 @pytest.mark.parametrize("service", ["lin-kv", "seq-kv", "lww-kv", "lin-tso"])
-def test_request_that_a_service_does_not_know_is_refused_not_left_unanswered(ask, service):
-    assert ask(service, "drop", key=1) == ErrorCode.NOT_SUPPORTED
+def test_an_unknown_request_is_not_supported(call, service):
+    assert call(service, "drop", key=1) == ErrorCode.NOT_SUPPORTED
 
 
 @pytest.mark.parametrize("service", ["lin-kv", "seq-kv"])
-def test_missing_field_is_null_as_in_maelstrom(ask, service):
-    ask(service, "cas", key=1, to=5, create_if_not_exists=True)
-    assert ask(service, "cas", key=1, to=6) == ErrorCode.PRECONDITION_FAILED
-    ask(service, "write", key=1)
-    ask(service, "cas", key=1, to=7)
-    assert ask(service, "read", key=1) == 7
+def test_missing_field_is_null_as_in_maelstrom(call, service):
+    call(service, "cas", key=1, to=5, create_if_not_exists=True)
+    assert call(service, "cas", key=1, to=6) == ErrorCode.PRECONDITION_FAILED
+    call(service, "write", key=1)
+    call(service, "cas", key=1, to=7)
+    assert call(service, "read", key=1) == 7

@@ -9,41 +9,42 @@ from chaosctl.runtimes.simulation import Simulation, run_simulated
 from chaosctl.runtimes.virtual_clock import LimitReached
 
 MS = 1_000_000
+YEAR_NS = 365 * 86_400 * 10**9
 
 
-def test_events_happen_in_the_order_of_their_times_and_at_one_instant_in_the_order_of_asking() -> None:
+def test_events_fire_by_time_and_then_in_scheduling_order() -> None:
     async def main(simulation: Simulation) -> list[str]:
-        happened: list[str] = []
+        fired: list[str] = []
         for time_ms, name in [(3, "late"), (1, "first"), (1, "second"), (2, "middle"), (1, "third")]:
-            simulation.call_at(time_ms * MS, lambda name=name: happened.append(name))
+            simulation.call_at(time_ms * MS, lambda name=name: fired.append(name))
         await simulation.sleep_until(5 * MS)
-        return happened
+        return fired
 
     assert run_simulated(1, main) == ["first", "second", "third", "middle", "late"]
 
 
-def test_at_one_instant_the_lower_rank_comes_first_whatever_was_asked_before() -> None:
+def test_simultaneous_events_fire_by_rank() -> None:
     async def main(simulation: Simulation) -> list[int]:
-        happened: list[int] = []
+        fired: list[int] = []
         for rank in (1, 0, -1, 0):
-            simulation.call_at(MS, lambda rank=rank: happened.append(rank), rank)
+            simulation.call_at(MS, lambda rank=rank: fired.append(rank), rank)
         await simulation.sleep_until(2 * MS)
-        return happened
+        return fired
 
     assert run_simulated(1, main) == [-1, 0, 0, 1]
 
 
-def test_event_that_is_cancelled_never_happens() -> None:
+def test_a_cancelled_event_does_not_fire() -> None:
     async def main(simulation: Simulation) -> list[str]:
-        happened: list[str] = []
-        simulation.call_at(MS, lambda: happened.append("cancelled")).cancel()
+        fired: list[str] = []
+        simulation.call_at(MS, lambda: fired.append("cancelled")).cancel()
         await simulation.sleep_until(2 * MS)
-        return happened
+        return fired
 
     assert run_simulated(1, main) == []
 
 
-def test_event_asked_for_in_the_past_happens_now() -> None:
+def test_an_event_in_the_past_fires_now() -> None:
     async def main(simulation: Simulation) -> list[int]:
         times: list[int] = []
         await simulation.sleep_until(5 * MS)
@@ -54,31 +55,31 @@ def test_event_asked_for_in_the_past_happens_now() -> None:
     assert run_simulated(1, main) == [5 * MS]
 
 
-def test_task_that_an_event_wakes_runs_before_the_next_event_of_that_instant() -> None:
+def test_a_woken_task_runs_before_the_next_simultaneous_event() -> None:
     async def main(simulation: Simulation) -> list[str]:
-        happened: list[str] = []
+        fired: list[str] = []
         woken = trio.Event()
 
         async def wait() -> None:
             await woken.wait()
-            happened.append("task")
+            fired.append("task")
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(wait)
             simulation.call_at(MS, woken.set)
-            simulation.call_at(MS, lambda: happened.append("next event"))
+            simulation.call_at(MS, lambda: fired.append("next event"))
         await simulation.sleep_until(2 * MS)
-        return happened
+        return fired
 
     assert run_simulated(1, main) == ["task", "next event"]
 
 
-def test_long_time_passes_to_the_nanosecond() -> None:
+def test_time_keeps_nanosecond_precision_after_a_year() -> None:
     async def main(simulation: Simulation) -> int:
-        await simulation.sleep_until(86_400 * 365 * 10**9 + 1)
+        await simulation.sleep_until(YEAR_NS + 1)
         return simulation.now_ns()
 
-    assert run_simulated(1, main) == 86_400 * 365 * 10**9 + 1
+    assert run_simulated(1, main) == YEAR_NS + 1
 
 
 @pytest.mark.parametrize("seconds", [0.001, 0.3, 1.001, 0.1 + 0.2, 12345.678901234])
@@ -93,12 +94,12 @@ def test_trio_deadlines_pass_in_virtual_time_between_events(seconds: float) -> N
         assert scope.cancelled_caught
         return simulation.now_ns(), times
 
-    left_ns, times = run_simulated(1, main)
-    assert abs(left_ns - round(seconds * 1e9)) <= 1
+    cancelled_ns, times = run_simulated(1, main)
+    assert abs(cancelled_ns - round(seconds * 1e9)) <= 1
     assert len(times) == 1
 
 
-def test_event_and_a_deadline_of_one_instant_come_in_either_order_as_the_seed_says() -> None:
+def test_the_seed_breaks_ties_between_events_and_deadlines() -> None:
     async def main(simulation: Simulation) -> str:
         first: list[str] = []
         simulation.call_at(MS, lambda: first.append("event"))
@@ -111,7 +112,7 @@ def test_event_and_a_deadline_of_one_instant_come_in_either_order_as_the_seed_sa
     assert orders == {seed: run_simulated(seed, main) for seed in range(20)}
 
 
-def test_run_in_which_all_wait_for_nothing_ends_as_a_deadlock() -> None:
+def test_a_deadlock_is_detected() -> None:
     cleaned: list[int] = []
 
     async def main(simulation: Simulation) -> None:
@@ -123,11 +124,11 @@ def test_run_in_which_all_wait_for_nothing_ends_as_a_deadlock() -> None:
 
     with pytest.raises(LimitReached, match=r"deadlock at 0\.003000 s"):
         run_simulated(1, main)
-    assert cleaned == [3 * MS], "the main task is cancelled, so that what was recorded can be written down"
+    assert cleaned == [3 * MS], "the main task is cancelled, so that it can save the recording"
 
 
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # trio's own, of what can't be ended.
-def test_task_that_shields_itself_and_waits_for_nothing_does_not_hang_the_run() -> None:
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # From the abandoned task.
+def test_a_deadlock_in_a_shielded_task_is_detected() -> None:
     async def main(_: Simulation) -> None:
         with trio.CancelScope(shield=True):
             await trio.sleep_forever()
@@ -137,21 +138,21 @@ def test_task_that_shields_itself_and_waits_for_nothing_does_not_hang_the_run() 
     gc.collect()
 
 
-def test_event_that_asks_for_itself_again_at_one_instant_is_ended_by_a_limit() -> None:
+def test_an_event_that_reschedules_itself_hits_the_step_limit() -> None:
     async def main(simulation: Simulation) -> None:
         simulation._clock.max_steps = 1_000
 
-        def again() -> None:
-            simulation.call_at(simulation.now_ns(), again)
+        def reschedule() -> None:
+            simulation.call_at(simulation.now_ns(), reschedule)
 
-        again()
+        reschedule()
         await simulation.sleep_until(MS)
 
     with pytest.raises(LimitReached, match=r"1,000 steps at 0\.000000 s.*never waits"):
         run_simulated(1, main)
 
 
-def test_task_that_only_yields_is_ended_by_a_limit() -> None:
+def test_a_task_that_only_yields_hits_the_step_limit() -> None:
     async def main(simulation: Simulation) -> None:
         simulation._clock.max_steps = 1_000
         while True:
@@ -161,7 +162,7 @@ def test_task_that_only_yields_is_ended_by_a_limit() -> None:
         run_simulated(1, main)
 
 
-def test_messages_that_beget_messages_are_ended_by_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_exponential_growth_hits_the_pending_event_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("chaosctl.runtimes.virtual_clock.MAX_PENDING_EVENTS", 1_000)
 
     async def main(simulation: Simulation) -> None:
@@ -176,7 +177,7 @@ def test_messages_that_beget_messages_are_ended_by_a_limit(monkeypatch: pytest.M
         run_simulated(1, main)
 
 
-def test_what_an_event_raises_comes_out_of_the_run_as_it_is() -> None:
+def test_an_exception_in_an_event_propagates_unwrapped() -> None:
     async def main(simulation: Simulation) -> None:
         simulation.call_at(MS, lambda: 1 // 0)
         await simulation.sleep_until(2 * MS)
@@ -185,7 +186,7 @@ def test_what_an_event_raises_comes_out_of_the_run_as_it_is() -> None:
         run_simulated(1, main)
 
 
-def test_what_main_raises_comes_out_of_the_run_as_it_is() -> None:
+def test_an_exception_in_main_propagates_unwrapped() -> None:
     async def main(_: Simulation) -> None:
         async with trio.open_nursery():
             raise ZeroDivisionError
@@ -194,24 +195,24 @@ def test_what_main_raises_comes_out_of_the_run_as_it_is() -> None:
         run_simulated(1, main)
 
 
-def test_events_to_come_end_with_the_run() -> None:
-    happened: list[str] = []
+def test_pending_events_are_dropped_when_main_returns() -> None:
+    fired: list[str] = []
 
     async def main(simulation: Simulation) -> None:
-        simulation.call_at(MS, lambda: happened.append("after the end"))
+        simulation.call_at(MS, lambda: fired.append("after the end"))
 
     run_simulated(1, main)
-    assert happened == []
+    assert fired == []
 
 
-def test_storm_that_grows_slowly_is_ended_by_the_same_event_on_every_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_event_rate_limit_is_deterministic(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("chaosctl.runtimes.virtual_clock.MAX_BURST_EVENTS", 100)
 
     async def main(simulation: Simulation) -> None:
-        def again() -> None:
-            simulation.call_at(simulation.now_ns() + MS // 2, again)
+        def reschedule() -> None:
+            simulation.call_at(simulation.now_ns() + MS // 2, reschedule)
 
-        again()
+        reschedule()
         await simulation.sleep_until(10_000 * MS)
 
     with pytest.raises(LimitReached, match=r"200 events by 0\.099500 s, more than 1,000 per second"):

@@ -13,15 +13,16 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+import trio
 
 from chaosctl.runtimes import guard
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation
 from chaosctl.runtimes.virtual_clock import LimitReached
 from tests.conftest import HANGS
-from tests.runtimes.simulated import MS, Seen, body, launch, simulate
+from tests.runtimes.simulated import MS, Output, launch, program_of, simulate
 
-# Lambdas, for the name has to be looked up while the guard is there.
+# Lambdas delay each lookup until the guard has patched the name.
 FORBIDDEN: dict[str, Callable[[], object]] = {
     "time.time": lambda: time.time(),  # noqa: PLW0108
     "time.monotonic": lambda: time.monotonic(),  # noqa: PLW0108
@@ -36,28 +37,27 @@ FORBIDDEN: dict[str, Callable[[], object]] = {
 }
 
 
-async def conduct_one(simulation: Simulation, _: Seen) -> None:
+async def start_one_node(simulation: Simulation) -> None:
     simulation.start(launch())
     await simulation.sleep_until(10 * MS)
 
 
 @pytest.mark.parametrize("name", FORBIDDEN)
-def test_node_that_asks_the_machine_is_reported_where_and_what_to_call_instead(name: str) -> None:
+def test_a_forbidden_call_names_its_location_and_a_replacement(name: str) -> None:
     refusals: list[str] = []
 
-    async def ask(_: SimulatedHost) -> None:
+    async def call_forbidden(_: SimulatedHost) -> None:
         with pytest.raises(guard.NotInSimulationError) as refusal:
             FORBIDDEN[name]()
         refusals.append(str(refusal.value))
 
-    simulate(conduct_one, body(ask))
+    simulate(start_one_node, program_of(call_forbidden))
     assert f"{name} gives another result in each run. Use " in refusals[0]
     assert Path(__file__).name in refusals[0]
 
 
-def test_task_that_a_node_spawns_is_refused_as_well() -> None:
-    async def ask(host: SimulatedHost) -> None:
-        import trio  # noqa: PLC0415
+def test_child_tasks_are_guarded() -> None:
+    async def call_forbidden(host: SimulatedHost) -> None:
 
         async def later() -> None:
             await host.sleep(0.001)
@@ -66,51 +66,51 @@ def test_task_that_a_node_spawns_is_refused_as_well() -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(later)
 
-    assert simulate(conduct_one, body(ask)).exits == [("n1", 0, 1)]
+    assert simulate(start_one_node, program_of(call_forbidden)).exits == [("n1", 0, 1)]
 
 
-def test_runner_itself_may_look_at_the_clock_and_write_files(tmp_path: Path) -> None:
-    async def conduct(simulation: Simulation, _: Seen) -> None:
+def test_the_runner_may_use_the_clock_and_files(tmp_path: Path) -> None:
+    async def scenario(simulation: Simulation) -> None:
         assert time.time() > 0
         (tmp_path / "history.jsonl").write_text("{}\n")
         simulation.call_at(MS, lambda: (tmp_path / "events.jsonl").write_text("{}\n"))
         await simulation.sleep_until(2 * MS)
 
-    simulate(conduct)
+    simulate(scenario)
     assert (tmp_path / "events.jsonl").exists()
 
 
-def test_code_that_must_be_a_function_of_the_seed_is_refused_outside_of_nodes_too() -> None:
+def test_workloads_are_guarded() -> None:
     workload: dict[str, object] = {"__name__": "chaosctl.workloads.mine", "random": random}
     exec("def next_value(): return random.random()", workload)  # noqa: S102 - a module of that name, for the test.
 
-    async def conduct(_simulation: Simulation, _: Seen) -> None:
+    async def scenario(_simulation: Simulation) -> None:
         workload["next_value"]()  # type: ignore[operator]
 
     with pytest.raises(guard.NotInSimulationError, match="random"):
-        simulate(conduct)
+        simulate(scenario)
 
 
-def test_run_leaves_the_machine_as_it_was() -> None:
-    simulate(conduct_one)
+def test_patches_are_removed_after_the_run() -> None:
+    simulate(start_one_node)
     assert not [
         name for owner, refusing in guard._REFUSING for name in refusing if getattr(owner, name) is refusing[name]
     ]
 
 
-def test_node_that_computes_for_ever_is_ended_by_the_watch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_watchdog_stops_a_busy_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(guard, "BUSY_S", 0.05)
 
     async def spin(_: SimulatedHost) -> None:
         while True:
-            with suppress(Exception):  # What a pattern catches does not keep it alive.
+            with suppress(Exception):  # A pattern must not be able to swallow the watchdog's error.
                 sum(range(100))
 
     with pytest.raises(LimitReached, match=r"n1 computed for 0\.05 s of CPU time and never waited"):
-        simulate(conduct_one, body(spin))
+        simulate(start_one_node, program_of(spin))
 
 
-def test_node_that_computes_much_but_waits_now_and_then_is_not_ended(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_watchdog_allows_a_busy_node_that_yields(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(guard, "BUSY_S", 0.03)
     monkeypatch.setattr(guard, "WATCH_S", 0.005)
 
@@ -120,36 +120,36 @@ def test_node_that_computes_much_but_waits_now_and_then_is_not_ended(monkeypatch
             await host.sleep(0.0001)
         host.transmit(b"done")
 
-    assert simulate(conduct_one, body(work)).texts() == ["done"]
+    assert simulate(start_one_node, program_of(work)).texts() == ["done"]
 
 
-def test_runner_that_computes_for_long_is_not_ended(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_watchdog_ignores_the_runner(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(guard, "BUSY_S", 0.02)
 
-    async def conduct(_simulation: Simulation, _: Seen) -> None:
+    async def scenario(_simulation: Simulation) -> None:
         began = time.process_time()
-        while time.process_time() - began < 0.1:
+        while time.process_time() - began < 5 * guard.BUSY_S:
             sum(range(100))
 
-    simulate(conduct)
+    simulate(scenario)
 
 
-def test_simulation_in_another_thread_runs_unwatched() -> None:
-    seen: list[Seen] = []
-    thread = threading.Thread(target=lambda: seen.append(simulate(conduct_one)))
+def test_a_simulation_runs_outside_the_main_thread() -> None:
+    output: list[Output] = []
+    thread = threading.Thread(target=lambda: output.append(simulate(start_one_node)))
     thread.start()
     thread.join()
-    assert seen[0].exits == []
+    assert output[0].exits == []
 
 
-def test_simulations_that_overlap_in_two_threads_leave_nothing_refused() -> None:
+def test_patches_are_removed_after_overlapping_simulations() -> None:
     real = time.monotonic
     both_run, first_ended = threading.Barrier(2), threading.Event()
 
-    async def end_first(_simulation: Simulation, _: Seen) -> None:
+    async def end_first(_simulation: Simulation) -> None:
         both_run.wait()
 
-    async def end_last(_simulation: Simulation, _: Seen) -> None:
+    async def end_last(_simulation: Simulation) -> None:
         both_run.wait()
         first_ended.wait()
 
@@ -162,13 +162,13 @@ def test_simulations_that_overlap_in_two_threads_leave_nothing_refused() -> None
     assert time.monotonic is real
 
 
-def test_ctrl_c_ends_a_simulation_in_which_all_time_is_virtual() -> None:
+def test_ctrl_c_interrupts_an_endless_simulation() -> None:
     program = """
 import os, signal, sys, threading
 from chaosctl.runtimes.simulation import run_simulated
 async def main(simulation):
-    threading.Timer(0.3, lambda: os.kill(os.getpid(), signal.SIGINT)).start()
     try:
+        threading.Thread(target=os.kill, args=(os.getpid(), signal.SIGINT)).start()
         while True:
             await simulation.sleep_until(simulation.now_ns() + 1_000_000)
     finally:

@@ -1,4 +1,4 @@
-"""A run that a limit of the simulation ended proves nothing, and says which limit it was."""
+"""Limits and Ctrl-C stop a simulation whose nodes never finish. A run that hits a limit is unknown."""
 
 import contextlib
 import gc
@@ -29,24 +29,24 @@ from chaosctl.runtimes.simulation import Simulation, run_simulated
 from chaosctl.runtimes.virtual_clock import LimitReached
 from tests.runtimes.simulated import MS, launch
 
-EXPERIMENT = Path(__file__).parent.parent.parent / "experiments" / "paxos" / "no-fault.toml"
+EXPERIMENT = Path(__file__).parents[2] / "experiments" / "paxos" / "no-fault.toml"
 INIT = b'{"src":"c0","dest":"n1","body":{"type":"init","msg_id":1,"node_id":"n1","node_ids":["n1"]}}'
 
 
 class Go(Message):
-    """Begin."""
+    """Triggers the role under test."""
 
 
-class Restless(Role):
-    """Waits for nothing, politely."""
+class YieldsForever(Role):
+    """Yields to the scheduler, but never lets time advance."""
 
     async def on_go(self, _go: Go) -> None:
         while True:
             await self.sleep(0)
 
 
-class Tidy(Role):
-    """Wants the last word."""
+class SendsInFinally(Role):
+    """Sends one message immediately, and another when it is cancelled."""
 
     async def on_go(self, go: Go) -> None:
         await self.send("n1", go)
@@ -56,7 +56,7 @@ class Tidy(Role):
             await self.send("n1", go)
 
 
-def play(role: type[Role], until_ms: int, kill_ms: int | None = None) -> list[bytes]:
+def run_role(role: type[Role], until_ms: int, kill_ms: int | None = None) -> list[bytes]:
     """Start one node with this role, trigger it, and return its output."""
     lines: list[bytes] = []
     pattern = Pattern("test", "For tests.", {"player": role}, (), ())
@@ -76,17 +76,17 @@ def play(role: type[Role], until_ms: int, kill_ms: int | None = None) -> list[by
     return lines
 
 
-def test_role_that_sleeps_no_time_for_ever_is_ended_by_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_endless_zero_sleeps_hit_the_step_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 2_000)
     with pytest.raises(LimitReached, match=r"2,000 steps at 0\.001000 s"):
-        play(Restless, until_ms=2)
+        run_role(YieldsForever, until_ms=2)
 
 
-def test_roles_last_message_is_not_said_by_a_killed_node() -> None:
-    assert len(play(Tidy, until_ms=20, kill_ms=10)) == 2, "its init_ok and its first word"
+def test_a_killed_role_cannot_send_from_finally() -> None:
+    assert len(run_role(SendsInFinally, until_ms=20, kill_ms=10)) == 2, "only init_ok and the first message"
 
 
-def test_run_that_a_limit_ended_is_unknown_and_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hitting_a_limit_makes_the_verdict_unknown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_clock, "MAX_STEPS_PER_INSTANT", 10)
     experiment = load_file(EXPERIMENT, catalogue())
     plan = make_plan(experiment, 1, load_pattern("paxos"), load_workload)
@@ -95,7 +95,7 @@ def test_run_that_a_limit_ended_is_unknown_and_says_why(monkeypatch: pytest.Monk
     assert "10 steps at 0.000000 s" in finished.verdict.why
 
 
-def test_program_of_the_users_own_is_refused_for_virtual_time_is_not_its_time() -> None:
+def test_an_external_program_cannot_be_simulated() -> None:
     async def main(simulation: Simulation) -> None:
         simulation.start(Launch("n1", 0, ("node", "my_node.js"), Settings()))
 
@@ -103,9 +103,9 @@ def test_program_of_the_users_own_is_refused_for_virtual_time_is_not_its_time() 
         run_simulated(1, main)
 
 
-def test_ctrl_c_ends_a_simulation_in_order_and_leaves_the_signal_as_it_was() -> None:
+def test_ctrl_c_runs_cleanup_and_restores_the_signal_handler() -> None:
     before = signal.getsignal(signal.SIGINT)
-    tidied: list[int] = []
+    cleanup_times: list[int] = []
 
     async def main(simulation: Simulation) -> None:
         simulation.call_at(MS, lambda: os.kill(os.getpid(), signal.SIGINT))
@@ -113,17 +113,17 @@ def test_ctrl_c_ends_a_simulation_in_order_and_leaves_the_signal_as_it_was() -> 
             for time_ms in range(1_000):
                 await simulation.sleep_until(time_ms * MS)
         finally:
-            tidied.append(simulation.now_ns())
+            cleanup_times.append(simulation.now_ns())
 
     with pytest.raises(KeyboardInterrupt):
         run_simulated(1, main)
-    assert tidied
-    assert tidied <= [2 * MS], "the run was ended where it stood, and could write down what it saw"
+    assert cleanup_times
+    assert cleanup_times <= [2 * MS], "the run must stop promptly"
     assert signal.getsignal(signal.SIGINT) is before
 
 
-class Curious(Role):
-    """Asks the machine for what only the seed may give, and says so where it is refused."""
+class ReadsRealClock(Role):
+    """Sends a message if the guard rejects its call to `time.time`."""
 
     async def on_go(self, go: Go) -> None:
         try:
@@ -132,11 +132,11 @@ class Curious(Role):
             await self.send("n1", go)
 
 
-def test_handlers_of_a_pattern_that_is_not_ours_are_guarded_too() -> None:
-    assert len(play(Curious, until_ms=2)) == 2, "its init_ok, and that it was refused"
+def test_third_party_patterns_are_guarded() -> None:
+    assert len(run_role(ReadsRealClock, until_ms=2)) == 2, "init_ok and the message from the except block"
 
 
-class Busy(Role):
+class BusyLoop(Role):
     """Begins a loop that never waits."""
 
     async def on_go(self, _go: Go) -> None:
@@ -144,13 +144,13 @@ class Busy(Role):
             pass
 
 
-def test_role_that_never_waits_is_ended_by_the_watch(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_watchdog_stops_a_busy_handler(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(guard, "BUSY_S", 0.05)
     with pytest.raises(LimitReached, match=r"n1 computed for 0\.05 s of CPU time and never waited"):
-        play(Busy, until_ms=2)
+        run_role(BusyLoop, until_ms=2)
 
 
-class Deaf(Role):
+class InterruptedOnce(Role):
     """Computes forever, and receives Ctrl-C meanwhile."""
 
     presses = 1
@@ -162,29 +162,27 @@ class Deaf(Role):
             pass
 
 
-class Impatient(Deaf):
-    """The same, pressed twice."""
+class InterruptedTwice(InterruptedOnce):
+    """Computes forever, and receives Ctrl-C twice."""
 
     presses = 2
 
 
-@pytest.mark.parametrize("role", [Deaf, Impatient])
-def test_ctrl_c_leaves_a_node_that_never_waits(role: type[Role], monkeypatch: pytest.MonkeyPatch) -> None:
-    """The first waits for the loop's next pass, which the watch brings about; a second comes through at once."""
+@pytest.mark.parametrize("role", [InterruptedOnce, InterruptedTwice])
+def test_ctrl_c_interrupts_a_busy_handler(role: type[Role], monkeypatch: pytest.MonkeyPatch) -> None:
+    """The first Ctrl-C takes effect at the next watchdog tick, and the second immediately."""
     monkeypatch.setattr(guard, "WATCH_S", 0.01)
     before = signal.getsignal(signal.SIGINT)
     with pytest.raises(KeyboardInterrupt):
-        play(role, until_ms=2)
+        run_role(role, until_ms=2)
     assert signal.getsignal(signal.SIGINT) is before
 
 
-def test_ctrl_c_ends_a_whole_run_whose_node_never_waits_and_what_it_saw_is_kept(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+def test_ctrl_c_in_a_busy_handler_keeps_the_recording(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(guard, "WATCH_S", 0.01)
 
     async def never_waits(_: Acceptor, _prepare: Prepare) -> None:
-        await Deaf.on_go(Deaf, Go())
+        await InterruptedOnce.on_go(InterruptedOnce, Go())
 
     monkeypatch.setattr(Acceptor, "on_prepare", never_waits)
     plan = make_plan(load_file(EXPERIMENT, catalogue()), 1, load_pattern("paxos"), load_workload)
@@ -193,7 +191,7 @@ def test_ctrl_c_ends_a_whole_run_whose_node_never_waits_and_what_it_saw_is_kept(
     assert finished.recording.operations
 
 
-def test_end_of_a_run_is_no_nodes_bug() -> None:
+def test_shutdown_writes_no_traceback() -> None:
     hosts: list[SimulatedHost] = []
 
     async def main(simulation: Simulation) -> None:
@@ -201,19 +199,19 @@ def test_end_of_a_run_is_no_nodes_bug() -> None:
         simulation.deliver("n1", INIT)
         await simulation.sleep_until(MS)
 
-    def start(begun: Launch, host: SimulatedHost) -> Node:
+    def start(node_launch: Launch, host: SimulatedHost) -> Node:
         hosts.append(host)
-        return Node(host, Pattern("test", "For tests.", {"player": Tidy}, (), ()), begun.settings)
+        return Node(host, Pattern("test", "For tests.", {"player": SendsInFinally}, (), ()), node_launch.settings)
 
     run_simulated(1, main, start)
     assert hosts[0]._machine.stderr == []
 
 
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # Python's own, of what can't be ended.
-def test_task_that_will_not_end_does_not_hang_the_end_of_a_run(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # From the abandoned task.
+def test_a_task_that_ignores_cancellation_does_not_hang_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_clock, "MAX_CLEANUP_STEPS", 100)
 
-    class Stubborn:
+    class IgnoresCancellation:
         def __init__(self, host: SimulatedHost) -> None: ...
 
         def receive(self, line: bytes) -> None: ...
@@ -228,5 +226,5 @@ def test_task_that_will_not_end_does_not_hang_the_end_of_a_run(monkeypatch: pyte
         await simulation.sleep_until(MS)
 
     with pytest.raises(LimitReached, match="never waits"):
-        run_simulated(1, main, lambda _, host: Stubborn(host))
+        run_simulated(1, main, lambda _, host: IgnoresCancellation(host))
     gc.collect()

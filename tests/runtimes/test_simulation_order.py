@@ -1,4 +1,4 @@
-"""The order of a simulation's tasks is the seed's alone: beside other runs of trio, and in a trio of tomorrow."""
+"""Only the seed decides the order of tasks. A version of trio that cannot guarantee this is rejected."""
 
 import asyncio
 import random
@@ -31,7 +31,7 @@ def order_of_tasks(seed: int) -> str:
     return "".join(order)
 
 
-def test_tasks_of_one_instant_are_ordered_by_the_seed_alone() -> None:
+def test_only_the_seed_orders_simultaneous_tasks() -> None:
     orders = [order_of_tasks(seed) for seed in range(8)]
     random.seed(1)
     trio_run._r.seed(1)
@@ -39,29 +39,29 @@ def test_tasks_of_one_instant_are_ordered_by_the_seed_alone() -> None:
     assert len(set(orders)) > 4
 
 
-def test_runs_of_trio_in_other_threads_change_nothing() -> None:
+def test_trio_in_other_threads_does_not_affect_the_order() -> None:
     alone = [order_of_tasks(seed) for seed in range(8)]
-    beside: list[list[str]] = []
+    in_thread: list[list[str]] = []
     is_over = threading.Event()
 
-    async def draw_much() -> None:
+    async def keep_scheduler_busy() -> None:
         while not is_over.is_set():
             await trio.lowlevel.checkpoint()
 
     threads = [
-        threading.Thread(target=trio.run, args=(draw_much,)),
-        threading.Thread(target=lambda: beside.append([order_of_tasks(seed) for seed in range(8)])),
+        threading.Thread(target=trio.run, args=(keep_scheduler_busy,)),
+        threading.Thread(target=lambda: in_thread.append([order_of_tasks(seed) for seed in range(8)])),
     ]
     for thread in threads:
         thread.start()
-    here = [order_of_tasks(seed) for seed in range(8)]
+    in_main_thread = [order_of_tasks(seed) for seed in range(8)]
     threads[1].join()
     is_over.set()
     threads[0].join()
-    assert [here, *beside] == [alone, alone]
+    assert [in_main_thread, *in_thread] == [alone, alone]
 
 
-def test_wait_that_trio_does_not_know_is_an_error_of_its_task() -> None:
+def test_awaiting_asyncio_raises_type_error() -> None:
     async def main(_: Simulation) -> None:
         await asyncio.sleep(0)
 
@@ -69,7 +69,7 @@ def test_wait_that_trio_does_not_know_is_an_error_of_its_task() -> None:
         run_simulated(1, main)
 
 
-def test_call_from_a_signal_or_a_thread_is_made_while_one_task_alone_is_busy() -> None:
+def test_a_busy_task_does_not_starve_run_sync_soon() -> None:
     async def main(simulation: Simulation) -> int:
         called: list[bool] = []
         trio.lowlevel.current_trio_token().run_sync_soon(called.append, True)
@@ -91,10 +91,10 @@ def _unchecked() -> Iterator[None]:
 
 @pytest.mark.usefixtures("_unchecked")
 @pytest.mark.parametrize("part", ["_r", "_ALLOW_DETERMINISTIC_SCHEDULING", "GLOBAL_RUN_CONTEXT"])
-def test_trio_without_a_private_part_is_refused_with_what_to_do(part: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The module that chaosctl reaches into is another one than the loop uses, in that part."""
+def test_an_incompatible_trio_is_rejected_with_advice(part: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Simulates a release of trio that has removed one private attribute."""
 
-    class Moved:
+    class IncompatibleTrio:
         def __getattr__(self, name: str) -> object:
             if name == part:
                 raise AttributeError(name)
@@ -106,12 +106,12 @@ def test_trio_without_a_private_part_is_refused_with_what_to_do(part: str, monke
 
     monkeypatch.setattr(trio_run, "_r", random.Random(1))
     monkeypatch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", False)
-    monkeypatch.setattr(fixed_order, "TRIO_RUN", Moved())
+    monkeypatch.setattr(fixed_order, "TRIO_RUN", IncompatibleTrio())
     with pytest.raises(OrderNotFixed, match=rf"trio {trio.__version__} .* Install trio 0\.\d+, or run without"):
         order_of_tasks(1)
 
 
-def test_simulation_inside_of_a_run_of_trio_is_refused_and_the_run_continues() -> None:
+def test_a_nested_simulation_is_rejected() -> None:
     async def main(_: Simulation) -> str:
         with pytest.raises(RuntimeError, match="from inside"):
             order_of_tasks(1)

@@ -1,6 +1,6 @@
-"""One (experiment, seed) is one sequence of bytes, in any process: cold or warm, whatever strings hash to.
+"""An experiment and a seed give the same recording in every process, whatever its hash seed and earlier runs.
 
-In any Python, too: `make versions` sets CHAOSCTL_PYTHONS to interpreters in which chaosctl is installed for developers.
+To compare Python versions too, `make versions` lists their interpreters in CHAOSCTL_PYTHONS.
 """
 
 import hashlib
@@ -28,7 +28,7 @@ LIBRARY = {  # As in conftest.py, which another version of Python can't import.
     for folder in (TESTS.parent / "experiments", TESTS / "experiments")
     for path in sorted(folder.glob("*/*.toml"))
 }
-MIXED = [  # Of each pattern a run with losses or crashes, and one with a pause or a partition.
+SAMPLE = [  # Per pattern, one run with losses or crashes, and one with a pause or a partition.
     "raft-election/leader-crash",
     "raft-election/leader-pause",
     "paxos/all-crash",
@@ -37,25 +37,26 @@ MIXED = [  # Of each pattern a run with losses or crashes, and one with a pause 
     "two-phase-commit/partition",
 ]
 
+SEED = 7
 PYTHONS = os.environ.get("CHAOSCTL_PYTHONS", "").split()
 
 
 def digest(name: str, seed: int) -> str:
-    """Run an experiment of the library, and return the hash of all that was recorded of it, in order."""
+    """Run an experiment of the library, and return the hash of its recording."""
     experiment = load_file(LIBRARY[name], catalogue())
     assert experiment.system.pattern is not None
     plan = make_plan(experiment, seed, load_pattern(experiment.system.pattern), load_workload)
-    written = Written()
+    recorder = HashingRecorder()
 
     async def main(simulation: Simulation) -> None:
-        await conduct(assemble(plan, simulation, written))
+        await conduct(assemble(plan, simulation, recorder))
 
     run_simulated(seed, main, lambda launch, host: Node(host, plan.pattern, launch.settings))
-    assert written.rows > 20, f"{name}: nothing to compare"
-    return written.hash.hexdigest()
+    assert recorder.rows > 20, f"{name}: nothing to compare"
+    return recorder.hash.hexdigest()
 
 
-class Written(Recorder):
+class HashingRecorder(Recorder):
     """Hashes rows instead of keeping them."""
 
     def __init__(self) -> None:
@@ -63,14 +64,14 @@ class Written(Recorder):
         self.hash = hashlib.sha256()
         self.rows = 0
         self._encode = msgspec.json.Encoder().encode
-        self.operation = self.event = self.message = self.fault = self.take  # type: ignore[method-assign, assignment]
+        self.operation = self.event = self.message = self.fault = self.add_row  # type: ignore[method-assign, assignment]
 
-    def take(self, row: object) -> None:
+    def add_row(self, row: object) -> None:
         self.rows += 1
         self.hash.update(self._encode(row))
 
 
-def digest_elsewhere(names: list[str], seed: int, hash_seed: str, python: str = sys.executable) -> list[str]:
+def digests_in_subprocess(names: list[str], seed: int, hash_seed: str, python: str = sys.executable) -> list[str]:
     """Return the digests that a new process computes, one after another."""
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
     program = [python, __file__, str(seed), *names]
@@ -80,22 +81,22 @@ def digest_elsewhere(names: list[str], seed: int, hash_seed: str, python: str = 
 
 
 @pytest.mark.thorough
-def test_signals_that_reach_the_process_meanwhile_change_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    quiet = digest("multi-paxos/crash", 7)
-    monkeypatch.setattr(guard, "WATCH_S", 0.001)  # The watch over busy nodes then signals hundreds of times.
-    assert digest("multi-paxos/crash", 7) == quiet
+def test_signals_do_not_affect_the_recording(monkeypatch: pytest.MonkeyPatch) -> None:
+    quiet = digest("multi-paxos/crash", SEED)
+    monkeypatch.setattr(guard, "WATCH_S", 0.001)  # The watchdog then signals hundreds of times.
+    assert digest("multi-paxos/crash", SEED) == quiet
 
 
 @pytest.mark.thorough
-def test_seed_gives_the_same_bytes_in_processes_cold_and_warm_that_hash_strings_differently() -> None:
-    here = [digest(name, 7) for name in MIXED]
-    assert [digest_elsewhere(MIXED, 7, hash_seed) for hash_seed in ("0", "4294967295")] == [here, here]
-    assert digest(MIXED[0], 8) != here[0]
+def test_the_hash_seed_does_not_affect_the_recording() -> None:
+    expected = [digest(name, SEED) for name in SAMPLE]
+    assert [digests_in_subprocess(SAMPLE, SEED, hash_seed) for hash_seed in ("0", "4294967295")] == [expected, expected]
+    assert digest(SAMPLE[0], SEED + 1) != expected[0]
 
 
 @pytest.mark.conformance
-def test_what_ran_before_in_a_process_changes_nothing() -> None:
-    assert digest_elsewhere(MIXED, 7, "0") == digest_elsewhere(MIXED[::-1], 7, "0")[::-1]
+def test_earlier_runs_do_not_affect_the_recording() -> None:
+    assert digests_in_subprocess(SAMPLE, SEED, "0") == digests_in_subprocess(SAMPLE[::-1], SEED, "0")[::-1]
 
 
 @pytest.mark.thorough
@@ -103,8 +104,8 @@ def test_what_ran_before_in_a_process_changes_nothing() -> None:
 def test_other_versions_of_python_record_the_same_bytes(python: str) -> None:
     files = {name: load_file(path, catalogue()) for name, path in LIBRARY.items()}
     names = [name for name, file in files.items() if file.system.pattern and "simulation" in file.expect.runtimes]
-    theirs = digest_elsewhere(names, 7, "5", python)
-    assert dict(zip(names, theirs, strict=True)) == {name: digest(name, 7) for name in names}
+    digests = digests_in_subprocess(names, SEED, "5", python)
+    assert dict(zip(names, digests, strict=True)) == {name: digest(name, SEED) for name in names}
 
 
 if __name__ == "__main__":
