@@ -7,8 +7,8 @@ from tests.runs.whole_program import Program, experiment
 
 @pytest.fixture
 def run_nodes(on_processes):
-    """Run `misbehaving.py` with the given habit, and return the finished run."""
-    return lambda habit, *arguments, **keys: on_processes(experiment(habit, *arguments, **keys))
+    """Run `misbehaving.py` with the given behaviour, and return the finished run."""
+    return lambda behaviour, *arguments, **keys: on_processes(experiment(behaviour, *arguments, **keys))
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""An echo node with one bad habit: `misbehaving.py HABIT [NODE]`; with a NODE only that one has it.
+"""An echo node with one bug. Usage: `misbehaving.py BEHAVIOUR [NODE]`. With NODE, the other nodes are correct.
 
 It imports little, to start quickly.
 """
@@ -7,16 +7,16 @@ import json
 import os
 import signal
 import sys
-import time
 
-FLOOD, BURST = 80_000, 8_000  # Lines. A burst is a hundred pipe buffers, but any machine reads it in time.
+FLOOD_LINES = 80_000
+BURST_LINES = 8_000  # About a hundred pipe buffers.
 FLOOD_LINE = b"x" * 1000
-LONG_LINE = 2 << 20
+LONG_LINE_BYTES = 2 << 20
 NESTED = b'{"src": "n2", "dest": "c1", "body": {"type": "echo_ok", "in_reply_to": 1, "echo": %b%b}}' % (
     b"[" * 2000,
     b"]" * 2000,
 )
-IMPOLITE = (
+MALFORMED_LINES = (
     b"hello",
     b"",
     b"[1, 2]",
@@ -27,22 +27,22 @@ IMPOLITE = (
 
 
 def write(data: bytes) -> None:
-    """Write a line to stdout, whole, however long it is."""
+    """Write a line to stdout, retrying after partial writes."""
     rest = memoryview(data + b"\n")
     while rest:
         rest = rest[os.write(1, rest) :]
 
 
-def write_nonsense() -> None:
-    for line in IMPOLITE:
+def write_malformed() -> None:
+    for line in MALFORMED_LINES:
         write(line)
 
 
-def write_to_nobody() -> None:
+def write_unknown_dest() -> None:
     write(b'{"src": "n1", "dest": "n99", "body": {"type": "hello"}}')
 
 
-def write_as_nobody() -> None:
+def write_unknown_src() -> None:
     write(b'{"src": "n99", "dest": "n1", "body": {"type": "hello", "msg_id": 0}}')
 
 
@@ -52,7 +52,7 @@ def write_flood(lines: int) -> None:
 
 
 def leave_child() -> None:
-    """Fork a child that only SIGKILL ends, in the node's group, and another one that has left it."""
+    """Fork two children that ignore SIGTERM. The second leaves the node's process group."""
     for leaves_group in (False, True):
         child = os.fork()
         if child:
@@ -61,15 +61,24 @@ def leave_child() -> None:
             signal.signal(signal.SIGTERM, signal.SIG_IGN)
             if leaves_group:
                 os.setsid()
-            time.sleep(1000)
+            hang()
 
 
-def die() -> None:
+def exit_with_error() -> None:
     print("the disk is \x1b[5mon fire", file=sys.stderr)
     sys.exit(7)
 
 
-def was_here_before() -> bool:
+def exit_mid_line() -> None:
+    os.write(1, b'{"src": "n1", "de')
+    sys.exit(0)
+
+
+def hang() -> None:
+    signal.pause()
+
+
+def is_restart() -> bool:
     """Return whether this node has been started in its folder before, and leave a mark."""
     try:
         os.close(os.open("started", os.O_CREAT | os.O_EXCL))
@@ -78,38 +87,38 @@ def was_here_before() -> bool:
     return False
 
 
-def answers_init(habit: str) -> bool:
-    """Do what the habit says at init; return whether it is answered."""
-    if habit.endswith("-at-restart"):
-        habit = habit.replace("restart", "init") if was_here_before() else ""
-    if habit == "die-at-init":
-        die()
-    if habit == "die-and-hang-at-init":
-        time.sleep(1000)
-    if habit == "greets":
+def answers_init(behaviour: str) -> bool:
+    """Misbehave at init if asked to, and return whether to send init_ok."""
+    if behaviour.endswith("-at-restart"):
+        behaviour = behaviour.replace("restart", "init") if is_restart() else ""
+    if behaviour == "die-at-init":
+        exit_with_error()
+    if behaviour == "die-and-hang-at-init":
+        hang()
+    if behaviour == "greets":
         write(b"Hello, I am \x1b[5mready")
-    return habit not in {"silent-at-init", "greets"}
+    return behaviour not in {"silent-at-init", "greets"}
 
 
 AT_FIRST_ECHO = {
-    "nonsense": write_nonsense,
-    "long-line": lambda: write(b"y" * LONG_LINE),
-    "to-nobody": write_to_nobody,
-    "as-nobody": write_as_nobody,
-    "flood": lambda: write_flood(FLOOD),
-    "burst": lambda: write_flood(BURST),
+    "malformed": write_malformed,
+    "long-line": lambda: write(b"y" * LONG_LINE_BYTES),
+    "unknown-dest": write_unknown_dest,
+    "unknown-src": write_unknown_src,
+    "flood": lambda: write_flood(FLOOD_LINES),
+    "burst": lambda: write_flood(BURST_LINES),
     "leave-child": leave_child,
-    "talk": lambda: sys.stderr.write("y" * 500_000),
-    "die": die,
-    "die-and-hang-at-restart": die,
-    "hang": lambda: time.sleep(1000),
-    "speak": lambda: print("one echo \x1b[5mseen", file=sys.stderr, flush=True),
+    "flood-stderr": lambda: sys.stderr.write("y" * 500_000),
+    "die": exit_with_error,
+    "die-and-hang-at-restart": exit_with_error,
+    "hang": hang,
+    "log": lambda: print("one echo \x1b[5mseen", file=sys.stderr, flush=True),
     "nest": lambda: write(NESTED),
-    "half-line": lambda: (os.write(1, b'{"src": "n1", "de'), sys.exit(0)),
+    "half-line": exit_mid_line,
 }
 
 
-def main(habit: str, only: str = "") -> None:
+def main(behaviour: str, only: str = "") -> None:
     node, echoes = "", 0
     for line in sys.stdin:
         message = json.loads(line)
@@ -118,27 +127,27 @@ def main(habit: str, only: str = "") -> None:
         if request["type"] == "init":
             node = request["node_id"]
             if only and node != only:
-                habit = ""
-            if not answers_init(habit):
+                behaviour = ""
+            if not answers_init(behaviour):
                 continue
-        elif habit == "pass-on":
+        elif behaviour == "forward":
             write(json.dumps(message | {"dest": "n1"}).encode())
             continue
         else:
             echoes += 1
-            answer["echo"] = "wrong" if habit == "wrong" else request["echo"]
-            if echoes == 1 and habit in AT_FIRST_ECHO:
-                AT_FIRST_ECHO[habit]()
-            if habit == "answer-nothing":
+            answer["echo"] = "wrong" if behaviour == "wrong" else request["echo"]
+            if echoes == 1 and behaviour in AT_FIRST_ECHO:
+                AT_FIRST_ECHO[behaviour]()
+            if behaviour == "answer-nothing":
                 del answer["echo"]
-            if habit == "answer-otherwise":
+            if behaviour == "answer-wrong-type":
                 answer["type"] = "thanks"
-            if habit == "wrong-reply":
+            if behaviour == "wrong-reply":
                 answer["in_reply_to"] += 1
-            if habit == "answer-no-object":
+            if behaviour == "answer-no-object":
                 answer = [answer]
         write(json.dumps({"src": node, "dest": message["src"], "body": answer}).encode())
-        if habit == "one-shot" and request["type"] == "echo":
+        if behaviour == "one-shot" and request["type"] == "echo":
             return
 
 

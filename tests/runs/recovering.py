@@ -1,18 +1,25 @@
-"""A key-value node. All nodes share one SQLite file. After its restart, a node has the habit in its first argument."""
+"""A key-value node whose behaviour changes after a restart. Usage: `recovering.py BEHAVIOUR SHARED_SQLITE_FILE`."""
 
+import itertools
 import json
 import sqlite3
 import sys
 from pathlib import Path
 
-habit, store = sys.argv[1], sqlite3.connect(sys.argv[2], isolation_level=None, timeout=60)
+TEMPORARILY_UNAVAILABLE = 11
+PRECONDITION_FAILED = 22
+WARM_UP_REQUESTS = 12
+
+behaviour = sys.argv[1]
+writes = itertools.count()
+store = sqlite3.connect(sys.argv[2], isolation_level=None, timeout=60)
 store.execute("pragma synchronous = off")
 store.execute("create table if not exists kv (key primary key, value)")
 is_restarted = Path("started").exists()
 Path("started").touch()
 if is_restarted:
     store.execute("replace into kv values ('leader', 'n2')")
-if is_restarted and habit == "forgets":
+if is_restarted and behaviour == "forgets":
     store.execute("delete from kv")
 
 
@@ -21,34 +28,38 @@ def get(key):
 
 
 def is_unavailable(node, body, count):
-    if habit == "leader-writes" and body["type"] == "read":
+    if behaviour == "leader-writes" and body["type"] == "read":
         return False
-    if habit.startswith("leader"):
+    if behaviour.startswith("leader"):
         return node != (get("leader") or "n1")
-    habits = {
-        "slow": count < 12,
-        "forgets": count < 12,
+    refuses = {
+        "slow": count < WARM_UP_REQUESTS,
+        "forgets": count < WARM_UP_REQUESTS,
         "wedged": True,
         "read-only": body["type"] != "read",
         "lucky": body["type"] == "write" and next(writes) != 1,
         "one-key": body["key"] == 1,
     }
-    return is_restarted and habits.get(habit)
+    return is_restarted and refuses.get(behaviour)
+
+
+def compare_and_set(body):
+    if is_restarted and behaviour == "conflicts":
+        return False
+    return store.execute("update kv set value = :to where key = :key and value = :from", body).rowcount > 0
 
 
 def answer(node, body, count):
     kind = body["type"]
     if kind != "init" and is_unavailable(node, body, count):
-        return {"type": "error", "code": 11, "text": "not now"}
+        return {"type": "error", "code": TEMPORARILY_UNAVAILABLE, "text": "not now"}
     if kind == "write":
         store.execute("replace into kv values (:key, :value)", body)
-    swap = "update kv set value = :to where key = :key and value = :from"
-    if kind == "cas" and ((is_restarted and habit == "conflicts") or not store.execute(swap, body).rowcount):
-        return {"type": "error", "code": 22}
+    if kind == "cas" and not compare_and_set(body):
+        return {"type": "error", "code": PRECONDITION_FAILED}
     return {"type": f"{kind}_ok", "value": get(body.get("key"))}
 
 
-writes = iter(range(10**9))
 for count, line in enumerate(sys.stdin):
     message = json.loads(line)
     reply = answer(message["dest"], message["body"], count) | {"in_reply_to": message["body"]["msg_id"]}

@@ -1,11 +1,10 @@
-"""Nodes without chaosctl, right and wrong ones: each example ends as its file says, under faults, on processes.
+"""The example nodes, correct and broken, get the verdicts that their experiment files expect.
 
 CI runs each program in one of its two languages, in turn; `make conformance` in both.
 """
 
 import re
 import shutil
-from concurrent.futures import ThreadPoolExecutor
 from itertools import groupby
 from pathlib import Path
 
@@ -17,17 +16,9 @@ from tests.runs.whole_program import Program
 EXAMPLES = Path(__file__).parents[2] / "examples"
 FOLDERS = (".", "broadcast", "g-counter", "unique-ids", "lin-kv", "kafka", "services")
 FILES = sorted(path for folder in FOLDERS for path in (EXAMPLES / folder).glob("*.toml"))
-PARALLEL_RUNS = 4
-"""The runs mostly wait for their faults."""
+GUIDE = (EXAMPLES.parent / "docs" / "your-system.md").read_text("utf-8")
 
-UNKNOWN = 4
-"""The exit code of a run that a busy machine may have disturbed. It is repeated alone."""
-
-CHALLENGES = dict(
-    re.findall(
-        r"^\| [^|]+ \| `-w (\S+) ([^`]*)`", (EXAMPLES.parent / "docs" / "your-system.md").read_text("utf-8"), re.M
-    )
-)
+CHALLENGES = dict(re.findall(r"^\| [^|]+ \| `-w (\S+) ([^`]*)`", GUIDE, re.MULTILINE))
 """The documented Gossip Glomers options for each workload. Of two challenges, the harder one counts."""
 
 PROGRAMS = [
@@ -50,11 +41,8 @@ def test_every_example_ends_as_its_file_expects(tmp_path):
     assert len(FILES) == 20
     files = FILES if IS_FULL else in_one_language()
     files = [path for path in files if shutil.which("node") or not path.stem.endswith("-js")]
-    run = Program(tmp_path).run
-    with ThreadPoolExecutor(PARALLEL_RUNS) as pool:
-        runs = dict(zip(files, pool.map(lambda path: run("run", str(path)), files), strict=True))
-    runs |= {path: run("run", str(path)) for path, first in runs.items() if first.returncode == UNKNOWN}
-    wrong = {path.stem: done.stdout + done.stderr for path, done in runs.items() if done.returncode}
+    runs = Program(tmp_path).run_all(files)
+    wrong = {path.stem: result.stdout + result.stderr for path, result in runs.items() if result.returncode}
     busy = {name for name, output in wrong.items() if "The machine was busy" in output and output.startswith("?")}
     assert {name: output for name, output in wrong.items() if name not in busy} == {}
 
@@ -67,8 +55,8 @@ def test_challenge_commands_fail_only_the_broken_programs(workload, program, tmp
     options = CHALLENGES[workload].split()
     if workload == "unique-ids" and is_broken:
         options[-1] += ",kill"
-    done = Program(tmp_path).run("test", "-w", workload, "--bin", str(program), *options)
-    assert done.returncode == is_broken, done.stdout + done.stderr
+    result = Program(tmp_path).run("test", "-w", workload, "--bin", str(program), *options)
+    assert result.returncode == is_broken, result.stdout + result.stderr
 
 
 def test_each_challenge_has_a_right_and_a_wrong_program_in_two_languages():

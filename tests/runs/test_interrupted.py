@@ -7,9 +7,11 @@ import time
 
 import pytest
 
+from chaosctl.errors import ExitCode
 from tests.conftest import HANGS
 from tests.runs.whole_program import experiment
 from tests.runtimes.leftovers import left_after, marked
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
@@ -26,42 +28,33 @@ def rows(path):
 
 
 def wait_for_fault(program):
-    """Wait until a fault holds; returns the run's folder."""
-    deadline = time.monotonic() + HANGS
-    while time.monotonic() < deadline:
-        for path in program.folder.glob("results/*/*Z-*/faults.jsonl"):
-            if any(row["phase"] == "applied" for row in rows(path)):
-                return path.parent
-        time.sleep(0.01)
-    raise AssertionError("no fault was applied")
+    """Wait until a fault is active, and return the run's folder."""
+    [log] = wait_until(lambda: list(program.folder.glob("results/*/*Z-*/faults.jsonl")))
+    wait_until(lambda: any(row["phase"] == "applied" for row in rows(log)))
+    return log.parent
 
 
-@pytest.fixture(params=[signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "sigterm"])
-def interrupted(request, program):
-    """Interrupt a run of ten minutes while a fault holds; returns its exit code and folder, and what it printed."""
+@pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "sigterm"])
+def test_an_interrupted_run_is_saved_as_incomplete(program, signal_number):
     file = program.write(experiment("", duration="10m", more=PAUSE))
     process = program.start("run", file)
     folder = wait_for_fault(program)
     assert len(marked(program.mark)) >= 4  # chaosctl, its supervisor, two nodes.
-    process.send_signal(request.param)
+    process.send_signal(signal_number)
     output, stderr = process.communicate(timeout=HANGS)
     assert left_after(program.mark, timeout_s=0) == []
-    return process.returncode, folder, output, stderr
 
-
-def test_an_interrupted_run_is_saved_as_incomplete(interrupted, program):
-    code, folder, output, stderr = interrupted
-    assert (code, stderr) == (130, "")
+    assert (process.returncode, stderr) == (130, "")
     assert "The recording is incomplete" in output
     about = json.loads((folder / "run.json").read_text())
     assert (about["complete"], about["interrupted"]) == (False, True)
     assert [row["phase"] for row in rows(folder / "faults.jsonl")][-2:] == ["applied", "healed"]
     assert any(row["type"] == "ok" for row in rows(folder / "history.jsonl"))
-    shown = program.run("report", str(folder))
-    assert (shown.returncode, shown.stderr) == (0, "")
-    assert "did not finish" in shown.stdout
-    judged = program.run("check", str(folder))
-    assert (judged.returncode, judged.stderr) == (4, "")
+    report = program.run("report", str(folder))
+    assert (report.returncode, report.stderr) == (0, "")
+    assert "did not finish" in report.stdout
+    check = program.run("check", str(folder))
+    assert (check.returncode, check.stderr) == (ExitCode.UNKNOWN, "")
 
 
 def test_a_killed_run_stays_readable(program):
@@ -70,9 +63,9 @@ def test_a_killed_run_stays_readable(program):
     process.kill()
     process.communicate(timeout=HANGS)
     assert left_after(program.mark) == []
-    shown = program.run("report", str(folder))
-    assert (shown.returncode, shown.stderr) == (0, "")
-    assert "NO VERDICT" in shown.stdout.splitlines()[0]
+    report = program.run("report", str(folder))
+    assert (report.returncode, report.stderr) == (0, "")
+    assert "NO VERDICT" in report.stdout.splitlines()[0]
 
 
 def test_an_interrupt_skips_the_remaining_experiments(program):
@@ -101,10 +94,8 @@ def test_repeated_ctrl_c_does_not_disturb_the_cleanup(program):
 
 def test_a_simulation_can_be_interrupted(program):
     process = program.start("run", "--simulate", "raft-election/leader-crash", "--set", "duration=100m")
-    deadline = time.monotonic() + HANGS
-    while not list(program.folder.glob("results/*/*/run.json")) and time.monotonic() < deadline:
-        time.sleep(0.01)
-    time.sleep(0.2)  # A while into the simulation itself.
+    wait_until(lambda: list(program.folder.glob("results/*/*/run.json")))
+    time.sleep(0.2)  # Aims at the simulation loop. An earlier signal must work too.
     process.send_signal(signal.SIGINT)
     try:
         _, stderr = process.communicate(timeout=HANGS)

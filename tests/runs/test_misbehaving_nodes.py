@@ -11,7 +11,7 @@ from chaosctl.reports import summary
 from chaosctl.runner import members
 from chaosctl.runtimes.processes import Processes
 from tests.conftest import HANGS
-from tests.runs.misbehaving import BURST, IMPOLITE
+from tests.runs.misbehaving import BURST_LINES, MALFORMED_LINES
 from tests.runs.whole_program import experiment
 from tests.runtimes.leftovers import MARK, left_after
 
@@ -27,31 +27,31 @@ def problem_events(run, problem):
 
 
 def problem_counts(run):
-    """Return how often each node had each problem, as run.json says it."""
+    """Return how often each node had each problem, according to run.json."""
     return read_run(run.finished.folder).about["problems"]
 
 
-def answering(run):
+def answering_nodes(run):
     """Return the nodes whose clients got answers."""
     return {row.node for row in run.finished.recording.operations if row.type == "ok"}
 
 
-def reported(run):
-    """Return what the report says of problems that are the nodes' own, and not this machine's."""
+def problem_report(run):
+    """Return the problems in the report, except the one that a busy machine causes."""
     found = summary.problems(read_run(run.finished.folder))
     return "\n".join(problem for problem in found if not problem.startswith("Latency was not measured"))
 
 
 def test_a_correct_node_has_no_problems(run_nodes):
     run = run_nodes("")
-    assert (run.verdict, problem_counts(run), reported(run)) == ("pass", {}, "")
+    assert (run.verdict, problem_counts(run), problem_report(run)) == ("pass", {}, "")
 
 
 def test_malformed_lines_are_counted_and_skipped(run_nodes):
-    run = run_nodes("nonsense", "n2")
-    assert problem_counts(run) == {"n2": {"malformed-line": len(IMPOLITE)}}
+    run = run_nodes("malformed", "n2")
+    assert problem_counts(run) == {"n2": {"malformed-line": len(MALFORMED_LINES)}}
     assert problem_events(run, "malformed-line")[0] == ("n2", "hello")
-    assert "hello" in reported(run)
+    assert "hello" in problem_report(run)
     assert run.verdict == "pass"
     assert run.outcomes("echo").count("ok") == len(run.outcomes("echo"))
 
@@ -66,36 +66,36 @@ def test_an_overlong_line_is_counted_once_and_skipped(run_nodes):
     run = run_nodes("long-line", "n1")
     assert problem_counts(run) == {"n1": {"line-too-long": 1}}
     assert problem_events(run, "line-too-long")[0][1].startswith("yyyy")
-    assert "yyyy" in reported(run)
+    assert "yyyy" in problem_report(run)
     assert run.verdict == "pass"
 
 
 def test_an_unknown_destination_is_reported(run_nodes):
-    run = run_nodes("to-nobody", "n1")
+    run = run_nodes("unknown-dest", "n1")
     assert problem_counts(run) == {"n1": {"unknown-destination": 1}}
     assert [event["why"] for event in run.events("unknown-destination")] == ["there is no node or client 'n99'"]
-    assert "n99" in reported(run)
+    assert "n99" in problem_report(run)
     assert run.verdict == "pass"
 
 
 def test_an_unknown_source_is_reported(run_nodes):
-    run = run_nodes("as-nobody", "n2")
+    run = run_nodes("unknown-src", "n2")
     assert problem_counts(run)["n2"] == {"unknown-source": 1}
     assert [event["why"] for event in run.events("unknown-source")] == ["there is no node or client 'n99'"]
 
 
-def test_a_body_that_is_no_object_is_no_answer(run_nodes):
+def test_a_body_that_is_not_an_object_is_ignored(run_nodes):
     run = run_nodes("answer-no-object", "n2")
     assert set(problem_counts(run)) == {"n2"}
     assert {"ok", "fail"} == set(run.outcomes("echo"))
 
 
 @pytest.mark.parametrize(
-    ("habit", "why"),
-    [("answer-nothing", "an echo_ok without `echo`"), ("answer-otherwise", "the answer to echo is not a thanks")],
+    ("behaviour", "why"),
+    [("answer-nothing", "an echo_ok without `echo`"), ("answer-wrong-type", "the answer to echo is not a thanks")],
 )
-def test_a_malformed_answer_is_a_problem_of_its_node_and_fails(run_nodes, habit, why):
-    run = run_nodes(habit, "n2")
+def test_a_malformed_answer_is_a_problem_of_its_node_and_fails(run_nodes, behaviour, why):
+    run = run_nodes(behaviour, "n2")
     assert problem_counts(run) == {"n2": {"malformed-answer": run.outcomes("echo").count("info")}}
     assert (run.verdict, run.why) == ("fail", f"answers: n2 sent a malformed answer: {why}.")
 
@@ -112,20 +112,20 @@ def test_a_node_that_exits_by_itself_fails_with_its_last_error(run_nodes):
     assert "n2 exited on its own" in run.why
     assert "status 7" in run.why
     assert problem_counts(run) == {"n2": {"died": 1}}
-    assert "n2: exited on its own 1x" in reported(run)
+    assert "n2: exited on its own 1x" in problem_report(run)
     assert (run.finished.folder / "nodes" / "n2" / "stderr.log").read_text() == "the disk is \x1b[5mon fire\n"
 
 
 def test_a_node_that_hangs_without_any_fault_is_named(run_nodes):
     run = run_nodes("hang", "n2", duration="1500ms")
     assert run.outcomes("echo").count("ok") > 5  # n1 kept serving.
-    assert problem_counts(run) == {}  # It said nothing wrong.
+    assert problem_counts(run) == {}  # Silence does not violate the protocol.
     assert run.verdict != "pass"
     assert "n2 did not serve echo, although chaosctl waited" in run.finished.verdict.checks["progress"].why
 
 
 def test_verbose_streams_the_stderr_of_nodes(program):
-    file = program.write(experiment("speak", duration="30s"))
+    file = program.write(experiment("log", duration=f"{HANGS}s"))
     process = program.start("run", "--verbose", file)
     shown = [process.stderr.readline() for _ in range(2)]
     assert process.poll() is None
@@ -140,7 +140,7 @@ def test_an_unfinished_last_line_is_a_problem(run_nodes):
     assert run.verdict == "fail"  # It has exited.
 
 
-def test_a_node_that_may_exit_is_started_again_and_goes_on_serving(run_nodes):
+def test_on_exit_restart_keeps_a_node_serving(run_nodes):
     run = run_nodes("one-shot", "n2", on_exit="restart", duration="600ms")
     assert run.verdict == "pass"
     assert problem_counts(run)["n2"]["died"] >= 2
@@ -166,16 +166,16 @@ def test_the_error_quotes_stderr_if_no_node_starts(run_nodes):
 def test_a_run_continues_if_one_node_exits_at_init(run_nodes):
     run = run_nodes("die-at-init", "n2")
     assert problem_counts(run) == {"n2": {"died": 1}}
-    assert answering(run) == {"n1"}
+    assert answering_nodes(run) == {"n1"}
     assert run.verdict == "fail"
     assert "n2 could not start: it exited" in run.why
-    assert "(exit status 7); its stderr begins with 'the disk is \\x1b[5mon fire'" in reported(run)
+    assert "(exit status 7); its stderr begins with 'the disk is \\x1b[5mon fire'" in problem_report(run)
 
 
 def test_a_run_continues_if_one_node_keeps_exiting_at_init(run_nodes):
     run = run_nodes("die-at-init", "n2", on_exit="restart")
     assert problem_counts(run)["n2"]["died"] > 1
-    assert answering(run) == {"n1"}
+    assert answering_nodes(run) == {"n1"}
     assert run.verdict == "fail"
     assert "during the start with status 7" in run.why
 
@@ -185,15 +185,15 @@ def test_a_run_continues_if_one_node_times_out_at_init(run_nodes, monkeypatch):
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", SHORT_INIT_TIMEOUT_NS)
     run = run_nodes("silent-at-init", "n2")
     assert problem_counts(run) == {"n2": {"no-init-ok": 1}}
-    assert "n1" in answering(run)
+    assert "n1" in answering_nodes(run)
     assert run.verdict == "unknown"
     assert "n2: it did not answer init" in run.why
-    assert "no answer within 3 s" in reported(run)
+    assert "no answer within 3 s" in problem_report(run)
 
 
 def test_waiting_for_a_cpu_extends_the_init_timeout(run_nodes, monkeypatch):
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", 1_000_000)  # No Python starts so fast.
-    monkeypatch.setattr(Processes, "kept_waiting_ns", lambda _self, _node: 60_000_000_000)
+    monkeypatch.setattr(Processes, "kept_waiting_ns", lambda _self, _node: HANGS * 10**9)
     assert run_nodes("").verdict == "pass"
 
 
@@ -208,7 +208,7 @@ CRASH = '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "600ms"\nrestart_after 
 
 
 @pytest.mark.parametrize(
-    ("habit", "problems", "why"),
+    ("behaviour", "problems", "why"),
     [
         ("die-at-restart", {"died": 1}, "n2 could not start again"),
         ("silent-at-restart", {"no-init-ok": 1}, "n2 could not start again"),
@@ -220,31 +220,33 @@ CRASH = '[[faults]]\nkind = "crash"\ntarget = "n2"\nat = "600ms"\nrestart_after 
         ),
     ],
 )
-def test_a_node_that_does_not_come_back_after_a_crash_fails(run_nodes, monkeypatch, habit, problems, why):
+def test_a_node_that_does_not_come_back_after_a_crash_fails(run_nodes, monkeypatch, behaviour, problems, why):
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", SHORT_INIT_TIMEOUT_NS)
-    run = run_nodes(habit, "n2", duration="1800ms", more=CRASH)
+    run = run_nodes(behaviour, "n2", duration="1800ms", more=CRASH)
     assert problem_counts(run) == {"n2": problems}
     progress = run.finished.verdict.checks["progress"]
     assert run.verdict == "fail" or (progress.is_suspected and run.events("machine_busy")), progress.why
     assert why in progress.why
 
 
-def test_a_forwarded_message_is_only_a_remark(run_nodes):
-    run = run_nodes("pass-on", "n2")
+def test_a_forwarded_message_is_reported_but_passes(run_nodes):
+    run = run_nodes("forward", "n2")
     assert (run.verdict, set(run.outcomes("echo"))) == ("pass", {"ok"})
     count = sum(row.node == "n2" and row.type == "ok" for row in run.finished.recording.operations)
     assert problem_counts(run) == {"n2": {"foreign-source": count}}
-    assert "foreign-source: src is c2. This is correct only if the node forwards a message" in reported(run)
+    assert "foreign-source: src is c2. This is correct only if the node forwards a message" in problem_report(run)
 
 
 def test_a_flood_is_counted_and_its_first_lines_are_kept(run_nodes):
     run = run_nodes("burst", "n2", duration="600ms", grace="1s", recovery_timeout="60s")
-    assert 3 < problem_counts(run)["n2"]["malformed-line"] <= BURST  # The run may end before it has read them all.
+    assert (
+        3 < problem_counts(run)["n2"]["malformed-line"] <= BURST_LINES
+    )  # The run may end before it has read them all.
     assert len(problem_events(run, "malformed-line")) == 3
     assert run.outcomes("echo")[-1] == "ok"
 
 
-def test_children_that_a_node_leaves_behind_die_with_it(run_nodes, monkeypatch):
+def test_children_of_a_node_are_killed(run_nodes, monkeypatch):
     monkeypatch.setenv(MARK, "left-by-a-node")
     run = run_nodes("leave-child")
     assert run.verdict == "pass"

@@ -2,27 +2,19 @@
 
 import json
 import sys
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from tests.runs.whole_program import Program
 
-SERVED = (
-    ("multi-paxos", "key-value", "linearizable"),
-    ("raft", "key-value", "linearizable"),
-)
-
-PARALLEL_RUNS = 3
-UNKNOWN = 4
-"""The exit code of a run that a busy machine may have disturbed. It is repeated alone."""
+PATTERNS = ("multi-paxos", "raft")
 
 
-def experiment(pattern, workload, check):
+def experiment(pattern):
     """Return an experiment whose nodes all crash, and then one of them alone."""
     command = json.dumps([sys.executable, "-m", "chaosctl.node", pattern])
     return f"""
-        name = "{pattern}-{workload}"
+        name = "{pattern}-key-value"
         duration = "4s"
         grace = "1500ms"
         settle = "700ms"
@@ -31,7 +23,7 @@ def experiment(pattern, workload, check):
         command = {command}
         nodes = 3
         [workload]
-        kind = "{workload}"
+        kind = "key-value"
         rate = 30
         clients = 3
         timeout = "1s"
@@ -46,19 +38,15 @@ def experiment(pattern, workload, check):
         at = "3s"
         restart_after = "50ms"
         [expect]
-        checks = ["{check}"]
+        checks = ["linearizable"]
     """
 
 
 @pytest.mark.conformance
 @pytest.mark.processes
 def test_built_in_patterns_survive_crashes_as_external_commands(tmp_path):
-    files = {}
-    for served in SERVED:
-        files[served] = tmp_path / f"{'-'.join(served)}.toml"
-        files[served].write_text(experiment(*served))
-    run = Program(tmp_path).run
-    with ThreadPoolExecutor(PARALLEL_RUNS) as pool:
-        runs = dict(zip(SERVED, pool.map(lambda served: run("run", str(files[served])), SERVED), strict=True))
-    runs |= {served: run("run", str(files[served])) for served, done in runs.items() if done.returncode == UNKNOWN}
-    assert {served: done.stdout + done.stderr for served, done in runs.items() if done.returncode} == {}
+    for pattern in PATTERNS:
+        (tmp_path / f"{pattern}.toml").write_text(experiment(pattern))
+    results = Program(tmp_path).run_all([tmp_path / f"{pattern}.toml" for pattern in PATTERNS])
+    for result in results.values():
+        assert result.returncode == 0, result.stdout + result.stderr

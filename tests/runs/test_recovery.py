@@ -1,4 +1,4 @@
-"""A system that stays broken never passes, and one that comes back does. No load follows the fault in these runs."""
+"""A system passes only if it recovers fully. The workload ends with the fault, so only recovery probes can tell."""
 
 import json
 import sys
@@ -14,7 +14,7 @@ EXPERIMENT = """
 name = "recovery"
 duration = "700ms"
 grace = "0s"
-recovery_timeout = "{limit}"
+recovery_timeout = "{recovery_timeout}"
 seed = 1
 system = {{ command = {command}, nodes = {nodes} }}
 workload = {{ kind = "key-value", rate = 150, timeout = "1s", options = {{ keys = 3, cas = 0.25 }} }}
@@ -29,21 +29,29 @@ def conformance_only(*values):
 
 @pytest.fixture
 def run_with(on_processes, tmp_path):
-    def run(habit, nodes=3, limit="60s"):
-        command = [sys.executable, "-S", str(Path(__file__).with_name("recovering.py")), habit, str(tmp_path / "kv")]
-        return on_processes(EXPERIMENT.format(command=json.dumps(command), nodes=nodes, limit=limit))
+    def run(behaviour, nodes=3, recovery_timeout="60s"):
+        command = [
+            sys.executable,
+            "-S",
+            str(Path(__file__).with_name("recovering.py")),
+            behaviour,
+            str(tmp_path / "kv"),
+        ]
+        return on_processes(
+            EXPERIMENT.format(command=json.dumps(command), nodes=nodes, recovery_timeout=recovery_timeout)
+        )
 
     return run
 
 
-@pytest.mark.parametrize("habit", ["leader-serves", conformance_only("leader-writes"), conformance_only("slow")])
-def test_a_slow_starter_and_a_demoted_leader_pass(run_with, habit):
-    run = run_with(habit)
+@pytest.mark.parametrize("behaviour", ["leader-serves", conformance_only("leader-writes"), conformance_only("slow")])
+def test_a_slow_starter_and_a_demoted_leader_pass(run_with, behaviour):
+    run = run_with(behaviour)
     assert run.verdict == "pass", run.why
 
 
 @pytest.mark.parametrize(
-    ("habit", "nodes", "unserved"),
+    ("behaviour", "nodes", "unserved"),
     [
         ("read-only", 3, {"write", "cas"}),
         conformance_only("wedged", 3, {"read"}),
@@ -52,8 +60,8 @@ def test_a_slow_starter_and_a_demoted_leader_pass(run_with, habit):
         conformance_only("conflicts", 1, {"cas"}),
     ],
 )
-def test_a_partial_recovery_does_not_pass(run_with, habit, nodes, unserved):
-    run = run_with(habit, nodes, "1s")
+def test_a_partial_recovery_does_not_pass(run_with, behaviour, nodes, unserved):
+    run = run_with(behaviour, nodes, "1s")
     [event] = run.events("not_recovered")
     assert {one["kind"] for one in event["unserved"] if one["node"] == "n1" and one["is_required"]} == unserved
     assert "progress" in run.violated or (run.verdict == "unknown" and run.events("machine_busy")), run.why

@@ -8,90 +8,92 @@ import pytest
 
 from chaosctl.errors import ExitCode
 from tests.conftest import HANGS
-from tests.runs.misbehaving import FLOOD, FLOOD_LINE
+from tests.runs.misbehaving import FLOOD_LINE, FLOOD_LINES
 from tests.runs.whole_program import experiment
 from tests.runtimes.leftovers import MARK, left_after
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
-MOUNT = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c"]
+UNSHARED_SHELL = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c"]
 CHAOSCTL = f"{sys.executable} -m chaosctl"
 
 
 @pytest.fixture
-def in_mount(program):
-    """Run a shell script where `results` is a file system of its own, mounted with options; gone when it ends."""
+def run_with_tmpfs(program):
+    """Return a function that runs a shell script with a private tmpfs mounted on `results`."""
     (program.folder / "results").mkdir()
 
     def run(options, script):
         mount = f"mount -t tmpfs -o {options} tmpfs results"
-        if subprocess.run([*MOUNT, mount], cwd=program.folder, capture_output=True, check=False).returncode:
-            pytest.skip("this machine lets nobody mount a file system of their own")
+        if subprocess.run([*UNSHARED_SHELL, mount], cwd=program.folder, capture_output=True, check=False).returncode:
+            pytest.skip("this machine forbids mounts in user namespaces")
         environment = os.environ | {MARK: program.mark}
-        command = [*MOUNT, f"{mount} && {{ {script}\n}}"]
-        done = subprocess.run(
+        command = [*UNSHARED_SHELL, f"{mount} && {{ {script}\n}}"]
+        result = subprocess.run(
             command, cwd=program.folder, env=environment, capture_output=True, text=True, timeout=HANGS, check=False
         )
         assert left_after(program.mark, timeout_s=0) == []
-        return done
+        return result
 
     return run
 
 
-def test_a_read_only_results_folder_is_named_before_anything_starts(program, in_mount):
+def test_a_read_only_results_folder_is_named_before_anything_starts(program, run_with_tmpfs):
     file = program.write(experiment(""))
-    done = in_mount("ro", f"{CHAOSCTL} run {file}")
-    assert done.returncode == 3
-    assert done.stderr == (
-        "results/polite cannot be written: Read-only file system. Choose another folder with --results.\n"
+    result = run_with_tmpfs("ro", f"{CHAOSCTL} run {file}")
+    assert result.returncode == ExitCode.RUN_ERROR
+    assert result.stderr == (
+        "results/correct cannot be written: Read-only file system. Choose another folder with --results.\n"
     )
-    assert done.stdout == ""
+    assert result.stdout == ""
 
 
 def test_a_file_in_the_place_of_the_results_folder_is_named(program):
     (program.folder / "results").write_text("not a folder")
-    done = program.run("run", program.write(experiment("")))
-    assert done.returncode == 3
-    assert done.stderr == ("results/polite cannot be written: Not a directory. Choose another folder with --results.\n")
+    result = program.run("run", program.write(experiment("")))
+    assert result.returncode == ExitCode.RUN_ERROR
+    assert result.stderr == (
+        "results/correct cannot be written: Not a directory. Choose another folder with --results.\n"
+    )
 
 
-def test_a_full_disk_ends_the_run_and_leaves_it_readable(program, in_mount):
-    file = program.write(experiment("", duration="10s"))
-    done = in_mount("size=192k", f"{CHAOSCTL} run {file}; echo exit $?; {CHAOSCTL} report")
-    assert "No space left on device" in done.stderr
-    assert "Traceback" not in done.stderr
-    assert done.stdout.startswith("exit 3\n")
-    assert "The run did not finish" in done.stdout
-    assert done.returncode == 0
+def test_a_full_disk_ends_the_run_and_leaves_it_readable(program, run_with_tmpfs):
+    file = program.write(experiment("", duration="60s"))
+    result = run_with_tmpfs("size=192k", f"{CHAOSCTL} run {file}; echo exit $?; {CHAOSCTL} report")
+    assert "No space left on device" in result.stderr
+    assert "Traceback" not in result.stderr
+    assert result.stdout.startswith("exit 3\n")
+    assert "The run did not finish" in result.stdout
+    assert result.returncode == 0
 
 
-def test_a_disk_filled_by_stderr_ends_the_run_cleanly(program, in_mount):
-    file = program.write(experiment("talk", duration="10s"))
-    done = in_mount("size=192k", f"{CHAOSCTL} run {file}; echo exit $?")
-    assert "No space left on device" in done.stderr
-    assert "Traceback" not in done.stderr
-    assert done.stdout == "exit 3\n"
+def test_a_disk_filled_by_stderr_ends_the_run_cleanly(program, run_with_tmpfs):
+    file = program.write(experiment("flood-stderr", duration="60s"))
+    result = run_with_tmpfs("size=192k", f"{CHAOSCTL} run {file}; echo exit $?")
+    assert "No space left on device" in result.stderr
+    assert "Traceback" not in result.stderr
+    assert result.stdout == "exit 3\n"
 
 
 def test_a_full_stdout_is_a_run_error():
     with open("/dev/full", "w") as full:
         command = [sys.executable, "-m", "chaosctl", "list"]
-        done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
-    assert done.stderr.startswith("Standard output cannot be used: No space left on device.")
-    assert done.returncode == 3
+        result = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
+    assert result.stderr.startswith("Standard output cannot be used: No space left on device.")
+    assert result.returncode == ExitCode.RUN_ERROR
 
 
-def test_a_search_into_a_read_only_folder_is_a_run_error(in_mount):
-    done = in_mount("ro", f"{CHAOSCTL} shrink two-phase-commit/no-retry --results results")
-    assert "Read-only file system" in done.stderr
-    assert "Traceback" not in done.stderr
-    assert done.returncode == 3
+def test_a_search_into_a_read_only_folder_is_a_run_error(run_with_tmpfs):
+    result = run_with_tmpfs("ro", f"{CHAOSCTL} shrink two-phase-commit/no-retry --results results")
+    assert "Read-only file system" in result.stderr
+    assert "Traceback" not in result.stderr
+    assert result.returncode == ExitCode.RUN_ERROR
 
 
 def test_a_flood_of_output_does_not_grow_the_runners_memory(program):
     quiet = _peak_bytes(program, experiment("", duration="500ms"))
     flooded = _peak_bytes(program, experiment("flood", "n2", duration="500ms", recovery_timeout="60s"))
-    assert flooded - quiet < FLOOD * len(FLOOD_LINE) / 10
+    assert flooded - quiet < FLOOD_LINES * len(FLOOD_LINE) / 10
 
 
 def _peak_bytes(program, text):

@@ -15,9 +15,9 @@ from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
 from chaosctl.experiment.credentials import hide_secrets
 
-VALUE = 'made-up/4711 "{key}" and more'
+CREDENTIAL = 'made-up/4711 "{key}" and more'
 
-TALKATIVE = """
+LEAKY_SERVICE = """
 import json, os, sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
 values, answers = {}, []
@@ -66,7 +66,7 @@ def _own_folder_and_environment(tmp_path, monkeypatch):
 
 
 def chaosctl(*words):
-    """Return what a command prints, or its complaint."""
+    """Return a command's output, followed by its error."""
     result = CliRunner().invoke(app, list(words))
     assert isinstance(result.exception, BadInput | SystemExit | None), result.exception
     return f"{result.output}{result.exception}"
@@ -74,10 +74,10 @@ def chaosctl(*words):
 
 @pytest.mark.processes
 def test_secrets_reach_the_service_but_not_the_results(tmp_path):
-    (tmp_path / "service.py").write_text(TALKATIVE)
+    (tmp_path / "service.py").write_text(LEAKY_SERVICE)
     (tmp_path / "secrets.toml").write_text(EXPERIMENT)
     assert "secrets.toml:5: the environment variable MINE is not set" in chaosctl("run", "secrets.toml")
-    os.environ["MINE"] = VALUE
+    os.environ["MINE"] = CREDENTIAL
     assert "made-up" not in chaosctl("run", "secrets.toml") + chaosctl("report", "--html", "--junit")
     files = {path.name: path.read_text() for path in (tmp_path / "results").rglob("*") if path.is_file()}
     assert [name for name, text in files.items() if "made-up" in text] == []
@@ -102,9 +102,9 @@ def test_literal_passwords_are_hidden_and_restored(service):
 
 
 def test_a_log_is_masked_however_the_secret_is_encoded_and_split():
-    reference = masking.store("token", VALUE)
-    in_base64 = [b64encode(f"{user}:{VALUE}".encode()).decode() for user in ("a", "ab", "abc")]
-    for form in (VALUE, VALUE[:15], json.dumps(VALUE), quote_plus(VALUE), *in_base64):
+    reference = masking.store("token", CREDENTIAL)
+    in_base64 = [b64encode(f"{user}:{CREDENTIAL}".encode()).decode() for user in ("a", "ab", "abc")]
+    for form in (CREDENTIAL, CREDENTIAL[:15], json.dumps(CREDENTIAL), quote_plus(CREDENTIAL), *in_base64):
         log = masking.LogMask()
         written = (b"".join(log.feed(bytes([byte])) for byte in form.encode()) + log.flush()).decode()
         assert len(written.replace(reference, "")) <= 9, written

@@ -30,7 +30,7 @@ at = "500ms"
 duration = "500ms"
 """
 EXPECT = '[expect]\nchecks = ["linearizable"]\n'
-ALONE = 'kind = "partition"\nshape = "isolate"\ntarget = "lin-kv"\n'
+ISOLATE_SERVICE = 'kind = "partition"\nshape = "isolate"\ntarget = "lin-kv"\n'
 RUNTIMES = ["simulate", pytest.param("on_processes", marks=[pytest.mark.processes, pytest.mark.thorough])]
 
 
@@ -44,16 +44,16 @@ def run(request):
     """Run an experiment in either runtime."""
     runtime = request.getfixturevalue(request.param)
     command = f"command = {json.dumps([sys.executable, asks_service.__file__])}"
-    by = 'pattern = "asks-service"' if request.param == "simulate" else command
-    return lambda text: runtime(text.replace('pattern = "asks-service"', by) + EXPECT)
+    system = 'pattern = "asks-service"' if request.param == "simulate" else command
+    return lambda text: runtime(text.replace('pattern = "asks-service"', system) + EXPECT)
 
 
 def test_an_isolated_service_is_unavailable_until_the_partition_heals(run):
-    seen = run(EXPERIMENT + ALONE)
-    assert seen.as_expected, seen.why
-    if why := rate_not_kept(seen.finished.recording):
+    result = run(EXPERIMENT + ISOLATE_SERVICE)
+    assert result.as_expected, result.why
+    if why := rate_not_kept(result.finished.recording):
         pytest.skip(why)
-    before, during, after = (seen.metric("availability", phase=phase) for phase in ("before", "faults", "after"))
+    before, during, after = (result.metric("availability", phase=phase) for phase in ("before", "faults", "after"))
     assert during < min(before, after) / 2
 
 
@@ -68,20 +68,20 @@ def test_an_isolated_service_is_unavailable_until_the_partition_heals(run):
     ],
 )
 def test_a_fault_can_separate_one_node_from_a_service(simulate, fault):
-    seen = simulate(EXPERIMENT + fault + EXPECT)
-    assert seen.verdict == "pass"
-    kept_away, served = (seen.metric("availability", phase="faults", node=node) for node in ("n1", "n2"))
-    assert kept_away < served / 2
+    result = simulate(EXPERIMENT + fault + EXPECT)
+    assert result.verdict == "pass"
+    separated, connected = (result.metric("availability", phase="faults", node=node) for node in ("n1", "n2"))
+    assert separated < connected / 2
 
 
-def test_a_service_beside_nodes_in_a_group_is_on_their_side(simulate):
-    seen = simulate(EXPERIMENT + 'kind = "partition"\ngroups = [["n1", "lin-kv"], ["rest"]]\n')
-    assert seen.metric("availability", phase="faults", node="n1") > 0.9
-    assert seen.metric("availability", phase="faults", node="n3") < 0.3
+def test_a_service_can_be_in_a_partition_group(simulate):
+    result = simulate(EXPERIMENT + 'kind = "partition"\ngroups = [["n1", "lin-kv"], ["rest"]]\n')
+    assert result.metric("availability", phase="faults", node="n1") > 0.9
+    assert result.metric("availability", phase="faults", node="n3") < 0.3
 
 
 @pytest.mark.parametrize(
-    ("fault", "complaint"),
+    ("fault", "message"),
     [
         ('kind = "partition"\ngroups = [["lin-kvv"], ["rest"]]\n', 'Did you mean "lin-kv"'),
         ('kind = "partition"\nshape = "isolate"\ntarget = "seq-kw"\n', 'Did you mean "seq-kv"'),
@@ -90,6 +90,6 @@ def test_a_service_beside_nodes_in_a_group_is_on_their_side(simulate):
         ('kind = "pause"\ntarget = "lww-kv"\n', '"lww-kv" is a service'),
     ],
 )
-def test_invalid_service_targets_are_rejected(fault, complaint):
-    with pytest.raises(BadInput, match=complaint):
+def test_invalid_service_targets_are_rejected(fault, message):
+    with pytest.raises(BadInput, match=message):
         load(EXPERIMENT + fault, catalogue())

@@ -1,4 +1,4 @@
-"""Default timeouts follow from the network, and chaosctl names those of the file that cannot work."""
+"""Default timeouts scale with network latency, and chaosctl warns about configured timeouts that are too short."""
 
 import re
 
@@ -11,7 +11,7 @@ from chaosctl.experiment.dump import dump
 from tests.conftest import plan_of
 
 
-def far_apart(pattern):
+def slow_network(pattern):
     return f"""
 name = "far-apart"
 duration = "8s"
@@ -26,11 +26,11 @@ faults = [{{ kind = "crash", target = "n1", at = "6s", restart_after = "1s" }}]
 @pytest.mark.conformance
 @pytest.mark.parametrize("pattern", catalogue().patterns)
 def test_every_pattern_passes_on_a_slow_network_with_its_defaults(pattern, simulate):
-    assert simulate(far_apart(pattern)).verdict == "pass"
+    assert simulate(slow_network(pattern)).verdict == "pass"
 
 
 def test_the_suggested_timeouts_work(simulate, tmp_path):
-    text = far_apart("raft-election")
+    text = slow_network("raft-election")
     short = ["system.options.election_timeout_min=100ms", "system.options.election_timeout_max=201ms"]
     short += ["workload.timeout=300ms"]
     file = tmp_path / "far.toml"
@@ -41,49 +41,49 @@ def test_the_suggested_timeouts_work(simulate, tmp_path):
     run = simulate(text, overrides=short)
     assert run.verdict == "unknown"
     assert advice in run.why
-    better = [f"{key}={value}" for key, value in re.findall(r'(\S+) = "(\w+)"', advice)]
-    assert len(better) == len(short)
-    assert simulate(text, overrides=better).verdict == "pass"
+    suggested = [f"{key}={value}" for key, value in re.findall(r'(\S+) = "(\w+)"', advice)]
+    assert len(suggested) == len(short)
+    assert simulate(text, overrides=suggested).verdict == "pass"
 
 
 @pytest.mark.parametrize(("latency", "timeout"), [("100ms", "150ms"), ("100ms", "300ms"), ("1ms", "3ms")])
-def test_impatient_clients_do_not_fail_a_correct_pattern(simulate, latency, timeout):
+def test_a_short_client_timeout_is_unknown_instead_of_a_failure(simulate, latency, timeout):
     """An operation takes at least two round trips, so none is answered in time."""
-    text, common = far_apart("quorum-register"), [f"network.latency={latency}", "grace=2s"]
+    text, common = slow_network("quorum-register"), [f"network.latency={latency}", "grace=2s"]
     run = simulate(text, overrides=[*common, f"workload.timeout={timeout}"])
     assert run.verdict == "unknown"
-    better = re.findall(r'workload.timeout = "(.+?)"', run.why)[0]
-    assert simulate(text, overrides=[*common, f"workload.timeout={better}"]).verdict == "pass"
+    suggested = re.findall(r'workload.timeout = "(.+?)"', run.why)[0]
+    assert simulate(text, overrides=[*common, f"workload.timeout={suggested}"]).verdict == "pass"
 
 
 def test_only_explicit_timeouts_are_saved():
-    given = dump(plan_of(far_apart("raft"), overrides=["workload.timeout=1s"]).experiment)
+    given = dump(plan_of(slow_network("raft"), overrides=["workload.timeout=1s"]).experiment)
     assert plan_of(given).experiment.workload.timeout == 1
-    derived = dump(plan_of(far_apart("raft")).experiment)
+    derived = dump(plan_of(slow_network("raft")).experiment)
     assert plan_of(derived).experiment.workload.timeout == 10
     assert list(plan_of(derived, overrides=["network.latency=1ms"]).timeouts.notes()) == []
 
 
 def test_a_fault_that_comes_before_the_first_election_is_named():
-    assert plan_of(far_apart("raft")).timeouts.advice == ""
-    assert 'Add 4 s to "duration"' in plan_of(far_apart("raft"), overrides=["faults[0].at=1s"]).timeouts.advice
+    assert plan_of(slow_network("raft")).timeouts.advice == ""
+    assert 'Add 4 s to "duration"' in plan_of(slow_network("raft"), overrides=["faults[0].at=1s"]).timeouts.advice
 
 
-def test_heartbeats_stay_shorter_than_a_timeout_of_the_file():
-    lengths = plan_of(far_apart("primary-backup"), overrides=["system.options.suspect=250ms"]).timeouts.lengths
+def test_heartbeats_stay_shorter_than_a_configured_timeout():
+    lengths = plan_of(slow_network("primary-backup"), overrides=["system.options.suspect=250ms"]).timeouts.lengths
     assert 3 * lengths["heartbeat"] < lengths["suspect"]
 
 
 @pytest.mark.parametrize("option", ["reconcile", "lock_timeout"])
-def test_a_run_does_not_wait_for_a_time_that_means_never(option):
-    text = far_apart("outbox")
+def test_grace_ignores_an_effectively_infinite_timeout(option):
+    text = slow_network("outbox")
     assert plan_of(text, overrides=[f"system.options.{option}=1h"]).grace == plan_of(text).grace
     assert plan_of(text, overrides=[f"system.options.{option}=30s"]).grace > 30
 
 
 def test_a_latency_without_a_finite_mean_gives_a_finite_run():
     heavy = 'network.latency={ distribution = "pareto", min = "1ms", alpha = 1 }'
-    assert plan_of(far_apart("raft"), overrides=[heavy]).grace < 10
+    assert plan_of(slow_network("raft"), overrides=[heavy]).grace < 10
 
 
 def test_probes_that_deadlock_each_other_do_not_fail_a_correct_system(simulate):

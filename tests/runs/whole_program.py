@@ -5,27 +5,63 @@ import os
 import subprocess
 import sys
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from chaosctl.errors import ExitCode
 from tests.conftest import HANGS
 from tests.runtimes.leftovers import MARK
 
 NODE = Path(__file__).with_name("misbehaving.py")
 
 
-def experiment(habit: str, *arguments: str, more: str = "", **keys: object) -> str:
-    """Return an experiment of two nodes with a habit; `keys` go into its main table or [system] (nodes, on_exit)."""
-    system = {"nodes": 2, "command": [sys.executable, "-S", str(NODE), habit, *arguments]}
-    table: dict[str, object] = {"name": habit or "polite", "duration": "300ms", "grace": "100ms", "seed": 1}
-    table["recovery_timeout"] = "2s"
-    for key, value in keys.items():
-        (system if key in {"nodes", "on_exit", "command"} else table)[key] = value
-    lines = [f"{key} = {json.dumps(value)}" for key, value in table.items()]
-    lines += ["[system]", *(f"{key} = {json.dumps(value)}" for key, value in system.items())]
-    lines += ["[workload]", 'kind = "echo"', "clients = 4", "rate = 100", 'timeout = "200ms"']
-    lines += ["[expect]", 'checks = ["echo"]', more]
-    return "\n".join(lines) + "\n"
+PARALLEL_RUNS = 4
+"""Can exceed the number of cores, because runs mostly wait."""
+
+ALWAYS_ANSWERS = {"", "forward", "leave-child", "long-line", "malformed", "nest", "unknown-dest", "wrong"}
+"""Behaviours that answer every request."""
+
+LONG_TIMEOUT = "30s"
+SHORT_TIMEOUT = "200ms"
+SHORT_RECOVERY_TIMEOUT = "2s"
+
+
+def experiment(
+    behaviour: str,
+    *arguments: str,
+    nodes: int = 2,
+    command: list[str] | None = None,
+    on_exit: str | None = None,
+    duration: str = "300ms",
+    grace: str = "100ms",
+    recovery_timeout: str | None = None,
+    more: str = "",
+) -> str:
+    """Return the TOML of an echo experiment on `misbehaving.py`, followed by `more`."""
+    command = command or [sys.executable, "-S", str(NODE), behaviour, *arguments]
+    exit_policy = f'on_exit = "{on_exit}"' if on_exit else ""
+    # A long timeout costs nothing if every request is answered. `more` may add a fault that prevents this.
+    always_answers = behaviour in ALWAYS_ANSWERS and not more
+    return f"""\
+name = "{behaviour or "correct"}"
+duration = "{duration}"
+grace = "{grace}"
+recovery_timeout = "{recovery_timeout or (LONG_TIMEOUT if always_answers else SHORT_RECOVERY_TIMEOUT)}"
+seed = 1
+[system]
+nodes = {nodes}
+command = {json.dumps(command)}
+{exit_policy}
+[workload]
+kind = "echo"
+clients = 4
+rate = 100
+timeout = "{LONG_TIMEOUT if always_answers else SHORT_TIMEOUT}"
+[expect]
+checks = ["echo"]
+{more}
+"""
 
 
 @dataclass
@@ -59,6 +95,16 @@ class Program:
         finally:
             process.kill()
         return subprocess.CompletedProcess(arguments, process.returncode, output, stderr)
+
+    def run_all(self, files: list[Path]) -> dict[Path, subprocess.CompletedProcess[str]]:
+        """Run experiments in parallel. Repeat each unknown one alone, because the others may have disturbed it."""
+        with ThreadPoolExecutor(PARALLEL_RUNS) as pool:
+            futures = {file: pool.submit(self.run, "run", str(file)) for file in files}
+        results = {file: future.result() for file, future in futures.items()}
+        for file in files:
+            if results[file].returncode == ExitCode.UNKNOWN:
+                results[file] = self.run("run", str(file))
+        return results
 
     def newest(self) -> Path:
         """Return the folder of the newest run."""
