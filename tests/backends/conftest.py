@@ -4,7 +4,6 @@ import os
 import secrets
 import signal
 import subprocess
-import time
 
 import pytest
 
@@ -12,15 +11,8 @@ from chaosctl.backends.launch import is_serving, load_server
 from chaosctl.backends.launch import server as make_server
 from chaosctl.linux import programs
 from chaosctl.linux.process_tree import signal_tree
-
-
-def until(condition):
-    """Poll until a condition holds."""
-    for _ in range(1500):
-        if condition():
-            return
-        time.sleep(0.02)
-    raise AssertionError("the condition was still false after 30 s")
+from tests.conftest import HANGS
+from tests.waiting import wait_until
 
 
 def need(*kinds):
@@ -41,7 +33,7 @@ def nothing_installed(monkeypatch, tmp_path):
 
 @pytest.fixture(scope="session", params=["postgresql", "mariadb"])
 def server(request, tmp_path_factory):
-    """Return a running server as `settings.database` has it."""
+    """Start a server, and yield its address in the format of `settings.database`."""
     kind = request.param
     need(kind)
     folder, address = tmp_path_factory.mktemp(kind) / "data", f"@:chaosctl-test-{secrets.token_hex(6)}"
@@ -49,8 +41,8 @@ def server(request, tmp_path_factory):
     (command,) = database.start()
     process = subprocess.Popen(command, cwd=folder, stderr=subprocess.DEVNULL)
     try:
-        until(lambda: is_serving(database))
+        wait_until(lambda: is_serving(database))
         yield f"{kind}:{address}"
     finally:
         signal_tree(process.pid, signal.SIGKILL)
-        process.wait(20)
+        process.wait(HANGS)

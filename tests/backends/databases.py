@@ -4,7 +4,7 @@
     python -m tests.backends.databases outbox/lossy  # only experiments whose name contains this
 
 The experiments are made for a store that commits in a millisecond. A database server needs ten, so durations are
-SLOWER times as long here, and rates are lower by the same factor. Exits with 1 if a verdict is not as its file expects.
+multiplied by SLOWDOWN, and rates divided by it. Exits with 1 if a verdict is not the expected one.
 """
 
 import json
@@ -29,22 +29,22 @@ from chaosctl.patterns import PATTERNS
 ROOT = Path(__file__).parents[2]
 FOLDERS = (ROOT / "experiments", ROOT / "tests" / "experiments")
 
-SLOWER = 4
-PACE = {
+SLOWDOWN = 4
+SLOWDOWN_OVERRIDES = {
     "message-transaction/dead-letter": 1,  # Any slower, and the 500 ms before the fault would have no operation.
     "two-phase-commit/hot-account": 20,  # MariaDB waits for a row in whole seconds, and a vote must have the time.
     "two-phase-commit/deadlock": 1,  # How long it may be in doubt is a threshold in seconds.
 }
-"""Exceptions to SLOWER."""
+"""Exceptions to SLOWDOWN."""
 
 PARALLEL_RUNS = 3
 BACKENDS = ("embedded", "postgresql", "mariadb")
 HEADER = ("| experiment | expected | embedded | PostgreSQL | MariaDB |", "|---|---|---|---|---|")
 
 EMBEDDED_ONLY = {
-    "two-phase-commit/resource-wiped": "it wipes the node's own store, and the accounts are the server's",
-    "two-phase-commit/explore-slow-disk": "what is slow is the node's own store, and the accounts are the server's",
-    "outbox/sender-wiped": "it wipes the node's own store, and the message table is the server's",
+    "two-phase-commit/resource-wiped": "it wipes the node's own store, but the accounts are on the server",
+    "two-phase-commit/explore-slow-disk": "it slows the node's own store, but the accounts are on the server",
+    "outbox/sender-wiped": "it wipes the node's own store, but the message table is on the server",
     "two-phase-commit/deadlock": "its 250 ms in doubt are the embedded store's; postgresql-deadlock is for servers",
 }
 """Experiments that make no sense on a server, with the reason."""
@@ -67,9 +67,9 @@ class Case:
         return (built_in if built_in.is_file() else ours).read_text(encoding="utf-8")
 
     @property
-    def slower(self) -> int:
+    def slowdown(self) -> int:
         """Return how many times slower it runs."""
-        return PACE.get(self.name, SLOWER)
+        return SLOWDOWN_OVERRIDES.get(self.name, SLOWDOWN)
 
 
 def names() -> list[str]:
@@ -84,29 +84,29 @@ def _has_a_server(path: Path) -> bool:
     return bool(options.keys() & {"backend", "broker"})
 
 
-def slowed(text: str, slower: int) -> str:
+def slowed(text: str, slowdown: int) -> str:
     """Return an experiment in slow motion."""
-    text = DURATION.sub(lambda found: f'"{duration_text(parse_duration(found[1]) * slower)}"', text)
-    return RATE.sub(lambda found: f"rate = {float(found[1]) / slower:g}", text)
+    text = DURATION.sub(lambda found: f'"{duration_text(parse_duration(found[1]) * slowdown)}"', text)
+    return RATE.sub(lambda found: f"rate = {float(found[1]) / slowdown:g}", text)
 
 
-def slowed_defaults(text: str, slower: int) -> Iterator[str]:
-    """Yield, as --set takes them, the times that an experiment leaves to their defaults, in slow motion."""
+def slowed_defaults(text: str, slowdown: int) -> Iterator[str]:
+    """Yield `--set` overrides that slow down the durations that an experiment leaves at their defaults."""
     experiment = load(text, catalogue())
     pattern = load_pattern(experiment.system.pattern or "")
     given = tomli.loads(text)
     if experiment.grace is None:
-        yield f"grace={duration_text(pattern.grace * slower)}"
+        yield f"grace={duration_text(pattern.grace * slowdown)}"
     if experiment.settle is None:
-        yield f"settle={duration_text(pattern.settle * slower)}"
+        yield f"settle={duration_text(pattern.settle * slowdown)}"
     if "timeout" not in given["workload"]:
-        yield f"workload.timeout={duration_text(experiment.workload.timeout * slower)}"
-    for name, default in _times(pattern.options):
+        yield f"workload.timeout={duration_text(experiment.workload.timeout * slowdown)}"
+    for name, default in _duration_defaults(pattern.options):
         if name not in experiment.system.options:
-            yield f"system.options.{name}={duration_text(default * slower)}"
+            yield f"system.options.{name}={duration_text(default * slowdown)}"
 
 
-def _times(options: type[Options]) -> Iterator[tuple[str, float]]:
+def _duration_defaults(options: type[Options]) -> Iterator[tuple[str, float]]:
     for field in msgspec.structs.fields(options):
         extra = getattr(msgspec.inspect.type_info(field.type), "extra", None) or {}
         if extra.get("unit") == "seconds":
@@ -115,15 +115,15 @@ def _times(options: type[Options]) -> Iterator[tuple[str, float]]:
 
 def verdict(case: Case) -> tuple[str, str]:
     """Run a case. Return its verdict with the failed checks, and an explanation if that was unexpected."""
-    settings = [f"system.options.backend={case.backend}", *slowed_defaults(case.text, case.slower)]
+    settings = [f"system.options.backend={case.backend}", *slowed_defaults(case.text, case.slowdown)]
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "experiment.toml"
-        file.write_text(slowed(case.text, case.slower), encoding="utf-8")
+        file.write_text(slowed(case.text, case.slowdown), encoding="utf-8")
         words = [word for setting in settings for word in ("--set", setting)]
         command = [sys.executable, "-m", "chaosctl", "run", str(file), *words, "--json", "--results", folder]
         done = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
     if not done.stdout:
-        return "broke", done.stderr.strip()[-300:]
+        return "run error", done.stderr.strip()[-300:]
     found = json.loads(done.stdout)["verdict"]
     violated = [check for check, outcome in found["checks"].items() if outcome["valid"] == "fail"]
     outcome = f"{found['verdict']}: {', '.join(violated)}" if violated else found["verdict"]
@@ -147,14 +147,14 @@ def rows(wanted: list[str]) -> tuple[list[str], list[str]]:
     ]
     with ThreadPoolExecutor(PARALLEL_RUNS) as pool:
         found = dict(zip(cases, pool.map(_run_and_log, cases), strict=True))
-    lines, wrong = [], []
+    lines, unexpected = [], []
     for name in wanted:
         cells = [found.get(Case(name, backend), ("not run", ""))[0] for backend in BACKENDS]
         lines.append(f"| {name} | {expected(name)} | {' | '.join(cells)} |")
     for case, (outcome, why) in found.items():
         if why:
-            wrong.append(f"{case.name} on {case.backend}: {outcome}: {why}")
-    return lines, wrong
+            unexpected.append(f"{case.name} on {case.backend}: {outcome}: {why}")
+    return lines, unexpected
 
 
 def _run_and_log(case: Case) -> tuple[str, str]:
@@ -166,9 +166,9 @@ def _run_and_log(case: Case) -> tuple[str, str]:
 def main() -> int:
     """Run, print the table, and then what was not as expected."""
     word = sys.argv[1] if sys.argv[1:] else ""
-    lines, wrong = rows([name for name in names() if word in name])
-    print("\n".join([*HEADER, *lines, "", *wrong]))
-    return 1 if wrong else 0
+    lines, unexpected = rows([name for name in names() if word in name])
+    print("\n".join([*HEADER, *lines, "", *unexpected]))
+    return 1 if unexpected else 0
 
 
 if __name__ == "__main__":

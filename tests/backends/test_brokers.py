@@ -3,7 +3,7 @@
 import pytest
 
 from chaosctl.catalogue import catalogue
-from chaosctl.errors import BadInput, Missing
+from chaosctl.errors import BadInput, ExitCode, Missing
 from chaosctl.experiment.load import load
 from tests.backends.conftest import need
 from tests.conftest import text_of
@@ -58,7 +58,7 @@ def test_a_missing_broker_names_its_package(on_processes):
         Missing, match=r"unknown, not run: redis is not installed\. Run: apt-get install redis-server"
     ) as missing:
         on_processes("outbox/redis-append-only")
-    assert missing.value.exit_code == 4
+    assert missing.value.exit_code == ExitCode.UNKNOWN
 
 
 def test_a_misspelt_broker_gets_one_error_with_a_suggestion():

@@ -6,7 +6,7 @@ from tests.backends import databases
 
 
 def test_the_exceptions_name_existing_experiments():
-    assert {*databases.EMBEDDED_ONLY, *databases.PACE} <= set(databases.names())
+    assert {*databases.EMBEDDED_ONLY, *databases.SLOWDOWN_OVERRIDES} <= set(databases.names())
 
 
 def test_slow_motion_changes_times_and_the_rate_and_nothing_else():

@@ -1,4 +1,4 @@
-"""The client of Redis keeps its promise: messages are delivered until they are acknowledged."""
+"""The Redis Streams client delivers each message until it is acknowledged."""
 
 import os
 import signal
@@ -12,12 +12,17 @@ from chaosctl.backends.connection import ConnectionLost
 from chaosctl.backends.launch import is_serving
 from chaosctl.backends.launch import server as make_server
 from chaosctl.backends.redis import REDELIVER_MS, RedisStreams
-from tests.backends.conftest import need, until
+from tests.backends.conftest import need
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
 
 PAST_REDELIVERY_S = 1.2 * REDELIVER_MS / 1000
+
+
+MAX_CALL_S = 60
+"""Far above the client's timeout, so that a slow machine passes."""
 
 
 class Server:
@@ -30,7 +35,7 @@ class Server:
 
     def start(self):
         self.launch()
-        until(lambda: is_serving(self.broker))
+        wait_until(lambda: is_serving(self.broker))
         return self.client.connect()
 
     def launch(self):
@@ -44,7 +49,7 @@ class Server:
 
 
 @contextmanager
-def started(sync, folder):
+def running_redis(sync, folder):
     need("redis")
     server = Server(sync, folder / "data")
     try:
@@ -55,66 +60,66 @@ def started(sync, folder):
 
 @pytest.fixture
 def broker(tmp_path):
-    with started("everysec", tmp_path) as both:
-        yield both
+    with running_redis("everysec", tmp_path) as server_and_connection:
+        yield server_and_connection
 
 
-def fetched(server, raw, times=3):
-    """Return the messages of some fetches, none of them acknowledged."""
-    return [payload for _ in range(times) for _, payload in server.client.fetch(raw, "n2")]
+def fetch_payloads(server, connection, times=3):
+    """Fetch several times without acknowledging, and return the payloads."""
+    return [payload for _ in range(times) for _, payload in server.client.fetch(connection, "n2")]
 
 
 def test_a_message_is_delivered_until_it_is_acknowledged_and_then_no_more(broker):
-    server, raw = broker
-    server.client.open(raw, "n2")
-    server.client.open(raw, "n2")  # As every incarnation of its consumer does.
-    server.client.publish(raw, "n2", "g", b"one")
-    assert fetched(server, raw) == [b"one"]
+    server, connection = broker
+    server.client.open(connection, "n2")
+    server.client.open(connection, "n2")  # As every incarnation of its consumer does.
+    server.client.publish(connection, "n2", "g", b"one")
+    assert fetch_payloads(server, connection) == [b"one"]
     time.sleep(PAST_REDELIVERY_S)
-    ((token, payload),) = server.client.fetch(raw, "n2")
-    server.client.acknowledge(raw, "n2", token)
+    ((token, payload),) = server.client.fetch(connection, "n2")
+    server.client.acknowledge(connection, "n2", token)
     time.sleep(PAST_REDELIVERY_S)
-    assert (payload, fetched(server, raw)) == (b"one", [])
+    assert (payload, fetch_payloads(server, connection)) == (b"one", [])
 
 
 def test_queues_are_separate_and_ordered(broker):
-    server, raw = broker
+    server, connection = broker
     for queue in ("n2", "n3"):
-        server.client.open(raw, queue)
+        server.client.open(connection, queue)
     for number in range(3):
-        server.client.publish(raw, "n2", f"g{number}", b"%d" % number)
-    server.client.publish(raw, "n3", "h", b"other")
-    assert fetched(server, raw) == [b"0", b"1", b"2"]
+        server.client.publish(connection, "n2", f"g{number}", b"%d" % number)
+    server.client.publish(connection, "n3", "h", b"other")
+    assert fetch_payloads(server, connection) == [b"0", b"1", b"2"]
 
 
 def test_published_messages_survive_a_crash(broker):
-    server, raw = broker
-    server.client.publish(raw, "n2", "g", b"one")
+    server, connection = broker
+    server.client.publish(connection, "n2", "g", b"one")
     server.kill()
     with pytest.raises(ConnectionLost):
-        server.client.publish(raw, "n2", "h", b"two")
-    raw = server.start()
-    server.client.open(raw, "n2")
-    assert fetched(server, raw) == [b"one"]
+        server.client.publish(connection, "n2", "h", b"two")
+    connection = server.start()
+    server.client.open(connection, "n2")
+    assert fetch_payloads(server, connection) == [b"one"]
 
 
 def test_a_call_to_a_paused_broker_times_out(broker):
-    server, raw = broker
-    server.client.open(raw, "n2")
+    server, connection = broker
+    server.client.open(connection, "n2")
     os.kill(server.process.pid, signal.SIGSTOP)
     # Threads stop one by one, so an immediate request could still be answered.
     os.waitid(os.P_PID, server.process.pid, os.WSTOPPED | os.WNOWAIT)
-    begun = time.monotonic()
+    started_s = time.monotonic()
     with pytest.raises(ConnectionLost):
-        server.client.publish(raw, "n2", "g", b"one")
-    assert time.monotonic() - begun < 60
+        server.client.publish(connection, "n2", "g", b"one")
+    assert time.monotonic() - started_s < MAX_CALL_S
 
 
 def test_a_lost_consumer_group_is_created_again(tmp_path):
-    with started("default", tmp_path) as (server, raw):
-        server.client.publish(raw, "n2", "g", b"one")
+    with running_redis("default", tmp_path) as (server, connection):
+        server.client.publish(connection, "n2", "g", b"one")
         server.kill()
         again = server.start()
-        assert fetched(server, again) == []
+        assert fetch_payloads(server, again) == []
         server.client.publish(again, "n2", "h", b"two")
-        assert fetched(server, again) == [b"two"]
+        assert fetch_payloads(server, again) == [b"two"]

@@ -1,4 +1,4 @@
-"""Runs whose resource managers are real databases: the embedded store's verdicts, and nothing left behind."""
+"""Two-phase commit on real database servers gives the expected verdicts, and leaves no server running."""
 
 import os
 import signal
@@ -8,26 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from chaosctl.errors import Missing
-from tests.backends.conftest import need, until
+from chaosctl.errors import ExitCode, Missing
+from tests.backends.conftest import need
 from tests.conftest import EXPERIMENTS
-
-SHIPPED = (
-    "postgresql-deadlock",
-    "mixed-server-crash",
-)
-"""Of those made for servers CI runs these; `make conformance` all."""
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
 
-@pytest.mark.parametrize(
-    "name",
-    [f"two-phase-commit/{name}" for name in SHIPPED],
-)
+@pytest.mark.parametrize("name", ["postgresql-deadlock", "mixed-server-crash"])
 def test_two_phase_commit_on_real_databases_ends_as_on_the_embedded_one(name, on_processes):
     need("postgresql", "mariadb")
-    run = on_processes(name)
+    run = on_processes(f"two-phase-commit/{name}")
     assert run.as_expected, run.why
 
 
@@ -50,7 +42,7 @@ def test_a_missing_server_names_its_package(on_processes):
         Missing, match=r"unknown, not run: postgresql is not installed\. Run: apt-get install postgresql"
     ) as missing:
         on_processes("two-phase-commit/postgresql-manager-crash")
-    assert missing.value.exit_code == 4
+    assert missing.value.exit_code == ExitCode.UNKNOWN
 
 
 def test_a_full_disk_fault_needs_root(on_processes, monkeypatch):
@@ -65,14 +57,14 @@ def test_no_server_outlives_a_chaosctl_that_is_killed(tmp_path):
     experiment = EXPERIMENTS["two-phase-commit/postgresql-manager-crash"]
     words = [sys.executable, "-m", "chaosctl", "run", str(experiment), "--results", str(tmp_path)]
     run = subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    until(lambda: len(serving(tmp_path)) == 2 and list(tmp_path.glob("*/*/nodes/*/data/*")))
+    wait_until(lambda: len(postmasters_in(tmp_path)) == 2 and list(tmp_path.glob("*/*/nodes/*/data/*")))
     run.send_signal(signal.SIGKILL)
     run.wait()
-    until(lambda: not serving(tmp_path))
+    wait_until(lambda: not postmasters_in(tmp_path))
 
 
-def serving(folder):
-    """Return the processes whose command line names a folder: postmasters; what they forked dies with them."""
+def postmasters_in(folder):
+    """Return the main PostgreSQL processes whose data is in `folder`. Their children exit with them."""
     found = []
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         try:

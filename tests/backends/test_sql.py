@@ -21,21 +21,27 @@ from tests.conftest import HANGS
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
 
+MAX_PREPARED_TRANSACTIONS = 50
+"""The limit with which chaosctl starts PostgreSQL."""
+
+
 class Disk:
     """An in-memory disk that outlives incarnations."""
 
     def __init__(self):
-        self.kept = {}
+        self.data = {}
 
     def load(self, lost):
         assert not lost
-        return dict(self.kept)
+        return dict(self.data)
 
     async def commit(self, writes, seconds):
         await trio.sleep(seconds)
-        self.kept.update({key: value for key, value in writes.items() if value is not None})
-        for key in [key for key, value in writes.items() if value is None]:
-            self.kept.pop(key, None)
+        for key, value in writes.items():
+            if value is None:
+                self.data.pop(key, None)
+            else:
+                self.data[key] = value
 
 
 def host_with(disk):
@@ -98,20 +104,26 @@ async def prepare(database, key, value, gid, then=None):
         await tx.prepare(then=then)
 
 
-async def move_and_raise(node):
+async def write_and_raise(database, key, value):
+    async with database.transaction() as tx:
+        await tx.put(key, value)
+        raise ZeroDivisionError
+
+
+async def emit_and_raise(node):
     async with node.database.transaction():
         node.emit("moved")
-        _ = 1 // 0
+        raise ZeroDivisionError
 
 
-async def write_while_it_is_cut(node):
+async def disconnect_between_writes(node):
     async with node.database.transaction() as tx:
         await tx.put("w3", 1)
         node.link.cut(heal=False)
         await tx.put("w4", 1)
 
 
-def names(sent):
+def event_names(sent):
     return [name for name in ("prepared", "committed", "moved") if any(f'"{name}"'.encode() in line for line in sent)]
 
 
@@ -121,8 +133,7 @@ async def test_only_committed_transactions_survive_a_restart(server, role):
     async with incarnation(server, disk, role) as node:
         await write(node.database, "a1", 1)
         with pytest.raises(ZeroDivisionError):
-            async with node.database.transaction() as tx:
-                await tx.put("a1", 1 // 0)
+            await write_and_raise(node.database, "a1", 9)
         async with node.database.transaction() as tx:
             await tx.put("a2", 2)
             assert await tx.scan("a", int) == {"a1": 1, "a2": 2}
@@ -139,13 +150,13 @@ async def test_a_prepared_transaction_keeps_its_lock_across_a_restart(server, ro
     async with incarnation(server, disk, role) as node:
         await write(node.database, "p1", 1)
         await prepare(node.database, "p1", 2, gid, then=lambda: node.emit("prepared"))
-        assert names(node.sent) == ["prepared"]
+        assert event_names(node.sent) == ["prepared"]
     async with incarnation(server, disk, role, 1) as node:
         assert gid in node.database.prepared()
         with pytest.raises(LockTimeout):
             await read(node.database, "p1")
         assert await node.database.commit_prepared(gid, then=lambda: node.emit("committed"))
-        assert "committed" in names(node.sent)
+        assert "committed" in event_names(node.sent)
         assert not await node.database.commit_prepared(gid)
         assert await read(node.database, "p1") == 2
 
@@ -159,9 +170,9 @@ async def test_the_event_of_a_finished_commit_is_sent_after_a_crash(server, role
         await node.database._finishers.call_until_answered(
             lambda raw: node.database.dialect.finish(raw, gid, commits=True)
         )
-        assert names(node.sent) == []
+        assert event_names(node.sent) == []
     async with incarnation(server, disk, role, 1) as node:
-        assert names(node.sent) == ["committed"]
+        assert event_names(node.sent) == ["committed"]
 
 
 @pytest.mark.trio
@@ -171,7 +182,7 @@ async def test_the_event_of_an_unfinished_commit_is_discarded(server, role):
         await prepare(node.database, "p3", 2, gid)
         await node.database._intents.record("committed", gid, lambda: node.emit("committed"))
     async with incarnation(server, disk, role, 1) as node:
-        assert names(node.sent) == []
+        assert event_names(node.sent) == []
         assert await node.database.rollback_prepared(gid)
 
 
@@ -179,12 +190,12 @@ async def test_the_event_of_an_unfinished_commit_is_discarded(server, role):
 async def test_a_rollback_discards_its_events(server, role):
     async with incarnation(server, Disk(), role) as node:
         with pytest.raises(ZeroDivisionError):
-            await move_and_raise(node)
-        assert names(node.sent) == []
+            await emit_and_raise(node)
+        assert event_names(node.sent) == []
         async with node.database.transaction() as tx:
             await tx.put("a", 1)
             node.emit("moved")
-        assert names(node.sent) == ["moved"]
+        assert event_names(node.sent) == ["moved"]
 
 
 @pytest.mark.trio
@@ -192,13 +203,13 @@ async def test_one_prepared_transaction_too_many_is_refused(server, role):
     if server.startswith("mariadb"):
         pytest.skip("MariaDB has no such limit")
     async with incarnation(server, Disk(), role) as node:
-        gids = [f"g{number}-{role}" for number in range(51)]
+        gids = [f"g{number}-{role}" for number in range(MAX_PREPARED_TRANSACTIONS + 1)]
         with trio.fail_after(HANGS):
-            for number, gid in enumerate(gids[:50]):
+            for number, gid in enumerate(gids[:-1]):
                 await prepare(node.database, f"row{number}", 1, gid)
             with pytest.raises(RpcError, match="maximum number of prepared transactions"):
-                await prepare(node.database, "row50", 1, gids[50])
-            for gid in gids[:50]:
+                await prepare(node.database, "extra-row", 1, gids[-1])
+            for gid in gids[:-1]:
                 await node.database.rollback_prepared(gid)
         assert node.database.prepared() == []
 
@@ -236,7 +247,7 @@ async def test_a_disconnect_fails_new_transactions_and_delays_decisions(server, 
 async def test_a_disconnect_aborts_the_transaction_and_frees_its_locks(server, role):
     async with incarnation(server, Disk(), role, lock_timeout=5.0) as node:
         with pytest.raises(RpcError, match="the database is gone"):
-            await write_while_it_is_cut(node)
+            await disconnect_between_writes(node)
         node.link.cut(heal=True)
         await write(node.database, "w3", 2)
         assert await read(node.database, "w3") == 2
@@ -246,7 +257,7 @@ COMMITS_PER_CLIENT = 125
 """With eight clients, enough to hit MariaDB's bug about five times."""
 
 
-def test_every_commit_that_the_server_acknowledged_is_there(server):
+def test_no_acknowledged_commit_is_lost(server):
     """MariaDB 10.11 loses one in 200 if it is told to commit while the connection that prepared it ends."""
     kind, _, address = server.partition(":")
     database = load_dialect(kind)(address, "commits")
@@ -263,7 +274,8 @@ def test_every_commit_that_the_server_acknowledged_is_there(server):
             assert database.finish(finisher, gid, commits=True)
         return len(database.scan(finisher, f"many-{client}-"))
 
-    database.open(first := database.connect())
+    first = database.connect()
+    database.open(first)
     first.close()
     with ThreadPoolExecutor(8) as threads:
         assert list(threads.map(commit_many, range(8))) == [COMMITS_PER_CLIENT] * 8

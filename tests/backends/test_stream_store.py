@@ -12,7 +12,7 @@ from chaosctl.node.host import Settings
 from chaosctl.node.points import Points
 from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import Composer
-from tests.backends.test_redis import started
+from tests.backends.test_redis import running_redis
 from tests.backends.test_sql import Disk, host_with
 from tests.conftest import HANGS
 
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.trio]
 
 @pytest.fixture
 def redis(tmp_path):
-    with started("everysec", tmp_path) as (server, _):
+    with running_redis("everysec", tmp_path) as (server, _):
         yield server
 
 
@@ -29,15 +29,15 @@ def redis(tmp_path):
 async def incarnation(server, number=0):
     """Yield one incarnation of a node with its store. `sent` collects its lines to the runner."""
     host = host_with(Disk())
-    own, sent = NodeStore(host, 0.0, 0), []
-    events = Events(Settings(events=True, incarnation=number), Composer("n1", ("n1",), number), own, sent.append)
+    node_store, sent = NodeStore(host, 0.0, 0), []
+    events = Events(Settings(events=True, incarnation=number), Composer("n1", ("n1",), number), node_store, sent.append)
 
     async def die(why):
         raise AssertionError(why)
 
-    shared = SimpleNamespace(store=own, points=Points(host, [], lambda _: None, die), events=events)
+    shared = SimpleNamespace(store=node_store, points=Points(host, [], lambda _: None, die), events=events)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(own.commit_forever, die)
+        nursery.start_soon(node_store.commit_forever, die)
         store = StreamStore(str(server.folder), shared, "broker")
         with trio.fail_after(HANGS):
             await store.open()
@@ -49,7 +49,7 @@ async def incarnation(server, number=0):
         nursery.cancel_scope.cancel()
 
 
-def moved(node):
+def count_moved_events(node):
     return sum(b'"moved"' in line for line in node.sent)
 
 
@@ -73,14 +73,14 @@ async def test_a_durable_event_is_sent_once_after_its_sync(redis):
     async with incarnation(redis) as node:
         node.store.put("message/g", 1)
         node.emit("moved")
-        assert moved(node) == 0
+        assert count_moved_events(node) == 0
         await node.store.sync()
-        assert moved(node) == 1
+        assert count_moved_events(node) == 1
         node.store.put("message/h", 1)
         await node.store.sync()
-        assert moved(node) == 1
+        assert count_moved_events(node) == 1
     async with incarnation(redis, 1) as node:
-        assert moved(node) == 0
+        assert count_moved_events(node) == 0
 
 
 async def test_an_unsent_event_is_sent_after_a_restart(redis):
@@ -89,9 +89,9 @@ async def test_an_unsent_event_is_sent_after_a_restart(redis):
         node.emit("moved")
         changes = {"message/g": b"1"} | {f"told{key}": line for key, line in node.store.held}
         await node.store._write(changes)
-        assert moved(node) == 0
+        assert count_moved_events(node) == 0
     async with incarnation(redis, 1) as node:
-        assert moved(node) == 1
+        assert count_moved_events(node) == 1
         assert node.store.get("message/g", int) == 1
 
 
@@ -125,7 +125,7 @@ async def test_a_retried_write_reads_and_deletes_as_one_key(redis):
 
 
 async def test_a_running_node_loses_what_redis_has_lost(tmp_path):
-    with started("default", tmp_path) as (server, _):
+    with running_redis("default", tmp_path) as (server, _):
         async with incarnation(server) as node:
             node.store.put("message/g", 1)
             await node.store.sync()

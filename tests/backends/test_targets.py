@@ -5,7 +5,7 @@ import pytest
 from chaosctl.errors import BadInput
 from tests.conftest import plan_of
 
-TEXT = """
+EXPERIMENT = """
 name = "aimed"
 duration = "2s"
 [system]
@@ -18,29 +18,29 @@ at = "1s"
 """
 
 CRASH = 'kind = "crash"\ntarget = "{}"'
-CUT = 'kind = "disconnect"\ntarget = "{}"'
-FULL = 'kind = "disk"\nmode = "full"\ntarget = "n2-db"'
+DISCONNECT = 'kind = "disconnect"\ntarget = "{}"'
+FULL_DISK = 'kind = "disk"\nmode = "full"\ntarget = "n2-db"'
 
 
 @pytest.mark.parametrize(
-    "fault", [CRASH.format("n2-db"), CUT.format("n3-db"), FULL, 'kind = "pause"\ntarget = ["n2", "n2-db"]']
+    "fault", [CRASH.format("n2-db"), DISCONNECT.format("n3-db"), FULL_DISK, 'kind = "pause"\ntarget = ["n2", "n2-db"]']
 )
-def test_a_server_may_be_killed_paused_and_cut_off_and_its_disk_filled(fault):
-    assert plan_of(TEXT.format(backend="postgresql", fault=fault)).experiment.faults
+def test_supported_faults_may_target_a_server(fault):
+    assert plan_of(EXPERIMENT.format(backend="postgresql", fault=fault)).experiment.faults
 
 
 @pytest.mark.parametrize(
     ("backend", "fault", "why"),
     [
         ("postgresql", 'kind = "clock"\ntarget = "n2-db"\ndrift = 0.1', "Only the faults crash, pause, disconnect"),
-        ("postgresql", FULL.replace("full", "fsync-error"), "Only the faults crash, pause, disconnect and disk"),
+        ("postgresql", FULL_DISK.replace("full", "fsync-error"), "Only the faults crash, pause, disconnect and disk"),
         ("postgresql", CRASH.format("n1-db"), 'unknown target "n1-db"'),
         ("embedded", CRASH.format("n2-db"), 'unknown target "n2-db"'),
-        ("postgresql", CUT.format("n2"), 'unknown database server "n2"'),
-        ("embedded", CUT.format("n2-db"), '"n2-db" is not a database server'),
+        ("postgresql", DISCONNECT.format("n2"), 'unknown database server "n2"'),
+        ("embedded", DISCONNECT.format("n2-db"), '"n2-db" is not a database server'),
     ],
 )
 def test_a_fault_with_an_unsuitable_target_is_rejected(backend, fault, why):
     with pytest.raises(BadInput) as refused:
-        plan_of(TEXT.format(backend=backend, fault=fault))
+        plan_of(EXPERIMENT.format(backend=backend, fault=fault))
     assert why in str(refused.value)

@@ -11,11 +11,14 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 LISTEN, NUMBER, MEMBERS, DATA, BUG = sys.argv[1:]
+RACE_WINDOW_S = 0.001
+LATE_SYNC_S = 0.05
 LOG = Path(DATA, "log")
 mutex, breaker = threading.Lock(), threading.Event()
 state = {"total": 0, "queue": [], "owner": None, "token": 0}
-for line in LOG.read_text().split("\n")[:-1] if LOG.exists() else ():
-    state.update(json.loads(line))
+if LOG.exists():
+    for line in LOG.read_text().split("\n")[:-1]:  # A crash may have cut off the last line.
+        state.update(json.loads(line))
 if BUG == "forgets-owner":
     state["owner"] = None
 
@@ -54,16 +57,19 @@ def work(path):
     with nullcontext() if BUG == "no-mutex" else mutex:
         status, answer, changes = decide(path.split("/")[1:])
         if changes and BUG == "early-answer":
-            threading.Timer(0.05, log, [changes]).start()
+            threading.Timer(LATE_SYNC_S, log, [changes]).start()
         elif changes:
             log(changes)
-            time.sleep(0.001)
+            time.sleep(RACE_WINDOW_S)
         state.update(changes)
     return status, answer
 
 
 def forward(path):
-    for _ in range(0 if breaker.is_set() else 2 if BUG == "retries" else 1):
+    if breaker.is_set():
+        return 504, None
+    attempts = 2 if BUG == "retries" else 1
+    for _ in range(attempts):
         try:
             with closing(HTTPConnection(MEMBERS.split(",")[0], timeout=5)) as connection:
                 connection.request("POST", path)
@@ -82,7 +88,8 @@ class Handler(BaseHTTPRequestHandler):
         self.answer(200, None)
 
     def do_POST(self):
-        self.answer(*(work if NUMBER == "1" else forward)(self.path))
+        handle = work if NUMBER == "1" else forward
+        self.answer(*handle(self.path))
 
     def answer(self, status, value):
         body = json.dumps(value).encode()

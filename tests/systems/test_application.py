@@ -72,7 +72,8 @@ def run(tmp_path, monkeypatch):
                 pytest.skip(missing)
         file = experiment
         if isinstance(experiment, str):
-            (file := tmp_path / "application.toml").write_text(experiment)
+            file = tmp_path / "application.toml"
+            file.write_text(experiment)
         return run_one(load_plan(file, seed=1, overrides=overrides, simulate=False), tmp_path, simulate=False)
 
     return run

@@ -1,4 +1,4 @@
-"""Systems with a description: etcd and Redis as they are installed here, and a description in a file of the user."""
+"""Systems described by a `System` subclass: the built-in ones on real servers, and one from a user's file."""
 
 import os
 import re
@@ -20,7 +20,7 @@ from chaosctl.systems.system import load_system
 from tests.conftest import HANGS, Run
 from tests.runtimes.leftovers import MARK, left_after
 
-ALONE = Path(__file__).parents[2] / "examples" / "redis" / "alone.toml"
+STANDALONE_REDIS = Path(__file__).parents[2] / "examples" / "redis" / "alone.toml"
 
 EVERY_FAULT = """[
     { kind = "partition", shape = "isolate", target = "leader", at = "1s", duration = "2s" },
@@ -37,7 +37,7 @@ EVERY_FAULT = """[
 
 @pytest.fixture
 def run_file(tmp_path, monkeypatch):
-    """Run a file on real servers, which CI must have. In the end no process of them may be left."""
+    """Run a file on real servers, and check that it leaves no process. Skip if they are missing, except in CI."""
     mark = uuid.uuid4().hex
     monkeypatch.setenv(MARK, mark)
 
@@ -97,8 +97,8 @@ def test_etcd_is_linearizable_under_every_fault(run_file, network):
 
 @pytest.mark.processes
 @pytest.mark.thorough
-def test_a_description_of_the_user_finds_what_redis_forgets(run_file):
-    assert run_file(ALONE).violated == {"linearizable"}
+def test_a_user_defined_system_exposes_lost_writes_in_redis(run_file):
+    assert run_file(STANDALONE_REDIS).violated == {"linearizable"}
 
 
 def test_only_packet_faults_need_namespaces(monkeypatch):

@@ -19,18 +19,25 @@ WRITE = {"type": "write", "key": 1, "value": 5}
 READ = {"type": "read", "key": 1}
 
 
-class Service(BaseHTTPRequestHandler):
-    """Answers as `server.answer` says, and remembers what it was asked. The status 0 hangs up."""
+HANG_UP = 0
+"""In place of a status: close the connection without an answer."""
+
+OPEN_DRIVERS = []
+"""Closed before the server shuts down, because it waits for open connections."""
+
+
+class FakeService(BaseHTTPRequestHandler):
+    """Records each request, and responds with the status and body in `server.answer`."""
 
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
     def do_GET(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        self.server.asked.append((self.command, self.path, body))
-        self.server.seen.append((self.client_address, self.headers))
+        self.server.requests.append((self.command, self.path, body))
+        self.server.clients.append((self.client_address, self.headers))
         status, text = (200, b'{"jwt": "s3cret"}') if self.path == "/login" else self.server.answer
-        if not status:
+        if status == HANG_UP:
             self.close_connection = True
             return
         self.send_response(status)
@@ -49,16 +56,16 @@ class Service(BaseHTTPRequestHandler):
 
 @contextmanager
 def serving(kind=ThreadingHTTPServer, tls=None):
-    with kind(("127.0.0.1", 0), Service) as server:
-        server.asked, server.seen, server.answer, server.headers = [], [], (200, b""), {}
+    with kind(("127.0.0.1", 0), FakeService) as server:
+        server.requests, server.clients, server.answer, server.headers = [], [], (200, b""), {}
         if tls:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         try:
             yield server
         finally:
-            while DRIVERS:
-                DRIVERS.pop().system.connect().close()
+            while OPEN_DRIVERS:
+                OPEN_DRIVERS.pop().system.connect().close()
             server.shutdown()
 
 
@@ -68,10 +75,7 @@ def server():
         yield server
 
 
-DRIVERS = []
-
-
-def requests_to(port, read=(), write=(), scheme="http", **options):
+def driver_for(port, read=(), write=(), scheme="http", **options):
     operations = {
         "read": {"method": "GET", "path": "/kv/{key}", "answer": "node.value", "missing": 404} | dict(read),
         "dequeue": {"method": "DELETE", "path": "/first", "answer": "message", "missing": 404},
@@ -80,14 +84,14 @@ def requests_to(port, read=(), write=(), scheme="http", **options):
     options |= {"ready": f"{scheme}://127.0.0.1:{port}/health", "operations": operations}
     names = ["n1", "n2", "n3"]
     node = Node("n1", names, "/data", {80: "here:1"}, {name: {80: f"{name}:80"} for name in names})
-    DRIVERS.append(SystemDriver(Instructions(None, options, node, [], 1, 20)))
-    return DRIVERS[-1]
+    OPEN_DRIVERS.append(SystemDriver(Instructions(None, options, node, [], 1, 20)))
+    return OPEN_DRIVERS[-1]
 
 
-def outcome(requests, operation):
+def outcome(driver, operation):
     """Return "ok", "fail" or "info", as a client would count the operation."""
     try:
-        requests.do(operation)
+        driver.do(operation)
     except Refused:
         return "fail"
     except Indeterminate:
@@ -98,104 +102,117 @@ def outcome(requests, operation):
 @pytest.mark.parametrize(
     ("status", "expected"),
     [
-        *((200, "ok"), (204, "ok")),
-        *((307, "fail"), (400, "fail"), (409, "fail"), (429, "fail"), (503, "fail")),
-        *((302, "info"), (408, "info"), (500, "info"), (504, "info"), (0, "info")),
+        (200, "ok"),
+        (204, "ok"),
+        (307, "fail"),
+        (400, "fail"),
+        (409, "fail"),
+        (429, "fail"),
+        (503, "fail"),
+        (302, "info"),
+        (408, "info"),
+        (500, "info"),
+        (504, "info"),
+        (HANG_UP, "info"),
     ],
 )
 def test_a_write_is_indeterminate_unless_the_answer_is_certain(server, status, expected):
     server.answer = status, b""
-    assert outcome(requests_to(server.server_port), WRITE) == expected
-    assert len(server.asked) == (6 if status == 307 else 1)  # Nothing is sent twice to the same place.
+    assert outcome(driver_for(server.server_port), WRITE) == expected
+    assert len(server.requests) == (6 if status == 307 else 1)  # Nothing is sent twice to the same place.
 
 
 def test_requests_and_answers_follow_their_templates(server):
-    requests = requests_to(server.server_port)
-    requests.do(WRITE)
+    driver = driver_for(server.server_port)
+    driver.do(WRITE)
     server.answer = 200, b'{"node": {"value": "5"}}'
-    assert requests.do(READ) == 5
-    assert server.asked == [("PUT", "/kv/1", b'{"new": 5}'), ("GET", "/kv/1", b"")]
+    assert driver.do(READ) == 5
+    assert server.requests == [("PUT", "/kv/1", b'{"new": 5}'), ("GET", "/kv/1", b"")]
 
 
 def test_the_missing_status_means_that_the_key_does_not_exist(server):
     server.answer = 404, b""
     with pytest.raises(Refused) as refused:
-        requests_to(server.server_port).do(READ)
+        driver_for(server.server_port).do(READ)
     assert refused.value.code == ErrorCode.KEY_DOES_NOT_EXIST
 
 
 def test_an_empty_dequeue_is_ok_and_an_unreadable_one_indeterminate(server):
-    requests = requests_to(server.server_port)
+    driver = driver_for(server.server_port)
     server.answer = 404, b""
-    assert requests.do({"type": "dequeue"}) is None
+    assert driver.do({"type": "dequeue"}) is None
     server.answer = 200, b'{"other": 5}'
-    assert outcome(requests, {"type": "dequeue"}) == "info"
+    assert outcome(driver, {"type": "dequeue"}) == "info"
 
 
-def test_a_service_that_does_not_listen_has_done_nothing():
-    assert outcome(requests_to(1), WRITE) == "fail"
+def test_a_refused_connection_is_a_definite_failure():
+    assert outcome(driver_for(1), WRITE) == "fail"
 
 
 @pytest.mark.parametrize(
     ("headers", "body"),
     [({"Content-Length": 3}, b""), ({"Content-Length": 3}, b"12"), ({"Transfer-Encoding": "chunked"}, b"2\r\n12\r\n")],
 )
-def test_an_incomplete_answer_is_no_value(server, headers, body):
+def test_a_truncated_response_is_indeterminate(server, headers, body):
     server.answer, server.headers = (200, body), headers | {"Connection": "close"}
-    assert outcome(requests_to(server.server_port, read={"answer": ""}), READ) == "info"
+    assert outcome(driver_for(server.server_port, read={"answer": ""}), READ) == "info"
 
 
 def test_a_value_is_found_behind_gzip_a_list_and_base64(server):
     server.answer, server.headers = (200, gzip.compress(b'[{"Value": "NDI="}]')), {"Content-Encoding": "gzip"}
-    assert requests_to(server.server_port, {"answer": "0.Value|base64", "path": "/{key|base64}"}).do(READ) == 42
-    assert server.asked[0][1] == "/MQ%3D%3D"
+    assert driver_for(server.server_port, {"answer": "0.Value|base64", "path": "/{key|base64}"}).do(READ) == 42
+    assert server.requests[0][1] == "/MQ%3D%3D"
 
 
 @pytest.mark.parametrize(
     ("success", "body", "expected"),
     [
-        *((True, b"true", "ok"), (True, b"false", "fail"), (True, b"", "info")),
-        *(({"a.b": 1}, b'{"a": {"b": 1}}', "ok"), ({"a": 1}, b"{}", "fail"), ({"a": 1}, b"<html>", "info")),
+        (True, b"true", "ok"),
+        (True, b"false", "fail"),
+        (True, b"", "info"),
+        ({"a.b": 1}, b'{"a": {"b": 1}}', "ok"),
+        ({"a": 1}, b"{}", "fail"),
+        ({"a": 1}, b"<html>", "info"),
     ],
 )
 def test_the_body_can_decide_about_success(server, success, body, expected):
     server.answer = 200, body
-    assert outcome(requests_to(server.server_port, write={"success": success}), WRITE) == expected
+    assert outcome(driver_for(server.server_port, write={"success": success}), WRITE) == expected
 
 
 def test_a_header_goes_with_the_operations_that_have_its_field(server):
-    requests = requests_to(server.server_port, write={"headers": {"Own": "{name}"}}, headers={"Key": "{value}"})
-    outcome(requests, WRITE)
-    outcome(requests, READ)
-    assert [(headers["Key"], headers["Own"]) for _, headers in server.seen] == [("5", "n1"), (None, None)]
+    driver = driver_for(server.server_port, write={"headers": {"Own": "{name}"}}, headers={"Key": "{value}"})
+    outcome(driver, WRITE)
+    outcome(driver, READ)
+    assert [(headers["Key"], headers["Own"]) for _, headers in server.clients] == [("5", "n1"), (None, None)]
 
 
-def test_an_expired_login_is_renewed_without_repeating_a_request_or_showing_a_secret(server):
+def test_an_expired_login_is_renewed_and_its_secrets_are_masked(server):
     login = {"method": "PUT", "path": "/login", "answer": "jwt"}
-    requests = requests_to(server.server_port, login=login, headers={"Authorization": "Bearer {token}"})
+    driver = driver_for(server.server_port, login=login, headers={"Authorization": "Bearer {token}"})
     server.answer, server.headers = (401, b"s3cret c00kie expired"), {"Set-Cookie": "session=c00kie; Path=/"}
     with pytest.raises(Refused, match=r"'\*+ \*+ expired'"):
-        requests.do(WRITE)
+        driver.do(WRITE)
     server.answer = 200, b""
-    requests.do(WRITE)
-    requests.do(WRITE)
-    assert [path for _, path, _ in server.asked] == ["/login", "/kv/1", "/login", "/kv/1", "/kv/1"]
-    _, headers = server.seen[-1]
+    driver.do(WRITE)
+    driver.do(WRITE)
+    assert [path for _, path, _ in server.requests] == ["/login", "/kv/1", "/login", "/kv/1", "/kv/1"]
+    _, headers = server.clients[-1]
     assert (headers["Authorization"], headers["Cookie"]) == ("Bearer s3cret", "session=c00kie")
 
 
 def test_threads_that_take_turns_share_one_connection(server):
-    requests = requests_to(server.server_port)
+    driver = driver_for(server.server_port)
     for _ in range(3):
         with ThreadPoolExecutor() as thread:
-            thread.submit(requests.do, WRITE).result()
-    assert len({address for address, _ in server.seen}) == 1
+            thread.submit(driver.do, WRITE).result()
+    assert len({address for address, _ in server.clients}) == 1
 
 
 def test_a_single_threaded_server_that_keeps_connections_serves_concurrent_clients():
     with serving(HTTPServer) as server, ThreadPoolExecutor(4) as threads:
-        requests = requests_to(server.server_port)
-        assert set(threads.map(outcome, [requests] * 40, [WRITE] * 40)) == {"ok"}
+        driver = driver_for(server.server_port)
+        assert set(threads.map(outcome, [driver] * 40, [WRITE] * 40)) == {"ok"}
 
 
 @pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
@@ -207,10 +224,10 @@ def test_https_needs_a_trusted_certificate_with_the_right_name(tmp_path):
     tls.load_cert_chain(pem, key)
     with serving(tls=tls) as server:
         choices = [{"tls_name": "mine"}, {"ca_file": pem}, {"ca_file": pem, "tls_name": "mine"}]
-        outcomes = [outcome(requests_to(server.server_port, scheme="https", **keys), WRITE) for keys in choices]
+        outcomes = [outcome(driver_for(server.server_port, scheme="https", **keys), WRITE) for keys in choices]
     assert outcomes == ["fail", "fail", "ok"]
 
 
 def test_an_argument_is_repeated_for_each_peer():
-    (command,) = requests_to(1, start=["./mine", "--join {peer:80}", "{{name}} {name}"]).commands()
+    (command,) = driver_for(1, start=["./mine", "--join {peer:80}", "{{name}} {name}"]).commands()
     assert command == ["./mine", "--join", "n2:80", "--join", "n3:80", "{name} n1"]

@@ -6,7 +6,6 @@ import signal
 import struct
 import subprocess
 import sys
-import time
 import uuid
 from collections import Counter
 from contextlib import contextmanager
@@ -22,6 +21,7 @@ from chaosctl.linux.packets import Packets
 from chaosctl.network.network import Effect
 from tests.conftest import HANGS
 from tests.runtimes.leftovers import MARK, left_after, marked
+from tests.waiting import wait_until
 
 STORE = Path(__file__).parents[2] / "examples" / "kvd" / "majority.toml"
 
@@ -55,20 +55,24 @@ def test_a_correct_store_passes_under_packet_faults(tmp_path):
     assert finished.verdict.verdict == "pass", finished.verdict.reasons
     assert all(row.touched for row in finished.recording.faults if row.phase == "healed")
     assert json.loads((finished.folder / "run.json").read_text())["mechanism"] == "packets"
-    captured = interfaces_of((finished.folder / "packets.pcapng").read_bytes())
+    captured = packets_per_interface((finished.folder / "packets.pcapng").read_bytes())
     assert captured["delivered"] > captured["dropped"] > 0
 
 
-def interfaces_of(capture):
+INTERFACE_DESCRIPTION_BLOCK = 1
+ENHANCED_PACKET_BLOCK = 6
+
+
+def packets_per_interface(capture):
     """Return how many packets a pcapng file has by interface, as Wireshark would."""
     names, counts, offset = [], Counter(), 0
     while offset < len(capture):
         kind, size = struct.unpack_from("=II", capture, offset)
         assert struct.unpack_from("=I", capture, offset + size - 4) == (size,)
-        if kind == 1:
+        if kind == INTERFACE_DESCRIPTION_BLOCK:
             (length,) = struct.unpack_from("=H", capture, offset + 18)
             names.append(capture[offset + 20 : offset + 20 + length].decode())
-        elif kind == 6:
+        elif kind == ENHANCED_PACKET_BLOCK:
             counts[names[struct.unpack_from("=I", capture, offset + 8)[0]]] += 1
         offset += size
     return counts
@@ -134,8 +138,8 @@ def test_a_power_cut_drops_unsent_data(loses_power, arrives):
     """The operating system of a killed process still sends what it has written; a machine without power does not."""
     with (
         Packets(["n1", "n2"], [80], Network(), seed=1) as network,
-        started(network, "n1", TWO_CONNECTIONS) as receiver,
-        started(network, "n2", SENDER_OF_TWO) as sender,
+        run_in_namespace(network, "n1", TWO_CONNECTIONS) as receiver,
+        run_in_namespace(network, "n2", SENDER_OF_TWO) as sender,
     ):
         assert receiver.stdout.readline() == "b'a'\n"
         if loses_power:
@@ -146,21 +150,21 @@ def test_a_power_cut_drops_unsent_data(loses_power, arrives):
 
 
 @contextmanager
-def started(network, node, program):
+def run_in_namespace(network, node, program):
     """Run a program in a node's namespace, with n1's address as its argument. On n1, wait until it listens."""
     words = [network.places["n1", 80].outside.partition(":")[0], *network.namespaces[node]]
     with subprocess.Popen(
         [sys.executable, "-c", ENTER + program, *words], stdin=PIPE, stdout=PIPE, text=True
     ) as process:
-        while node == "n1" and not _listens(process.pid):
-            time.sleep(0.01)
+        if node == "n1":
+            wait_until(lambda: _listens(process.pid))
         yield process
 
 
 @pytest.mark.usefixtures("mark")
 def test_a_reset_breaks_a_connection_on_both_sides_and_refuses_new_ones():
-    with Packets(["n1", "n2"], [80], Network(), seed=1) as network, started(network, "n1", SERVER) as server:
-        with started(network, "n2", CLIENT) as client:
+    with Packets(["n1", "n2"], [80], Network(), seed=1) as network, run_in_namespace(network, "n1", SERVER) as server:
+        with run_in_namespace(network, "n2", CLIENT) as client:
             assert server.stdout.readline() == "b'a'\n"
             network.add_effect(Effect(lambda source, *_: source == "n2", reset=True))
             assert client.communicate("go\n", timeout=HANGS)[0].split() == ["reset", "refused"]
@@ -180,13 +184,9 @@ def test_nothing_is_left_when_an_ordinary_user_kills_chaosctl(mark, tmp_path):
     words = ["run", STORE, "--set", "system.service.network=packets", "--results", tmp_path]
     words = [*AS_ORDINARY_USER, sys.executable, "-m", "chaosctl", *words]
     chaosctl = subprocess.Popen(words, stdout=subprocess.DEVNULL)  # unshare becomes chaosctl.
-    deadline = time.monotonic() + HANGS
-    while sum("kvd.py --listen" in line for line in marked(mark)) < 3 and time.monotonic() < deadline:
-        time.sleep(0.05)
+    wait_until(lambda: sum("kvd.py --listen" in line for line in marked(mark)) >= 3)
     assert any("linux.switch" in line for line in marked(mark))
     assert len([*tmp_path.rglob("nodes/*/data")]) == 3
     os.kill(chaosctl.pid, signal.SIGKILL)
     chaosctl.wait()
-    while (left := [*tmp_path.rglob("nodes/*/data")]) and time.monotonic() < deadline:
-        time.sleep(0.05)
-    assert not left  # A real service may have written hundreds of MB.
+    wait_until(lambda: not list(tmp_path.rglob("nodes/*/data")))  # A real service may have written hundreds of MB.

@@ -1,22 +1,26 @@
-"""Which processes belong to a node, while they come and go."""
+"""Finding and signalling the descendants of a process."""
 
+import signal
 import subprocess
 
 from chaosctl.linux.process_tree import descendants, is_waiting, signal_tree
+from tests.conftest import HANGS
+from tests.waiting import wait_until
 
-BUSY = "for round in $(seq 300); do (/bin/true & /bin/true & wait) & /bin/true; wait; done"
+SHORT_LIVED_CHILDREN = "for round in $(seq 300); do (/bin/true & /bin/true & wait) & /bin/true; wait; done"
 
 
-def test_a_tree_is_read_while_its_processes_end():
-    with subprocess.Popen(["sh", "-c", BUSY]) as shell:
+def test_reading_a_tree_tolerates_exiting_processes():
+    with subprocess.Popen(["sh", "-c", SHORT_LIVED_CHILDREN]) as shell:
         while shell.poll() is None:
             descendants(shell.pid)
             is_waiting(shell.pid)
 
 
 def test_a_signal_reaches_every_descendant():
-    with subprocess.Popen(["sh", "-c", "(sleep 1000 & sleep 1000 & wait) & wait"]) as shell:
-        while len(descendants(shell.pid)) < 3:
-            pass
-        signal_tree(shell.pid, 9)
-        assert shell.wait() == -9
+    script = "(sleep 1000 & sleep 1000 & wait) & wait"
+    with subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE) as shell:
+        wait_until(lambda: len(descendants(shell.pid)) >= 3)
+        signal_tree(shell.pid, signal.SIGKILL)
+        shell.communicate(timeout=HANGS)  # A surviving descendant would keep stdout open.
+        assert shell.returncode == -signal.SIGKILL

@@ -1,4 +1,4 @@
-"""Services on real processes: the bug of the example is found, mistakes are errors, and no process is left."""
+"""HTTP services on real processes: bugs fail, configuration errors are reported, and no process is left."""
 
 import json
 import shutil
@@ -18,10 +18,10 @@ from tests.runtimes.leftovers import MARK, left_after
 EXAMPLES = Path(__file__).parents[2] / "examples"
 KVD = EXAMPLES / "kvd"
 
-AVOIDS_CHAOSCTL = """
+BYPASSES_PROXY = """
 import os, pathlib, sys, time
 program, listen, data = sys.argv[1:]
-known = pathlib.Path(data).parents[1] / "known"  # Each node writes there where it listens, and reads of the others.
+known = pathlib.Path(data).parents[1] / "known"  # Nodes exchange their real addresses through this folder.
 known.mkdir(exist_ok=True)
 (known / listen).touch()
 while len(others := [path.name for path in known.iterdir() if path.name != listen]) < 2:
@@ -30,10 +30,10 @@ options = ["--listen", listen, "--peers", ",".join(others), "--data", data, "--m
 os.execvp("python3", ["python3", program, *options])
 """
 
-IN_CI = (
+SHORT_RUN = (
     "duration=4s",
     "workload.rate=25",
-    "workload.clients=3",  # With patient clients, and only three, a slow machine is not overloaded.
+    "workload.clients=3",  # Few clients and a long timeout, so that a slow machine keeps up.
     "workload.max_clients=3",
     "workload.timeout=5s",
     'faults=[{ kind = "partition", shape = "isolate", target = "n1", at = "500ms", duration = "3s" }]',
@@ -66,8 +66,10 @@ def run_example(tmp_path, monkeypatch):
         pytest.param("majority", "pass", marks=pytest.mark.conformance),
     ],
 )
-def test_the_store_loses_writes_behind_a_partition_and_its_option_prevents_it(run_example, name, valid):
-    assert run_example(f"kvd/{name}.toml", *(() if IS_FULL else IN_CI)).verdict.checks["linearizable"].valid == valid
+def test_only_majority_writes_survive_a_partition(run_example, name, valid):
+    assert (
+        run_example(f"kvd/{name}.toml", *(() if IS_FULL else SHORT_RUN)).verdict.checks["linearizable"].valid == valid
+    )
 
 
 @pytest.mark.thorough
@@ -80,7 +82,7 @@ def test_the_store_loses_writes_behind_a_partition_and_its_option_prevents_it(ru
     ],
 )
 def test_two_primaries_fail_the_checks(run_example, name, failed):
-    checks = run_example(f"failover/{name}.toml", *(() if IS_FULL else IN_CI)).verdict.checks
+    checks = run_example(f"failover/{name}.toml", *(() if IS_FULL else SHORT_RUN)).verdict.checks
     found = {name for name, check in checks.items() if check.valid == "fail"}
     assert found <= failed
     assert bool(found) == bool(failed)
@@ -98,18 +100,18 @@ def test_a_crashed_service_comes_back_with_its_data(run_example):
 @pytest.mark.thorough
 def test_bypassing_the_proxy_makes_the_verdict_unknown(run_example, tmp_path):
     program = tmp_path / "avoids.py"
-    program.write_text(AVOIDS_CHAOSCTL)
+    program.write_text(BYPASSES_PROXY)
     words = [program, KVD / "kvd.py", "{listen:8080}", "{data}"]
     start = f"system.service.start={json.dumps(['python3', *map(str, words)])}"
-    cut = '[{ kind = "partition", shape = "isolate", target = "n1", at = "1s", duration = "1s" }]'
-    verdict = run_example("kvd/majority.toml", start, "duration=3s", f"faults={cut}").verdict
+    partition = '[{ kind = "partition", shape = "isolate", target = "n1", at = "1s", duration = "1s" }]'
+    verdict = run_example("kvd/majority.toml", start, "duration=3s", f"faults={partition}").verdict
     assert verdict.verdict == "unknown"
     assert any("past all faults. Let nodes tell others the address of {self}" in why for why in verdict.reasons)
 
 
 @pytest.fixture
 def running_store(tmp_path):
-    """Start a node of the store that chaosctl knows nothing of; returns its address."""
+    """Start the store outside chaosctl, and yield its URL."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
     words = [sys.executable, KVD / "kvd.py", "--listen", address, "--peers", address, "--data", tmp_path]
@@ -118,7 +120,7 @@ def running_store(tmp_path):
         process.kill()
 
 
-def test_a_store_that_already_runs_passes_again_and_again(tmp_path, running_store):
+def test_an_external_store_can_be_tested_repeatedly(tmp_path, running_store):
     file = tmp_path / "running.toml"
     file.write_text(
         f"""name = "running"
@@ -220,11 +222,13 @@ def test_a_rolling_restart_drops_requests_unless_the_service_finishes_them(run_e
 
 
 def test_a_service_that_ignores_sigterm_serves_until_it_is_killed(run_example, tmp_path):
-    (tmp_path / "store.py").write_text(f"import signal; signal.signal(15, signal.SIG_IGN){WRAPPING_STORE}")
+    (tmp_path / "store.py").write_text(f"import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN){WRAPPING_STORE}")
     (tmp_path / "store.toml").write_text(WRAPPING_FILE)
     crash = 'kind = "crash", target = "n1", at = "10ms", restart_after = "10ms", signal = "TERM", kill_after = "1s"'
     recording = run_example(tmp_path / "store.toml", f"faults=[{{ {crash} }}]").recording
     killed, restarted = [event for event in recording.events if event.event in ("killed", "started")][1:]
     assert (killed.event, restarted.event) == ("killed", "started")
-    assert killed.time >= 1e9
-    assert any(row.type == "ok" and 1e8 < row.time < killed.time for row in recording.operations)
+    kill_after_ns = 1e9
+    well_after_sigterm_ns = kill_after_ns / 10
+    assert killed.time >= kill_after_ns
+    assert any(row.type == "ok" and well_after_sigterm_ns < row.time < killed.time for row in recording.operations)

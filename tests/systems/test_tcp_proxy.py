@@ -1,4 +1,4 @@
-"""The TCP proxy behaves as a direct connection does, and a fault does what it says for as long as it says."""
+"""The TCP proxy is transparent without faults, and applies each fault only while it is active."""
 
 import os
 import socket
@@ -14,6 +14,7 @@ from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.linux.namespaces import why_not
 from chaosctl.linux.tcp_proxy import HOST, MAX_GUESSES, TcpProxy
 from chaosctl.network.network import Effect, Network
+from tests.conftest import HANGS
 
 pytestmark = pytest.mark.trio
 
@@ -39,7 +40,7 @@ async def until(condition):
 async def cluster():
     """Yield three nodes. This process connects as n1, and listens as n2."""
     network, clock, reports = Network(NetworkModel(), {}, Random(1)), Clock(), []
-    with TcpProxy(["n1", "n2", "n3"], [80]) as proxy, trio.fail_after(60):
+    with TcpProxy(["n1", "n2", "n3"], [80]) as proxy, trio.fail_after(HANGS):
         place = proxy.places["n2", 80]
         (listener,) = await trio.open_tcp_listeners(place.number, host=HOST)
         async with listener, trio.open_nursery() as nursery:
@@ -69,7 +70,7 @@ def end(raw, how):
 
 
 async def receive(stream, size=float("inf")):
-    """Return so many bytes, or all of them and how they ended."""
+    """Read `size` bytes, or to the end. Return the data and the state: "open", "closed" or "reset"."""
     data = b""
     try:
         while len(data) < size:
@@ -95,7 +96,8 @@ async def conversation(nodes, address, random):
     for _ in range(2):
         for _ in range(random.randrange(4)):
             os.write(writer.socket.fileno(), random.randbytes(random.randint(1, 2000)))
-        end(writer.socket, how := random.choice(endings))
+        how = random.choice(endings)
+        end(writer.socket, how)
         reader = reader or await nodes.accept()
         seen.append(await receive(reader))
         if how != "half-close":
@@ -127,7 +129,8 @@ async def test_the_last_answer_arrives_before_the_reset():
 
 async def test_a_delay_does_not_grow_on_a_busy_connection():
     async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client, await nodes.accept() as server:
-        nodes.network.add_effect(delay := Effect(lambda *_: True, delay=lambda _: 1000))
+        delay = Effect(lambda *_: True, delay=lambda _: 1000)
+        nodes.network.add_effect(delay)
         for count in range(1, 101):
             await client.send_all(b".")
             await until(lambda count=count: delay.touched == count)
@@ -139,7 +142,8 @@ async def test_a_delay_does_not_grow_on_a_busy_connection():
 async def test_a_bandwidth_limit_holds_until_its_fault_ends_and_no_longer():
     async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client, await nodes.accept() as server:
         began = trio.current_time()
-        nodes.network.add_effect(limit := Effect(lambda *_: True, bandwidth=100))
+        limit = Effect(lambda *_: True, bandwidth=100)
+        nodes.network.add_effect(limit)
         await client.send_all(bytes(30_000))  # Five minutes at this rate.
         await client.send_eof()
         early, _ = await receive(server, 20)
@@ -150,7 +154,8 @@ async def test_a_bandwidth_limit_holds_until_its_fault_ends_and_no_longer():
 
 async def test_an_unidentified_sender_is_partitioned_and_reported():
     async with cluster() as nodes:
-        nodes.network.add_effect(partition := Effect(lambda source, *_: source == "n1", cut=True))
+        partition = Effect(lambda source, *_: source == "n1", cut=True)
+        nodes.network.add_effect(partition)
         for _ in range(MAX_GUESSES + 1):
             with connect(nodes.place.outside) as client:
                 client.sendall(b"gossip")
@@ -166,7 +171,8 @@ async def test_an_unidentified_sender_is_partitioned_and_reported():
 async def test_a_power_cut_drops_data_that_waits_behind_a_partition(loses_power, seen):
     """A killed process is another matter: its operating system still sends what it has written."""
     async with cluster() as nodes, stream_of(connect(nodes.place.outside)) as client, await nodes.accept() as server:
-        nodes.network.add_effect(partition := Effect(lambda *_: True, cut=True))
+        partition = Effect(lambda *_: True, cut=True)
+        nodes.network.add_effect(partition)
         await client.send_all(b"written")
         await client.aclose()
         if loses_power:
