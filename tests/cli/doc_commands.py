@@ -3,7 +3,7 @@
 A command is a line indented by four spaces, a `$` line in a `console` block, a `run:` or `script:` in a YAML block, or
 at least three words in backticks. It must exit with 0 unless a comment says `# exits with 2`.
 
-`make conformance` runs the commands as written. CI runs the faster versions that `shorter` returns.
+`make conformance` runs the commands as written. CI runs the faster versions that `fast_version` returns.
 """
 
 import re
@@ -39,7 +39,7 @@ NOT_RUN = {
 
 
 @dataclass(frozen=True)
-class Shown:
+class DocCommand:
     """A command as a page shows it."""
 
     text: str
@@ -51,41 +51,41 @@ class Shown:
         return shlex.split(self.text)
 
 
-def commands(page: Path) -> list[Shown]:
+def commands(page: Path) -> list[DocCommand]:
     """Return the commands of a page, in its order."""
     return list(_commands(page.read_text(encoding="utf-8")))
 
 
-def _commands(text: str) -> Iterator[Shown]:
+def _commands(text: str) -> Iterator[DocCommand]:
     fence: str | None = None
     block: list[str] = []
     for line in text.splitlines():
         if line.startswith("```"):
             if fence == "yaml":
-                yield from map(Shown, scripts(parsed("\n".join(block))))
+                yield from map(DocCommand, scripts(parse_yaml("\n".join(block))))
             fence, block = (line[3:].strip(), []) if fence is None else (None, [])
         elif fence == "console" and line.startswith("$ "):
-            yield _shown(line[2:])
+            yield _parse_command(line[2:])
         elif fence is not None:
             block.append(line)
         elif INDENTED.match(line):
-            yield _shown(line.strip())
+            yield _parse_command(line.strip())
         else:
-            yield from inline(line)
+            yield from inline_commands(line)
 
 
-def inline(prose: str) -> list[Shown]:
+def inline_commands(prose: str) -> list[DocCommand]:
     """Return the commands in backticks, which may span lines."""
-    return [Shown(" ".join(text.split())) for text in INLINE.findall(prose)]
+    return [DocCommand(" ".join(text.split())) for text in INLINE.findall(prose)]
 
 
-def _shown(line: str) -> Shown:
+def _parse_command(line: str) -> DocCommand:
     command, _, comment = line.partition(" # ")
     expected = re.search(r"exits with (\d+)", comment)
-    return Shown(command.strip(), int(expected[1]) if expected else 0)
+    return DocCommand(command.strip(), int(expected[1]) if expected else 0)
 
 
-def parsed(text: str) -> Any:
+def parse_yaml(text: str) -> Any:
     import yaml  # noqa: PLC0415 - only the tests of one page need it.
 
     return yaml.safe_load(text)
@@ -94,7 +94,8 @@ def parsed(text: str) -> Any:
 def yaml_blocks(page: Path) -> list[Any]:
     """Parse the YAML blocks of a page."""
     return [
-        parsed(block) for block in re.findall(r"^```yaml\n(.*?)^```", page.read_text("utf-8"), re.DOTALL | re.MULTILINE)
+        parse_yaml(block)
+        for block in re.findall(r"^```yaml\n(.*?)^```", page.read_text("utf-8"), re.DOTALL | re.MULTILINE)
     ]
 
 
@@ -112,19 +113,19 @@ def scripts(node: object) -> Iterator[str]:
                 yield from scripts(value)
 
 
-def expanded(text: str, folder: Path) -> list[str]:
+def shell_split(text: str, folder: Path) -> list[str]:
     """Split a command as bash does in `folder`, expanding globs, braces and quotes."""
     command = ["bash", "-c", f"printf '%s\\0' {text}"]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout.split("\0")[:-1]
 
 
-def shorter(words: list[str]) -> list[str]:
+def fast_version(words: list[str]) -> list[str]:
     """Return what CI runs in place of a chaosctl command that takes long or needs real time."""
     name, *rest = words
     if name == "run" and "--simulate" not in rest:
-        is_simulated = not any(_has(word, "command = ", SERVICE) for word in rest)
+        is_simulated = not any(_experiment_contains(word, "command = ", SERVICE) for word in rest)
         return [name, "--simulate", *rest] if is_simulated else ["validate", *rest]
-    if name == "compare" and _has(rest[0], SERVICE):  # Several runs of servers: minutes.
+    if name == "compare" and _experiment_contains(rest[0], SERVICE):  # Several runs of servers: minutes.
         return ["validate", *("--set" if word == "--vary" else word.partition(",")[0] for word in rest)]
     if name == "test":
         return [name, "--print", *rest]
@@ -145,7 +146,7 @@ def shorter(words: list[str]) -> list[str]:
 SERVICE = "[system.service]"
 
 
-def _has(word: str, *parts: str) -> bool:
+def _experiment_contains(word: str, *parts: str) -> bool:
     """Return whether a word of a command names an experiment whose text has any of these parts."""
     text = "" if word.startswith("-") else find(word).read_text(encoding="utf-8")
     return any(part in text for part in parts)

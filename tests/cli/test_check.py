@@ -9,7 +9,10 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
 
-STALE = """{:process 0 :type :invoke :f :write :value 1}
+PASS, FAIL, BAD_INPUT, UNKNOWN = 0, 1, 2, 4
+"""The documented exit codes."""
+
+STALE_READ = """{:process 0 :type :invoke :f :write :value 1}
 {:process 0 :type :ok :f :write :value 1}
 {:process 1 :type :invoke :f :read :value nil}
 {:process 1 :type :ok :f :read :value nil}
@@ -18,27 +21,27 @@ STALE = """{:process 0 :type :invoke :f :write :value 1}
 
 @pytest.fixture
 def check(tmp_path):
-    """Run `chaosctl check` on a text as a history."""
+    """Run `chaosctl check` on a history, and return the exit code and the output."""
 
     def run(text, *options):
         path = tmp_path / "history.edn"
         path.write_text(text)
-        done = CliRunner().invoke(app, ["check", str(path), *options])
-        if isinstance(done.exception, BadInput):
-            return 2, str(done.exception)
-        return done.exit_code, done.output
+        result = CliRunner().invoke(app, ["check", str(path), *options])
+        if isinstance(result.exception, BadInput):
+            return BAD_INPUT, str(result.exception)
+        return result.exit_code, result.output
 
     return run
 
 
 def test_nonlinearizable_history_fails_with_evidence(check):
-    code, output = check(STALE)
-    assert code == 1
+    code, output = check(STALE_READ)
+    assert code == FAIL
     assert output.startswith("FAIL    linearizable: process 1 read null, but 1 was already written.")
     assert "process 0    write 1                  leaves 1" in output
 
 
-def history(*calls):
+def edn_history(*calls):
     """Return calls (f, value, outcome) as EDN, one after the other, each of another process."""
     return "".join(
         f"{{:process {process} :type :{kind} :f :{f} :value {value}}}\n"
@@ -59,7 +62,7 @@ def history(*calls):
     ],
 )
 def test_anomalies_have_their_textbook_names(check, txns, right, wrong):
-    _, output = check(history(*(("txn", f"[{txn}]", "ok") for txn in txns)), "--check", "serializable")
+    _, output = check(edn_history(*(("txn", f"[{txn}]", "ok") for txn in txns)), "--check", "serializable")
     assert right in output
     assert wrong not in output
 
@@ -67,40 +70,41 @@ def test_anomalies_have_their_textbook_names(check, txns, right, wrong):
 @pytest.mark.parametrize(("outcome", "message"), [("ok", "lost element 2"), ("info", "Dirty read")])
 def test_only_acknowledged_elements_count_as_lost(check, outcome, message):
     calls = [("add", 1, "ok"), ("add", 2, outcome), ("read", "[1 2]", "ok"), ("read", "[1]", "ok")]
-    code, output = check(history(*calls), "--check", "set-full")
-    assert code == 1
+    code, output = check(edn_history(*calls), "--check", "set-full")
+    assert code == FAIL
     assert message in " ".join(output.split())
 
 
 def test_linearizable_history_passes(check):
-    assert check(STALE.replace(":value nil", ":value 1"))[0] == 0
+    assert check(STALE_READ.replace(":value nil", ":value 1"))[0] == PASS
 
 
 def test_register_can_have_an_initial_value(check):
     read = "{:process 0 :type :invoke :f :read}\n{:process 0 :type :ok :f :read :value 0}\n"
     code, output = check(read)
-    assert (code, "If it existed before the test, use --initial." in output) == (1, True)
-    assert check(read, "--initial", "0")[0] == 0
+    assert code == FAIL
+    assert "If it existed before the test, use --initial." in output
+    assert check(read, "--initial", "0")[0] == PASS
 
 
 def test_history_without_ok_is_unknown(check):
-    code, output = check(STALE.replace(":ok", ":info"))
-    assert (code, output.split()[0]) == (4, "UNKNOWN")
+    code, output = check(STALE_READ.replace(":ok", ":info"))
+    assert (code, output.split()[0]) == (UNKNOWN, "UNKNOWN")
 
 
 def test_svg_shows_the_counterexample(check, tmp_path):
-    assert check(STALE, "--svg", str(tmp_path / "why.svg"))[0] == 1
+    assert check(STALE_READ, "--svg", str(tmp_path / "why.svg"))[0] == FAIL
     assert (tmp_path / "why.svg").read_text().startswith("<svg ")
 
 
 def test_no_svg_without_a_counterexample(check, tmp_path):
-    code, output = check(STALE.replace(":value nil", ":value 1"), "--svg", str(tmp_path / "why.svg"))
-    assert (code, (tmp_path / "why.svg").exists()) == (0, False)
+    code, output = check(STALE_READ.replace(":value nil", ":value 1"), "--svg", str(tmp_path / "why.svg"))
+    assert (code, (tmp_path / "why.svg").exists()) == (PASS, False)
     assert "not written" in output
 
 
 def test_json_contains_the_counterexample(check):
-    document = json.loads(check(STALE, "--json")[1])
+    document = json.loads(check(STALE_READ, "--json")[1])
     assert document["model"] == "register"
     contradiction = document["checks"]["linearizable"]["contradiction"]
     assert (contradiction["stuck"], contradiction["until"]) == (2, 3)
@@ -108,7 +112,7 @@ def test_json_contains_the_counterexample(check):
 
 
 @pytest.mark.parametrize(
-    ("options", "what"),
+    ("options", "message"),
     [
         (("--model", "quue"), 'unknown model "quue". Did you mean "queue"?'),
         (("--model", "queue"), "model queue does not support read, write"),
@@ -116,22 +120,22 @@ def test_json_contains_the_counterexample(check):
         (("--initial", "{"), "--initial: invalid JSON"),
     ],
 )
-def test_unsuitable_options_are_rejected(check, options, what):
-    code, output = check(STALE, *options)
-    assert code == 2
-    assert what in output
+def test_unsuitable_options_are_rejected(check, options, message):
+    code, output = check(STALE_READ, *options)
+    assert code == BAD_INPUT
+    assert message in output
 
 
 def test_unknown_operations_suggest_a_model(check):
-    code, output = check(STALE.replace(":write", ":transfer"))
-    assert code == 2
+    code, output = check(STALE_READ.replace(":write", ":transfer"))
+    assert code == BAD_INPUT
     assert "Model bank needs transfer {from, to, amount} and read {account: balance}." in output
-    code, output = check(STALE.replace(":write", ":increase"))
-    assert code == 2
+    code, output = check(STALE_READ.replace(":write", ":increase"))
+    assert code == BAD_INPUT
     assert "no model has the operations increase, read. Nearest: " in output
 
 
-def history_of(*rows):
+def json_history(*rows):
     """Build a sequential history from rows such as `0 read null = 1`: process, operation, argument, result."""
     lines = []
     for row in rows:
@@ -143,9 +147,6 @@ def history_of(*rows):
         for kind, shown in (("invoke", value), (outcome, answer or value)):
             lines.append(f'{{"process":{process},"type":"{kind}","f":"{f}","value":{shown}}}')
     return "\n".join(lines)
-
-
-PASS, FAIL, WRONG, UNKNOWN = 0, 1, 2, 4
 
 
 @pytest.mark.parametrize(
@@ -168,7 +169,7 @@ PASS, FAIL, WRONG, UNKNOWN = 0, 1, 2, 4
         (["0 add 1", "1 read null = 8"], ["--initial", "7"], PASS),
         (["0 add 1", "1 read null = [1]"], [], PASS),
         (["0 add 1", "1 read null = [0,1]"], ["--initial", "[0]"], PASS),
-        (["0 add 1", "1 read null = [0,1]"], ["--initial", "7"], WRONG),
+        (["0 add 1", "1 read null = [0,1]"], ["--initial", "7"], BAD_INPUT),
         (["0 enqueue 1", "1 dequeue null = 5", "1 dequeue null = 1"], ["--initial", "[5]"], PASS),
         (["0 enqueue 1", "0 enqueue 2", "1 dequeue null = 1", "1 dequeue null = fail"], [], FAIL),
         (["0 enqueue [1,5]", "1 dequeue [2,null] = fail", "1 dequeue [1,null] = [1,5]"], [], PASS),
@@ -182,37 +183,37 @@ PASS, FAIL, WRONG, UNKNOWN = 0, 1, 2, 4
     ],
 )
 def test_values_are_compared_exactly(check, rows, options, code):
-    assert check(history_of(*rows), *options)[0] == code
+    assert check(json_history(*rows), *options)[0] == code
 
 
-FULL, SUMS = ["--check", "set-full"], ["--check", "counter-sums"]
+SET_FULL, COUNTER_SUMS = ["--check", "set-full"], ["--check", "counter-sums"]
 BANK = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"b","amount":5}']
 
 
 @pytest.mark.parametrize(
     ("rows", "options", "code"),
     [
-        (["0 add 1", "1 add 2", "0 read null = [1,2]"], FULL, PASS),
-        (["0 add 1", "1 add 2", "0 read null = [1]"], FULL, FAIL),
-        (["0 add 1", "0 read null = [1]", "1 add 2"], FULL, UNKNOWN),
-        (["0 add 1", "0 add 1 = info", "1 read null = []"], FULL, FAIL),
-        (["0 add 1", "1 add 2", "0 read null = 3"], SUMS, PASS),
-        (["0 add 1", "1 add 2", "0 read null = 2"], SUMS, FAIL),
-        (["0 read null = 0", "1 add 2"], SUMS, UNKNOWN),
-        (["0 add 1", "0 read null = [0,1]"], [*FULL, "--initial", "[0]"], PASS),
-        (["0 add 1", "0 read null = [0,1]", "0 read null = [1]"], [*FULL, "--initial", "[0]"], PASS),
-        (["0 add 1", "0 read null = 8"], [*SUMS, "--initial", "7"], PASS),
+        (["0 add 1", "1 add 2", "0 read null = [1,2]"], SET_FULL, PASS),
+        (["0 add 1", "1 add 2", "0 read null = [1]"], SET_FULL, FAIL),
+        (["0 add 1", "0 read null = [1]", "1 add 2"], SET_FULL, UNKNOWN),
+        (["0 add 1", "0 add 1 = info", "1 read null = []"], SET_FULL, FAIL),
+        (["0 add 1", "1 add 2", "0 read null = 3"], COUNTER_SUMS, PASS),
+        (["0 add 1", "1 add 2", "0 read null = 2"], COUNTER_SUMS, FAIL),
+        (["0 read null = 0", "1 add 2"], COUNTER_SUMS, UNKNOWN),
+        (["0 add 1", "0 read null = [0,1]"], [*SET_FULL, "--initial", "[0]"], PASS),
+        (["0 add 1", "0 read null = [0,1]", "0 read null = [1]"], [*SET_FULL, "--initial", "[0]"], PASS),
+        (["0 add 1", "0 read null = 8"], [*COUNTER_SUMS, "--initial", "7"], PASS),
         (["0 add 1", "0 read null = [1,1]"], [], FAIL),
-        (["0 write 1", "0 cas 5"], [], WRONG),
-        (["0 acquire null"], ["--initial", "5"], WRONG),
+        (["0 write 1", "0 cas 5"], [], BAD_INPUT),
+        (["0 acquire null"], ["--initial", "5"], BAD_INPUT),
         (["0 broadcast 1", "0 broadcast 2", "1 read null = [2]"], [], FAIL),
         (["0 generate null = 7", '1 generate null = "7"'], [], PASS),
         (["0 generate null = 7", "1 generate null = 7"], [], FAIL),
         (["0 generate null = 7"], [], UNKNOWN),
-        (["0 add [1,5]", "0 read [1,null] = [1,[5]]"], FULL, PASS),
-        (["0 add [1,5]", "0 add [2,6]", "0 read [1,null] = [1,[5]]", "0 read [2,null] = [2,[]]"], FULL, FAIL),
-        (["0 add [1,5]", "0 add [1,6]", "0 read [1,null] = [1,11]"], SUMS, PASS),
-        (["0 add [1,5]", "0 add [1,6]", "0 read [1,null] = [1,6]"], SUMS, FAIL),
+        (["0 add [1,5]", "0 read [1,null] = [1,[5]]"], SET_FULL, PASS),
+        (["0 add [1,5]", "0 add [2,6]", "0 read [1,null] = [1,[5]]", "0 read [2,null] = [2,[]]"], SET_FULL, FAIL),
+        (["0 add [1,5]", "0 add [1,6]", "0 read [1,null] = [1,11]"], COUNTER_SUMS, PASS),
+        (["0 add [1,5]", "0 add [1,6]", "0 read [1,null] = [1,6]"], COUNTER_SUMS, FAIL),
         (["0 write 1", "0 write 2", "1 read null = [1,2]"], [], PASS),  # Writes count as adds.
         (["0 write 1", "0 write 2", "1 read null = [2]"], [], FAIL),
         (["0 echo 1 = true"], [], FAIL),
@@ -232,10 +233,10 @@ BANK = ['1 read null = {"a":50,"b":50}', '0 transfer {"from":"a","to":"b","amoun
     ],
 )
 def test_pass_requires_a_comparison(check, rows, options, code):
-    assert check(history_of(*rows), *options)[0] == code
+    assert check(json_history(*rows), *options)[0] == code
 
 
-OWN, AGAIN = ["--model", "owner-aware-mutex"], ["--model", "reentrant-mutex"]
+OWNER_AWARE, REENTRANT = ["--model", "owner-aware-mutex"], ["--model", "reentrant-mutex"]
 HELD = '0 acquire 1 = {"client":"a","fence":2}'
 TAKEN = ["0 acquire null", "1 acquire null = fail"]
 
@@ -243,35 +244,38 @@ TAKEN = ["0 acquire null", "1 acquire null = fail"]
 @pytest.mark.parametrize(
     ("rows", "options", "code"),
     [
-        ([*TAKEN, "1 release null", "1 acquire null"], OWN, FAIL),
-        ([*TAKEN, "0 release null", "1 acquire null"], OWN, PASS),
-        ([*TAKEN, "0 acquire null", "0 release null", "0 release null", "1 acquire null"], OWN, FAIL),
-        ([*TAKEN, "0 acquire null", "0 release null", "0 release null", "1 acquire null"], AGAIN, PASS),
-        ([*TAKEN, "0 acquire null", "0 release null", "1 acquire null"], AGAIN, FAIL),
+        ([*TAKEN, "1 release null", "1 acquire null"], OWNER_AWARE, FAIL),
+        ([*TAKEN, "0 release null", "1 acquire null"], OWNER_AWARE, PASS),
+        ([*TAKEN, "0 acquire null", "0 release null", "0 release null", "1 acquire null"], OWNER_AWARE, FAIL),
+        ([*TAKEN, "0 acquire null", "0 release null", "0 release null", "1 acquire null"], REENTRANT, PASS),
+        ([*TAKEN, "0 acquire null", "0 release null", "1 acquire null"], REENTRANT, FAIL),
         ([HELD, '0 release 2 = {"client":"b"}'], [], FAIL),
         ([HELD, '0 release 2 = {"client":"a"}', '1 acquire 3 = {"client":"b","fence":2}'], [], FAIL),
     ],
 )
 def test_only_the_owner_of_a_lock_releases_it(check, rows, options, code):
-    assert check(history_of(*rows), *options)[0] == code
+    assert check(json_history(*rows), *options)[0] == code
 
 
 READ = '{} txn [["r","x",null],["r","y",null]] = [["r","x",{}],["r","y",{}]]'
-BOTH = ['0 txn [["w","x",1]]', '1 txn [["w","y",1]]']
+TWO_WRITES = ['0 txn [["w","x",1]]', '1 txn [["w","y",1]]']
 
 
 @pytest.mark.parametrize(
     ("rows", "code"),
     [
-        ([*BOTH, READ.format(0, 1, "null"), READ.format(1, "null", 1)], FAIL),
-        ([*BOTH, READ.format(0, 1, "null"), READ.format(1, 1, 1)], PASS),
-        ([*BOTH, READ.format(0, 1, 1), READ.format(1, 1, 1)], UNKNOWN),
+        ([*TWO_WRITES, READ.format(0, 1, "null"), READ.format(1, "null", 1)], FAIL),
+        ([*TWO_WRITES, READ.format(0, 1, "null"), READ.format(1, 1, 1)], PASS),
+        ([*TWO_WRITES, READ.format(0, 1, 1), READ.format(1, 1, 1)], UNKNOWN),
     ],
 )
 def test_long_fork_is_detected(check, rows, code):
-    assert check(history_of(*rows), "--check", "long-fork")[0] == code
-    assert "FAIL    strict-serializable" in check(history_of(*BOTH, READ.format(0, 1, "null")))[1]
-    assert check(history_of(*BOTH, READ.format(0, 1, 1)))[0] == PASS
+    assert check(json_history(*rows), "--check", "long-fork")[0] == code
+
+
+def test_register_transactions_default_to_strict_serializability(check):
+    assert "FAIL    strict-serializable" in check(json_history(*TWO_WRITES, READ.format(0, 1, "null")))[1]
+    assert check(json_history(*TWO_WRITES, READ.format(0, 1, 1)))[0] == PASS
 
 
 @pytest.mark.parametrize("level", ["serializable", "snapshot-isolation", "strict-serializable"])
@@ -279,38 +283,38 @@ def test_transactions_may_read_preexisting_values(check, level):
     write = '0 txn [["r","x",null],["w","x",6]] = [["r","x",5],["w","x",6]]'
     read = '1 txn [["r","x",null]] = [["r","x",{}]]'
     options = ["--model", "rw-register", "--check", level, "--initial", "5"]
-    assert check(history_of(write, read.format(6)), *options)[0] == PASS
-    assert check(history_of(write, read.format("null")), *options)[0] == FAIL
-    assert check(history_of(write, read.format(7)), *options)[0] == FAIL
+    assert check(json_history(write, read.format(6)), *options)[0] == PASS
+    assert check(json_history(write, read.format("null")), *options)[0] == FAIL
+    assert check(json_history(write, read.format(7)), *options)[0] == FAIL
     append = '0 txn [["append","x",1]]'
     options = ["--check", level, "--initial", '{"x": [0]}']
-    assert check(history_of(append, read.format([0, 1])), *options)[0] == PASS
-    assert check(history_of(append, read.format([1])), *options)[0] == FAIL
+    assert check(json_history(append, read.format([0, 1])), *options)[0] == PASS
+    assert check(json_history(append, read.format([1])), *options)[0] == FAIL
 
 
 def test_set_check_takes_over_if_linearizable_gives_up(check, monkeypatch):
     monkeypatch.setattr("chaosctl.checkers.linearizable.MAX_TOTAL_CONFIGURATIONS", 0)
-    code, output = check(history_of("0 add 1", "0 add 2", "1 read null = [1]"))
+    code, output = check(json_history("0 add 1", "0 add 2", "1 read null = [1]"))
     assert (code, output.split()[0]) == (FAIL, "UNKNOWN")
     assert "FAIL    set-full: 1 of 2 elements" in output
 
 
 def test_assumptions_are_reported(check):
-    output = check(history_of("0 write [1,2]", "0 read [1,null] = [1,2]"))[1]
+    output = check(json_history("0 write [1,2]", "0 read [1,null] = [1,2]"))[1]
     assert "Assumed: the model is register (change with --model);" in output
     assert "each value is [key, value] (change with --no-keyed)." in output
     write = '0 txn [["r","x",null],["w","x",6]] = [["r","x",5],["w","x",6]]'
-    code, output = check(history_of(write, '1 txn [["r","x",null]] = [["r","x",6]]'))
+    code, output = check(json_history(write, '1 txn [["r","x",null]] = [["r","x",6]]'))
     assert code == PASS
     assert "values that no client wrote existed at the start: x = 5 (change with --initial)" in output
 
 
 def test_history_options_are_rejected_for_runs(tmp_path):
-    done = CliRunner().invoke(app, ["check", str(tmp_path), "--model", "kv"])
-    assert isinstance(done.exception, BadInput)
+    result = CliRunner().invoke(app, ["check", str(tmp_path), "--model", "kv"])
+    assert isinstance(result.exception, BadInput)
 
 
-SKEW = """; two transactions that each miss what the other appends
+WRITE_SKEW = """; two transactions that each miss what the other appends
 {:process 0 :type :invoke :f :txn :value [[:r 1 nil] [:append 2 1]]}
 {:process 1 :type :invoke :f :txn :value [[:r 2 nil] [:append 1 1]]}
 {:process 0 :type :ok :f :txn :value [[:r 1 nil] [:append 2 1]]}
@@ -319,28 +323,28 @@ SKEW = """; two transactions that each miss what the other appends
 
 
 def test_list_append_uses_the_requested_isolation(check):
-    code, output = check(SKEW, "--model", "list-append", "--check", "snapshot-isolation")
-    assert (code, output.split()[:2]) == (0, ["PASS", "snapshot-isolation:"])
-    code, output = check(SKEW, "--check", "serializable")
-    assert code == 1
+    code, output = check(WRITE_SKEW, "--model", "list-append", "--check", "snapshot-isolation")
+    assert (code, output.split()[:2]) == (PASS, ["PASS", "snapshot-isolation:"])
+    code, output = check(WRITE_SKEW, "--check", "serializable")
+    assert code == FAIL
     assert output.startswith("FAIL    serializable: G2-item: write skew")
     assert "T1 < T2 (rw): T1 read key 2 as [], without the 1 that T2 appended" in output
 
 
 def test_list_append_defaults_to_the_strongest_isolation(check):
-    assert check(SKEW)[1].startswith("FAIL    strict-serializable: G2-item")
+    assert check(WRITE_SKEW)[1].startswith("FAIL    strict-serializable: G2-item")
 
 
 def test_cycle_appears_in_svg_and_json(check, tmp_path):
-    code, output = check(SKEW, "--check", "serializable", "--json", "--svg", str(tmp_path / "why.svg"))
-    assert code == 1
+    code, output = check(WRITE_SKEW, "--check", "serializable", "--json", "--svg", str(tmp_path / "why.svg"))
+    assert code == FAIL
     cycle = json.loads(output)["checks"]["serializable"]["cycle"]
     assert (cycle["name"], [step["kind"] for step in cycle["steps"]]) == ("G2-item", ["rw", "rw"])
     assert "and back: rw: T2 read key 1 as []" in (tmp_path / "why.svg").read_text()
 
 
 @pytest.mark.parametrize(
-    ("options", "what"),
+    ("options", "message"),
     [
         (["--model", "rw-register"], 'Did you mean "list-append"?'),
         (["--check", "serialisable"], 'Did you mean "serializable"?'),
@@ -350,10 +354,10 @@ def test_cycle_appears_in_svg_and_json(check, tmp_path):
         (["--model", "register", "--check", "serializable"], "Did you mean"),
     ],
 )
-def test_unsuitable_transaction_options_get_a_hint(check, options, what):
-    code, output = check(SKEW, *options)
-    assert code == 2
-    assert what in output
+def test_unsuitable_transaction_options_get_a_hint(check, options, message):
+    code, output = check(WRITE_SKEW, *options)
+    assert code == BAD_INPUT
+    assert message in output
 
 
 def test_unreadable_file_does_not_hide_other_verdicts(tmp_path):
@@ -363,16 +367,16 @@ def test_unreadable_file_does_not_hide_other_verdicts(tmp_path):
         '{:type :invoke :f :poll :process 1 :value {"k1" 0}}\n{:type :ok :f :poll :process 1 :value {"k1" [[0 7]]}}\n'
     )
     bad.write_text("{:type :invoke\n")
-    done = CliRunner().invoke(app, ["check", str(bad), str(good)])
-    assert "PASS    kafka" in done.stdout
-    assert isinstance(done.exception, BadInput)
-    assert str(done.exception).startswith(f"{bad}:1:1: not EDN")
+    result = CliRunner().invoke(app, ["check", str(bad), str(good)])
+    assert "PASS    kafka" in result.stdout
+    assert isinstance(result.exception, BadInput)
+    assert str(result.exception).startswith(f"{bad}:1:1: not EDN")
 
 
 def test_memory_does_not_grow_with_the_number_of_files(tmp_path):
     files = [tmp_path / f"{number}.json" for number in range(6)]
     for file in files:
-        file.write_text(history_of(*(f"{number % 5} write {number}" for number in range(400)), "0 read null = 399"))
+        file.write_text(json_history(*(f"{number % 5} write {number}" for number in range(400)), "0 read null = 399"))
 
     def check(*names):
         assert CliRunner().invoke(app, ["check", *map(str, names)]).exit_code == PASS
@@ -380,9 +384,9 @@ def test_memory_does_not_grow_with_the_number_of_files(tmp_path):
     def peak(*names):
         tracemalloc.start()
         check(*names)
-        most = tracemalloc.get_traced_memory()[1]
+        peak_bytes = tracemalloc.get_traced_memory()[1]
         tracemalloc.stop()
-        return most
+        return peak_bytes
 
     check(files[0])  # Imports count once.
     assert peak(*files) < 2 * peak(files[0])

@@ -35,6 +35,6 @@ def test_junit_covers_exactly_the_last_command(command):
 
 def test_check_prints_json_for_unreadable_inputs(command):
     Path("torn.edn").write_text("{:process")
-    done = command("check --json torn.edn missing.edn no-run")
-    assert done.exception.exit_code == 2
-    assert [json.loads(line)["file"] for line in done.stdout.splitlines()] == ["torn.edn", "missing.edn", "no-run"]
+    result = command("check --json torn.edn missing.edn no-run")
+    assert result.exception.exit_code == 2
+    assert [json.loads(line)["file"] for line in result.stdout.splitlines()] == ["torn.edn", "missing.edn", "no-run"]

@@ -16,7 +16,7 @@ from chaosctl.cli.app import app
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load, load_file
 from chaosctl.search.variants import variants
-from tests.cli.doc_commands import NOT_RUN, commands, expanded, inline, shorter, yaml_blocks
+from tests.cli.doc_commands import NOT_RUN, commands, fast_version, inline_commands, shell_split, yaml_blocks
 from tests.conftest import IS_FULL
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "docs"))
@@ -28,13 +28,13 @@ import write_tables
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 PAGES = sorted(DOCS.glob("*.md"))
-SHOWN = [ROOT / "README.md", *PAGES]
+ALL_PAGES = [ROOT / "README.md", *PAGES]
 NEEDS_SERVERS = ("message-transaction/redis-", "postgresql")
-OUTPUTS = [each for page in SHOWN for each in write_tables.shown(page)]
+OUTPUTS = [each for page in ALL_PAGES for each in write_tables.shown(page)]
 STALE = "python docs/write_tables.py brings the page up to date"
 
 
-@pytest.mark.parametrize("page", SHOWN, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", ALL_PAGES, ids=lambda page: page.name)
 def test_links_resolve(page):
     links = re.findall(r"\]\(([^)#]+)\)", page.read_text("utf-8"))
     assert [link for link in links if "://" not in link and not (page.parent / link).exists()] == []
@@ -74,11 +74,8 @@ def test_tables_match_their_commands(table):
     """`make conformance` compares the values too, which takes minutes."""
     if IS_FULL:
         assert list(table.written) == table.today(), STALE
-    with (
-        get_command(app)
-        .get_command(None, "compare")
-        .make_context("compare", write_tables.arguments(table.command)[1:]) as run
-    ):
+    compare = get_command(app).get_command(None, "compare")
+    with compare.make_context("compare", write_tables.arguments(table.command)[1:]) as run:
         columns = variants(run.params["experiments"], [], run.params["vary"] or [])
     header, _, _, *rows = ([cell.strip() for cell in line.strip("|").split("|")] for line in table.written)
     assert header == ["", *(", ".join(column.label) for column in columns)], STALE
@@ -100,38 +97,37 @@ def scratch(tmp_path, monkeypatch):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("page", SHOWN, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", ALL_PAGES, ids=lambda page: page.name)
 def test_commands_exit_as_documented(page, scratch):
     """In the page's order and in one folder, as a reader would; CI shortens what takes long (doc_commands.py).
 
     Commands of tables have a test of their own.
     """
-    left_out = {*NOT_RUN, *(each.command for each in OUTPUTS if each.rows)}
+    skipped = {*NOT_RUN, *(each.command for each in OUTPUTS if each.rows)}
     wrong = []
     for shown in dict.fromkeys(commands(page)):
-        if shown.text in left_out or any(word in shown.text for word in NEEDS_SERVERS):
+        if shown.text in skipped or any(word in shown.text for word in NEEDS_SERVERS):
             continue
-        program, *words = expanded(shown.text, scratch)
+        program, *words = shell_split(shown.text, scratch)
         if program == "cp":
             subprocess.run([program, *words], check=True)
             continue
         assert program == "chaosctl", f"{shown.text}: run it here, or give the reason in NOT_RUN"
-        run = words if IS_FULL else shorter(words)
-        done = CliRunner().invoke(app, run)
-        expected = (
-            0 if run[0] == "validate" or "--print" in run else shown.code
-        )  # `shorter` only checks the experiment.
-        if done.exit_code != expected:
-            wrong.append(f"{shown.text}: {done.exit_code}, not {shown.code}\n{done.output}")
+        run = words if IS_FULL else fast_version(words)
+        result = CliRunner().invoke(app, run)
+        only_validates = run[0] == "validate" or "--print" in run
+        expected = 0 if only_validates else shown.code
+        if result.exit_code != expected:
+            wrong.append(f"{shown.text}: {result.exit_code}, not {shown.code}\n{result.output}")
     assert wrong == []
 
 
 def test_no_exemption_is_unused():
-    assert set(NOT_RUN) <= {shown.text for page in SHOWN for shown in commands(page)}
+    assert set(NOT_RUN) <= {shown.text for page in ALL_PAGES for shown in commands(page)}
 
 
 def test_the_experiment_of_the_readme_is_the_built_in_one():
-    text, service = re.findall(r"```toml\n(.*?)```", SHOWN[0].read_text("utf-8"), re.DOTALL)
+    text, service = re.findall(r"```toml\n(.*?)```", ALL_PAGES[0].read_text("utf-8"), re.DOTALL)
     assert service == (ROOT / "examples" / "kvd" / "kvd.toml").read_text("utf-8")
     built_in = load_file(library.find("raft-election/leader-crash"), catalogue())
     assert load(text, catalogue()) == built_in.model_copy(update={"description": "", "highlight": []})
@@ -164,12 +160,12 @@ def test_gitlab_job_finds_its_junit_file(scratch):
 def test_commands_in_descriptions_are_valid():
     """`make conformance` runs them, with one seed; CI sees that their options and files exist."""
     files = {name: load_file(library.find(name), catalogue()).description for name in library.names()}
-    shown = {" ".join(each.words) for description in files.values() for each in inline(description)}
+    shown = {" ".join(each.words) for description in files.values() for each in inline_commands(description)}
     assert len(shown) > 15
     for text in sorted(shown):
-        command, *words = expanded(text, ROOT)[1:]
+        command, *words = shell_split(text, ROOT)[1:]
         if IS_FULL:
-            assert CliRunner().invoke(app, shorter([command, *words])).exit_code in {0, 1}, text
+            assert CliRunner().invoke(app, fast_version([command, *words])).exit_code in {0, 1}, text
         known = {
             option for parameter in get_command(app).get_command(None, command).params for option in parameter.opts
         }
@@ -181,11 +177,11 @@ def test_commands_in_descriptions_are_valid():
 @pytest.mark.processes
 def test_the_demo_shows_the_loss_and_its_prevention_on_one_page():
     program = ROOT / "examples" / "split-brain" / "demo.py"
-    done = subprocess.run([sys.executable, program], check=True, capture_output=True, text=True)
-    assert "acknowledged writes were lost" in done.stdout
-    assert "acknowledged nothing and refused" in done.stdout
-    assert "None of these was lost" in done.stdout
-    assert len(done.stdout.splitlines()) <= 20
+    result = subprocess.run([sys.executable, program], check=True, capture_output=True, text=True)
+    assert "acknowledged writes were lost" in result.stdout
+    assert "acknowledged nothing and refused" in result.stdout
+    assert "None of these was lost" in result.stdout
+    assert len(result.stdout.splitlines()) <= 20
 
 
 def test_the_reference_is_up_to_date():

@@ -40,7 +40,7 @@ duration = "500ms"
 
 
 @pytest.fixture
-def saved(tmp_path, monkeypatch):
+def register(tmp_path, monkeypatch):
     """Save an example as a module of its own, and register what it defines."""
     monkeypatch.syspath_prepend(tmp_path)
 
@@ -54,8 +54,8 @@ def saved(tmp_path, monkeypatch):
     catalogue.cache_clear()
 
 
-def test_message_fault_example(saved, simulate):
-    saved(CORRUPT, FAULTS, "corrupt", "Corrupt")
+def test_message_fault_example(register, simulate):
+    register(CORRUPT, FAULTS, "corrupt", "Corrupt")
     assert "Field of the message, such as `value`." in CliRunner().invoke(app, ["list", "faults", "corrupt"]).stdout
     run = simulate(SINGLE_FAULT.format(kind="corrupt", more='field = "value"'))
     assert run.violated == {"linearizable"}, run.why
@@ -63,11 +63,11 @@ def test_message_fault_example(saved, simulate):
     assert simulate(text).verdict == "unknown", "a fault that changed nothing proves nothing"
 
 
-def test_node_fault_metric_and_workload_examples(saved, simulate):
-    saved(OVERLOAD, FAULTS, "overload", "Overload")
-    saved(METRIC, METRICS, "busiest-node", "BusiestNode")
-    saved(WORKLOAD, WORKLOADS, "own-keys", "OwnKeys")
-    saved(SUPPORTS_OWN_KEYS, PATTERNS, "quorum-register", "PATTERN")
+def test_node_fault_metric_and_workload_examples(register, simulate):
+    register(OVERLOAD, FAULTS, "overload", "Overload")
+    register(METRIC, METRICS, "busiest-node", "BusiestNode")
+    register(WORKLOAD, WORKLOADS, "own-keys", "OwnKeys")
+    register(SUPPORTS_OWN_KEYS, PATTERNS, "quorum-register", "PATTERN")
     run = simulate(SINGLE_FAULT.format(kind="overload", more=""))
     assert run.verdict == "pass", run.why
     assert [row.touched for row in run.finished.recording.faults if row.kind == "overload"] == [0, 1]
@@ -75,9 +75,9 @@ def test_node_fault_metric_and_workload_examples(saved, simulate):
     assert run.metric("busiest-node") == pytest.approx(1 / 3, abs=0.1)
 
 
-def test_pattern_example_passes_and_its_broken_variant_fails(saved, simulate):
-    saved(PATTERN, PATTERNS, "ids", "IDS")
-    saved(CHECK, CHECKS, "ids-grow", "IdsGrow")
+def test_pattern_example_passes_and_its_broken_variant_fails(register, simulate):
+    register(PATTERN, PATTERNS, "ids", "IDS")
+    register(CHECK, CHECKS, "ids-grow", "IdsGrow")
     broken = simulate(EXPERIMENT.replace('["unique-ids"]', '["unique-ids", "ids-grow"]'))
     assert broken.as_expected, broken.why
     correct = simulate(

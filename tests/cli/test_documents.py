@@ -13,26 +13,26 @@ from tests.conftest import ASK
 
 SCHEMA = json.loads((Path(__file__).parents[2] / "docs" / "commands.schema.json").read_text(encoding="utf-8"))
 REPORTS = {"run", "report", "test"}
-"""Commands whose document is a run's, in report.schema.json; `check` has that of a run, and its own of a history."""
+"""Commands that print a run's report, which report.schema.json describes."""
 
-PRINTS_NONE = {"node"}
+WITHOUT_JSON = {"node"}
 """It speaks Maelstrom's protocol on stdout."""
 
 
 @pytest.fixture
-def printed(tmp_path, monkeypatch):
-    """Return a function that carries out a command on a small experiment and returns the last object it printed."""
+def run_json(tmp_path, monkeypatch):
+    """Return a function that runs a command on a small experiment and returns the last object it printed."""
     monkeypatch.chdir(tmp_path)
     Path("ask.toml").write_text(ASK)
 
-    def carried_out(*words):
-        done = CliRunner().invoke(app, list(words))
-        return json.loads(done.stdout.splitlines()[-1])
+    def invoke(*words):
+        result = CliRunner().invoke(app, list(words))
+        return json.loads(result.stdout.splitlines()[-1])
 
-    return carried_out
+    return invoke
 
 
-def wrong_in(name, document):
+def schema_errors(name, document):
     validator = jsonschema.Draft202012Validator({"$ref": f"#/$defs/{name}", "$defs": SCHEMA["$defs"]})
     return [f"{list(error.path)}: {error.message}" for error in validator.iter_errors(document)]
 
@@ -50,38 +50,38 @@ def wrong_in(name, document):
         ("validate", "validate nothing-is-called-so.toml --json"),
     ],
 )
-def test_output_matches_the_schema(name, words, printed):
-    assert wrong_in(name, printed(*words.split())) == []
+def test_output_matches_the_schema(name, words, run_json):
+    assert schema_errors(name, run_json(*words.split())) == []
 
 
-def test_replay_shrink_and_check_match_the_schema(printed):
-    printed("run", "--simulate", "paxos/as-the-notes-say", "--json")
+def test_replay_shrink_and_check_match_the_schema(run_json):
+    run_json("run", "--simulate", "paxos/as-the-notes-say", "--json")
     run = "paxos-as-the-notes-say"
-    assert wrong_in("replay", printed("replay", run, "--json")) == []
-    assert wrong_in("shrink", printed("shrink", run, "--json")) == []
+    assert schema_errors("replay", run_json("replay", run, "--json")) == []
+    assert schema_errors("shrink", run_json("shrink", run, "--json")) == []
     Path("h.edn").write_text(
         "{:process 0, :type :invoke, :f :write, :value 1}\n{:process 0, :type :ok, :f :write, :value 1}\n"
     )
-    assert wrong_in("check", printed("check", "h.edn", "--json")) == []
+    assert schema_errors("check", run_json("check", "h.edn", "--json")) == []
 
 
-def test_baseline_comparison_matches_the_schema(printed):
+def test_baseline_comparison_matches_the_schema(run_json):
     CliRunner().invoke(app, ["report", "--save-baseline", "ask.toml"])
     file = Path("ask.baseline.json")
     content = json.loads(file.read_text())
     content["metrics"]["latency-p50/all"] = [value / 2 for value in content["metrics"]["latency-p50/all"]]
     file.write_text(json.dumps(content))
-    document = printed("run", "--simulate", "ask.toml", "--baseline", "--json")
+    document = run_json("run", "--simulate", "ask.toml", "--baseline", "--json")
     assert document["baseline"]["worse"] == 1
-    assert wrong_in("baseline", document) == []
+    assert schema_errors("baseline", document) == []
 
 
 def test_schema_rejects_invalid_documents():
     right = {"schema": 1, "file": "x.toml"}
-    assert wrong_in("new", right) == []
-    assert wrong_in("new", right | {"more": 1})
-    assert wrong_in("new", {"schema": 2, "file": "x.toml"})
+    assert schema_errors("new", right) == []
+    assert schema_errors("new", right | {"more": 1})
+    assert schema_errors("new", {"schema": 2, "file": "x.toml"})
 
 
 def test_every_command_has_a_schema_or_prints_a_report():
-    assert set(COMMANDS) - REPORTS - PRINTS_NONE <= set(SCHEMA["$defs"])
+    assert set(COMMANDS) - REPORTS - WITHOUT_JSON <= set(SCHEMA["$defs"])

@@ -38,12 +38,12 @@ def run_pytest(tmp_path):
 
 def test_each_seed_is_a_test_with_a_command_to_repeat_it(run_pytest, tmp_path):
     files = {"passes.toml": PASSES, "fails.toml": FAILS, "own.toml": COMMAND, "pyproject.toml": "[project]\n"}
-    done = run_pytest(files, "--chaos", "--chaos-seeds", "2", "-rs", ".")
-    assert "4 failed, 2 passed" in done.stdout
-    assert f"to repeat: chaosctl run --simulate --seed 1 {tmp_path}/fails.toml" in done.stdout
-    assert "latency-p50" in done.stdout
-    assert "no such file: x.py" in done.stdout
-    assert "Traceback" not in done.stdout
+    result = run_pytest(files, "--chaos", "--chaos-seeds", "2", "-rs", ".")
+    assert "4 failed, 2 passed" in result.stdout
+    assert f"to repeat: chaosctl run --simulate --seed 1 {tmp_path}/fails.toml" in result.stdout
+    assert "latency-p50" in result.stdout
+    assert "no such file: x.py" in result.stdout
+    assert "Traceback" not in result.stdout
 
 
 WRONG_ECHO = """
@@ -56,16 +56,16 @@ for message in map(json.loads, sys.stdin):
 
 def test_buggy_program_fails_and_its_results_are_not_collected(run_pytest):
     own = 'grace = "0s"\n' + COMMAND + 'rate = 20\ntimeout = "30s"\n[expect]\nchecks = ["echo"]\n'
-    done = run_pytest({"own.toml": own, "x.py": WRONG_ECHO}, "--chaos")
-    assert done.returncode == 1
-    assert "fail, expected pass" in done.stdout
+    result = run_pytest({"own.toml": own, "x.py": WRONG_ECHO}, "--chaos")
+    assert result.returncode == 1
+    assert "fail, expected pass" in result.stdout
     assert "1 test collected" in run_pytest({}, "--chaos", "--collect-only").stdout
 
 
 def test_invalid_file_is_a_collection_error(run_pytest):
-    done = run_pytest({"wrong.toml": PASSES.replace('"paxos"', '"paxoss"')}, "--chaos", "wrong.toml")
-    assert done.returncode == 2
-    assert 'Did you mean "paxos"' in done.stdout
+    result = run_pytest({"wrong.toml": PASSES.replace('"paxos"', '"paxoss"')}, "--chaos", "wrong.toml")
+    assert result.returncode == 2
+    assert 'Did you mean "paxos"' in result.stdout
 
 
 def test_without_the_option_nothing_is_collected(run_pytest):

@@ -42,7 +42,8 @@ def test_a_majority_loses_nothing_and_equal_halves_stop():
 
 def test_the_timeout_is_most_of_every_election():
     rows = table("takeover/{")
-    assert all(0.2 - 0.02 <= time < 0.3 for time in rows["time until the next leader"])
+    timeout_s, heartbeat_s = 0.2, 0.02
+    assert all(timeout_s - heartbeat_s <= time < 0.3 for time in rows["time until the next leader"])
     served = [80 * (1 - time) for time in rows["time until the next leader"]]  # Four nodes, for the rest of 1 s.
     assert rows["availability during the fault"] == pytest.approx(served, abs=5)
 
@@ -57,7 +58,8 @@ def test_a_hot_standby_saves_the_start_and_pays_for_every_task():
 
 
 def test_workers_help_until_the_leader_is_the_limit():
-    limits = [min(workers / 0.02, 1 / 0.002) for workers in (2, 4, 16, 32)]
+    worker_s_per_task, leader_s_per_task = 0.02, 0.002
+    limits = [min(workers / worker_s_per_task, 1 / leader_s_per_task) for workers in (2, 4, 16, 32)]
     assert table("leader-workers/bottleneck")["operations per second"] == pytest.approx(limits, rel=0.03)
 
 

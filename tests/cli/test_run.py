@@ -20,63 +20,66 @@ COLOUR = re.compile(r"\x1b\[(?:\d+;)*(?:3[0-7]|9[0-7])(?:;\d+)*m")
 
 @pytest.fixture
 def program(tmp_path):
-    """The whole program, in an empty folder."""
+    """The chaosctl CLI, in an empty folder."""
     return Program(tmp_path)
 
 
 @pytest.mark.parametrize(
-    ("habit", "code", "headline"),
+    ("behaviour", "code", "headline"),
     [("", 0, "PASS"), ("wrong", 1, "FAIL"), ("wrong-reply", 4, "UNKNOWN")],
 )
-def test_exit_code_and_first_line_report_the_verdict(program, habit, code, headline):
-    done = program.run("run", program.write(experiment(habit)))
-    assert (done.returncode, done.stderr) == (code, "")
-    assert headline in done.stdout.splitlines()[0]
+def test_exit_code_and_first_line_report_the_verdict(program, behaviour, code, headline):
+    result = program.run("run", program.write(experiment(behaviour)))
+    assert (result.returncode, result.stderr) == (code, "")
+    assert headline in result.stdout.splitlines()[0]
 
 
 def test_expected_failure_exits_0(program):
     text = experiment("wrong").replace("[expect]", '[expect]\nverdict = "fail"\nviolates = ["echo"]')
-    done = program.run("run", "--quiet", program.write(text))
-    assert (done.returncode, done.stderr) == (0, "")
-    assert re.fullmatch(r"\S+ FAIL +wrong +\(as expected, exit code 0\)\n", done.stdout)
+    result = program.run("run", "--quiet", program.write(text))
+    assert (result.returncode, result.stderr) == (0, "")
+    assert re.fullmatch(r"\S+ FAIL +wrong +\(as expected, exit code 0\)\n", result.stdout)
 
 
 def test_invalid_file_exits_2_before_anything_starts(program):
     file = program.write(experiment("").replace('kind = "echo"', 'kind = "ecko"'))
-    done = program.run("run", file)
-    assert (done.returncode, done.stdout) == (2, "")
-    assert re.match(r'it\.toml:\d+:\d+: workload\.kind: .*"ecko".*"echo"', done.stderr)
+    result = program.run("run", file)
+    assert (result.returncode, result.stdout) == (2, "")
+    assert re.match(r'it\.toml:\d+:\d+: workload\.kind: .*"ecko".*"echo"', result.stderr)
     assert not (program.folder / "results").exists()
 
 
 def test_failed_start_exits_3_with_the_nodes_stderr(program):
-    done = program.run("run", program.write(experiment("die-at-init")))
-    assert (done.returncode, done.stdout) == (3, "")
-    assert "did not start: n1, n2 ended before answering init (exit status 7)\n" in done.stderr
-    assert "on fire" in done.stderr
-    assert "Traceback" not in done.stderr
+    result = program.run("run", program.write(experiment("die-at-init")))
+    assert (result.returncode, result.stdout) == (3, "")
+    assert "did not start: n1, n2 ended before answering init (exit status 7)\n" in result.stderr
+    assert "on fire" in result.stderr
+    assert "Traceback" not in result.stderr
     assert program.run("report").returncode == 0
 
 
 def test_missing_program_exits_3(program):
-    done = program.run("run", program.write(experiment("", command=["./no-such-node"])))
-    assert done.returncode == 3
-    assert "no such program: ./no-such-node" in done.stderr
+    result = program.run("run", program.write(experiment("", command=["./no-such-node"])))
+    assert result.returncode == 3
+    assert "no such program: ./no-such-node" in result.stderr
 
 
 def test_non_executable_program_is_an_input_error(program):
     (program.folder / "node.sh").write_text("#!/bin/sh\n")
-    done = program.run("run", program.write(experiment("", command=["./node.sh"])))
-    assert done.returncode == 2
-    assert "chmod +x" in done.stderr
+    result = program.run("run", program.write(experiment("", command=["./node.sh"])))
+    assert result.returncode == 2
+    assert "chmod +x" in result.stderr
 
 
 @pytest.mark.thorough
 def test_all_experiments_run_and_the_worst_verdict_counts(program):
-    files = [program.write(experiment(habit), f"{habit}.toml") for habit in ("die-at-init", "wrong", "wrong-reply")]
-    done = program.run("run", "--quiet", *files)
-    assert done.returncode == 3
-    assert re.findall("FAIL|UNKNOWN", done.stdout) == ["FAIL", "UNKNOWN"]
+    files = [
+        program.write(experiment(behaviour), f"{behaviour}.toml")
+        for behaviour in ("die-at-init", "wrong", "wrong-reply")
+    ]
+    result = program.run("run", "--quiet", *files)
+    assert result.returncode == 3
+    assert re.findall("FAIL|UNKNOWN", result.stdout) == ["FAIL", "UNKNOWN"]
 
 
 @pytest.mark.thorough
@@ -95,22 +98,22 @@ def test_json_agrees_across_commands(program):
 @pytest.mark.thorough
 def test_piped_output_is_plain(program):
     for columns in ("60", "100"):
-        done = program.run("run", program.write(experiment("wrong")), COLUMNS=columns, TERM="xterm-256color")
-        assert done.stderr == ""
-        assert "\x1b" not in done.stdout
-        texts = [line for line in done.stdout.splitlines() if "chaosctl report" not in line]  # Commands stay whole.
+        result = program.run("run", program.write(experiment("wrong")), COLUMNS=columns, TERM="xterm-256color")
+        assert result.stderr == ""
+        assert "\x1b" not in result.stdout
+        texts = [line for line in result.stdout.splitlines() if "chaosctl report" not in line]  # Commands stay whole.
         assert max(map(len, texts)) <= int(columns)
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("option", ["--json", "--quiet", "--simulate"])
 def test_closed_pipe_keeps_the_exit_code(program, option):
-    what = "raft-election/leader-crash" if option == "--simulate" else program.write(experiment(""))
-    process = program.start("run", option, what)
+    file = "raft-election/leader-crash" if option == "--simulate" else program.write(experiment(""))
+    process = program.start("run", option, file)
     process.stdout.close()
-    errors_in = process.stderr.read()
+    stderr = process.stderr.read()
     process.stderr.close()
-    assert (process.wait(timeout=HANGS), errors_in) == (0, "")
+    assert (process.wait(timeout=HANGS), stderr) == (0, "")
 
 
 @pytest.mark.thorough
@@ -142,37 +145,39 @@ def test_command_paths_are_relative_to_the_experiment(program):
 
 def on_terminal(program, *arguments, **environment):
     """Return what `chaosctl ARGUMENTS` shows on a terminal."""
-    ours, theirs = pty.openpty()
+    controller, terminal = pty.openpty()
     process = subprocess.Popen(
         [sys.executable, "-m", "chaosctl", *arguments],
         cwd=program.folder,
         env={key: value for key, value in os.environ.items() if key != "NO_COLOR"} | {"TERM": "xterm"} | environment,
-        stdin=theirs,
-        stdout=theirs,
-        stderr=theirs,
+        stdin=terminal,
+        stdout=terminal,
+        stderr=terminal,
     )
-    os.close(theirs)
+    os.close(terminal)
     shown = b""
     try:
-        while chunk := os.read(ours, 1 << 16):
+        while chunk := os.read(controller, 1 << 16):
             shown += chunk
     except OSError:  # Linux: the other end is closed.
         pass
-    os.close(ours)
+    os.close(controller)
     process.wait(timeout=HANGS)
     return shown.decode("utf-8", "replace")
 
 
 def test_a_script_without_an_interpreter_names_the_one_to_use(program):
     (program.folder / "node.py").write_text("pass")
-    done = program.run("run", program.write(experiment("", command=["./node.py"])))
-    assert (done.returncode, "Put python3 before it" in done.stderr) == (2, True)
+    result = program.run("run", program.write(experiment("", command=["./node.py"])))
+    assert result.returncode == 2
+    assert "Put python3 before it" in result.stderr
 
 
 def test_a_misspelt_script_gets_the_nearest_file(program):
     (program.folder / "node.py").write_text("pass")
-    done = program.run("run", program.write(experiment("", command=["python3", "nod.py"])))
-    assert (done.returncode, "Did you mean node.py?" in done.stderr) == (2, True)
+    result = program.run("run", program.write(experiment("", command=["python3", "nod.py"])))
+    assert result.returncode == 2
+    assert "Did you mean node.py?" in result.stderr
 
 
 def test_github_shows_an_input_error_at_its_line(program, monkeypatch):
@@ -180,7 +185,7 @@ def test_github_shows_an_input_error_at_its_line(program, monkeypatch):
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(summary))
     (program.folder / "wrong.toml").write_text('name = "x"\ndurration = "1s"\n')
-    done = program.run("run", "wrong.toml")
-    assert done.returncode == 2
-    assert "::error file=wrong.toml,line=2,title=chaosctl::" in done.stderr
+    result = program.run("run", "wrong.toml")
+    assert result.returncode == 2
+    assert "::error file=wrong.toml,line=2,title=chaosctl::" in result.stderr
     assert "durration" in summary.read_text("utf-8")

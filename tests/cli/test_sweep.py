@@ -6,7 +6,6 @@ import pty
 import signal
 import subprocess
 import sys
-import time
 
 import pytest
 from typer.testing import CliRunner
@@ -14,6 +13,7 @@ from typer.testing import CliRunner
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
 from tests.conftest import EXPERIMENTS, HANGS
+from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
@@ -34,18 +34,18 @@ def test_interrupted_sweep_reports_cleans_up_and_resumes(tmp_path):
         start_new_session=True,
     )
     log = tmp_path / "results" / "paxos-lossy" / "sweep" / "seeds.jsonl"
-    await_lines(log, 5)
+    wait_until(lambda: log.exists() and log.read_bytes().count(b"\n") >= 5)
     os.killpg(process.pid, signal.SIGINT)
     out, err = process.communicate(timeout=HANGS)
     first = json.loads(out)
     assert (process.returncode, err) == (130, "")
     assert first["is_interrupted"]
     assert first["seeds"] >= 4
-    assert is_left_alone(process.pid)
-    again = json.loads(run("--seeds", str(first["seeds"] + 3), "--json", cwd=tmp_path).stdout)
-    assert again["earlier"] + 3 >= again["seeds"] - 3
-    assert again["earlier"] > 0
-    assert not again["is_interrupted"]
+    wait_until(lambda: not processes_in(process.pid))  # The fork server exits a moment later.
+    resumed = json.loads(run("--seeds", str(first["seeds"] + 3), "--json", cwd=tmp_path).stdout)
+    assert resumed["earlier"] + 3 >= resumed["seeds"] - 3
+    assert resumed["earlier"] > 0
+    assert not resumed["is_interrupted"]
 
 
 def test_output_starts_with_the_verdict(tmp_path):
@@ -58,12 +58,12 @@ def test_output_starts_with_the_verdict(tmp_path):
 
 
 def test_progress_needs_a_terminal(tmp_path):
-    ours, theirs = pty.openpty()
+    controller, terminal = pty.openpty()
     subprocess.run(
-        [*COMMAND, "--seeds", "12"], cwd=tmp_path, stderr=theirs, capture_output=False, timeout=HANGS, check=True
+        [*COMMAND, "--seeds", "12"], cwd=tmp_path, stderr=terminal, capture_output=False, timeout=HANGS, check=True
     )
-    os.close(theirs)
-    assert b"seeds/s" in os.read(ours, 10_000)
+    os.close(terminal)
+    assert b"seeds/s" in os.read(controller, 10_000)
 
 
 @pytest.mark.parametrize(
@@ -85,18 +85,5 @@ def test_determinism_check_reports_its_seed_count(tmp_path):
     assert json.loads(result.stdout) == {"schema": 1, "experiment": "paxos-lossy", "seeds": 2, "differ": []}
 
 
-def await_lines(path, count):
-    end = time.monotonic() + HANGS
-    while not path.exists() or path.read_bytes().count(b"\n") < count:
-        assert time.monotonic() < end, "the sweep gives no results"
-        time.sleep(0.05)
-
-
-def is_left_alone(group):
-    """Return whether a process group ends soon. The fork server needs a moment to notice our exit."""
-    end = time.monotonic() + HANGS
-    while time.monotonic() < end:
-        if not subprocess.run(["ps", "-o", "pid=", "-g", str(group)], capture_output=True, check=False).stdout:
-            return True
-        time.sleep(0.05)
-    return False
+def processes_in(group):
+    return subprocess.run(["ps", "-o", "pid=", "-g", str(group)], capture_output=True, check=False).stdout.split()

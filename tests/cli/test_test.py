@@ -23,23 +23,23 @@ ANSWERS = {
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
 
-def printed(*words):
-    """Return the experiment for these options, and its text."""
-    done = CliRunner().invoke(app, ["test", "--print", "--bin", "./node.py", *words])
-    assert done.exit_code == 0, done.output
-    return load(done.output, catalogue()), tomllib.loads(done.output)
+def experiment_for(*words):
+    """Return the experiment for these options, and its parsed TOML."""
+    result = CliRunner().invoke(app, ["test", "--print", "--bin", "./node.py", *words])
+    assert result.exit_code == 0, result.output
+    return load(result.output, catalogue()), tomllib.loads(result.output)
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_every_workload_gives_a_valid_experiment(workload):
-    experiment, _ = printed("-w", workload, "--nemesis", "partition,kill,pause")
+    experiment, _ = experiment_for("-w", workload, "--nemesis", "partition,kill,pause")
     assert experiment.expect.checks
     assert experiment.system.node_names() == ["n1", "n2", "n3", "n4", "n5"]
 
 
 def test_options_have_maelstroms_meaning():
     words = "-w broadcast --node-count 3 --concurrency 2n --time-limit 20 --rate 100 --latency 50ms --topology tree4"
-    _, table = printed(*words.split(), "--availability", "total", "--", "--fast")
+    _, table = experiment_for(*words.split(), "--availability", "total", "--", "--fast")
     assert table["system"] == {"command": ["./node.py", "--fast"], "nodes": ["n0", "n1", "n2"]}
     assert table["network"]["latency"] == {"distribution": "exponential", "mean": "50ms"}
     assert [rule["latency"]["mean"] for rule in table["network"]["links"]] == ["0s", "0s"]  # Clients are near.
@@ -51,14 +51,14 @@ def test_options_have_maelstroms_meaning():
 @pytest.mark.parametrize("workload", ["txn-list-append", "txn-rw-register"])
 def test_transaction_options_and_models_are_passed_on(workload):
     words = "--key-count 3 --max-txn-length 2 --max-writes-per-key 4 --consistency-models"
-    experiment, table = printed("-w", workload, *words.split(), "read-committed, snapshot-isolation")
+    experiment, table = experiment_for("-w", workload, *words.split(), "read-committed, snapshot-isolation")
     assert table["workload"]["options"] == {"keys": 3, "longest": 2, "writes_per_key": 4}
     assert experiment.expect.checks == ["read-committed", "snapshot-isolation"]
-    assert printed("-w", workload)[0].expect.checks == ["strict-serializable"]
+    assert experiment_for("-w", workload)[0].expect.checks == ["strict-serializable"]
 
 
 def test_each_fault_has_its_own_window():
-    _, table = printed("--nemesis", "partition,kill,pause", "--time-limit", "24")
+    _, table = experiment_for("--nemesis", "partition,kill,pause", "--time-limit", "24")
     windows = [(fault["at"], fault.get("duration")) for fault in table["faults"] if fault["kind"] != "crash"]
     length = {"random": ["2.1s", "2.6s"]}
     assert windows == [(at, length) for at in ("2s", "14s", "18s", "22s")]
@@ -68,7 +68,7 @@ def test_each_fault_has_its_own_window():
 @pytest.mark.parametrize("nemesis", ["partition", "kill", "pause", "kill,partition"])
 @pytest.mark.parametrize("more", ["--time-limit 10", "--time-limit 100", "--time-limit 33 --nemesis-interval 3"])
 def test_last_fault_lasts_until_the_final_reads(nemesis, more):
-    experiment, _ = printed("--nemesis", nemesis, *more.split())
+    experiment, _ = experiment_for("--nemesis", nemesis, *more.split())
     last = max(experiment.faults, key=lambda fault: fault.at.low)
     rounds = (experiment.duration - last.at.low) // last.every.low
     held = last.restart_after if last.kind == "crash" else last.duration
@@ -89,22 +89,22 @@ def test_last_fault_lasts_until_the_final_reads(nemesis, more):
     ],
 )
 def test_clients_retry_between_faults(words, timeout):
-    assert printed(*words.split())[1]["workload"]["timeout"] == timeout
+    assert experiment_for(*words.split())[1]["workload"]["timeout"] == timeout
 
 
 def test_default_load_has_conflicting_operations():
-    workload = printed("--node-count", "3")[1]["workload"]
+    workload = experiment_for("--node-count", "3")[1]["workload"]
     assert (workload["clients"], workload["rate"], workload["burst"]) == (6, 30.0, 3)
-    assert printed("--node-count", "3", "--rate", "5")[1]["workload"]["burst"] == 1
+    assert experiment_for("--node-count", "3", "--rate", "5")[1]["workload"]["burst"] == 1
 
 
 def test_kill_has_quick_restarts_and_a_long_outage():
-    experiment, _ = printed("--nemesis", "kill", "--time-limit", "20")
-    begins = [fault.at.low for fault in experiment.faults if (fault.name or "").startswith("all-killed")]
-    absences = [fault.restart_after for fault in experiment.faults if (fault.name or "").startswith("all-killed")]
-    assert begins == [5, 5.25, 5.75, 6.75, 7.75]
-    assert [absence.high for absence in absences] == [0.1, 0.1, 0.1, 0.1, 2.925]
-    assert absences[-1].low > 2.25
+    experiment, _ = experiment_for("--nemesis", "kill", "--time-limit", "20")
+    crashes = [fault for fault in experiment.faults if (fault.name or "").startswith("all-killed")]
+    downtimes = [crash.restart_after for crash in crashes]
+    assert [crash.at.low for crash in crashes] == [5, 5.25, 5.75, 6.75, 7.75]
+    assert [downtime.high for downtime in downtimes] == [0.1, 0.1, 0.1, 0.1, 2.925]
+    assert downtimes[-1].low > 2.25
 
 
 @pytest.mark.parametrize(
@@ -127,20 +127,20 @@ def test_kill_has_quick_restarts_and_a_long_outage():
     ],
 )
 def test_invalid_options_are_rejected(words, message):
-    done = CliRunner().invoke(app, ["test", "--bin", "./node.py", *words])
-    assert isinstance(done.exception, BadInput)
-    assert message in str(done.exception)
+    result = CliRunner().invoke(app, ["test", "--bin", "./node.py", *words])
+    assert isinstance(result.exception, BadInput)
+    assert message in str(result.exception)
 
 
 @pytest.mark.parametrize(("workload", "operation"), [("lin-kv", "cas"), ("kafka", "commit_offsets")])
 def test_without_disables_an_operation(workload, operation):
     def sent(*words):
-        experiment, _ = printed("-w", workload, *words)
+        experiment, _ = experiment_for("-w", workload, *words)
         clients, random, found = make_plan(experiment, 1, None, load_workload).workload, Random(1), set()
         for _ in range(200):
-            asked = clients.next(0, random)
-            found.add(asked.f)
-            clients.ended(asked, clients.outcome(asked, ANSWERS[workload]))
+            request = clients.next(0, random)
+            found.add(request.f)
+            clients.ended(request, clients.outcome(request, ANSWERS[workload]))
         return found
 
     assert sent() - sent("--without", operation) >= {operation}
@@ -148,48 +148,22 @@ def test_without_disables_an_operation(workload, operation):
 
 @pytest.mark.processes
 def test_broadcast_without_retries_fails_and_is_recorded(tmp_path):
-    words = [
-        "-w",
-        "broadcast",
-        "--node-count",
-        "3",
-        "--time-limit",
-        "2",
-        "--rate",
-        "100",
-        "--nemesis",
-        "partition",
-        "--seed",
-        "1",
-        "--json",
-    ]
+    words = "-w broadcast --node-count 3 --time-limit 2 --rate 100 --nemesis partition --seed 1 --json"
     node = str(EXAMPLES / "broadcast" / "once.py")
     settings = ["--settle", "500ms", "--bin", node, "--results", str(tmp_path)]
-    done = CliRunner().invoke(app, ["test", *words, *settings])
-    assert done.exit_code == 1
+    result = CliRunner().invoke(app, ["test", *words.split(), *settings])
+    assert result.exit_code == 1
     kept = (tmp_path / "test-broadcast" / "latest" / "experiment.toml").read_text()
     assert load(kept, catalogue()).system.command == [node]
 
 
-def test_a_test_is_repeated_until_it_fails(tmp_path):
-    words = [
-        "test",
-        "-w",
-        "echo",
-        "--bin",
-        "false",
-        "--time-limit",
-        "1",
-        "--rate",
-        "0",
-        "--log-stderr",
-        "--log-net-send",
-    ]
-    done = CliRunner().invoke(app, [*words, "--test-count", "3", "--results", str(tmp_path), "--seed", "5"])
-    assert done.exit_code != 0
+def test_test_count_stops_at_the_first_failure(tmp_path):
+    words = "test -w echo --bin false --time-limit 1 --rate 0 --log-stderr --log-net-send"
+    result = CliRunner().invoke(app, [*words.split(), "--test-count", "3", "--results", str(tmp_path), "--seed", "5"])
+    assert result.exit_code != 0
     assert [folder.name.rpartition("-")[2] for folder in tmp_path.glob("test-echo/2*")] == ["5"]
 
 
 def test_the_recovery_timeout_is_an_option():
-    experiment, _ = printed("-w", "echo", "--recovery-timeout", "90")
+    experiment, _ = experiment_for("-w", "echo", "--recovery-timeout", "90")
     assert experiment.recovery_timeout == 90

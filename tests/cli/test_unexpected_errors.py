@@ -12,13 +12,13 @@ import sys
 import pytest
 import trio
 
-from chaosctl import __main__ as way_in
+from chaosctl import __main__ as entry_point
 from chaosctl import cli
 from chaosctl.errors import BadInput, RunError, explained
 from chaosctl.node.messages import RUNNER
 from tests.conftest import ASK
 
-CRASHES = """from chaosctl.patterns.split_brain import Account
+PLANT_EXCEPTION = """from chaosctl.patterns.split_brain import Account
 
 
 async def take_over(account, term):
@@ -100,7 +100,7 @@ def test_error_in_the_error_handler_exits_3(monkeypatch, capsys):
 
     monkeypatch.setattr(cli, "main", main)
     with pytest.raises(SystemExit) as ended:
-        way_in.main()
+        entry_point.main()
     assert (ended.value.code, capsys.readouterr().err) == (3, "chaosctl had to stop: There is not enough memory.\n")
 
 
@@ -133,9 +133,11 @@ def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
     (tmp_path / "ask.toml").write_text(ASK)
     assert chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)[0] == 0
     (run,) = tmp_path.glob("ask/*Z-*")
-    (run / file).write_text("a = " * file.endswith("toml") + "[" * 2000 + "]" * 2000 + "\n")
-    reading = {"check", "replay"} if file in {"experiment.toml"} else {"report"}
-    for command in reading:
+    too_deep = "[" * 2000 + "]" * 2000 + "\n"
+    is_toml = file.endswith(".toml")
+    (run / file).write_text(f"a = {too_deep}" if is_toml else too_deep)
+    commands = {"check", "replay"} if is_toml else {"report"}
+    for command in commands:
         code, _, stderr = chaosctl(command, run)
         assert code == 2, command
         assert file in stderr
@@ -165,9 +167,9 @@ def test_open_file_limit_is_reported(files, nodes, tmp_path):
         resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
 
     command = [sys.executable, "-m", "chaosctl", "run", "ask.toml", "--set", f"system.nodes={nodes}", "--slowdown=1"]
-    done = subprocess.run(command, cwd=tmp_path, preexec_fn=limit, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout) == (3, "")
-    assert done.stderr.startswith(f"Too many open files: {files} are allowed.")
+    result = subprocess.run(command, cwd=tmp_path, preexec_fn=limit, capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stdout) == (3, "")
+    assert result.stderr.startswith(f"Too many open files: {files} are allowed.")
 
 
 def test_closed_pipe_keeps_the_exit_code(tmp_path):
@@ -175,30 +177,30 @@ def test_closed_pipe_keeps_the_exit_code(tmp_path):
     reader, writer = os.pipe()
     os.close(reader)
     command = [sys.executable, "-m", "chaosctl", "run", "--simulate", "ask.toml"]
-    done = subprocess.run(command, cwd=tmp_path, stdout=writer, stderr=subprocess.PIPE, text=True, check=False)
+    result = subprocess.run(command, cwd=tmp_path, stdout=writer, stderr=subprocess.PIPE, text=True, check=False)
     os.close(writer)
-    assert (done.returncode, done.stderr) == (1, "")
+    assert (result.returncode, result.stderr) == (1, "")
 
 
 @pytest.mark.processes
 @pytest.mark.parametrize("runtime", [["--simulate"], ["--slowdown=1"]], ids=["simulation", "processes"])
 def test_exception_in_a_pattern_is_reported_as_a_bug(runtime, tmp_path):
-    (tmp_path / "sitecustomize.py").write_text(CRASHES)  # Every Python process of the run imports it first.
+    (tmp_path / "sitecustomize.py").write_text(PLANT_EXCEPTION)  # Every Python process of the run imports it first.
     experiment = "split-brain/two-three-refuses"
     command = [sys.executable, "-m", "chaosctl", "run", *runtime, experiment]
     env = os.environ | {"PYTHONPATH": str(tmp_path), "COLUMNS": "1000"}
-    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
-    assert done.returncode == 4
-    reason = " ".join(done.stdout.split())
+    result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+    assert result.returncode == 4
+    reason = " ".join(result.stdout.split())
     assert re.search(r"A bug in chaosctl ended n\d .*: ZeroDivisionError: .* \(.*sitecustomize.py, line 5\)", reason)
 
 
 @pytest.mark.processes
 def test_exhausted_resource_in_a_node_is_not_a_bug(tmp_path):
-    crashes = CRASHES.replace("return term / 0", """raise RuntimeError("can't start new thread")""")
+    crashes = PLANT_EXCEPTION.replace("return term / 0", """raise RuntimeError("can't start new thread")""")
     (tmp_path / "sitecustomize.py").write_text(crashes)
     command = [sys.executable, "-m", "chaosctl", "run", "--slowdown=1", "split-brain/two-three-refuses"]
     env = os.environ | {"PYTHONPATH": str(tmp_path)}
-    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout) == (3, "")
-    assert re.match(r"n\d ended: Too many processes for this user\. Stop some", done.stderr)
+    result = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stdout) == (3, "")
+    assert re.match(r"n\d ended: Too many processes for this user\. Stop some", result.stderr)

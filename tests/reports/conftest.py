@@ -42,7 +42,7 @@ def store(tmp_path):
 
 @pytest.fixture(scope="session")
 def browser():
-    """Return a headless Chromium; the test is skipped where there is none, and fails where CI says there must be."""
+    """Return a headless Chromium. Skip the test if it is missing, unless CHAOSCTL_BROWSER is "required"."""
     from selenium import webdriver  # noqa: PLC0415 - half a second that only these tests need.
     from selenium.webdriver.chrome.service import Service  # noqa: PLC0415
 
@@ -57,6 +57,6 @@ def browser():
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
     for argument in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1200,900"):
         options.add_argument(argument)
-    started = webdriver.Chrome(options=options, service=Service(driver))
-    yield started
-    started.quit()
+    chrome = webdriver.Chrome(options=options, service=Service(driver))
+    yield chrome
+    chrome.quit()

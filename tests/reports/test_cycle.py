@@ -1,5 +1,6 @@
 """The drawing of a dependency cycle."""
 
+import json
 import xml.etree.ElementTree as ET
 
 import pytest
@@ -13,14 +14,14 @@ from tests.checkers.txn_stores import parse_history
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def drawn(recording, level="serializable"):
+def svg_of(recording, level="serializable"):
     picture = drawing_of(recording, judge_check(level, recording))
     assert picture is not None
     return ET.fromstring(picture)  # noqa: S314 - our own picture.
 
 
 def test_draws_boxes_and_labelled_edges():
-    tree = drawn(parse_history("0: x[] +y1 | 1: y[] +x1; 2: x[1] y[1]"))
+    tree = svg_of(parse_history("0: x[] +y1 | 1: y[] +x1; 2: x[1] y[1]"))
     texts = [text.text for text in tree.iter(f"{SVG}text")]
     assert texts[0].startswith("G2-item: write skew")
     assert texts[1] == 'T1  process 1: "y" = [], "x" += 1'
@@ -33,22 +34,24 @@ def test_draws_boxes_and_labelled_edges():
 )
 def test_every_anomaly_is_described_and_drawn(anomaly, level, story):
     recording = parse_history(story)
-    judgement = judge_check(level, recording)
-    assert judgement.cycle is not None
-    texts = [text.text for text in drawn(recording, level).iter(f"{SVG}text")]
+    result = judge_check(level, recording)
+    assert result.cycle is not None
+    texts = [text.text for text in svg_of(recording, level).iter(f"{SVG}text")]
     assert texts[0].startswith(f"{anomaly}: ")
     assert [text for text in texts[1:] if not text.startswith("T")] == texts[2::2]
-    assert len(texts) == 1 + 2 * len(judgement.cycle.steps)
+    assert len(texts) == 1 + 2 * len(result.cycle.steps)
 
 
 def test_keys_are_escaped(tmp_path):
     hostile = "</text><script>{0}{T1}"
-    row = '{"index":%d,"time":0,"process":%d,"type":"%s","f":"txn","value":[["r","%s",%s],["append","%s",%d]]}\n'
+    write_skew = [[["r", hostile, None], ["append", "b", 1]], [["r", "b", None], ["append", hostile, 1]]]
+    rows = [
+        {"index": index, "time": 0, "process": process, "type": kind, "f": "txn", "value": write_skew[process]}
+        for index, (process, kind) in enumerate([(0, "invoke"), (1, "invoke"), (0, "ok"), (1, "ok")])
+    ]
     path = tmp_path / "history.jsonl"
-    keys = (hostile, "b")
-    rows = [(0, 0, "invoke", 0), (1, 1, "invoke", 1), (2, 0, "ok", 0), (3, 1, "ok", 1)]
-    path.write_text("".join(row % (i, p, t, keys[k], "null", keys[1 - k], 1) for i, p, t, k in rows))
-    tree = drawn(import_history(path).recording)
+    path.write_text("".join(json.dumps(row) + "\n" for row in rows))
+    tree = svg_of(import_history(path).recording)
     assert {element.tag.removeprefix(SVG) for element in tree.iter()} <= {"svg", "rect", "text", "path", "polygon"}
     assert any(hostile in (text.text or "") for text in tree.iter(f"{SVG}text"))
 

@@ -15,36 +15,35 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
 from chaosctl.reports.html import page
 from tests.metrics.written import Written, declare
-from tests.reports.test_renderings import failing
+from tests.reports.samples import failed_run
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
 
-EVIL = "</script><script>document.title='obeyed'</script><img src=x onerror=\"document.title='obeyed'\">"
+INJECTION = "</script><script>document.title='obeyed'</script><img src=x onerror=\"document.title='obeyed'\">"
 
 
 @pytest.fixture
-def opened(browser, tmp_path):
+def open_page(browser, tmp_path):
     """Return a function that opens a run's page from disk and returns the browser."""
 
-    def open_page(run: StoredRun):
+    def load(run: StoredRun):
         file = tmp_path / "page.html"
         file.write_text(page.render(run), encoding="utf-8")
-        browser.get_log("browser")  # What earlier pages said.
+        browser.get_log("browser")  # Clears the log of earlier pages.
         browser.get(file.as_uri())
         return browser
 
-    return open_page
+    return load
 
 
-def media(browser, **features):
-    """Emulate dark mode or print media."""
-    shown = [{"name": "prefers-color-scheme", "value": features.get("scheme", "light")}]
-    browser.execute_cdp_cmd("Emulation.setEmulatedMedia", {"media": features.get("media", ""), "features": shown})
+def emulate_media(browser, scheme="light", media=""):
+    features = [{"name": "prefers-color-scheme", "value": scheme}]
+    browser.execute_cdp_cmd("Emulation.setEmulatedMedia", {"media": media, "features": features})
 
 
-def lossy():
+def lossy_run():
     """Return a failure whose finding names a lost message, a late one, and an operation."""
-    written, verdict = failing()
+    written, verdict = failed_run()
     for at_ms in range(4350, 4500, 10):
         number = 100 + at_ms
         written.message(at_ms, "n2", "n3", id=number, body=msgspec.Raw(b'{"type":"beat"}'))
@@ -52,17 +51,17 @@ def lossy():
     return written, verdict
 
 
-def test_verdict_comes_first(opened, store):
-    browser = opened(store(*failing()))
-    said = browser.find_element(By.TAG_NAME, "main").text.splitlines()
-    assert "FAIL" in said[0]
-    assert said[1] == "election-safety: two leaders in term 1"
-    (following,) = (line for line in said[:12] if line.startswith("Next: "))
+def test_verdict_comes_first(open_page, store):
+    browser = open_page(store(*failed_run()))
+    lines = browser.find_element(By.TAG_NAME, "main").text.splitlines()
+    assert "FAIL" in lines[0]
+    assert lines[1] == "election-safety: two leaders in term 1"
+    (following,) = (line for line in lines[:12] if line.startswith("Next: "))
     assert "chaosctl report --transcript" in following, "the page itself is open already"
 
 
-def test_threshold_is_marked_next_to_its_metric(opened, store):
-    browser = opened(store(*failing()))
+def test_threshold_is_marked_next_to_its_metric(open_page, store):
+    browser = open_page(store(*failed_run()))
     head = [cell.text for cell in browser.find_elements(By.CSS_SELECTOR, ".metrics thead th")]
     row = browser.find_element(By.XPATH, "//table[@class='metrics']//tr[th[starts-with(., 'availability')]]")
     cells = [cell.text for cell in row.find_elements(By.TAG_NAME, "td")]
@@ -70,8 +69,8 @@ def test_threshold_is_marked_next_to_its_metric(opened, store):
     assert [cell for cell in cells if "at least" in cell] == [cells[head.index("faults")]]
 
 
-def test_page_has_no_requests_or_console_errors(opened, store):
-    browser = opened(store(*failing()))
+def test_page_has_no_requests_or_console_errors(open_page, store):
+    browser = open_page(store(*failed_run()))
     assert browser.execute_script("return performance.getEntriesByType('resource').length") == 0
     assert browser.get_log("browser") == []
     assert (
@@ -80,43 +79,47 @@ def test_page_has_no_requests_or_console_errors(opened, store):
     )
 
 
-def test_node_output_is_escaped(opened, store):
+def test_node_output_is_escaped(open_page, store):
     written = Written()
-    written.recording.info = replace(written.recording.info, nodes=("n1", EVIL, "n3"))
-    written.event(0, EVIL, "became_leader", term=1)
-    written.call(10, 5, "ok", node=EVIL, value=EVIL).fault(20, 40, "crash", name=EVIL, targets=[EVIL])
-    finding = {"text": EVIL, "operations": [0], "time_ns": 10_000_000}
-    check = {"valid": "fail", "why": EVIL, "evidence": [finding]}
-    browser = opened(store(written, {"verdict": "fail", "why": EVIL, "reasons": [EVIL], "checks": {EVIL: check}}))
+    written.recording.info = replace(written.recording.info, nodes=("n1", INJECTION, "n3"))
+    written.event(0, INJECTION, "became_leader", term=1)
+    written.call(10, 5, "ok", node=INJECTION, value=INJECTION).fault(
+        20, 40, "crash", name=INJECTION, targets=[INJECTION]
+    )
+    finding = {"text": INJECTION, "operations": [0], "time_ns": 10_000_000}
+    check = {"valid": "fail", "why": INJECTION, "evidence": [finding]}
+    browser = open_page(
+        store(written, {"verdict": "fail", "why": INJECTION, "reasons": [INJECTION], "checks": {INJECTION: check}})
+    )
     assert browser.title == "fail: by-hand"
-    assert EVIL in browser.find_element(By.CLASS_NAME, "reason").text
+    assert INJECTION in browser.find_element(By.CLASS_NAME, "reason").text
     assert len(browser.find_elements(By.CSS_SELECTOR, "script")) == 1
     assert browser.find_elements(By.TAG_NAME, "img") == []
 
 
-def test_outcomes_differ_in_shape(opened, store):
+def test_outcomes_differ_in_shape(open_page, store):
     written = Written().call(10, 5, "ok").call(20, 5, "fail:temporarily-unavailable").call(30, 5, "info")
-    browser = opened(store(written))
+    browser = open_page(store(written))
     points = [browser.find_element(By.CSS_SELECTOR, f"#operations .{kind} path") for kind in ("ok", "fail", "info")]
     assert len({point.get_attribute("d").lstrip("M0123456789. ") for point in points}) == 3
 
 
-def test_latency_has_a_logarithmic_axis(opened, store):
-    browser = opened(store(Written().call(0, 1, "ok").call(200, 10, "ok").call(400, 100, "ok")))
+def test_latency_has_a_logarithmic_axis(open_page, store):
+    browser = open_page(store(Written().call(0, 1, "ok").call(200, 10, "ok").call(400, 100, "ok")))
     fast, middle, slow = (point.rect["y"] for point in browser.find_elements(By.CSS_SELECTOR, "#operations .ok path"))
     assert fast - middle == pytest.approx(middle - slow, abs=1)
     label = browser.find_element(By.XPATH, "//*[@id='operations']/*[.='10 ms']").rect
     assert label["y"] < middle < label["y"] + label["height"]
 
 
-def test_an_outage_shows_in_the_row_of_its_node(opened, store):
+def test_an_outage_shows_in_the_row_of_its_node(open_page, store):
     written = Written().call(0, 5, "ok", node="n1").call(10, 5, "ok", node="n2").call(3000, 5, "info", node="n2")
-    rows = opened(store(written)).find_elements(By.CSS_SELECTOR, "#availability .row:has(.unavailable) > text")
+    rows = open_page(store(written)).find_elements(By.CSS_SELECTOR, "#availability .row:has(.unavailable) > text")
     assert [row.text for row in rows] == ["all nodes", "n2"]
 
 
-def test_diagram_marks_lost_and_late_messages_and_zooms(opened, store):
-    browser = opened(store(*lossy()))
+def test_diagram_marks_lost_and_late_messages_and_zooms(open_page, store):
+    browser = open_page(store(*lossy_run()))
     (lost,) = browser.find_elements(By.CSS_SELECTOR, ".message.lost.named:has(.cross)")
     receiver = lost.find_element(By.TAG_NAME, "title").get_attribute("textContent").partition(" to ")[2].split(",")[0]
     lane = browser.find_element(By.XPATH, f"//*[contains(@class, 'lamport')]//*[@class='name'][.='{receiver}']")
@@ -133,39 +136,39 @@ def test_diagram_marks_lost_and_late_messages_and_zooms(opened, store):
     assert picture.get_dom_attribute("viewBox") == whole
 
 
-def test_earlier_diagrams_are_collapsed(opened, store):
-    written, verdict = lossy()
+def test_earlier_diagrams_are_collapsed(open_page, store):
+    written, verdict = lossy_run()
     written.message(1000, "n1", "n2", id=1).message(1002, "n1", "n2", "delivered", id=1)
     verdict["checks"]["election-safety"]["evidence"].insert(0, {"text": "early", "time_ns": 1_000_000_000})
-    pictures = opened(store(written, verdict)).find_elements(By.CSS_SELECTOR, "svg.lamport")
+    pictures = open_page(store(written, verdict)).find_elements(By.CSS_SELECTOR, "svg.lamport")
     times = [picture.find_element(By.CLASS_NAME, "axis").get_attribute("textContent") for picture in pictures]
     assert [picture.is_displayed() for picture in pictures] == [True, False]
     assert [text[0] for text in times] == ["4", "9"], "4.3 s comes before 0.99 s"
 
 
-def test_arrows_are_labelled(opened, store):
-    (picture,) = opened(store(*lossy())).find_elements(By.CSS_SELECTOR, "svg.lamport:has(.message)")
+def test_arrows_are_labelled(open_page, store):
+    (picture,) = open_page(store(*lossy_run())).find_elements(By.CSS_SELECTOR, "svg.lamport:has(.message)")
     words = [text.text for text in picture.find_elements(By.CSS_SELECTOR, "text.type")]
     assert set(words) == {"vote"}
-    assert 10 <= len(words) <= len(picture.find_elements(By.CLASS_NAME, "message")), "one place, one word"
+    assert 10 <= len(words) <= len(picture.find_elements(By.CLASS_NAME, "message")), "at most one label per arrow"
 
 
-def test_print_layout_fits_and_hides_controls(opened, store):
-    browser = opened(store(*lossy()))
-    media(browser, media="print")
+def test_print_layout_fits_and_hides_controls(open_page, store):
+    browser = open_page(store(*lossy_run()))
+    emulate_media(browser, media="print")
     widest = browser.execute_script(
         "const shown = [...document.querySelectorAll('main svg, main table')];"
         "return Math.max(...shown.map((e) => e.getBoundingClientRect().right))"
     )
     fits = widest <= browser.execute_script("return document.documentElement.clientWidth")
     zoom = browser.find_element(By.CLASS_NAME, "zoom").is_displayed()
-    media(browser)
+    emulate_media(browser)
     assert fits
     assert not zoom
 
 
-def test_controls_are_reachable_by_tab(opened, store):
-    browser = opened(store(*lossy()))
+def test_controls_are_reachable_by_tab(open_page, store):
+    browser = open_page(store(*lossy_run()))
     reached = set()
     for _ in range(60):
         webdriver.ActionChains(browser).send_keys(Keys.TAB).perform()
@@ -179,18 +182,18 @@ def test_controls_are_reachable_by_tab(opened, store):
     assert set(wanted) <= reached
 
 
-def test_dark_mode_is_not_printed(opened, store):
-    browser = opened(store(*failing()))
-    grounds = []
+def test_dark_mode_is_not_printed(open_page, store):
+    browser = open_page(store(*failed_run()))
+    backgrounds = []
     for shown in ({"scheme": "light"}, {"scheme": "dark"}, {"scheme": "dark", "media": "print"}):
-        media(browser, **shown)
-        grounds.append(browser.find_element(By.TAG_NAME, "body").value_of_css_property("background-color"))
-    media(browser)
-    assert grounds == ["rgba(255, 255, 255, 1)", "rgba(22, 24, 28, 1)", "rgba(255, 255, 255, 1)"]
+        emulate_media(browser, **shown)
+        backgrounds.append(browser.find_element(By.TAG_NAME, "body").value_of_css_property("background-color"))
+    emulate_media(browser)
+    assert backgrounds == ["rgba(255, 255, 255, 1)", "rgba(22, 24, 28, 1)", "rgba(255, 255, 255, 1)"]
 
 
 @pytest.mark.conformance
-def test_large_run_stays_small_and_opens_quickly(opened):
+def test_large_run_stays_small_and_opens_quickly(open_page):
     recording = Recording(declare())
     for number in range(100_000):
         client = {"f": "read", "process": number % 20, "client": f"c{number % 20}", "node": "n1"}
@@ -200,7 +203,7 @@ def test_large_run_stays_small_and_opens_quickly(opened):
             Operation(**called, type="invoke", **client),
             Operation(index=2 * number + 1, time=called["time"] + 50_000, type=outcome, **client),
         ]
-    browser = opened(StoredRun(Path("somewhere"), {}, recording, None, None))
+    browser = open_page(StoredRun(Path("somewhere"), {}, recording, None, None))
     took_ms = browser.execute_script("const [t] = performance.getEntriesByType('navigation'); return t.loadEventEnd")
     assert 0 < took_ms < 3000
     assert len(browser.page_source.encode()) < 5_000_000
@@ -208,8 +211,8 @@ def test_large_run_stays_small_and_opens_quickly(opened):
     assert "14,286 failed" in browser.find_element(By.CSS_SELECTOR, ".wide:has(#operations) ~ figcaption").text
 
 
-def test_narrow_screen_stays_readable(opened, store):
-    browser = opened(store(*lossy()))
+def test_narrow_screen_stays_readable(open_page, store):
+    browser = open_page(store(*lossy_run()))
     browser.set_window_size(500, 900)  # The narrowest window that Chromium makes.
     shown = "const e = document.documentElement; return [e.scrollWidth <= e.clientWidth, arguments[0].clientWidth]"
     fits, width = browser.execute_script(shown, browser.find_element(By.ID, "nodes"))
@@ -219,7 +222,7 @@ def test_narrow_screen_stays_readable(opened, store):
 
 
 def test_page_is_saved_in_the_run_folder(store, capsys):
-    run = store(*failing())
+    run = store(*failed_run())
     report([str(run.folder)], as_html=True, as_junit=True)
     assert capsys.readouterr().out.split() == [str(run.folder / name) for name in ("report.html", "junit.xml")]
     assert (run.folder / "report.html").read_text().startswith("<!doctype html>")

@@ -1,4 +1,4 @@
-"""Pages of many runs, in a real browser: a table of variants, failures by kind, coverage by place."""
+"""The HTML pages of `compare`, `sweep` and `explore`, in a real browser."""
 
 import json
 
@@ -11,7 +11,7 @@ from tests.conftest import ASK
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
 
-WITH_LIMIT = f"""{ASK}[[expect.thresholds]]
+MISSES_THRESHOLD = f"""{ASK}[[expect.thresholds]]
 metric = "latency-p99"
 max = 0.000001
 """
@@ -19,20 +19,20 @@ max = 0.000001
 
 @pytest.fixture
 def page(browser, tmp_path):
-    """Return a function that carries out a command with --html and opens the page that it says it wrote."""
+    """Return a function that runs a command with --html, and opens its page."""
 
-    def carried_out(command, *options):
+    def invoke(command, *options):
         file = tmp_path / "ask.toml"
-        file.write_text(WITH_LIMIT)
+        file.write_text(MISSES_THRESHOLD)
         arguments = [command, str(file), "--html", "--json", "--results", str(tmp_path / "results"), *options]
-        done = CliRunner().invoke(app, arguments)
-        assert json.loads(done.stdout), "the page's path is on stderr, and stdout is the document alone"
+        result = CliRunner().invoke(app, arguments)
+        assert json.loads(result.stdout), "the page's path is on stderr, and stdout is the document alone"
         browser.get_log("browser")
-        browser.get(f"file://{done.stderr.strip().splitlines()[-1]}")
+        browser.get(f"file://{result.stderr.strip().splitlines()[-1]}")
         assert browser.get_log("browser") == []
         return browser
 
-    return carried_out
+    return invoke
 
 
 def test_comparison_has_table_and_plots(page):
@@ -61,5 +61,5 @@ def test_sweep_shows_failures_and_metrics(page):
 def test_exploration_shows_coverage_by_place(page):
     browser = page("explore", "--limit", "5", "--workers", "1")
     bars = browser.find_elements(By.XPATH, "//section[h2[contains(., 'by place')]]//tr")
-    assert bars, "where nothing failed, they are all there is to see, and not folded away"
+    assert bars, "without failures, the coverage must not be collapsed"
     assert sum(int(row.find_element(By.CSS_SELECTOR, "td:last-child").text) for row in bars) >= 5

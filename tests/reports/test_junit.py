@@ -7,7 +7,7 @@ import pytest
 from chaosctl.cli.report import report
 from chaosctl.reports import junit
 from tests.metrics.written import Written
-from tests.reports.test_renderings import failing
+from tests.reports.samples import failed_run
 
 
 def parsed(run):
@@ -20,7 +20,7 @@ def cases(run):
 
 
 def test_one_case_per_check_and_threshold(store):
-    found = cases(store(*failing()))
+    found = cases(store(*failed_run()))
     assert found == {
         "verdict": ["failure"],
         "election-safety": ["failure"],
@@ -32,23 +32,22 @@ def test_one_case_per_check_and_threshold(store):
 
 
 def test_totals_match_the_cases(store):
-    suites = parsed(store(*failing()))
+    suites = parsed(store(*failed_run()))
     for element in (suites, suites.find("testsuite")):
         counts = {name: element.get(name) for name in ("tests", "failures", "errors", "skipped")}
         assert counts == {"tests": "6", "failures": "3", "errors": "0", "skipped": "2"}
 
 
 def test_node_output_is_valid_xml(store):
-    failure = next(parsed(store(*failing())).iterfind(".//testcase[@name='election-safety']/failure"))
+    failure = next(parsed(store(*failed_run())).iterfind(".//testcase[@name='election-safety']/failure"))
     assert "<script>" in failure.text
     assert "\\x1b[2J" in failure.text
 
 
 def test_expected_failure_passes(store):
-    written, verdict = failing()
-    assert cases(store(written, verdict | {"expected": "fail", "as_expected": True, "exit_code": 0}))["verdict"] == [
-        "system-out"
-    ]
+    written, verdict = failed_run()
+    run = store(written, verdict | {"expected": "fail", "as_expected": True, "exit_code": 0})
+    assert cases(run)["verdict"] == ["system-out"]
 
 
 @pytest.mark.parametrize("verdict", [None, {"verdict": "unknown", "as_expected": False, "exit_code": 4}])
@@ -57,7 +56,7 @@ def test_unknown_verdict_is_an_error(store, verdict):
 
 
 def test_xml_is_saved_in_the_run_folder(store, capsys):
-    run = store(*failing())
+    run = store(*failed_run())
     report([str(run.folder)], as_junit=True)
     assert capsys.readouterr().out.strip() == str(run.folder / "junit.xml")
     assert (run.folder / "junit.xml").read_text() == junit.render(run)

@@ -9,7 +9,7 @@ from tests.checkers.stories import Story
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def stale(value=1, **fault) -> Story:
+def stale_read(value=1, **fault) -> Story:
     """One client writes twice, another then reads the first value; a third write is never answered."""
     story = Story()
     story.call("write", 0, 10, value=value, client="c0").call("write", 20, 30, value="new", client="c0")
@@ -17,15 +17,15 @@ def stale(value=1, **fault) -> Story:
     return story.call("read", 40, 50, result=value, client="c2").fault(15, 35, **fault)
 
 
-def picture(story: Story, most: int = 60):
+def picture(story: Story, max_bars: int = 60):
     recording = story.recording()
     contradiction = judge_check("linearizable", recording).contradiction
     assert contradiction is not None
-    return picture_of(recording, contradiction, most)
+    return picture_of(recording, contradiction, max_bars)
 
 
 def test_one_lane_per_client_with_the_bad_read_marked():
-    lanes = picture(stale()).lanes
+    lanes = picture(stale_read()).lanes
     assert {client: [(bar.text, bar.role) for bar in bars] for client, bars in lanes.items()} == {
         "c0": [("1. write 1", "involved"), ('2. write "new"', "involved")],
         "c2": [("read = 1", "stuck")],
@@ -33,7 +33,7 @@ def test_one_lane_per_client_with_the_bad_read_marked():
 
 
 def test_fault_spans_its_rows():
-    drawn = picture(stale(name="split"))
+    drawn = picture(stale_read(name="split"))
     (name, begin, end), count = drawn.faults[0], len(drawn.times_ns)
     assert name == "split"
     assert drawn.times_ns[begin] == 20_000_000
@@ -41,18 +41,18 @@ def test_fault_spans_its_rows():
 
 
 def test_legend_lists_valid_answers():
-    assert any(line.endswith('could have answered "new" or "late".') for line in picture(stale()).lines)
+    assert any(line.endswith('could have answered "new" or "late".') for line in picture(stale_read()).lines)
 
 
 def test_values_are_escaped():
     hostile = '</text><script>alert(1)</script>"\x00\x1b&'
-    drawn = draw(picture(stale(value=hostile, name=hostile)))
+    drawn = draw(picture(stale_read(value=hostile, name=hostile)))
     tree = ET.fromstring(drawn)  # noqa: S314 - our own picture.
     assert {element.tag.removeprefix(SVG) for element in tree.iter()} <= {"svg", "rect", "text", "line", "g", "title"}
 
 
 def test_labels_fit_their_bars():
-    drawn = picture(stale())
+    drawn = picture(stale_read())
     places = drawn.places()
     assert places == sorted(places)
     for bar in (bar for lane in drawn.lanes.values() for bar in lane):
@@ -65,6 +65,6 @@ def test_a_long_history_is_drawn_from_its_end():
         story.call("write", 10 * number, 10 * number + 5, value=number, client="c0")
     story.call("read", 4000, 4010, result=0, client="c1")
     assert len(picture(story).lanes["c0"]) <= 60
-    short = picture(story, most=16)
+    short = picture(story, max_bars=16)
     assert sum(map(len, short.lanes.values())) <= 16
     assert [bar.role for bar in short.lanes["c1"]] == ["stuck"], "the operation itself is in every picture"

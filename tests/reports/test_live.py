@@ -5,21 +5,21 @@ import pytest
 from chaosctl.reports.live import links_text
 
 
-def both(*pairs):
+def both_ways(*pairs):
     return {way for one, other in pairs for way in ((one, other), (other, one))}
 
 
 @pytest.mark.parametrize(
-    ("nodes", "cut", "told"),
+    ("nodes", "cut", "expected"),
     [
         ("n1 n2 n3", set(), ""),
-        ("n1 n2 n3", both(("n1", "n2"), ("n1", "n3")), "n1 ╫ n2 n3"),
-        ("n1 n2 n3", both(("n1", "n2"), ("n1", "n3"), ("n2", "n3")), "n1 ╫ n2 ╫ n3"),
-        ("n1 n2 n3 n4", both(("n2", "n1"), ("n2", "n3"), ("n4", "n1"), ("n4", "n3")), "n1 n3 ╫ n2 n4"),
-        ("n1 n2 n3", both(("n1", "n2")), "n1 ╫ n2"),  # A bridge: n3 still reaches both.
+        ("n1 n2 n3", both_ways(("n1", "n2"), ("n1", "n3")), "n1 ╫ n2 n3"),
+        ("n1 n2 n3", both_ways(("n1", "n2"), ("n1", "n3"), ("n2", "n3")), "n1 ╫ n2 ╫ n3"),
+        ("n1 n2 n3 n4", both_ways(("n2", "n1"), ("n2", "n3"), ("n4", "n1"), ("n4", "n3")), "n1 n3 ╫ n2 n4"),
+        ("n1 n2 n3", both_ways(("n1", "n2")), "n1 ╫ n2"),  # A bridge: n3 still reaches both.
         ("n1 n2 n3", {("n1", "n2")}, "n1 ↛ n2"),
-        ("n1 n2 n3", both(("n1", "n2")) | {("n3", "n1")}, "n1 ╫ n2, n3 ↛ n1"),
+        ("n1 n2 n3", both_ways(("n1", "n2")) | {("n3", "n1")}, "n1 ╫ n2, n3 ↛ n1"),
     ],
 )
-def test_partition_is_shown_by_sides_or_links(nodes, cut, told):
-    assert links_text(nodes.split(), cut) == told
+def test_partition_is_shown_by_sides_or_links(nodes, cut, expected):
+    assert links_text(nodes.split(), cut) == expected

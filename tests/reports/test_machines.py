@@ -14,7 +14,7 @@ from chaosctl.experiment import library
 from chaosctl.experiment.schema import schema
 from chaosctl.reports import document, github
 from tests.metrics.written import Written
-from tests.reports.test_renderings import failing
+from tests.reports.samples import failed_run
 
 DOCS = Path(__file__).parents[2] / "docs"
 
@@ -31,13 +31,13 @@ metric = "takeover-time"
 
 
 @pytest.fixture(scope="module")
-def experiments():
+def validator():
     return jsonschema.Draft202012Validator(schema(catalogue()))
 
 
-def test_built_in_experiments_match_the_schema(experiments):
-    shipped = {name: (library.folder() / f"{name}.toml").read_text(encoding="utf-8") for name in library.names()}
-    assert {name for name, text in shipped.items() if not experiments.is_valid(tomli.loads(text))} == set()
+def test_built_in_experiments_match_the_schema(validator):
+    built_in = {name: (library.folder() / f"{name}.toml").read_text(encoding="utf-8") for name in library.names()}
+    assert {name for name, text in built_in.items() if not validator.is_valid(tomli.loads(text))} == set()
 
 
 @pytest.mark.parametrize(
@@ -53,15 +53,15 @@ def test_built_in_experiments_match_the_schema(experiments):
         {"network": {"latency": {"distribution": "uniform", "mean": "2ms"}}},
     ],
 )
-def test_schema_rejects_invalid_experiments(wrong, experiments):
+def test_schema_rejects_invalid_experiments(wrong, validator):
     right = {"name": "x", "duration": "5s", "system": {"pattern": "paxos"}}
-    assert experiments.is_valid(right)
-    assert not experiments.is_valid(right | wrong)
+    assert validator.is_valid(right)
+    assert not validator.is_valid(right | wrong)
 
 
 def test_new_prints_the_schema():
-    done = CliRunner().invoke(app, ["new", "--schema"])
-    assert json.loads(done.stdout) == schema(catalogue())
+    result = CliRunner().invoke(app, ["new", "--schema"])
+    assert json.loads(result.stdout) == schema(catalogue())
 
 
 def test_report_matches_the_published_schema(store):
@@ -69,14 +69,14 @@ def test_report_matches_the_published_schema(store):
     assert written == json.loads(json.dumps(document.schema())), "python docs/write_reference.py writes it anew"
     validator = jsonschema.Draft202012Validator(written)
     about = {"mechanism": "message", "versions": {}, "machine": {}, "experiment": "by-hand"}
-    for run in (store(*failing(), **about), store(Written(), None, **about)):
+    for run in (store(*failed_run(), **about), store(Written(), None, **about)):
         content = json.loads(json.dumps(document.as_json(run)))
         assert list(validator.iter_errors(content)) == []
         assert not validator.is_valid(content | {"seed": "seven"})
 
 
 def test_annotations_point_at_unmet_lines(store):
-    found = list(github.annotations(store(*failing()), "a,b.toml", EXPERIMENT))
+    found = list(github.annotations(store(*failed_run()), "a,b.toml", EXPERIMENT))
     places = [line.partition("::")[2].partition("::")[0] for line in found]
     assert places == [
         "error file=a%2Cb.toml,line=5,title=availability (faults)",
@@ -88,7 +88,7 @@ def test_annotations_point_at_unmet_lines(store):
 
 
 def test_expected_verdict_has_no_annotations(store):
-    written, verdict = failing()
+    written, verdict = failed_run()
     run = store(written, verdict | {"as_expected": True, "exit_code": 0})
     assert list(github.annotations(run, "x.toml", EXPERIMENT)) == []
 
@@ -102,7 +102,7 @@ def test_a_run_in_a_workflow_leaves_annotations_and_a_summary(tmp_path, monkeypa
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
     monkeypatch.setenv("GITHUB_WORKSPACE", str(tmp_path))
-    done = CliRunner().invoke(app, ["run", "--simulate", "-q", str(file), "--results", str(tmp_path / "results")])
-    assert done.exit_code == 1
-    assert "::error file=slow.toml,line=8,title=latency-p50::" in done.stderr
+    result = CliRunner().invoke(app, ["run", "--simulate", "-q", str(file), "--results", str(tmp_path / "results")])
+    assert result.exit_code == 1
+    assert "::error file=slow.toml,line=8,title=latency-p50::" in result.stderr
     assert "FAIL" in (tmp_path / "summary.md").read_text()

@@ -12,9 +12,9 @@ import draw_report
 
 @pytest.mark.thorough
 def test_picture_is_current():
-    today = "".join(draw_report.draw().export_text().split())
+    current = "".join(draw_report.draw().export_text().split())
     drawn = draw_report.words_of(draw_report.PICTURE.read_text(encoding="utf-8"))
-    assert drawn == today, "the picture is stale: python docs/draw_report.py"
+    assert drawn == current, "the picture is stale: python docs/draw_report.py"
 
 
 def test_the_picture_shows_one_verdict_of_each_kind():

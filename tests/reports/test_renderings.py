@@ -13,52 +13,10 @@ from chaosctl.history.folder import read_run
 from chaosctl.reports import document, junit, markdown, terminal
 from chaosctl.reports.html import page
 from tests.metrics.written import Written
-
-ESCAPE = "\x1b[2J[red]*n3* <script>|`x`"
-
-
-def failing():
-    """Return a run that split n1 off, and the verdict on it."""
-    written = Written().event(0, "n1", "became_leader", term=1).event(4500, "n2", "became_leader", term=1)
-    for at_ms in range(0, 10_000, 50):
-        bad = 4000 <= at_ms < 6000
-        written.call(at_ms, 5, "fail:temporarily-unavailable" if bad else "ok", value={"key": ESCAPE})
-    written.fault(4000, 6000, "partition", name="split", groups=[["n1"], ["n2", "n3"]])
-    written.message(4400, "n1", "n2", body=msgspec.Raw(json.dumps({"type": "vote", "x": ESCAPE}).encode()))
-    written.message(4401, "n1", "n2", "dropped", id=0, why="cut")
-    found = {"text": f"n1 and n2 led term 1 {ESCAPE}", "operations": [0, 1], "events": ["n1/0/0", "n2/0/1"]}
-    verdict = {
-        "verdict": "fail",
-        "expected": "pass",
-        "as_expected": False,
-        "exit_code": 1,
-        "why": "election-safety failed",
-        "reasons": ["availability was below its limit"],
-        "checks": {
-            "terms-grow": {"valid": "pass", "why": "2 terms"},
-            "progress": {"valid": "unknown", "why": "nobody asked"},
-            "election-safety": {
-                "valid": "fail",
-                "why": "two leaders in term 1",
-                "evidence": [found | {"messages": [0], "faults": [0], "time_ns": 4_500_000_000}],
-            },
-        },
-        "thresholds": [
-            {
-                "metric": "availability",
-                "phase": "faults",
-                "min": 0.95,
-                "value": 0.94996,
-                "samples": 40,
-                "valid": "fail",
-            },
-            {"metric": "takeover-time", "max": 1, "value": None, "samples": 0, "valid": "unknown", "why": "no crash"},
-        ],
-    }
-    return written, verdict
+from tests.reports.samples import failed_run
 
 
-def shown(run, width=80, encoding="utf-8", *, is_whole=False, **options):
+def terminal_report(run, width=80, encoding="utf-8", *, is_whole=False, **options):
     raw = io.BytesIO()
     file = io.TextIOWrapper(raw, encoding=encoding, errors="backslashreplace")
     console = Console(file=file, width=width, highlight=False, **options)
@@ -67,41 +25,41 @@ def shown(run, width=80, encoding="utf-8", *, is_whole=False, **options):
     return raw.getvalue().decode(encoding)
 
 
-def words(text):
+def unwrapped(text):
     """Return a text without its layout."""
     return " ".join(text.split())
 
 
 def test_verdict_comes_first(store):
-    first, second, *_ = shown(store(*failing())).splitlines()
+    first, second, *_ = terminal_report(store(*failed_run())).splitlines()
     assert "FAIL" in first
     assert "expected pass" in first
     assert "election-safety: two leaders in term 1" in second
 
 
 def test_worst_checks_come_first(store):
-    text = words(shown(store(*failing())))
+    text = unwrapped(terminal_report(store(*failed_run())))
     order = ["✗ election-safety two leaders in term 1", "? progress nobody asked", "✓ passed: terms-grow"]
     places = [text.index(line) for line in order]
     assert places == sorted(places)
 
 
 def test_value_is_not_rounded_up_to_its_threshold(store):
-    text = words(shown(store(*failing())))
+    text = unwrapped(terminal_report(store(*failed_run())))
     assert "availability (faults) 94.99 %, threshold: at least 95 % (40 samples)" in text
     assert "takeover-time not measured, threshold: at most 1" in text
 
 
 def test_threshold_names_its_type(store):
-    written, verdict = failing()
+    written, verdict = failed_run()
     of_type = {"metric": "abort-rate", "type": "check-back", "phase": "faults"}
     verdict["thresholds"].append(of_type | {"max": 0.5, "value": 0.75, "samples": 8, "valid": "fail"})
-    text = words(shown(store(written, verdict)))
+    text = unwrapped(terminal_report(store(written, verdict)))
     assert "abort-rate check-back (faults) 0.75, threshold: at most 0.5 (8 samples)" in text
 
 
 def test_evidence_has_expectation_findings_and_fault(store):
-    text = words(shown(store(*failing()), width=400))
+    text = unwrapped(terminal_report(store(*failed_run()), width=400))
     assert "expected At most one" in text
     assert "evidence 4.500 s n1 and n2 led term 1" in text
     assert 'fault partition "split" isolated n1 from 4.000 s to 6.000 s' in text
@@ -109,7 +67,7 @@ def test_evidence_has_expectation_findings_and_fault(store):
 
 
 def test_full_report_shows_log_rows(store):
-    text = words(shown(store(*failing()), width=400, is_whole=True))
+    text = unwrapped(terminal_report(store(*failed_run()), width=400, is_whole=True))
     assert "operation 0: 0.000 s c0 at n1: read" in text
     assert text.count("operation 0:") == 1, "an operation named by both of its rows is shown once"
     assert "event n2/0/1: 4.500 s n2 became_leader term 1" in text
@@ -120,15 +78,15 @@ def test_full_report_shows_log_rows(store):
 @pytest.mark.parametrize("width", [40, 60, 80, 200])
 @pytest.mark.parametrize("encoding", ["utf-8", "ascii"])
 def test_report_respects_width_and_encoding(store, width, encoding):
-    lines = shown(store(*failing()), width, encoding).splitlines()
+    lines = terminal_report(store(*failed_run()), width, encoding).splitlines()
     commands = [line for line in lines if "chaosctl report " in line]
     assert max(len(line) for line in lines if line not in commands) <= width
-    in_full = shown(store(*failing()), 400, encoding).splitlines()
+    in_full = terminal_report(store(*failed_run()), 400, encoding).splitlines()
     assert set(commands) <= set(in_full), "a command stays on one line, so it can be copied"
 
 
 def test_metric_names_wrap_at_hyphens(store):
-    lines = shown(store(*failing()), width=50, is_whole=True).splitlines()
+    lines = terminal_report(store(*failed_run()), width=50, is_whole=True).splitlines()
     at = next(number for number, line in enumerate(lines) if line.startswith("longest-"))
     assert lines[at].split()[0] == "longest-"
     assert lines[at + 1].split()[0] == "unavailability"
@@ -137,7 +95,7 @@ def test_metric_names_wrap_at_hyphens(store):
 @pytest.mark.parametrize(
     "render",
     [
-        lambda run: words(shown(run, width=200)),
+        lambda run: unwrapped(terminal_report(run, width=200)),
         markdown.render,
         junit.render,
         page.render,
@@ -152,81 +110,81 @@ def test_busy_machine_is_reported(store, render):
     text = render(run)
     assert text.count(why) == 1
     assert "disturbed" in text.casefold() or "disturbance" in text
-    assert "disturb" not in shown(store(Written().call(0, 5), found | {"disturbance": ""}))
+    assert "disturb" not in terminal_report(store(Written().call(0, 5), found | {"disturbance": ""}))
 
 
 def test_terminal_escapes_node_output(store):
-    text = shown(store(*failing()), width=400, force_terminal=True, color_system="truecolor")
+    text = terminal_report(store(*failed_run()), width=400, force_terminal=True, color_system="truecolor")
     assert "\x1b[2J" not in text
     assert "\\x1b[2J[red]*n3*" in text
 
 
 def test_no_color_keeps_all_text(store, monkeypatch):
-    run = store(*failing())
-    plain = shown(run)
+    run = store(*failed_run())
+    plain = terminal_report(run)
     monkeypatch.setenv("NO_COLOR", "1")
-    text = shown(run, force_terminal=True)
+    text = terminal_report(run, force_terminal=True)
     assert "\x1b[3" not in text, "no colour"
     assert [sign for sign in "✓✗?" if sign in text] == [sign for sign in "✓✗?" if sign in plain]
 
 
 def test_unfinished_run_has_no_verdict(store):
-    written, _ = failing()
+    written, _ = failed_run()
     run = store(written, complete=False)
-    for text in (shown(run), markdown.render(run)):
+    for text in (terminal_report(run), markdown.render(run)):
         assert "NO VERDICT" in text
         assert "did not finish" in text
 
 
 def test_expected_failure_is_marked(store):
-    written, verdict = failing()
+    written, verdict = failed_run()
     run = store(written, verdict | {"expected": "fail", "as_expected": True})
-    assert "as expected" in shown(run).splitlines()[0]
+    assert "as expected" in terminal_report(run).splitlines()[0]
     run = store(written, verdict | {"expected": "fail", "as_expected": False})
-    assert "not as expected" in shown(run).splitlines()[0]
+    assert "not as expected" in terminal_report(run).splitlines()[0]
 
 
 def test_problems_list_idle_faults_and_bad_nodes(store):
-    written, verdict = failing()
+    written, verdict = failed_run()
     written.fault(7000, 7100, "pause", name="nap", touched=0).fault(8000, None, "crash", name="boom", why="no leader")
     written.recording.faults[-1].phase = "never"
-    text = words(shown(store(written, verdict, problems={"n2": {"malformed-line": 3}}), width=200))
+    text = unwrapped(terminal_report(store(written, verdict, problems={"n2": {"malformed-line": 3}}), width=200))
     assert 'Fault "nap" had no effect. It ended at 7.100 s.' in text
     assert 'Fault "boom" did not start: no leader.' in text
     assert "n2: malformed-line 3x" in text
 
 
 def test_metrics_table_has_phases_and_sides(store):
-    written, verdict = failing()
+    written, verdict = failed_run()
     run = store(written, verdict)
-    line = next(line for line in shown(run, 200, is_whole=True).splitlines() if "1 s, minority" in line)
+    line = next(line for line in terminal_report(run, 200, is_whole=True).splitlines() if "1 s, minority" in line)
     assert line.split() == ["availability", "in", "1", "s,", "minority", "side", "0", "%", "0", "%"]
 
 
 def test_long_evidence_is_truncated(store):
-    written, verdict = failing()
+    written, verdict = failed_run()
     verdict["checks"]["election-safety"]["evidence"][0]["operations"] = list(range(0, 400, 2))
-    text = shown(store(written, verdict), width=200, is_whole=True)
+    text = terminal_report(store(written, verdict), width=200, is_whole=True)
     assert "and 190 more" in text
 
 
 def test_missing_rows_are_ignored(store):
-    written, verdict = failing()
+    written, verdict = failed_run()
     found = {"text": "gone", "operations": [9999], "events": ["x/0/9"], "messages": [77], "faults": [8]}
     verdict["checks"]["election-safety"]["evidence"] = [found]
-    assert "gone" in shown(store(written, verdict))
+    assert "gone" in terminal_report(store(written, verdict))
 
 
 def test_a_damaged_message_log_hides_no_verdict(store):
-    run = store(*failing())
+    run = store(*failed_run())
     (run.folder / "messages.jsonl").write_bytes(b"{]\n")
-    text = words(shown(read_run(run.folder), width=200))
+    text = unwrapped(terminal_report(read_run(run.folder), width=200))
     assert "FAIL" in text
     assert "invalid row" in text
 
 
 def test_two_runs_are_side_by_side_if_they_fit(store):
-    one, two = store(*failing()), store(Written().call(0, 5), {"verdict": "pass", "why": "all held"})
+    one, two = store(*failed_run()), store(Written().call(0, 5), {"verdict": "pass", "why": "all held"})
     for width, beside in ((140, True), (80, False)):
         file = io.StringIO()
         terminal.side_by_side([one, two], Console(file=file, width=width, highlight=False))
@@ -238,7 +196,7 @@ def test_two_runs_are_side_by_side_if_they_fit(store):
 
 
 def test_markdown_shows_verdict_thresholds_timeline_and_evidence(store):
-    text = markdown.render(store(*failing()))
+    text = markdown.render(store(*failed_run()))
     assert text.startswith("## ✗ FAIL: by-hand (expected pass)\n")
     assert "| ✗ fail | availability (faults) | 94.99 %, threshold: at least 95 % (40 samples) |" in text
     assert "```text\navailability" in text
@@ -246,7 +204,7 @@ def test_markdown_shows_verdict_thresholds_timeline_and_evidence(store):
 
 
 def test_markdown_escapes_node_output(store):
-    text = markdown.render(store(*failing()))
+    text = markdown.render(store(*failed_run()))
     assert "<script>" not in text
     assert "\x1b" not in text
     evidence = next(line for line in text.splitlines() if "led term 1" in line)
@@ -255,7 +213,7 @@ def test_markdown_escapes_node_output(store):
 
 
 def test_json_has_recorded_and_derived_data(store):
-    run = store(*failing())
+    run = store(*failed_run())
     content = json.loads(msgspec.json.encode(document.as_json(run)))
     assert (content["schema"], content["verdict"]["verdict"], content["complete"]) == (1, "fail", True)
     assert [row["node"] for row in content["leaders"]] == ["n1", "n2"]
@@ -270,7 +228,7 @@ def test_the_report_command_refuses_two_forms_at_once(tmp_path):
 
 
 def test_the_report_command_prints_the_newest_run(store, capsys):
-    run = store(*failing())
+    run = store(*failed_run())
     report(None, as_json=True, as_markdown=False, results=run.folder.parent.parent)
     assert json.loads(capsys.readouterr().out)["folder"] == str(run.folder)
     report(["by-hand"], as_json=False, as_markdown=True, results=run.folder.parent.parent)
@@ -279,20 +237,20 @@ def test_the_report_command_prints_the_newest_run(store, capsys):
 
 def test_a_run_without_faults_has_one_column_of_metrics(store):
     run = store(Written().call(0, 5), {"verdict": "pass"})
-    lines = [line for line in shown(run).splitlines() if line.startswith("availability in")]
+    lines = [line for line in terminal_report(run).splitlines() if line.startswith("availability in")]
     assert [row.split() for row in lines] == [["availability", "in", "1", "s", "100", "%"]]
 
 
 def test_evidence_does_not_repeat_the_time(store):
-    written, verdict = failing()
+    written, verdict = failed_run()
     verdict["checks"]["election-safety"]["evidence"] = [
         {"text": "n1 led at 4.500 s", "untimed_text": "n1 led", "time_ns": 4_500_000_000}
     ]
-    assert shown(store(written, verdict)).count("4.500 s") == 1
+    assert terminal_report(store(written, verdict)).count("4.500 s") == 1
 
 
 def test_a_threshold_line_marks_a_lower_bound(store):
-    written, verdict = failing()
+    written, verdict = failed_run()
     bound = {"metric": "recovery-time", "max": 1, "value": 2, "is_lower_bound": True, "samples": 1, "valid": "fail"}
     verdict["thresholds"].append(bound)
-    assert "recovery-time >= 2" in words(shown(store(written, verdict)))
+    assert "recovery-time >= 2" in unwrapped(terminal_report(store(written, verdict)))

@@ -17,8 +17,8 @@ from tests.metrics.written import Written
 PASS = {"verdict": "pass", "expected": "pass", "as_expected": True, "exit_code": 0}
 
 
-def answered(written, *gaps):
-    """Add an operation each 10 ms that is ok at once, and refused in the gaps (ms)."""
+def with_load(written, *gaps):
+    """Add an operation every 10 ms. Those within a gap (start_ms, end_ms) fail, and the others succeed."""
     for at_ms in range(0, 8000, 10):
         is_down = any(start <= at_ms < end for start, end in gaps)
         written.call(at_ms, 2, "fail:temporarily-unavailable" if is_down else "ok")
@@ -26,7 +26,7 @@ def answered(written, *gaps):
 
 
 def test_leader_crash_names_successor_and_outage(store):
-    written = answered(Written(), (1000, 1150)).event(1, "n2", "became_leader", term=1)
+    written = with_load(Written(), (1000, 1150)).event(1, "n2", "became_leader", term=1)
     written.fault(1000, 2000, "crash", targets=["n2"]).event(1120, "n1", "became_leader", term=2)
     assert story_of(store(written, PASS)).happened == (
         "n2, the leader, was killed at 1.000 s. n1 took over after 120 ms."
@@ -44,8 +44,8 @@ def partitioned():
 
 
 def test_unavailable_side_is_named(store):
-    told = story_of(store(partitioned(), PASS)).happened
-    assert told.endswith("Clients got no successful answer for up to 1.00 s on the minority side.")
+    story = story_of(store(partitioned(), PASS))
+    assert story.happened.endswith("Clients got no successful answer for up to 1.00 s on the minority side.")
 
 
 def test_each_side_has_a_timeline_row(store):
@@ -67,13 +67,13 @@ def test_final_restart_is_explained(store):
 
 @pytest.mark.parametrize("failed_until_ms", [0, 200])
 def test_availability_mentions_startup(store, failed_until_ms):
-    written = answered(Written(), (0, failed_until_ms)).event(200, "n2", "became_leader", term=1)
+    written = with_load(Written(), (0, failed_until_ms)).event(200, "n2", "became_leader", term=1)
     (availability, *_) = story_of(store(written.fault(1000, 2000, "crash", targets=["n3"]), PASS)).metrics
     assert ("before 100 % (ready at 0.202 s)" in availability.note) == (failed_until_ms > 0)
 
 
 @pytest.mark.parametrize(
-    ("fault", "told"),
+    ("fault", "expected"),
     [
         ({"kind": "crash", "targets": ["n3"]}, "n3 was killed at 1.000 s and restarted at 2.000 s."),
         ({"kind": "pause", "targets": ["n1", "n3"]}, "n1 and n3 were paused from 1.000 s to 2.000 s."),
@@ -96,18 +96,18 @@ def test_availability_mentions_startup(store, failed_until_ms):
         ),
     ],
 )
-def test_fault_sentence(store, fault, told):
-    assert story_of(store(answered(Written(leader_event=None)).fault(1000, 2000, **fault), PASS)).happened == told
+def test_fault_sentence(store, fault, expected):
+    assert story_of(store(with_load(Written(leader_event=None)).fault(1000, 2000, **fault), PASS)).happened == expected
 
 
 def test_fault_without_effect_is_marked(store):
-    written = answered(Written(leader_event=None)).fault(1000, 2000, "delay", name="late", details={"amount": "5ms"})
+    written = with_load(Written(leader_event=None)).fault(1000, 2000, "delay", name="late", details={"amount": "5ms"})
     written.recording.faults[-1].touched = 0
     assert story_of(store(written, PASS)).happened == 'Fault "late" had no effect.'
 
 
 def test_many_faults_are_counted(store):
-    written = answered(Written(leader_event=None))
+    written = with_load(Written(leader_event=None))
     for at_ms, kind in ((1000, "crash"), (2000, "pause"), (3000, "crash"), (4000, "crash")):
         written.fault(at_ms, at_ms + 100, kind, targets=["n1"])
     assert story_of(store(written, PASS)).happened == "4 faults ran: 3 crashes, 1 pause."
@@ -171,7 +171,7 @@ def test_unknown_reasons_are_truncated(store, count, last):
 
 
 @pytest.mark.parametrize(
-    ("stepped_down_ms", "told"),
+    ("stepped_down_ms", "expected"),
     [
         (1182, "n3 stepped down after 182 ms. n1 took over after 220 ms."),
         (1400, "n1 took over after 220 ms. n3 stepped down after 400 ms."),
@@ -179,22 +179,21 @@ def test_unknown_reasons_are_truncated(store, count, last):
         (None, "n3 kept leading its side. n1 took over the other side after 220 ms."),
     ],
 )
-def test_leader_that_stepped_down_did_not_keep_leading(store, stepped_down_ms, told):
-    written = answered(Written()).event(1, "n3", "became_leader", term=1)
+def test_leader_that_stepped_down_did_not_keep_leading(store, stepped_down_ms, expected):
+    written = with_load(Written()).event(1, "n3", "became_leader", term=1)
     written.fault(1000, 2000, "partition", groups=[["n3"], ["n1", "n2"]])
-    events = [
-        (1220, "n1", "became_leader", 2),
-        *([(stepped_down_ms, "n3", "stepped_down", 1)] if stepped_down_ms else []),
-    ]
+    events = [(1220, "n1", "became_leader", 2)]
+    if stepped_down_ms:
+        events.append((stepped_down_ms, "n3", "stepped_down", 1))
     for at_ms, node, event, term in sorted(events):
         written.event(at_ms, node, event, term=term)
     isolated = "A partition isolated n3, the leader, from 1.000 s to 2.000 s."
-    assert story_of(store(written, PASS)).happened == f"{isolated} {told}"
+    assert story_of(store(written, PASS)).happened == f"{isolated} {expected}"
 
 
 @pytest.mark.parametrize(("answer", "has_led"), [("stepped_down", False), ("leader_confirmed", True)])
 def test_unreachable_leader_needs_later_confirmation(store, answer, has_led):
-    written = answered(Written()).event(1, "n3", "became_leader", term=1)
+    written = with_load(Written()).event(1, "n3", "became_leader", term=1)
     written.fault(1000, 2000, "partition", groups=[["n3"], ["n1", "n2"]]).event(1100, "n3", "leader_silent", term=1)
     written.event(1220, "n1", "became_leader", term=2).event(2010, "n3", answer, term=1)
     run = store(written, PASS)
@@ -203,11 +202,11 @@ def test_unreachable_leader_needs_later_confirmation(store, answer, has_led):
 
 
 def test_replaced_successor_is_mentioned(store):
-    written = answered(Written()).event(1, "n3", "became_leader", term=1)
+    written = with_load(Written()).event(1, "n3", "became_leader", term=1)
     written.fault(1000, 2000, "partition", groups=[["n3"], ["n1", "n2"]]).event(1220, "n1", "became_leader", term=2)
     written.event(1240, "n1", "stepped_down", term=2).event(1500, "n2", "became_leader", term=3)
-    told = "n1 took over the other side after 220 ms. n2 replaced n1 at 1.500 s."
-    assert story_of(store(written, PASS)).happened.endswith(told)
+    expected = "n1 took over the other side after 220 ms. n2 replaced n1 at 1.500 s."
+    assert story_of(store(written, PASS)).happened.endswith(expected)
 
 
 def test_slow_answers_are_not_an_outage(store):
@@ -218,7 +217,7 @@ def test_slow_answers_are_not_an_outage(store):
 
 
 def test_faults_are_in_time_order(store):
-    written = answered(Written()).event(1, "n2", "became_leader", term=1)
+    written = with_load(Written()).event(1, "n2", "became_leader", term=1)
     written.fault(1000, 4000, "crash", targets=["n2"]).fault(1100, 1500, "pause", targets=["n3"])
     written.event(1200, "n1", "became_leader", term=2).fault(3000, 3500, "pause", targets=["n3"])
     assert story_of(store(written, PASS)).happened == (

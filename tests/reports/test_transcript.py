@@ -1,7 +1,7 @@
 """The format of transcripts, and one golden transcript per pattern.
 
-A golden transcript stands beside its experiment in tests/transcripts/. After a change that is meant:
-`REWRITE_GOLDEN=1 pytest tests/reports/test_transcript.py`, and read the diff as the protocol's author would.
+A golden transcript stands beside its experiment in tests/transcripts/. After an intended change, run
+`REWRITE_GOLDEN=1 pytest tests/reports/test_transcript.py`, and review the diff.
 """
 
 import json
@@ -19,7 +19,9 @@ from tests.metrics.written import Written
 
 GOLDEN = Path(__file__).parent.parent / "transcripts"
 NAMES = sorted(path.stem for path in GOLDEN.glob("*.toml"))
-MOST_LINES, WIDEST = 240, 130
+MAX_LINES = 240
+MAX_WIDTH = 130
+TIMESTAMP_WIDTH = 12
 
 
 def body(**fields):
@@ -31,11 +33,11 @@ def chaosctl(*arguments):
 
 
 @pytest.fixture
-def told(store):
-    """Return a function that gives a written run's lines, times and header apart."""
+def transcript_of(store):
+    """Return a function that renders a run's transcript without its header and timestamps."""
 
     def lines(written, *window):
-        return [line[12:] for line in transcript(store(written), *window) if not line.startswith("#")]
+        return [line[TIMESTAMP_WIDTH:] for line in transcript(store(written), *window) if not line.startswith("#")]
 
     return lines
 
@@ -53,14 +55,14 @@ def test_pattern_matches_its_golden_transcript(name, tmp_path):
 @pytest.mark.parametrize("name", NAMES)
 def test_golden_transcript_is_short(name):
     lines = (GOLDEN / f"{name}.txt").read_text(encoding="utf-8").splitlines()
-    assert len(lines) <= MOST_LINES
-    assert max(map(len, lines)) <= WIDEST
+    assert len(lines) <= MAX_LINES
+    assert max(map(len, lines)) <= MAX_WIDTH
 
 
-def test_messages_are_named_as_in_triggers(told):
+def test_messages_are_named_as_in_triggers(transcript_of):
     written = Written().message(1, "n1", "n2", body=body(term=1)).message(2, "n1", "n3", body=body(term=1))
     written.message(3, "n1", "n2", body=body(term=2)).message(4, "n1", "n2", "delivered", id=2)
-    assert told(written) == [
+    assert transcript_of(written) == [
         "n1    sent       vote n1>n2#1  term 1",
         "n1    sent       vote n1>n3#1  term 1",
         "n1    sent       vote n1>n2#2  term 2",
@@ -68,10 +70,10 @@ def test_messages_are_named_as_in_triggers(told):
     ]
 
 
-def test_lost_message_names_its_fault(told):
+def test_lost_message_names_its_fault(transcript_of):
     written = Written().fault(0, 9, "partition", name="split", groups=[["n1"], ["n2", "n3"]], touched=1)
     written.message(1, "n1", "n2", body=body()).message(1, "n1", "n2", "dropped", id=0, why="cut", faults=[0])
-    assert told(written) == [
+    assert transcript_of(written) == [
         "      applied    split (partition)  n1 | n2,n3",
         "n1    sent       vote n1>n2#1",
         "n2    lost       vote n1>n2#1  cut by split",
@@ -79,9 +81,9 @@ def test_lost_message_names_its_fault(told):
     ]
 
 
-def test_operations_show_values_and_results(told):
+def test_operations_show_values_and_results(transcript_of):
     written = Written().call(1, 2, value={"key": 3}).call(5, 1, "fail:abort")
-    assert told(written) == [
+    assert transcript_of(written) == [
         'c0    invoked    read {"key":3} at n1',
         'c0    ok         read {"key":3}',
         "c2    invoked    read at n1",
@@ -89,10 +91,10 @@ def test_operations_show_values_and_results(told):
     ]
 
 
-def test_simultaneous_rows_are_in_causal_order(told):
+def test_simultaneous_rows_are_in_causal_order(transcript_of):
     written = Written().event(1, "n1", "became_leader", term=2).fault(1, None, "crash", targets=["n1"])
     written.event(1, "n1", "killed", "runner").message(1, "n1", "n2", body=body())
-    assert told(written) == [
+    assert transcript_of(written) == [
         "n1    emitted    became_leader  term 2",
         "n1    sent       vote n1>n2#1",
         "      applied    crash  n1",
@@ -100,27 +102,27 @@ def test_simultaneous_rows_are_in_causal_order(told):
     ]
 
 
-def test_time_window_keeps_message_numbers(told):
+def test_time_window_keeps_message_numbers(transcript_of):
     written = Written()
     for at_ms in (1, 2, 3):
         written.message(at_ms, "n1", "n2", body=body())
-    assert told(written, 2_000_000, 3_000_000) == ["n1    sent       vote n1>n2#2"]
+    assert transcript_of(written, 2_000_000, 3_000_000) == ["n1    sent       vote n1>n2#2"]
 
 
-def test_node_output_is_shortened_and_escaped(told):
-    [line] = told(Written().message(1, "n1", "n2", body=body(x="\x1b[2J" + 1000 * "y")))
+def test_node_output_is_shortened_and_escaped(transcript_of):
+    [line] = transcript_of(Written().message(1, "n1", "n2", body=body(x="\x1b[2J" + 1000 * "y")))
     assert "\x1b" not in line
-    assert len(line) < WIDEST
+    assert len(line) < MAX_WIDTH
 
 
 @pytest.mark.parametrize(
-    ("options", "complaint"),
+    ("options", "message"),
     [(["--json"], "choose one"), (["--from", "soon"], "--from: must be a duration with a unit")],
 )
-def test_invalid_options_are_refused(options, complaint, store, tmp_path):
+def test_invalid_options_are_refused(options, message, store, tmp_path):
     store(Written())
     refused = chaosctl("report", "--transcript", "--results", tmp_path, *options)
-    assert complaint in str(refused.exception)
+    assert message in str(refused.exception)
 
 
 def test_every_pattern_has_a_golden_transcript():

@@ -4,29 +4,28 @@ import os
 import signal
 import sys
 import time
-from pathlib import Path
 
-KILLERS = (13, 77, 78)
-HANGS = 3
+CRASHING_JOBS = (13, 77, 78)
+HANGING_JOB = 3
 
 
 def square(job: int) -> int:
     return job * job
 
 
-def square_or_die(job: int) -> int:
-    if job in KILLERS:
+def square_or_crash(job: int) -> int:
+    if job in CRASHING_JOBS:
         os._exit(3)
     return job * job
 
 
 def square_or_hang(job: int) -> int:
-    if job == HANGS:
-        time.sleep(3600)
+    if job == HANGING_JOB:
+        signal.pause()
     return job * job
 
 
-def die(job: int) -> int:
+def kill_worker(job: int) -> int:
     os.kill(os.getpid(), signal.SIGKILL)
     return job
 
@@ -35,12 +34,8 @@ def fail(job: int) -> int:
     raise ValueError(f"no {job}")
 
 
-def who(job: tuple[str, int]) -> int:
-    """Leave a mark that this job was begun, and say who does it."""
-    folder, number = job
-    with (Path(folder) / str(number)).open("a", encoding="utf-8") as file:
-        file.write(f"{os.getpid()}\n")
-    time.sleep(0.005)
+def slow_worker_pid(_job: int) -> int:
+    time.sleep(0.005)  # Keeps the worker busy, so that a kill interrupts a job.
     return os.getpid()
 
 
@@ -48,12 +43,7 @@ def hash_of(job: str) -> int:
     return hash(job)
 
 
-def sleep(seconds: float) -> float:
-    time.sleep(seconds)
-    return seconds
-
-
-def who_am_i(_job: int) -> int:
+def worker_pid(_job: int) -> int:
     return os.getpid()
 
 

@@ -13,7 +13,7 @@ _RUNS = count()
 NAMES = [f"name-{number}" for number in range(40)]
 
 
-class Tight(Role):
+class Deterministic(Role):
     """Answers, and leaks nothing."""
 
     async def on_who_leads(self, request: WhoLeads) -> None:
@@ -24,7 +24,7 @@ class Tight(Role):
         return self.random.random()
 
 
-class OrdersASet(Tight):
+class OrdersASet(Deterministic):
     """Depends on the order of a set of strings, which PYTHONHASHSEED decides."""
 
     violates = "nothing"
@@ -33,8 +33,8 @@ class OrdersASet(Tight):
         return list(set(NAMES))
 
 
-class DrawsFromASet(Tight):
-    """Draws as often as the order of a set of strings says."""
+class DrawsFromASet(Deterministic):
+    """Draws a number of random values that depends on the order of a set."""
 
     violates = "nothing"
 
@@ -46,7 +46,7 @@ class DrawsFromASet(Tight):
         return None
 
 
-class KnowsItsAddress(Tight):
+class LeaksAddress(Deterministic):
     """Leaks the memory address of an object."""
 
     violates = "nothing"
@@ -55,7 +55,7 @@ class KnowsItsAddress(Tight):
         return id(self)
 
 
-class CountsRuns(Tight):
+class CountsRuns(Deterministic):
     """Keeps state between runs in one process."""
 
     violates = "nothing"
@@ -67,13 +67,13 @@ class CountsRuns(Tight):
 LEAKY = Pattern(
     name="leaky",
     summary="Not a function of its seed",
-    roles={"answerer": Tight},
+    roles={"answerer": Deterministic},
     workloads=("leadership",),
     checks=(),
     broken={
         "set": OrdersASet,
         "draws": DrawsFromASet,
-        "address": KnowsItsAddress,
+        "address": LeaksAddress,
         "runs": CountsRuns,
     },
 )

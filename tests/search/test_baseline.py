@@ -1,7 +1,4 @@
-"""Baselines detect regressions, report other changes, and reject invalid files.
-
-The experiments that have one are held against it here: what CI runs of `chaosctl run --baseline`.
-"""
+"""Baselines detect regressions, report other changes, and reject invalid files."""
 
 import json
 import re
@@ -21,11 +18,11 @@ from chaosctl.search.baseline import Baseline, SeedVerdict, changes, compared, p
 from chaosctl.search.pool import cores
 from tests.conftest import ASK, EXPERIMENTS
 
-KEPT = [name for name, path in EXPERIMENTS.items() if path_of(path).is_file()]
+WITH_BASELINE = [name for name, path in EXPERIMENTS.items() if path_of(path).is_file()]
 
 
 def baseline(verdict="pass", violated=(), **metrics):
-    """Return a baseline of twenty seeds; a metric by name with __ for / has a value per seed, or one for all."""
+    """Return a baseline of 20 seeds. `latency_p50__all` sets "latency-p50/all", to a list or to one value for all."""
     named = {name.replace("__", "/").replace("_", "-"): values for name, values in metrics.items()}
     seed = SeedVerdict(verdict=verdict, as_expected=verdict == "pass", why=f"said {verdict}", violated=list(violated))
     values = {name: given if isinstance(given, list) else [given] * 20 for name, given in named.items()}
@@ -41,7 +38,7 @@ def baseline(verdict="pass", violated=(), **metrics):
         ("latency_p50__all", 10.0, 10.4, False),
         ("latency_p50__all", 10.0, 10.6, True),
         ("lost_writes__all", 0.0, 1.0, True),  # A relative tolerance of 0 allows no loss.
-        ("latency_p50__all", 10.0, None, True),  # What can't be measured any more is no pass.
+        ("latency_p50__all", 10.0, None, True),  # A metric that disappears is a regression.
         ("latency_p50__all", None, 10.0, False),
     ],
 )
@@ -54,26 +51,28 @@ def test_metric_is_worse_only_beyond_the_tolerance(metric, before, now, worse):
 def test_regression_must_be_significant(tolerance):
     random = Random(2)
     before = {f"latency_p50__{number}": [random.expovariate(1) for _ in range(20)] for number in range(50)}
-    anew = {name: [random.expovariate(1) for _ in range(20)] for name in before}
+    resampled = {name: [random.expovariate(1) for _ in range(20)] for name in before}
     slower = {name: [value * 1.1 for value in values] for name, values in before.items()}
-    twice = {name: [value * 8 for value in values] for name, values in anew.items()}
-    same, worse, much = (changes(baseline(**before), baseline(**now), tolerance) for now in (anew, slower, twice))
+    much_slower = {name: [value * 8 for value in values] for name, values in resampled.items()}
+    same, worse, much_worse = (
+        changes(baseline(**before), baseline(**now), tolerance) for now in (resampled, slower, much_slower)
+    )
     assert not any(change.is_worse for change in same)
     assert any(change.spread for change in same)
     assert all(change.is_worse for change in worse)
-    assert sum(change.is_worse for change in much) > 40
+    assert sum(change.is_worse for change in much_worse) > 40
 
 
 def test_insignificant_change_is_reported():
     before, now = [5.0 + number for number in range(20)], [25.0 - number for number in range(20)]
     found = changes(baseline(takeover_time__all=before), baseline(takeover_time__all=now), tolerance=None)
-    said = render(BaselineComparison(experiment="x", file="x", worse=0, changes=found), symbols_for("utf-8"))
-    assert "Chance explains this: the seeds of the baseline gave 5 s to 24 s" in said
+    text = render(BaselineComparison(experiment="x", file="x", worse=0, changes=found), symbols_for("utf-8"))
+    assert "Chance explains this: the seeds of the baseline gave 5 s to 24 s" in text
 
 
-@pytest.mark.parametrize(("gone", "worse"), [(8, False), (20, True)])
-def test_metric_missing_from_most_seeds_is_worse(gone, worse):
-    now = [None] * gone + [1.0] * (20 - gone)
+@pytest.mark.parametrize(("missing", "worse"), [(8, False), (20, True)])
+def test_metric_missing_from_most_seeds_is_worse(missing, worse):
+    now = [None] * missing + [1.0] * (20 - missing)
     found = changes(baseline(takeover_time__all=1.0), baseline(takeover_time__all=now), tolerance=None)
     assert [change.is_worse for change in found] == [worse]
 
@@ -82,10 +81,10 @@ def test_change_has_size_phase_and_worst_seed():
     now = baseline(availability__faults=[0.8] * 3 + [0.2] + [0.8] * 16)
     found = changes(baseline(availability__faults=0.9), now, tolerance=None)
     assert [(change.phase, change.seed, change.before, change.now) for change in found] == [("faults", 3, 0.9, 0.8)]
-    said = render(BaselineComparison(experiment="x", file="x.toml", worse=1, changes=found), symbols_for("utf-8"))
-    assert "Availability (during faults) fell from 90 % to 80 %." in said
-    assert re.search(r"availability \(during faults\) +90 % +80 % +-10 points", said)
-    assert "chaosctl run --simulate --seed 3 x.toml" in said
+    text = render(BaselineComparison(experiment="x", file="x.toml", worse=1, changes=found), symbols_for("utf-8"))
+    assert "Availability (during faults) fell from 90 % to 80 %." in text
+    assert re.search(r"availability \(during faults\) +90 % +80 % +-10 points", text)
+    assert "chaosctl run --simulate --seed 3 x.toml" in text
 
 
 def test_equal_results_have_no_changes():
@@ -107,17 +106,17 @@ def test_one_failed_check_is_worse_but_one_missed_threshold_is_not(violated, wor
 
 @pytest.fixture
 def chaosctl(tmp_path):
-    """Return a function that runs the program on an experiment which has a baseline, made on first use."""
+    """Return a function that runs a command on a small experiment."""
     file = tmp_path / "ask.toml"
     file.write_text(ASK)
 
-    def carried_out(command, *options):
+    def invoke(command, *options):
         arguments = [command, str(file), *options]
         if command != "report":
             arguments += ["--results", str(tmp_path / "results")]
         return CliRunner().invoke(app, arguments)
 
-    return carried_out
+    return invoke
 
 
 def test_only_a_regression_exits_1(chaosctl, tmp_path):
@@ -141,15 +140,15 @@ def test_missing_or_invalid_baseline_exits_2(kind, chaosctl, tmp_path):
     if kind != "missing":
         assert chaosctl("report", "--save-baseline").exit_code == 0
         content = json.loads(file.read_text())
-        wrong = {"experiment": ("experiment", 'duration = "1s"'), "format": ("format", 1)}
-        file.write_text("{" if kind == "garbage" else json.dumps(content | dict([wrong[kind]])))
+        wrong = {"experiment": 'duration = "1s"', "format": 1}
+        file.write_text("{" if kind == "garbage" else json.dumps(content | {kind: wrong[kind]}))
     refused = chaosctl("run", "--simulate", "--baseline").exception
-    assert isinstance(refused, BadInput)  # Which main() makes exit 2 of.
+    assert isinstance(refused, BadInput)  # main() turns this into exit code 2.
     assert not (tmp_path / "results").exists()
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize("name", KEPT)
+@pytest.mark.parametrize("name", WITH_BASELINE)
 def test_an_experiment_is_no_worse_than_its_baseline(name):
     file = EXPERIMENTS[name]
     experiment = load_file(file, catalogue())
@@ -159,7 +158,7 @@ def test_an_experiment_is_no_worse_than_its_baseline(name):
 
 
 def test_most_patterns_have_a_baseline():
-    assert len(KEPT) >= 20
+    assert len(WITH_BASELINE) >= 20
 
 
 @pytest.mark.parametrize("command", ["run --simulate", "sweep --seeds 1 --workers 1"])
@@ -176,20 +175,20 @@ def test_all_outputs_agree_on_a_regression(command, chaosctl, tmp_path, monkeypa
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
     monkeypatch.setenv("GITHUB_WORKSPACE", str(tmp_path))
-    done = chaosctl(*command.split(), "--baseline")
-    assert done.exit_code == 1
-    first, sentence, _, _, *metrics = done.stdout.splitlines()
+    result = chaosctl(*command.split(), "--baseline")
+    assert result.exit_code == 1
+    first, sentence, _, _, *metrics = result.stdout.splitlines()
     assert first.endswith("FAIL  ask is worse than its baseline")
     assert sentence == "  Availability fell from 120 % to 100 %. In total, 2 metrics got worse."
     assert [line.split()[0] for line in metrics[:2]] == ["latency-p50", "availability"]  # The largest change first.
-    assert f"If you intended this change: chaosctl report --save-baseline {tmp_path / 'ask.toml'}" in done.stdout
+    assert f"If you intended this change: chaosctl report --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
     summary = (tmp_path / "summary.md").read_text()
     assert summary.startswith("## ✗ FAIL: ask is worse than its baseline")
     assert "PASS" not in summary
-    assert "::error file=ask.toml,line=1,title=Worse than the baseline::Availability fell" in done.stderr
+    assert "::error file=ask.toml,line=1,title=Worse than the baseline::Availability fell" in result.stderr
     if command.startswith("run"):
         report = ["report", "--results", str(tmp_path / "results")]
-        assert CliRunner().invoke(app, report).stdout == done.stdout
+        assert CliRunner().invoke(app, report).stdout == result.stdout
         assert json.loads(CliRunner().invoke(app, [*report, "--json"]).stdout)["baseline"]["worse"] == 2
         assert CliRunner().invoke(app, [*report, "--junit", "--html"]).exit_code == 0
         (folder,) = tmp_path.glob("results/ask/2*")

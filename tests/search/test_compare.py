@@ -24,12 +24,12 @@ def experiment():
 
 
 def outcome(seed, verdict="pass", expected="pass", **metrics):
-    """Return what a run gave; metrics by name, with __ for /."""
+    """Return the outcome of one run. `lost_writes__all` sets the metric "lost-writes/all"."""
     named = {name.replace("__", "/").replace("_", "-"): value for name, value in metrics.items()}
     return Outcome(seed=seed, verdict=verdict, as_expected=verdict == expected, why=f"said {verdict}", metrics=named)
 
 
-def compared(*columns, runtime="simulation", **options):
+def comparison_of(*columns, runtime="simulation", **options):
     """Return a comparison of columns, each a list of outcomes."""
     made = [Column((f"column-{number}",), (), experiment()) for number in range(len(columns))]
     for column, outcomes in zip(made, columns, strict=True):
@@ -38,9 +38,9 @@ def compared(*columns, runtime="simulation", **options):
 
 
 def rating(first, other, name="availability__all"):
-    """Return what the document says of a second column with these values."""
+    """Return how the values `other` are rated against the values `first`."""
     sides = [[outcome(seed, **{name: value}) for seed, value in enumerate(values)] for values in (first, other)]
-    return as_document(compared(*sides))["metrics"][0]["values"][1]["rating"]
+    return as_document(comparison_of(*sides))["metrics"][0]["values"][1]["rating"]
 
 
 def chaosctl(*arguments):
@@ -48,7 +48,7 @@ def chaosctl(*arguments):
 
 
 @pytest.fixture
-def ask(tmp_path):
+def arguments(tmp_path):
     """Return an experiment file, and options that put results beside it."""
     (tmp_path / "ask.toml").write_text(ASK)
     return [tmp_path / "ask.toml", "--results", tmp_path / "results"]
@@ -111,11 +111,11 @@ def test_interrupt_keeps_results():
     [
         ([0.5] * 6, [0.6] * 6, "better"),
         ([0.5] * 6, [0.4] * 6, "worse"),
-        ([0.5] * 8, [0.6] * 7 + [0.4], ""),  # 7 of 8 come by chance in 7 % of all cases,
-        ([0.5] * 9, [0.6] * 8 + [0.4], "better"),  # 8 of 9 in 4 %.
+        ([0.5] * 8, [0.6] * 7 + [0.4], ""),  # 7 wins of 8: p = 0.07.
+        ([0.5] * 9, [0.6] * 8 + [0.4], "better"),  # 8 wins of 9: p = 0.04.
         ([0.1, 0.2, 0.3, 0.4], [0.5, 0.6, 0.7, 0.8], "better"),
         ([0.1, 0.2, 0.3, 0.6], [0.5, 0.7, 0.7, 0.8], ""),
-        ([0.1, 0.1, 0.1], [0.9, 0.9, 0.9], ""),  # Three prove nothing.
+        ([0.1, 0.1, 0.1], [0.9, 0.9, 0.9], ""),  # Too few seeds.
         ([0.5] * 20, [0.5] * 14 + [0.6] * 6, ""),  # The medians are the same.
     ],
 )
@@ -133,18 +133,18 @@ def test_lower_bound_is_marked():
     unended = [outcome(seed, takeover_time__all=2.0) for seed in range(4)]
     for each in unended[:3]:
         each.at_least = ("takeover-time",)
-    shown = render(as_document(compared(ended, unended)), ASCII, 80, details=True)
+    shown = render(as_document(comparison_of(ended, unended)), ASCII, 80, details=True)
     assert ">= 2 s x20 worse" in shown
 
 
 def test_partial_sample_shows_its_size():
-    shown = render(as_document(compared([outcome(0, takeover_time__all=0.1), outcome(1)])), ASCII, 80)
+    shown = render(as_document(comparison_of([outcome(0, takeover_time__all=0.1), outcome(1)])), ASCII, 80)
     assert "0.1 s [1]" in shown
 
 
 def test_wide_table_is_split():
     columns = [[outcome(seed, availability__all=0.5 + number / 20) for seed in range(6)] for number in range(7)]
-    document = as_document(compared(*columns))
+    document = as_document(comparison_of(*columns))
     short, detailed = render(document, ASCII, 80), render(document, ASCII, 80, details=True)
     for shown in (short, detailed):
         assert max(map(len, shown.splitlines())) <= 80
@@ -157,7 +157,7 @@ def test_wide_table_is_split():
 def test_short_table_layout():
     fast, slow = [outcome(0, takeover_time__all=0.1, lost_writes__all=0)], [outcome(0, takeover_time__all=0.4)]
     slow[0].metrics["lost-writes/all"] = 0
-    document = as_document(compared(fast, slow))
+    document = as_document(comparison_of(fast, slow))
     for column, pattern in zip(document["columns"], ("raft", "bully"), strict=True):
         column["label"] = [f"pattern={pattern}"]
     table = [line.split() for line in render(document, ASCII, 80).split("\n\n")[1].splitlines()]
@@ -171,7 +171,7 @@ def test_short_table_layout():
 
 
 def test_unexpected_column_is_explained():
-    document = as_document(compared([outcome(0)], [outcome(0, "fail")]))
+    document = as_document(comparison_of([outcome(0)], [outcome(0, "fail")]))
     assert document["exit_code"] == ExitCode.REGRESSED
     shown = render(document, UNICODE, 80)
     assert shown.startswith("✗ NOT AS EXPECTED")
@@ -188,7 +188,7 @@ def test_unexpected_column_is_explained():
     ],
 )
 def test_the_worst_column_decides_the_exit_code(outcomes, code):
-    assert compared(*([outcome(0, verdict)] for verdict in outcomes)).exit_code is code
+    assert comparison_of(*([outcome(0, verdict)] for verdict in outcomes)).exit_code is code
 
 
 def test_worker_crash_is_reported():
@@ -199,7 +199,7 @@ def test_worker_crash_is_reported():
 
 
 def test_markdown_is_one_escaped_table():
-    document = as_document(compared([outcome(0, availability__all=0.5)], [outcome(0, availability__all=1.0)]))
+    document = as_document(comparison_of([outcome(0, availability__all=0.5)], [outcome(0, availability__all=1.0)]))
     document["columns"][1]["label"] = ["a|b*"]
     shown = render_markdown(document)
     assert r"| | column-0 | a\|b\* |" in shown
@@ -207,8 +207,8 @@ def test_markdown_is_one_escaped_table():
     assert "| availability in 1 s | 50 % | 100 % +50pp |" in render_markdown(document, details=True)
 
 
-def test_values_of_a_key_are_simulated_and_kept(ask, tmp_path):
-    ran = chaosctl(*ask, "--vary", "system.nodes=3,4", "--seeds", 2, "--json")
+def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
+    ran = chaosctl(*arguments, "--vary", "system.nodes=3,4", "--seeds", 2, "--json")
     document = json.loads(ran.stdout)
     assert ran.exit_code == ExitCode.PASSED
     assert [column["label"] for column in document["columns"]] == [["nodes=3"], ["nodes=4"]]
@@ -224,8 +224,8 @@ def test_one_column_suffices_for_an_expected_failure(rules, code, tmp_path):
     assert chaosctl("split-brain/two-three-both-serve", *vary).exit_code == code
 
 
-def test_the_same_comparison_gives_the_same_table(ask):
-    tables = {chaosctl(*ask, "--vary", "system.nodes=3,4", "--seeds", 2, "--markdown").stdout for _ in range(2)}
+def test_the_same_comparison_gives_the_same_table(arguments):
+    tables = {chaosctl(*arguments, "--vary", "system.nodes=3,4", "--seeds", 2, "--markdown").stdout for _ in range(2)}
     assert len(tables) == 1
 
 
@@ -246,7 +246,7 @@ def test_unchecked_property_is_not_shown_as_passed(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("options", "complaint"),
+    ("options", "message"),
     [
         (["--metric", "availabilty"], 'Did you mean "availability"?'),
         (["--broken", "own-valu"], 'Did you mean "own-value"?'),
@@ -254,10 +254,10 @@ def test_unchecked_property_is_not_shown_as_passed(tmp_path):
         (["--json", "--markdown"], "not both"),
     ],
 )
-def test_bad_input_is_refused_before_running(options, complaint, ask, tmp_path):
-    refused = chaosctl(*ask, *options)
+def test_bad_input_is_refused_before_running(options, message, arguments, tmp_path):
+    refused = chaosctl(*arguments, *options)
     assert isinstance(refused.exception, BadInput)
-    assert complaint in str(refused.exception)
+    assert message in str(refused.exception)
     assert not (tmp_path / "results").exists()
 
 
@@ -285,7 +285,8 @@ def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tm
     def run(_plan, _results, slowdown):
         word = verdicts[len(used)]
         used.append(slowdown)
-        verdict = msgspec.structs.replace(finished.verdict, verdict=word, exit_code=4 if word == "unknown" else 0)
+        exit_code = ExitCode.UNKNOWN if word == "unknown" else ExitCode.PASSED
+        verdict = msgspec.structs.replace(finished.verdict, verdict=word, exit_code=exit_code)
         return msgspec.structs.replace(finished, verdict=verdict)
 
     monkeypatch.setattr("chaosctl.search.compare.run_on_processes", run)
@@ -299,7 +300,7 @@ def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tm
 
 def test_a_variant_that_a_busy_machine_disturbed_is_named():
     disturbed = msgspec.structs.replace(outcome(0), is_disturbed=True)
-    shown = render(as_document(compared([outcome(0)], [disturbed])), ASCII, 80)
+    shown = render(as_document(comparison_of([outcome(0)], [disturbed])), ASCII, 80)
     assert "column-1: a busy machine disturbed the metrics in 1 of 1 runs." in shown
     assert "column-0:" not in shown
 
@@ -307,7 +308,7 @@ def test_a_variant_that_a_busy_machine_disturbed_is_named():
 def test_an_outage_that_outlasts_its_fault_is_shown_whole():
     column = [outcome(0, longest_unavailability__faults=0.1, longest_unavailability__all=4.3)]
     assert "| whole run, longest-unavailability | 4.3 s | 4.3 s |" in render_markdown(
-        as_document(compared(column, column))
+        as_document(comparison_of(column, column))
     )
 
 
@@ -315,18 +316,18 @@ def test_availability_curve_shows_a_rare_outage():
     seeds = [outcome(seed) for seed in range(5)]
     for each, share in zip(seeds, (0.0, 1.0, 1.0, 1.0, None), strict=True):
         each.windows = (Window(0, 10**9, 1.0), Window(10**9, 2 * 10**9, share))
-    (column,) = as_document(compared(seeds))["columns"]
+    (column,) = as_document(comparison_of(seeds))["columns"]
     assert [share for _, share in column["availability_over_time"]] == [1.0, 0.75]
 
 
 @pytest.mark.processes
-def test_runs_on_processes_are_kept_below_the_comparison(ask):
-    ran = chaosctl(*ask, "--vary", "system.nodes=1,2", "--seeds", 1, "--processes", "--json")
+def test_runs_on_processes_are_kept_below_the_comparison(arguments):
+    ran = chaosctl(*arguments, "--vary", "system.nodes=1,2", "--seeds", 1, "--processes", "--json")
     first, second = json.loads(ran.stdout)["columns"]
     assert "1-nodes-1" in first["runs"][0]
     assert "2-nodes-2" in second["runs"][0]
 
 
 def test_detailed_legend_explains_the_sign_of_a_lower_bound():
-    document = as_document(compared([outcome(0)], [outcome(0)]))
+    document = as_document(comparison_of([outcome(0)], [outcome(0)]))
     assert ">=:" in render(document, UNICODE, 80, details=True)

@@ -24,24 +24,22 @@ def address():
         yield cluster.scheduler_address
 
 
-def test_killed_worker_loses_no_job(address, tmp_path):
-    seen, killed = [], False
-    for (_, number), worker in DaskPool(jobs.who, address).run([(str(tmp_path), number) for number in range(100)]):
-        seen.append(number)
-        if len(seen) == 20:
+def test_killed_worker_loses_no_job(address):
+    finished = []
+    for number, worker in DaskPool(jobs.slow_worker_pid, address).run(range(100)):
+        finished.append(number)
+        if len(finished) == 20:
             os.kill(worker, signal.SIGKILL)
-            killed = True
-    assert killed
-    assert sorted(seen) == list(range(100))
+    assert sorted(finished) == list(range(100))
 
 
 def test_a_cluster_gives_the_same_results_as_this_machine(address):
     trials = [Trial(text_of("paxos/own-value"), seed) for seed in range(6)]
-    there, here = (
+    remote, local = (
         {trial.seed: (result.verdict, result.why, result.metrics) for trial, result in pool.run(trials)}
         for pool in (DaskPool(run_trial, address), Pool(run_trial, workers=1))
     )
-    assert there == here
+    assert remote == local
 
 
 def test_a_job_that_raises_on_a_cluster_is_named(address):

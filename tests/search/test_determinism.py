@@ -19,9 +19,9 @@ clients = 2
 rate = 20
 """
 
-SHIPPED = sorted(EXPERIMENTS.values())
-SAMPLE = SHIPPED[::80]
-"""In CI; `make conformance` takes all."""
+BUILT_IN = sorted(EXPERIMENTS.values())
+SAMPLE = BUILT_IN[::80]
+"""The experiments that are checked outside `make conformance`."""
 
 pytestmark = pytest.mark.thorough  # Two processes are started for each.
 
@@ -56,8 +56,8 @@ def test_pattern_without_leak_passes():
 
 @pytest.mark.conformance
 def test_built_in_experiment_is_deterministic():
-    """In two processes with other hash seeds, each seed cold in one and warm in the other, faults as shipped."""
-    paths = SHIPPED if IS_FULL else SAMPLE
+    """Each trial runs in a fresh process and in a reused one, with different hash seeds."""
+    paths = BUILT_IN if IS_FULL else SAMPLE
     texts = [path.read_text(encoding="utf-8") for path in paths]
     simulated = [text for text in texts if 'runtimes = ["processes"]' not in text]
     trials = [Trial(text, number) for number, text in enumerate(simulated)]
@@ -65,7 +65,6 @@ def test_built_in_experiment_is_deterministic():
     assert not found
 
 
-@pytest.mark.thorough
 def test_swarm_is_deterministic():
     trials = [Trial(text_of("raft-election/leader-crash"), seed, swarm=True) for seed in range(2)]
     assert [difference for _, difference in check_determinism(trials, 2)] == [None] * 2

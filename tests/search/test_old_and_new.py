@@ -6,15 +6,19 @@ import pytest
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from chaosctl.errors import BadInput
+from chaosctl.errors import BadInput, ExitCode
 from chaosctl.search.compare_document import exit_code, what_got_worse
 from chaosctl.search.variants import variants
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
 
+PASSES = ((), {"pass": 4})
+FAILS = (("set-full",), {"fail": 4})
+
+
 def document(*columns, rating=""):
-    """Return a comparison's document of columns, each what it violated and its verdicts; `rating` of the last one."""
+    """Return a comparison document. A column is (failed checks, verdict counts). `rating` rates the new program."""
     made = [
         {"label": [f"./{number}"], "violated": dict.fromkeys(violated, 1), "verdicts": verdicts, "died": {}}
         for number, (violated, verdicts) in enumerate(columns)
@@ -27,20 +31,20 @@ def document(*columns, rating=""):
 @pytest.mark.parametrize(
     ("old", "new", "rating", "code"),
     [
-        (((), {"pass": 4}), ((), {"pass": 4}), "", 0),
-        (((), {"pass": 4}), (("set-full",), {"fail": 1, "pass": 3}), "", 1),
-        ((("set-full",), {"fail": 4}), (("set-full",), {"fail": 4}), "", 0),  # As wrong as it was.
-        ((("set-full",), {"fail": 4}), ((), {"pass": 4}), "", 0),  # Mended.
-        (((), {"pass": 4}), ((), {"pass": 4}), "worse", 1),
-        (((), {"pass": 4}), ((), {"pass": 4}), "better", 0),
-        (((), {"pass": 4}), ((), {"pass": 3, "unknown": 1}), "", 4),
-        (((), {"pass": 4}), ((), {"broken": 4}), "", 3),
-        (((), {"pass": 4}), (("set-full",), {"fail": 1, "broken": 3}), "", 3),
+        (PASSES, PASSES, "", ExitCode.PASSED),
+        (PASSES, (("set-full",), {"fail": 1, "pass": 3}), "", ExitCode.REGRESSED),
+        (FAILS, FAILS, "", ExitCode.PASSED),  # Not a new failure.
+        (FAILS, PASSES, "", ExitCode.PASSED),  # Fixed.
+        (PASSES, PASSES, "worse", ExitCode.REGRESSED),
+        (PASSES, PASSES, "better", ExitCode.PASSED),
+        (PASSES, ((), {"pass": 3, "unknown": 1}), "", ExitCode.UNKNOWN),
+        (PASSES, ((), {"broken": 4}), "", ExitCode.RUN_ERROR),
+        (PASSES, (("set-full",), {"fail": 1, "broken": 3}), "", ExitCode.RUN_ERROR),
     ],
 )
 def test_new_failure_or_lower_availability_is_worse(old, new, rating, code):
-    told = document(old, new, rating=rating)
-    assert exit_code(told, what_got_worse(told)) == code
+    comparison = document(old, new, rating=rating)
+    assert exit_code(comparison, what_got_worse(comparison)) == code
 
 
 def test_command_is_split_without_a_shell():
@@ -50,17 +54,17 @@ def test_command_is_split_without_a_shell():
 
 @pytest.mark.parametrize("words", [["--command", "./a"], ["--command", "./a 'b", "--command", "./c"]])
 def test_invalid_commands_are_refused(words):
-    done = CliRunner().invoke(app, ["compare", str(EXAMPLES / "unique-ids" / "uuid4-py.toml"), *words])
-    assert isinstance(done.exception, BadInput)
+    result = CliRunner().invoke(app, ["compare", str(EXAMPLES / "unique-ids" / "uuid4-py.toml"), *words])
+    assert isinstance(result.exception, BadInput)
 
 
 @pytest.mark.processes
 @pytest.mark.thorough
 def test_counter_ids_are_worse_than_random_ids(tmp_path):
     nodes = ["--command", "python3 uuid4.py", "--command", "python3 counter.py", "--seeds", "1"]
-    done = CliRunner().invoke(
+    result = CliRunner().invoke(
         app, ["compare", str(EXAMPLES / "unique-ids" / "uuid4-py.toml"), *nodes, "--results", str(tmp_path)]
     )
-    assert done.exit_code == 1, done.output
-    assert "✗ NOT AS EXPECTED  2 variants of" in done.stdout
-    assert "worse: new: unique-ids failed in 1 of 1 seeds" in done.output
+    assert result.exit_code == 1, result.output
+    assert "✗ NOT AS EXPECTED  2 variants of" in result.stdout
+    assert "worse: new: unique-ids failed in 1 of 1 seeds" in result.output

@@ -3,10 +3,12 @@
 import os
 import re
 import signal
-import time
 from itertools import count
 
+import pytest
+
 from chaosctl.search.pool import Died, Pool
+from tests.conftest import HANGS
 from tests.search import jobs
 
 
@@ -16,16 +18,16 @@ def test_each_job_has_one_result():
 
 
 def test_crashing_jobs_are_identified():
-    results = list(Pool(jobs.square_or_die, workers=2).run(range(200)))
+    results = list(Pool(jobs.square_or_crash, workers=2).run(range(200)))
     assert len(results) == 200
     assert {job: result.how for job, result in results if isinstance(result, Died)} == dict.fromkeys(
-        jobs.KILLERS, "its worker ended with status 3"
+        jobs.CRASHING_JOBS, "its worker ended with status 3"
     )
     assert all(result == job * job for job, result in results if not isinstance(result, Died))
 
 
 def test_pool_ends_if_every_job_crashes():
-    results = list(Pool(jobs.die, workers=2).run(range(5)))
+    results = list(Pool(jobs.kill_worker, workers=2).run(range(5)))
     assert sorted((job, result.how) for job, result in results) == [
         (job, "its worker was ended by SIGKILL") for job in range(5)
     ]
@@ -37,9 +39,9 @@ def test_exception_is_reported_with_its_line():
     assert re.search(r"ValueError: no 1 \(\S*tests/search/jobs\.py, line \d+\)", died.how)
 
 
-def test_external_kill_blames_no_job(tmp_path):
+def test_external_kill_blames_no_job():
     seen, killed = [], set()
-    for (_, number), worker in Pool(jobs.who, workers=2).run([(str(tmp_path), number) for number in range(200)]):
+    for number, worker in Pool(jobs.slow_worker_pid, workers=2).run(range(200)):
         seen.append((number, worker))
         if len(seen) in (20, 60) and worker not in killed:
             killed.add(worker)
@@ -50,20 +52,19 @@ def test_external_kill_blames_no_job(tmp_path):
 
 
 def test_jobs_are_taken_lazily_and_close_ends_workers():
-    taken = []
-    outcomes = Pool(jobs.who_am_i, workers=2).run(taken.append(job) or job for job in count())
+    numbers = count()
+    outcomes = Pool(jobs.worker_pid, workers=2).run(numbers)
     workers = {next(outcomes)[1] for _ in range(20)}
     outcomes.close()
-    assert len(taken) < 500
+    assert next(numbers) < 500
     assert not [worker for worker in workers if is_alive(worker)]
 
 
-def test_close_does_not_wait():
-    outcomes = Pool(jobs.sleep, workers=2).run([0.0, 60.0, 60.0])
-    next(outcomes)
-    begun = time.monotonic()
+@pytest.mark.timeout(HANGS)
+def test_close_does_not_wait_for_running_jobs():
+    outcomes = Pool(jobs.square_or_hang, workers=2).run([0, jobs.HANGING_JOB, jobs.HANGING_JOB])
+    assert next(outcomes) == (0, 0)
     outcomes.close()
-    assert time.monotonic() - begun < 60
 
 
 def test_environment_sets_the_hash_seed():
@@ -74,7 +75,7 @@ def test_environment_sets_the_hash_seed():
 
 
 def test_workers_are_preloaded():
-    """So that it is quick, and that no edit of the code comes between two seeds."""
+    """Preloading is faster, and an edit of the source cannot take effect between two seeds."""
     modules = ["chaosctl.runtimes.simulation", "chaosctl.patterns.raft", "chaosctl.checkers.consensus"]
     assert all(result is True for _, result in Pool(jobs.is_loaded, workers=1).run(modules))
 
@@ -87,9 +88,8 @@ def is_alive(process: int) -> bool:
     return True
 
 
+@pytest.mark.timeout(HANGS)
 def test_time_limit_stops_a_hanging_job():
-    begun = time.monotonic()
     done = dict(Pool(jobs.square_or_hang, workers=2).run(count(), seconds=5))
     assert done
-    assert jobs.HANGS not in done
-    assert time.monotonic() - begun < 60  # It would wait for an hour.
+    assert jobs.HANGING_JOB not in done

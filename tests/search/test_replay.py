@@ -19,14 +19,14 @@ def recorded(tmp_path):
     return run_in_simulation(plan_of(text_of("paxos/own-value"), 5), tmp_path).folder
 
 
-def test_a_run_gives_the_same_bytes_again(recorded):
+def test_a_replay_is_identical(recorded):
     outcome = replay(recorded)
     assert (outcome.divergence, outcome.reasons) == (None, [])
 
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", ["two-phase-commit/partition", "raft-election/leader-crash", "paxos/all-crash"])
-def test_a_kept_run_of_a_swarm_gives_the_same_bytes_again(name, tmp_path):
+def test_a_replay_of_a_swarm_run_is_identical(name, tmp_path):
     kept = keep_trial(Trial(text_of(name), 1, swarm=True), tmp_path)
     assert replay(kept.folder).divergence is None
 
@@ -44,7 +44,7 @@ def test_earliest_divergence_is_reported(recorded):
     assert replay(recorded).divergence.file == MESSAGES
 
 
-def test_a_run_that_was_cut_short_differs_at_its_end(recorded):
+def test_a_truncated_recording_diverges_at_its_end(recorded):
     lines = (recorded / EVENTS).read_bytes().splitlines(keepends=True)
     (recorded / EVENTS).write_bytes(b"".join(lines[:-1]))
     divergence = replay(recorded).divergence
@@ -53,7 +53,7 @@ def test_a_run_that_was_cut_short_differs_at_its_end(recorded):
 
 def test_version_change_is_reported(recorded):
     change_line(recorded / MESSAGES, 7, "id", "99")
-    change_about(recorded, versions={"source": "0123", "trio": "0.1"}, complete=False)
+    change_run_json(recorded, versions={"source": "0123", "trio": "0.1"}, complete=False)
     reasons = replay(recorded).reasons
     assert [reason.partition(":")[0] for reason in reasons[:-1]] == ["chaosctl", "source", "python", "trio"]
     assert reasons[-1] == "the recorded run did not finish"
@@ -65,7 +65,7 @@ def test_same_code_suggests_nondeterminism(recorded):
 
 
 def test_a_run_on_processes_is_refused(recorded):
-    change_about(recorded, runtime="processes")
+    change_run_json(recorded, runtime="processes")
     with pytest.raises(BadInput, match="ran on processes"):
         replay(recorded)
 
@@ -75,7 +75,7 @@ def test_a_folder_that_holds_no_run_is_refused(tmp_path):
         replay(tmp_path)
 
 
-def test_a_replay_leaves_the_recorded_run_alone(recorded):
+def test_a_replay_does_not_modify_the_recording(recorded):
     before = {path: path.read_bytes() for path in recorded.rglob("*") if path.is_file()}
     replay(recorded)
     assert {path: path.read_bytes() for path in recorded.rglob("*") if path.is_file()} == before
@@ -91,6 +91,6 @@ def change_line(path, number, key, value):
     return lines[number - 1]
 
 
-def change_about(folder, **changes):
+def change_run_json(folder, **changes):
     path = folder / RUN
     path.write_text(json.dumps(json.loads(path.read_text()) | changes))

@@ -82,18 +82,18 @@ def test_irrelevant_faults_are_removed(shrunk: Shrunk) -> None:
 
 @pytest.mark.thorough
 def test_workload_and_nodes_are_reduced(shrunk: Shrunk) -> None:
-    left = shrunk.experiment
-    assert left.duration < planted().duration / 2
-    assert left.workload.clients <= 2
-    assert left.system.nodes == 3
-    assert 1 <= len(left.workload.script) <= 3
+    minimal = shrunk.experiment
+    assert minimal.duration < planted().duration / 2
+    assert minimal.workload.clients <= 2
+    assert minimal.system.nodes == 3
+    assert 1 <= len(minimal.workload.script) <= 3
 
 
 @pytest.mark.thorough
 def test_result_still_fails(shrunk: Shrunk, tmp_path: Path) -> None:
-    again = load_file(write_file(shrunk, tmp_path), catalogue())
-    assert again.seed == 2
-    assert shrunk.violated == {"atomic-commit", "conservation"} == shrink(again, 2, Budget(runs=1)).violated
+    reloaded = load_file(write_file(shrunk, tmp_path), catalogue())
+    assert reloaded.seed == 2
+    assert shrunk.violated == {"atomic-commit", "conservation"} == shrink(reloaded, 2, Budget(runs=1)).violated
 
 
 @pytest.mark.thorough
@@ -126,13 +126,13 @@ def test_real_system_must_fail_in_most_attempts(monkeypatch) -> None:
     runs = count()
 
     def run(plan, _results):
-        is_chance = next(runs) % 4 == 0
-        valid = "fail" if plan.experiment.duration >= 1 or is_chance else "pass"
+        is_flaky_failure = next(runs) % 4 == 0
+        valid = "fail" if plan.experiment.duration >= 1 or is_flaky_failure else "pass"
         verdict = Findings(verdict=valid, checks={"echo": CheckResult(Verdict(valid), "wrong")}, why="wrong")
         return SimpleNamespace(interrupted=False, verdict=verdict)
 
     monkeypatch.setattr("chaosctl.search.shrink.run_slow_enough", run)
     text = 'name = "x"\nduration = "4s"\nsystem = { command = ["node"] }\nworkload = { kind = "echo" }\n'
-    left = shrink(load(text, catalogue()), 1, Budget())
-    assert 1 <= left.experiment.duration < 2
-    assert left.confirmed == 5
+    minimal = shrink(load(text, catalogue()), 1, Budget())
+    assert 1 <= minimal.experiment.duration < 2
+    assert minimal.confirmed == 5

@@ -1,7 +1,7 @@
-"""No correct pattern fails under a swarm of faults: 5 seeds of each in CI, then 100 and 10,000.
+"""Correct patterns survive random combinations of faults, and broken variants do not.
 
-In CI no seed may fail, and 80 % must prove something. In 100 (`make conformance`) 95 % must, and each rare event must
-have happened. `make soak` runs 10,000.
+CI runs 5 seeds per pattern: none may fail, and 80 % must pass. `make conformance` runs 100: 95 % must pass, and every
+rare event must occur. `make soak` runs 10,000.
 """
 
 from pathlib import Path
@@ -18,15 +18,15 @@ from chaosctl.search.trial import Trial, run_trial
 from tests.conftest import IS_FULL, SHIPPED_PATTERNS
 
 SOAK = Path(__file__).parent.parent / "soak"
-SOAKS = sorted(SOAK.glob("*.toml"))
+SOAK_FILES = sorted(SOAK.glob("*.toml"))
 
-SEEDS, HITS = (100, 2) if IS_FULL else (5, 1)
+SEEDS, MIN_HITS = (100, 2) if IS_FULL else (5, 1)
 """The number of seeds, and the effective faults and lost messages that the median seed must have."""
 
-LIGHTLY = ["workload.rate=20"]
+LOW_RATE = ["workload.rate=20"]
 """A load for patterns whose seeds take long at their files' own rate."""
 
-FULLY = {  # At their own rate.
+FAST_PATTERNS = {  # At their own rate.
     "failure-detector",
     "lease",
     "no-partition",
@@ -39,7 +39,7 @@ FULLY = {  # At their own rate.
 
 
 def test_every_pattern_is_soaked():
-    assert {path.stem for path in SOAKS} == set(SHIPPED_PATTERNS)
+    assert {path.stem for path in SOAK_FILES} == set(SHIPPED_PATTERNS)
 
 
 @pytest.mark.parametrize("name", SHIPPED_PATTERNS)
@@ -48,9 +48,9 @@ def test_every_pattern_declares_rare_events(name):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("path", SOAKS, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", SOAK_FILES, ids=lambda path: path.stem)
 def test_correct_pattern_survives_a_swarm(path, tmp_path):
-    experiment = load_file(path, catalogue(), [] if path.stem in FULLY else LIGHTLY)
+    experiment = load_file(path, catalogue(), [] if path.stem in FAST_PATTERNS else LOW_RATE)
     workers = Pool(run_trial, workers=1)
     done = sweep(experiment, Search(count=SEEDS, swarm=True), workers, tmp_path, lambda _done: None)
     document = as_document(done, {})
@@ -59,8 +59,8 @@ def test_correct_pattern_survives_a_swarm(path, tmp_path):
         assert done.exit_code is ExitCode.PASSED, problems
     assert not any(problems[key] for key in ("groups", "died", "broken")), problems
     assert document["passed"] >= 0.8 * SEEDS, problems
-    assert document["medians"]["hit"] >= HITS
-    assert document["medians"]["lost"] >= HITS
+    assert document["medians"]["hit"] >= MIN_HITS
+    assert document["medians"]["lost"] >= MIN_HITS
 
 
 @pytest.mark.thorough
@@ -79,7 +79,7 @@ def test_correct_pattern_survives_a_swarm(path, tmp_path):
     ],
 )
 def test_broken_variant_fails_within_twenty_seeds(pattern, broken):
-    """Blind: nothing is aimed. Left out are log-after-send (1 seed of 200), promise-unsynced, half-quorum (5 nodes)."""
+    """Random faults rarely expose log-after-send (1 seed in 200), promise-unsynced and half-quorum."""
     experiment = load_file(SOAK / f"{pattern}.toml", catalogue(), [f'system.broken="{broken}"'])
     text = dump(experiment)
     assert any(run_trial(Trial(text, seed, swarm=True)).verdict == "fail" for seed in range(20))

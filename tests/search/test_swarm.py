@@ -18,6 +18,31 @@ from tests.conftest import EXPERIMENTS, IS_FULL
 SOAK = Path(__file__).parent.parent / "soak"
 
 
+NO_FAULTS = """
+name = "idle"
+duration = "1500ms"
+[system]
+pattern = "raft-election"
+nodes = 3
+"""
+INEFFECTIVE_LOSS = """
+[[faults]]
+name = "idle"
+kind = "loss"
+message = "request_vote"
+probability = 0.001
+"""
+LEADER_CRASH = """
+[[faults]]
+name = "crash"
+kind = "crash"
+target = "leader"
+at = "1s"
+restart_after = "100ms"
+"""
+EXPERIMENT = NO_FAULTS + INEFFECTIVE_LOSS + LEADER_CRASH
+
+
 @cache
 def soak(pattern):
     return load_file(SOAK / f"{pattern}.toml", catalogue())
@@ -76,7 +101,7 @@ def test_some_faults_begin_soon_after_another():
 
 
 def test_some_repeats_wait_for_the_end():
-    often = """
+    repeated_crash = """
 [[faults]]
 kind = "crash"
 target = "random"
@@ -85,7 +110,7 @@ every = "10ms"
 count = 3
 restart_after = "1s"
 """
-    experiment = load(IDLE[: IDLE.index("[[faults]]")] + often, catalogue())
+    experiment = load(NO_FAULTS + repeated_crash, catalogue())
     crashes = [swarmed(experiment, seed).faults[0] for seed in range(100)]
     assert 30 < sum(crash.every.low > crash.restart_after.low for crash in crashes) < 70
 
@@ -103,7 +128,7 @@ CHOICES = """
 
 def test_overrides_beat_swarm_choices():
     def chosen(*overrides):
-        experiment = load(IDLE + CHOICES, catalogue(), overrides=overrides)
+        experiment = load(EXPERIMENT + CHOICES, catalogue(), overrides=overrides)
         systems = [swarmed(experiment, seed).system for seed in range(30)]
         return {(system.nodes, system.options.get("pre_vote")) for system in systems}
 
@@ -113,20 +138,20 @@ def test_overrides_beat_swarm_choices():
 
 def test_invalid_choice_is_refused_early():
     with pytest.raises(BadInput) as refused:
-        load(IDLE + CHOICES.replace("pre_vote", "prevote"), catalogue())
-    said = str(refused.value)
-    assert 'unknown option "prevote". Did you mean "pre_vote"?' in said
-    assert '"system.options.prevote" = [true, false]' in said
+        load(EXPERIMENT + CHOICES.replace("pre_vote", "prevote"), catalogue())
+    message = str(refused.value)
+    assert 'unknown option "prevote". Did you mean "pre_vote"?' in message
+    assert '"system.options.prevote" = [true, false]' in message
 
 
 def test_incompatible_choices_are_not_combined():
-    together = """
+    choices = """
 [swarm]
 "system.options.election_timeout_min" = ["100ms", "190ms"]
 "system.options.election_timeout_max" = ["150ms", "200ms"]
 "system.options.pre_vote" = [true, false]
 """
-    experiment = load(IDLE + together, catalogue())
+    experiment = load(EXPERIMENT + choices, catalogue())
     options = [swarmed(experiment, seed).system.options for seed in range(40)]
     chosen = {(each["election_timeout_min"], each.get("election_timeout_max")) for each in options}
     assert chosen == {(0.1, 0.15), (0.1, 0.2), (0.19, 0.2), (0.19, None)}
@@ -134,7 +159,7 @@ def test_incompatible_choices_are_not_combined():
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "message"),
     [
         ('name = ["a", "b"]', "swarm.name: has no effect on a run, so seeds cannot choose it."),
         ('"expect.verdict" = ["pass"]', 'swarm."expect.verdict": has no effect on a run'),
@@ -142,10 +167,10 @@ def test_incompatible_choices_are_not_combined():
         ('"faults.1.at" = ["1s"]', "Choose an entry, such as faults[0].at."),
     ],
 )
-def test_unsupported_key_is_refused(line, said):
+def test_unsupported_key_is_refused(line, message):
     with pytest.raises(BadInput) as refused:
-        load(f"{IDLE}\n[swarm]\n{line}\n", catalogue())
-    assert said in str(refused.value)
+        load(f"{EXPERIMENT}\n[swarm]\n{line}\n", catalogue())
+    assert message in str(refused.value)
     assert line in str(refused.value)
 
 
@@ -182,41 +207,18 @@ duration = "100ms"
     assert {fault.after for fault in both} == {"first"}
 
 
-IDLE = """
-name = "idle"
-duration = "1500ms"
-[system]
-pattern = "raft-election"
-nodes = 3
-[[faults]]
-name = "idle"
-kind = "loss"
-message = "request_vote"
-probability = 0.001
-[[faults]]
-name = "crash"
-kind = "crash"
-target = "leader"
-at = "1s"
-restart_after = "100ms"
-"""
-
-
 @pytest.mark.thorough
 def test_only_swarms_ignore_ineffective_faults():
-    assert "had no effect" in run_trial(Trial(IDLE, 1)).why
-    swarm = run_trial(Trial(IDLE, 1, swarm=True))
+    assert "had no effect" in run_trial(Trial(EXPERIMENT, 1)).why
+    swarm = run_trial(Trial(EXPERIMENT, 1, swarm=True))
     assert (swarm.verdict, swarm.hit) == ("pass", 1)
-    alone = IDLE[: IDLE.index('[[faults]]\nname = "crash"')]
-    assert run_trial(Trial(alone, 1, swarm=True)).verdict == "unknown"
+    assert run_trial(Trial(NO_FAULTS + INEFFECTIVE_LOSS, 1, swarm=True)).verdict == "unknown"
 
 
 def test_some_crashes_wait_for_a_point():
     crashes = [fault for seed in range(50) for fault in swarmed(soak("paxos"), seed).faults if fault.kind == "crash"]
     assert 0.3 < sum(fault.when is not None for fault in crashes) / len(crashes) < 0.7
-    text = (
-        IDLE[: IDLE.index("[[faults]]")]
-        + """
+    crash_at_point = """
 [[faults]]
 kind = "crash"
 target = "n2"
@@ -224,8 +226,7 @@ at = "500ms"
 when = { point = "*", nth = 3 }
 restart_after = "100ms"
 """
-    )
-    recording = run_in_simulation(plan_of(Trial(text, 1)), None).recording
+    recording = run_in_simulation(plan_of(Trial(NO_FAULTS + crash_at_point, 1)), None).recording
     assert [row.phase for row in recording.faults] == ["armed", "applied", "healed"]
     reached = [row for row in recording.events if row.event == "point_reached"]
     assert [row.node for row in reached] == ["n2"]

@@ -12,18 +12,18 @@ from chaosctl.search.trial import BROKEN, Result, run_trial
 from tests.conftest import text_of
 
 
-class Here:
-    """Runs trials in this process, or returns preset results. `begun` records their seeds."""
+class InlinePool:
+    """Runs trials in this process, or returns preset results. `seeds_run` records their seeds."""
 
-    def __init__(self, given=None, *, interrupted_after=None):
-        self.given, self.begun, self.interrupted_after = given, [], interrupted_after
+    def __init__(self, result_for=None, *, interrupted_after=None):
+        self.result_for, self.seeds_run, self.interrupted_after = result_for, [], interrupted_after
 
     def run(self, jobs, _seconds=None):
         for job in jobs:
-            if len(self.begun) == self.interrupted_after:
+            if len(self.seeds_run) == self.interrupted_after:
                 raise KeyboardInterrupt
-            self.begun.append(job.seed)
-            yield job, self.given(job.seed) if self.given else run_trial(job)
+            self.seeds_run.append(job.seed)
+            yield job, self.result_for(job.seed) if self.result_for else run_trial(job)
 
 
 @pytest.fixture
@@ -50,83 +50,85 @@ def unknown(seed, why="nobody asked"):
     return Result(seed=seed, verdict="unknown", as_expected=False, why=why)
 
 
-def swept(experiment, search, workers, results):
+def run_sweep(experiment, search, workers, results):
     return sweep(experiment, search, workers, results, lambda _done: None)
 
 
-def of(experiment, *results, swarm=False):
-    """Return a sweep that has seen these."""
+def sweep_with(experiment, *results, swarm=False):
+    """Return a sweep with these results."""
     return Sweep(experiment, Search(swarm=swarm), list(results))
 
 
 def test_interrupted_sweep_resumes(experiment, tmp_path):
-    workers = Here(interrupted_after=2)
-    first = swept(experiment, Search(count=4), workers, tmp_path)
+    workers = InlinePool(interrupted_after=2)
+    first = run_sweep(experiment, Search(count=4), workers, tmp_path)
     assert (first.is_interrupted, first.exit_code, len(first.results)) == (True, ExitCode.INTERRUPTED, 2)
-    again = Here()
-    second = swept(experiment, Search(count=4), again, tmp_path)
-    assert again.begun == [2, 3]
-    whole = swept(experiment, Search(count=4), Here(), tmp_path / "elsewhere")
-    assert [timeless(result) for result in second.having("fail")] == [timeless(each) for each in whole.having("fail")]
+    resumed = InlinePool()
+    second = run_sweep(experiment, Search(count=4), resumed, tmp_path)
+    assert resumed.seeds_run == [2, 3]
+    uninterrupted = run_sweep(experiment, Search(count=4), InlinePool(), tmp_path / "elsewhere")
+    assert [without_wall_time(result) for result in second.having("fail")] == [
+        without_wall_time(each) for each in uninterrupted.having("fail")
+    ]
     assert (second.earlier, second.exit_code) == (2, ExitCode.PASSED)
 
 
 @pytest.mark.parametrize("change", ["text", "swarm", "code"])
 def test_changed_sweep_starts_again(change, experiment, tmp_path, monkeypatch):
-    swept(experiment, Search(count=3), Here(passed), tmp_path)
-    search, workers = Search(count=3, swarm=change == "swarm"), Here(passed)
+    run_sweep(experiment, Search(count=3), InlinePool(passed), tmp_path)
+    search, workers = Search(count=3, swarm=change == "swarm"), InlinePool(passed)
     if change == "text":
         experiment = experiment.model_copy(update={"duration": 0.7})
     if change == "code":
         monkeypatch.setattr("chaosctl.search.seeds_log.source_digest", lambda: "other")
-    assert swept(experiment, search, workers, tmp_path).earlier == 0
-    assert workers.begun == [0, 1, 2]
+    assert run_sweep(experiment, search, workers, tmp_path).earlier == 0
+    assert workers.seeds_run == [0, 1, 2]
 
 
 def test_truncated_line_is_run_again(experiment, tmp_path):
-    swept(experiment, Search(count=3), Here(passed), tmp_path)
+    run_sweep(experiment, Search(count=3), InlinePool(passed), tmp_path)
     path = tmp_path / experiment.name / "sweep" / SEEDS
     path.write_bytes(path.read_bytes()[:-7])
-    workers = Here(passed)
-    assert len(swept(experiment, Search(count=3), workers, tmp_path).results) == 3
-    assert workers.begun == [2]
-    assert swept(experiment, Search(count=3), Here(passed), tmp_path).earlier == 3
+    workers = InlinePool(passed)
+    assert len(run_sweep(experiment, Search(count=3), workers, tmp_path).results) == 3
+    assert workers.seeds_run == [2]
+    assert run_sweep(experiment, Search(count=3), InlinePool(passed), tmp_path).earlier == 3
 
 
 def test_until_fail_stops_at_the_first_failure(correct, tmp_path):
-    def give(seed):
+    def result_for(seed):
         return failed(seed, "agreement") if seed == 4 else passed(seed)
 
-    search, workers = Search(count=None, until_fail=True), Here(give)
-    assert swept(correct, search, workers, tmp_path).exit_code is ExitCode.REGRESSED
-    assert workers.begun == [0, 1, 2, 3, 4]
-    again = Here(give)
-    assert swept(correct, search, again, tmp_path).exit_code is ExitCode.REGRESSED
-    assert again.begun == []
+    search, workers = Search(count=None, until_fail=True), InlinePool(result_for)
+    assert run_sweep(correct, search, workers, tmp_path).exit_code is ExitCode.REGRESSED
+    assert workers.seeds_run == [0, 1, 2, 3, 4]
+    resumed = InlinePool(result_for)
+    assert run_sweep(correct, search, resumed, tmp_path).exit_code is ExitCode.REGRESSED
+    assert resumed.seeds_run == []
 
 
 def test_time_limit_ends_the_sweep(correct, tmp_path):
-    done = swept(correct, Search(first=7, count=None, seconds=0.05), Here(passed), tmp_path)
+    done = run_sweep(correct, Search(first=7, count=None, seconds=0.05), InlinePool(passed), tmp_path)
     assert done.results[0].seed == 7
     assert not done.is_interrupted
 
 
 def test_worker_crash_outranks_a_failure(correct, tmp_path):
-    seen = {1: failed(1, "agreement"), 2: Died("its worker was ended by SIGSEGV")}
-    done = swept(correct, Search(count=4), Here(lambda seed: seen.get(seed) or passed(seed)), tmp_path)
+    results = {1: failed(1, "agreement"), 2: Died("its worker was ended by SIGSEGV")}
+    done = run_sweep(correct, Search(count=4), InlinePool(lambda seed: results.get(seed) or passed(seed)), tmp_path)
     assert done.died == {2: "its worker was ended by SIGSEGV"}
     assert done.exit_code is ExitCode.RUN_ERROR
     assert sorted(result.seed for result in done.results) == [0, 1, 3]
 
 
 def test_repeated_worker_crashes_abort(correct, tmp_path):
-    workers = Here(lambda _seed: Died("its worker ended with status 1"))
+    workers = InlinePool(lambda _seed: Died("its worker ended with status 1"))
     with pytest.raises(RunError, match="3 seeds ended their worker process, such as seed 2: its worker ended"):
-        swept(correct, Search(count=1000), workers, tmp_path)
+        run_sweep(correct, Search(count=1000), workers, tmp_path)
 
 
 def test_failures_are_grouped_and_kept(experiment, tmp_path):
-    done = swept(experiment, Search(first=3, count=3), Here(), tmp_path)
+    done = run_sweep(experiment, Search(first=3, count=3), InlinePool(), tmp_path)
     kept = keep_failures(done, tmp_path)
     assert set(done.groups()) == set(kept) != set()
     assert all([result.seed for result in group] == [3, 4, 5] for group in done.groups().values())
@@ -139,7 +141,7 @@ def test_failures_are_grouped_and_kept(experiment, tmp_path):
     [
         ([passed(0), passed(1)], ExitCode.PASSED),
         ([passed(0), failed(1, "x")], ExitCode.REGRESSED),
-        ([passed(0), unknown(1)], ExitCode.UNKNOWN),  # Half of the seeds prove nothing.
+        ([passed(0), unknown(1)], ExitCode.UNKNOWN),  # Half of the seeds are unknown.
         ([*map(passed, range(99)), unknown(99)], ExitCode.PASSED),
         ([unknown(0), failed(1, "x")], ExitCode.REGRESSED),  # A failure outranks what is unknown.
         ([failed(0, "x"), Result(seed=1, verdict=BROKEN, as_expected=False, why="")], ExitCode.RUN_ERROR),
@@ -147,7 +149,7 @@ def test_failures_are_grouped_and_kept(experiment, tmp_path):
     ],
 )
 def test_exit_code_when_pass_is_expected(results, code, correct):
-    assert of(correct, *results).exit_code is code
+    assert sweep_with(correct, *results).exit_code is code
 
 
 @pytest.mark.parametrize(
@@ -163,30 +165,30 @@ def test_exit_code_when_failure_is_expected(verdicts, code, experiment):
         Result(seed=seed, verdict=verdict, as_expected=verdict == "fail", why="")
         for seed, verdict in enumerate(verdicts.split())
     ]
-    assert of(experiment, *results).exit_code is code
+    assert sweep_with(experiment, *results).exit_code is code
 
 
 def test_no_failure_in_2000_seeds_excludes_rates_above_15_in_10000(correct):
-    assert of(correct, *map(passed, range(2000))).rate_bound() == pytest.approx(0.0015, rel=0.01)
+    assert sweep_with(correct, *map(passed, range(2000))).rate_bound() == pytest.approx(0.0015, rel=0.01)
 
 
 def test_unknown_seeds_do_not_lower_the_bound(correct):
-    half = of(correct, *map(passed, range(1000)), *map(unknown, range(1000, 2000)))
+    half = sweep_with(correct, *map(passed, range(1000)), *map(unknown, range(1000, 2000)))
     assert half.rate_bound() == pytest.approx(0.003, rel=0.01)
-    assert of(correct, *map(passed, range(1999)), failed(1999, "x")).rate_bound() is None
+    assert sweep_with(correct, *map(passed, range(1999)), failed(1999, "x")).rate_bound() is None
 
 
 def test_missing_rare_event_is_unknown(correct):
-    seen = [passed(seed, sometimes={"refused": 0, "learned": seed}) for seed in range(9)]
-    assert of(correct, *seen, swarm=True).unknown_reasons() == [
+    results = [passed(seed, sometimes={"refused": 0, "learned": seed}) for seed in range(9)]
+    assert sweep_with(correct, *results, swarm=True).unknown_reasons() == [
         'the event "refused" never happened, but it must happen with some seeds'
     ]
-    assert of(correct, *seen).unknown_reasons() == []
+    assert sweep_with(correct, *results).unknown_reasons() == []
 
 
 def test_document_has_metric_quantiles(correct):
     values = [passed(seed, metrics={"availability/all": seed / 100}, hit=seed) for seed in range(1, 101)]
-    document = as_document(of(correct, *values), {})
+    document = as_document(sweep_with(correct, *values), {})
     assert document["metrics"]["availability/all"] == {
         "unit": "share",
         "seeds": 100,
@@ -201,11 +203,11 @@ def test_document_has_metric_quantiles(correct):
 
 def test_unknown_reasons_ignore_numbers(correct):
     why = ["no operation ended before 1.250 s", "no operation ended before 12.000 s", "no node was leader"]
-    document = as_document(of(correct, *(unknown(seed, text) for seed, text in enumerate(why))), {})
+    document = as_document(sweep_with(correct, *(unknown(seed, text) for seed, text in enumerate(why))), {})
     assert [(reason["count"], reason["seeds"]) for reason in document["unknown"]] == [(2, [0, 1]), (1, [2])]
 
 
-def timeless(result):
+def without_wall_time(result):
     return {name: getattr(result, name) for name in result.__struct_fields__ if name != "wall_s"}
 
 
@@ -225,5 +227,5 @@ operations = { read = { get = "/{key}" }, write = { put = "/{key}", body = "{val
 def test_failures_of_a_real_system_bound_its_failure_rate(failures, runs, between):
     """The bounds are those of published tables of Clopper and Pearson's interval."""
     results = [failed(seed, "linearizable") if seed < failures else passed(seed) for seed in range(runs)]
-    document = as_document(of(load(SERVICE, catalogue()), *results), {})
+    document = as_document(sweep_with(load(SERVICE, catalogue()), *results), {})
     assert document["rate_between"] == pytest.approx(between, abs=0.0005)
