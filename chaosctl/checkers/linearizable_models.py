@@ -1,13 +1,15 @@
 """Sequential specifications of the data types that `linearizable` and `sequential` can check.
 
 A model is a deterministic state machine: `apply` returns the next state, or IMPOSSIBLE if the operation cannot have had
-its result in this state. verdict.json stores the class names.
+its result in this state. `f` is the name of the operation, as in Jepsen's histories.
 
     Register().apply(1, "cas", (1, 2))  # 2
     Register().apply(2, "read", 1)      # IMPOSSIBLE
 
 Only `operations` and `apply` are required. The other members of `Model` validate the input, let the search skip
 orders, or decide whether a history compared anything.
+
+The design follows the models of Knossos and Porcupine. Do not rename the classes: verdict.json stores their names.
 """
 
 from collections.abc import Hashable
@@ -16,10 +18,10 @@ from typing import Any, ClassVar
 
 from chaosctl.checkers.values import hashable
 
-IMPOSSIBLE: Any = object()
+IMPOSSIBLE: Hashable = object()
 """Returned by `Model.apply` if the state contradicts the operation's result."""
 
-ANY_ANSWER: Any = object()
+ANY_ANSWER: Hashable = object()
 """The result of an indeterminate operation, which matches every state."""
 
 
@@ -34,6 +36,7 @@ class Model:
     """Base class of the specifications. States and values must be hashable."""
 
     operations: ClassVar[frozenset[str]]
+    """The names of all operations. The sets below are subsets of it."""
     reads: ClassVar[frozenset[str]] = frozenset()
     """Operations that return the whole state and do not change it."""
     answers: ClassVar[frozenset[str]] = frozenset()
@@ -50,7 +53,7 @@ class Model:
 
     initial: Hashable = None
 
-    def apply(self, state: Any, f: str, value: Any) -> Any:
+    def apply(self, state: Any, f: str, value: Any) -> Hashable:
         """Return the state after an operation with this value, or IMPOSSIBLE."""
         raise NotImplementedError
 
@@ -64,7 +67,7 @@ class Model:
         model.initial = self.state_of(hashable(value))
         return model
 
-    def accepts(self, f: str, value: Any) -> bool:
+    def accepts(self, f: str, value: object) -> bool:
         """Return whether the value has the right form for `f`. An initial value is checked as a "read"."""
         return True
 
@@ -98,10 +101,10 @@ class Register(Model):
     def __init__(self, initial: Hashable = None) -> None:
         self.initial: Hashable = initial
 
-    def accepts(self, f: str, value: Any) -> bool:
+    def accepts(self, f: str, value: object) -> bool:
         return f != "cas" or (isinstance(value, list) and len(value) == 2)
 
-    def apply(self, state: Any, f: str, value: Any) -> Any:
+    def apply(self, state: Hashable, f: str, value: Any) -> Any:
         if f == "write":
             return value
         if f == "cas":
@@ -110,21 +113,25 @@ class Register(Model):
         return state if state == value else IMPOSSIBLE
 
 
-class MultiRegister(Model):
-    """Several registers, read and written together: a txn is a list of ["r" or "w", key, value].
+Registers = frozenset[tuple[Hashable, Hashable]]
+"""The (key, value) of each register that is not null."""
 
-    A key that was never written reads as null. The state is the set of (key, value) of all others.
-    """
+Transaction = tuple[tuple[str, Hashable, Hashable], ...]
+"""A sequence of ("r" or "w", key, value)."""
+
+
+class MultiRegister(Model):
+    """Several registers that transactions read and write atomically. A key that was never written reads as null."""
 
     operations = frozenset({"txn"})
     answers = operations
     is_initial_assumed: bool = False
     """Whether `initial` was inferred from the reads. Reads of these values then do not count as compared."""
 
-    def __init__(self, initial: frozenset[Any] = frozenset()) -> None:
-        self.initial: frozenset[Any] = initial
+    def __init__(self, initial: Registers = frozenset()) -> None:
+        self.initial: Registers = initial
 
-    def apply(self, state: Any, f: str, value: Any) -> Any:
+    def apply(self, state: Registers, f: str, value: Transaction) -> Hashable:
         """Return the state after a transaction, which sees what it has written itself."""
         values, written = dict(state), {}
         for kind, key, content in value:
@@ -136,10 +143,11 @@ class MultiRegister(Model):
                 return IMPOSSIBLE
         if not written:
             return state
-        others = [pair for pair in state if pair[0] not in written]  # States share these pairs, to save memory.
-        return frozenset([*others, *((key, content) for key, content in written.items() if content is not None)])
+        unchanged = [pair for pair in state if pair[0] not in written]  # States share these pairs, to save memory.
+        changed = [(key, content) for key, content in written.items() if content is not None]
+        return frozenset(unchanged + changed)
 
-    def accepts(self, f: str, value: Any) -> bool:
+    def accepts(self, f: str, value: object) -> bool:
         return isinstance(value, list) and all(
             isinstance(step, list) and len(step) == 3 and step[0] in (*READS, *WRITES) for step in value
         )
@@ -150,16 +158,16 @@ class MultiRegister(Model):
         model.initial = frozenset((key, hashable(content)) for key, content in value.items() if content is not None)
         return model
 
-    def without_answer(self, argument: Any) -> Any:
+    def without_answer(self, argument: Transaction) -> Transaction:
         """Return the transaction with its writes, and reads that may have answered anything."""
         return tuple((kind, key, content if kind in WRITES else ANY_ANSWER) for kind, key, content in argument)
 
-    def is_update(self, f: str, value: Any) -> bool:
+    def is_update(self, f: str, value: Transaction) -> bool:
         return any(kind in WRITES for kind, _key, _content in value)
 
-    def observes_update(self, f: str, value: Any) -> bool | None:
+    def observes_update(self, f: str, value: Transaction) -> bool | None:
         """Return whether a read shows what another transaction wrote; its own writes prove nothing."""
-        written: set[Any] = set()
+        written: set[Hashable] = set()
         read = []
         for kind, key, content in value:
             if kind in WRITES:
@@ -185,7 +193,7 @@ class KeyValue(Model):
     def __init__(self, initial: Hashable = None) -> None:
         self.initial: Hashable = initial
 
-    def apply(self, state: Any, f: str, value: Any) -> Any:
+    def apply(self, state: Hashable, f: str, value: Hashable) -> Hashable:
         if f == "put":
             return value
         if f == "append":
@@ -204,12 +212,12 @@ class Counter(Model):
     answers = reads
     initial: Hashable = 0
 
-    def apply(self, state: Any, f: str, value: Any) -> Any:
+    def apply(self, state: int, f: str, value: int | None) -> Hashable:
         if f == "read":
             return state if state == value else IMPOSSIBLE
         return state + (1 if value is None else value)
 
-    def accepts(self, f: str, value: Any) -> bool:
+    def accepts(self, f: str, value: object) -> bool:
         return type(value) is int or (f == "increment" and value is None)
 
     def observes_update(self, f: str, value: Any) -> bool | None:
@@ -222,11 +230,11 @@ class Mutex(Model):
     operations = frozenset({"acquire", "release"})
     initial: Hashable = "free"
 
-    def accepts(self, f: str, value: Any) -> bool:
+    def accepts(self, f: str, value: object) -> bool:
         """Reject initial values, because a lock starts free."""
         return f != "read"
 
-    def apply(self, state: Any, f: str, value: Any) -> Any:
+    def apply(self, state: Any, f: str, value: Any) -> Hashable:
         if f == "acquire":
             return "held" if state == "free" else IMPOSSIBLE
         return "free" if state == "held" else IMPOSSIBLE
@@ -245,12 +253,14 @@ class OwnerAwareMutex(Mutex):
     is_reentrant: ClassVar[bool] = False
     initial: Hashable = (None, 0, None)
 
-    def apply(self, state: LockState, f: str, value: Any) -> Any:
+    def apply(self, state: LockState, f: str, value: tuple[Hashable, int | None]) -> Hashable:
         holder, depth, highest = state
         owner, token = value
         is_holder = depth > 0 and (holder == owner or None in (holder, owner))
         if f == "release":
-            return (holder if depth > 1 else None, depth - 1, highest) if is_holder else IMPOSSIBLE
+            if not is_holder:
+                return IMPOSSIBLE
+            return (holder if depth > 1 else None), depth - 1, highest
         is_reentry = self.is_reentrant and is_holder
         if depth > 0 and not is_reentry:
             return IMPOSSIBLE
@@ -266,6 +276,10 @@ class ReentrantMutex(OwnerAwareMutex):
     is_reentrant: ClassVar[bool] = True
 
 
+Elements = tuple[Hashable, ...]
+"""The content of a queue or log, oldest first."""
+
+
 class Queue(Model):
     """A FIFO queue. A dequeue returns the oldest value, or null if the queue is empty."""
 
@@ -273,7 +287,7 @@ class Queue(Model):
     answers = frozenset({"dequeue"})
     initial: Hashable = ()
 
-    def apply(self, state: Any, f: str, value: Any) -> Any:
+    def apply(self, state: Elements, f: str, value: Hashable) -> Hashable:
         if f == "enqueue":
             return (*state, value)
         if value is ANY_ANSWER:
@@ -281,7 +295,7 @@ class Queue(Model):
         oldest = state[0] if state else None
         return state[1:] if oldest == value else IMPOSSIBLE
 
-    def accepts(self, f: str, value: Any) -> bool:
+    def accepts(self, f: str, value: object) -> bool:
         return f != "read" or isinstance(value, list)
 
     def state_of(self, answer: Any) -> Any:
@@ -298,22 +312,22 @@ class Set(Model):
     resets = frozenset({"remove"})
     initial: Hashable = frozenset()
 
-    def apply(self, state: Any, f: str, value: Any) -> Any:
+    def apply(self, state: frozenset[Hashable], f: str, value: Hashable) -> Hashable:
         if f == "add":
             return state | {value}
         if f == "remove":
             return state - {value}
         return state if state == self.state_of(value) else IMPOSSIBLE
 
-    def accepts(self, f: str, value: Any) -> bool:
+    def accepts(self, f: str, value: object) -> bool:
         return f != "read" or value is None or isinstance(value, list)
 
     def state_of(self, answer: Any) -> Any:
         elements = frozenset(answer or ())
         return elements if len(elements) == len(answer or ()) else answer  # A read with duplicates matches no state.
 
-    def may_become(self, state: Any, answer: Any) -> bool:
-        return bool(state <= frozenset(answer or ()))
+    def may_become(self, state: frozenset[Hashable], answer: Elements | None) -> bool:
+        return state <= frozenset(answer or ())
 
 
 class Log(Model):
@@ -325,19 +339,19 @@ class Log(Model):
     answers = reads
     initial: Hashable = ()
 
-    def apply(self, state: Any, f: str, value: Any) -> Any:
+    def apply(self, state: Elements, f: str, value: Hashable) -> Hashable:
         if f == "append":
             return (*state, value)
         return state if state == self.state_of(value) else IMPOSSIBLE
 
-    def accepts(self, f: str, value: Any) -> bool:
+    def accepts(self, f: str, value: object) -> bool:
         return f != "read" or value is None or isinstance(value, list)
 
     def state_of(self, answer: Any) -> Any:
         return answer or ()
 
-    def may_become(self, state: Any, answer: Any) -> bool:
-        return bool(self.state_of(answer)[: len(state)] == state)
+    def may_become(self, state: Elements, answer: Elements | None) -> bool:
+        return (answer or ())[: len(state)] == state
 
 
 MODELS: dict[str, type[Model]] = {
@@ -354,5 +368,5 @@ MODELS: dict[str, type[Model]] = {
 """Models by name, in the order in which `objects.model_of` tries them."""
 
 
-def _text(value: Any) -> str:
+def _text(value: object) -> str:
     return "" if value is None else str(value)

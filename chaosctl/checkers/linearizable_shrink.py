@@ -5,10 +5,11 @@ prefix. And removing reads keeps a history linearizable, so if it is still inval
 needed. A search that exhausts its budget only leaves the counterexample larger.
 """
 
-from typing import Any
+from collections.abc import Hashable
 
 from chaosctl.checkers.linearizable_models import IMPOSSIBLE, Model, Register
 from chaosctl.checkers.linearizable_plan import Plan, Step
+from chaosctl.checkers.linearizable_registers import observed_value, written_value
 from chaosctl.checkers.linearizable_search import Linearization, SearchResult, decide, order_of, search, search_plan
 
 MAX_CONFIGURATIONS = 500_000
@@ -26,6 +27,7 @@ def shortest_invalid_prefix(steps: list[Step], model: Model, result: SearchResul
         steps = prefix(steps, model, result.until)
         result = search(steps, model, MAX_CONFIGURATIONS)  # Usually only the last return is invalid.
     ends = sorted(step.returned for step in steps if step.returned is not None)
+    # The first invalid return is in ends[low : high + 1], and usually close to where the search got stuck.
     low, high, stride = result.furthest, len(ends) - 1, 1
     while low + stride <= high and not _is_invalid(prefix(steps, model, ends[low + stride - 1]), model):
         low, stride = low + stride, 2 * stride
@@ -82,14 +84,14 @@ def shrink(steps: list[Step], model: Model, last: Step) -> list[Step]:
     return kept
 
 
-def valid_answers(steps: list[Step], model: Model, last: Step, order: Linearization) -> list[Any]:
+def valid_answers(steps: list[Step], model: Model, last: Step, order: Linearization) -> list[Hashable]:
     """Return answers that would be valid for the read `last`, among the states of `order` and pending updates."""
     if last.f not in model.reads:
         return []
     rest = [step for step in steps if step is not last]
     state = order[-1][1] if order else model.initial
-    under_way = [step for step in rest if step.returned is None or step.returned > last.invoked]
-    answers = [state, *(model.apply(state, step.f, step.value) for step in under_way if step.f not in model.reads)]
+    concurrent = [step for step in rest if step.returned is None or step.returned > last.invoked]
+    answers = [state, *(model.apply(state, step.f, step.value) for step in concurrent if step.f not in model.reads)]
     answers += [state for _number, state in reversed(order)]
     candidates = [answer for answer in dict.fromkeys(answers) if answer is not IMPOSSIBLE]
     valid = []
@@ -107,16 +109,16 @@ def _is_invalid(steps: list[Step], model: Model) -> bool:
 def _without_unread_writes(steps: list[Step], model: Model, last: Step) -> list[Step]:
     if not isinstance(model, Register):
         return steps
-    seen = {step.value if step.f == "read" else step.value[0] for step in steps if step.f in ("read", "cas")}
+    seen = {observed_value(step) for step in steps if step.f in ("read", "cas")}
     return [step for step in steps if step.f != "write" or step is last or step.value in seen]
 
 
 def _with_writers(steps: list[Step], involved: tuple[Step, ...]) -> list[Step]:
     """Return the `involved` steps of a register and, transitively, the writers of their values."""
-    writers: dict[Any, list[Step]] = {}
+    writers: dict[Hashable, list[Step]] = {}
     for step in steps:
         if step.f != "read":
-            writers.setdefault(step.value if step.f == "write" else step.value[1], []).append(step)
+            writers.setdefault(written_value(step), []).append(step)
     result: dict[int, Step] = {}
     wanted = list(involved)
     while wanted:

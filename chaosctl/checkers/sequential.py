@@ -5,10 +5,10 @@ linearizability, it allows stale reads and is not local, so all objects must be 
 (P. Gibbons and E. Korach, 1997). So the check first tries linearizability, which implies it.
 """
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
 from itertools import accumulate
-from typing import Any, ClassVar
+from typing import ClassVar
 
 from chaosctl.checkers.check import count_text, operation_evidence
 from chaosctl.checkers.linearizable_models import Model
@@ -72,7 +72,7 @@ class Sequential:
         return result
 
 
-def _search_all_objects(objects: Objects, models: dict[Any, Model], compared: int) -> CheckResult:
+def _search_all_objects(objects: Objects, models: dict[Hashable, Model], compared: int) -> CheckResult:
     search = _Search(objects, models)
     is_sequential = search.run()
     count = sum(map(len, search.lanes))
@@ -109,7 +109,7 @@ class _Operation:
 class _Search:
     """A depth-first search over the interleavings of lanes. A lane is a sequence that must keep its order."""
 
-    def __init__(self, objects: Objects, models: dict[Any, Model]) -> None:
+    def __init__(self, objects: Objects, models: dict[Hashable, Model]) -> None:
         model = next(iter(models.values()))  # The models differ only in their initial state.
         self.transitions = Transitions(model)
         self.lanes = _lanes_of(objects, model, self.transitions)
@@ -173,13 +173,10 @@ def _lanes_of(objects: Objects, model: Model, transitions: Transitions) -> list[
 
     An indeterminate operation may take effect at any later time. If its process continued, it gets a lane of its own.
     """
-    kinds: dict[tuple[str, Any], int] = {}
     lanes: dict[int, list[_Operation]] = {}
     for object_index, calls in enumerate(objects.values()):
         for step in steps_of(calls, model):
-            kind = kinds.setdefault((step.f, step.value), len(kinds))
-            if kind == len(transitions.kinds):
-                transitions.kinds.append((step.f, step.value))
+            kind = transitions.kind(step.f, step.value)
             call = calls[step.number]
             operation = _Operation(call, object_index, kind, step.f in model.reads, step.returned is not None)
             lanes.setdefault(call.invoked.process, []).append(operation)
