@@ -6,6 +6,13 @@ The values that transactions read reveal dependencies between them (A. Adya, "We
 - wr: b read a version that a wrote.
 - rw, an anti-dependency: b overwrote a version that a read.
 
-Each isolation level forbids certain cycles of dependencies. `txns` parses the history, `list_append` or `rw_register`
-infers the `graph`, `cycles` searches it, and `levels` reports the `anomalies`.
+Each isolation level forbids certain cycles of dependencies. Write skew is an example:
+
+    T1: read x = [], append 1 to y        T1 --rw--> T2, because T1 missed the append to x
+    T2: read y = [], append 1 to x        T2 --rw--> T1, because T2 missed the append to y
+
+Each must come before the other, so the history is not serializable. Snapshot isolation allows this cycle.
+
+Start reading at `levels`. `txns` parses the history, `list_append` or `rw_register` infers the `graph`, `cycles`
+searches it, and `anomalies` says what each level forbids.
 """

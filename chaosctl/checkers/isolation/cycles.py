@@ -34,6 +34,7 @@ def cycles_of(graph: Graph, level: Level) -> list[Anomaly]:
     A type that occurs without session order or real time is not searched for again with them.
     """
     forbidden = [cycle_type for cycle_type in _cycle_types(level.order) if cycle_type.name in level.forbids]
+    # The last type includes all others, so a valid history needs only this one pass.
     widest = forbidden[-1]
     whole = View(graph, range(len(graph.txns)), widest.kinds, level.order, nonadjacent_rw=widest.nonadjacent_rw)
     suspects = {node for component in whole.components() for node in component}
@@ -97,6 +98,7 @@ def _find_cycles(
 def _cycle_with_one_rw(
     graph: Graph, cycle_type: _CycleType, order: Order, nodes: list[int], budget: int
 ) -> list[Edge] | None:
+    """Try to close a required edge without a further rw edge, since G-single is the more severe anomaly."""
     rest = [kind for kind in cycle_type.kinds if not IS_RW[kind]]
     return _shortest_cycle(View(graph, nodes, rest, order), cycle_type, budget, must_find=False)
 
@@ -115,6 +117,7 @@ def _shortest_cycle(view: View, cycle_type: _CycleType, budget: int, *, must_fin
     for before, after, kind in view.edges(cycle_type.required):
         if paths.visited > budget and (best is not None or not must_find):
             break
+        # One edge closes the cycle, and it must be at least one edge shorter than the best.
         max_length = NEVER if best is None else len(best) - 2
         steps = paths.shortest(after, before, after_rw=IS_RW[kind], max_length=max_length)
         if steps is not None:
@@ -135,5 +138,5 @@ def _classify(cycle: list[Edge]) -> str:
         return "G1c" if Kind.WR in kinds else "G0"
     if sum(rw) == 1:
         return "G-single"
-    neighbours = any(current and following for current, following in zip(rw, [*rw[1:], rw[0]], strict=True))
-    return "G2-item" if neighbours else "G-nonadjacent"
+    has_adjacent_rw = any(current and following for current, following in zip(rw, [*rw[1:], rw[0]], strict=True))
+    return "G2-item" if has_adjacent_rw else "G-nonadjacent"

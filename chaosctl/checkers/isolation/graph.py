@@ -10,10 +10,8 @@ from collections import defaultdict, deque
 from collections.abc import Iterable
 from enum import IntEnum
 
+from chaosctl.checkers.isolation.digraph import Adjacency, strongly_connected
 from chaosctl.checkers.isolation.txns import NEVER, Txn
-
-Adjacency = list[list[int]]
-"""The successors of each node."""
 
 
 class Kind(IntEnum):
@@ -52,12 +50,17 @@ WW_KINDS = {
     Order.PROCESS: (Kind.WW, Kind.WW_PROCESS),
     Order.REALTIME: (Kind.WW, Kind.WW_PROCESS, Kind.WW_REALTIME),
 }
+"""The ww edges that count for a level with each order."""
+
 RW_KINDS = {
     Order.NONE: (Kind.RW,),
     Order.PROCESS: (Kind.RW, Kind.RW_PROCESS),
     Order.REALTIME: (Kind.RW, Kind.RW_PROCESS, Kind.RW_REALTIME),
 }
+"""The rw edges that count for a level with each order."""
+
 IS_RW = [kind in RW_KINDS[Order.REALTIME] for kind in Kind]
+"""Indexed by `Kind`."""
 
 
 class Graph:
@@ -65,12 +68,17 @@ class Graph:
 
     def __init__(self, txns: list[Txn]) -> None:
         self.txns = txns
-        self.out: Adjacency = [[] for _ in txns]
+        self.out: list[list[int]] = [[] for _ in txns]
+        """Edges in their stored form, see KIND_BITS."""
 
     def link(self, before: int, after: int, kind: Kind) -> None:
         """Add an edge, unless it is a self-loop."""
         if before != after:
             self.out[before].append(after << KIND_BITS | kind)
+
+    def successors(self, number: int, kind: Kind) -> list[int]:
+        """Return the targets of a transaction's edges of one kind."""
+        return [edge >> KIND_BITS for edge in self.out[number] if edge & KIND_MASK == kind]
 
 
 class View:
@@ -84,7 +92,9 @@ class View:
     def __init__(
         self, graph: Graph, nodes: Iterable[int], kinds: Iterable[Kind], order: Order, *, nonadjacent_rw: bool = False
     ) -> None:
-        self.graph, self.order, self.nonadjacent_rw = graph, order, nonadjacent_rw
+        self.graph = graph
+        self.order = order
+        self.nonadjacent_rw = nonadjacent_rw
         self.nodes = sorted(nodes)
         self.kinds = [kind in set(kinds) for kind in Kind]
         """Indexed by `Kind`: whether the view has such edges."""
@@ -161,6 +171,11 @@ class View:
         """Add a chain of barrier nodes.
 
         A transaction points to the first barrier after its end, and a barrier to the transactions that begin next.
+        If T1 and T2 end before T3 and T4 begin, that is:
+
+            T1 --+             +--> T3
+                 +--> barrier -+--> T4
+            T2 --+             +--> next barrier
         """
         barrier: int | None = None
         for _index, is_end, position in self._moments():
@@ -179,51 +194,12 @@ class View:
     def _moments(self) -> list[tuple[int, bool, int]]:
         """Return (row index, is end, position) for the start and end of each transaction, in order."""
         txns = self.graph.txns
-        moments = [(txns[node].begun, False, position) for position, node in enumerate(self.nodes)]
-        moments += [
-            (txns[node].ended, True, position) for position, node in enumerate(self.nodes) if txns[node].ended < NEVER
-        ]
-        moments.sort()
-        return moments
-
-
-def strongly_connected(adjacent: Adjacency) -> list[list[int]]:
-    """Return the strongly connected components with several nodes: R. Tarjan (1972), without recursion."""
-    count = len(adjacent)
-    index, low = [0] * count, [0] * count
-    on_stack = bytearray(count)
-    stack: list[int] = []
-    components: list[list[int]] = []
-    clock = 0
-    for root in range(count):
-        if index[root] or not adjacent[root]:
-            continue
-        clock += 1
-        index[root] = low[root] = clock
-        stack.append(root)
-        on_stack[root] = 1
-        work = [(root, iter(adjacent[root]))]
-        while work:
-            node, edges = work[-1]
-            for successor in edges:
-                if not index[successor]:
-                    clock += 1
-                    index[successor] = low[successor] = clock
-                    stack.append(successor)
-                    on_stack[successor] = 1
-                    work.append((successor, iter(adjacent[successor])))
-                    break
-                if on_stack[successor] and index[successor] < low[node]:
-                    low[node] = index[successor]
-            else:
-                work.pop()
-                if work and low[node] < low[work[-1][0]]:
-                    low[work[-1][0]] = low[node]
-                if low[node] == index[node]:
-                    component = _pop_component(stack, node, on_stack)
-                    if len(component) > 1:
-                        components.append(component)
-    return components
+        moments = []
+        for position, node in enumerate(self.nodes):
+            moments.append((txns[node].begun, False, position))
+            if txns[node].ended < NEVER:
+                moments.append((txns[node].ended, True, position))
+        return sorted(moments)
 
 
 def _append_barrier(adjacent: Adjacency, previous: int | None) -> int:
@@ -232,17 +208,6 @@ def _append_barrier(adjacent: Adjacency, previous: int | None) -> int:
     if previous is not None:
         adjacent[previous].append(barrier)
     return barrier
-
-
-def _pop_component(stack: list[int], node: int, on_stack: bytearray) -> list[int]:
-    position = len(stack) - 1
-    while stack[position] != node:
-        position -= 1
-    component = stack[position:]
-    del stack[position:]
-    for member in component:
-        on_stack[member] = 0
-    return component
 
 
 Step = tuple[int, Kind]
@@ -256,7 +221,8 @@ class PathFinder:
     """Breadth-first search in a view. `visited` counts the work of all searches, for the caller's budget."""
 
     def __init__(self, view: View) -> None:
-        self.view, self.visited = view, 0
+        self.view = view
+        self.visited = 0
         txns = view.graph.txns
         self._begun = [txns[node].begun for node in view.nodes]
         self._sessions: dict[int, list[int]] = defaultdict(list)
@@ -280,11 +246,7 @@ class PathFinder:
                 return _path_to(parents, state)
             if length == max_length:
                 continue
-            reached = [
-                (edge >> KIND_BITS, Kind(edge & KIND_MASK))
-                for edge in view.edges_from(node)
-                if not (came_by_rw and IS_RW[edge & KIND_MASK])
-            ]
+            reached = self._dependents(node, allow_rw=not came_by_rw)
             reached += [(later, Kind.ORDER) for later in self._successors_in_time(node, suffix_starts)]
             self.visited += len(reached) + 1
             for successor, kind in reached:
@@ -293,6 +255,13 @@ class PathFinder:
                     parents[following] = (state, kind)
                     queue.append((following, length + 1))
         return None
+
+    def _dependents(self, node: int, *, allow_rw: bool) -> list[Step]:
+        return [
+            (edge >> KIND_BITS, Kind(edge & KIND_MASK))
+            for edge in self.view.edges_from(node)
+            if allow_rw or not IS_RW[edge & KIND_MASK]
+        ]
 
     def _successors_in_time(self, node: int, suffix_starts: dict[int | None, int]) -> list[int]:
         """Return the transactions after `node` in the view's order that no earlier call has returned.

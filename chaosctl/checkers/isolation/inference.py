@@ -9,7 +9,7 @@ from typing import Protocol
 
 from chaosctl.checkers.check import at, value_text
 from chaosctl.checkers.isolation.anomalies import Anomaly, Edge
-from chaosctl.checkers.isolation.graph import KIND_BITS, KIND_MASK, Graph, Kind
+from chaosctl.checkers.isolation.graph import Graph, Kind
 from chaosctl.checkers.isolation.txns import Key, Txn
 
 MAX_EDGES_PER_KEY = 3_000_000
@@ -43,11 +43,10 @@ def link_conflicts(graph: Graph) -> None:
 
     Snapshot isolation lets only one of two concurrent writers commit (Adya's G-SIa), so these two did not overlap.
     """
-    written = [_written_keys(txn) for txn in graph.txns]
-    for number, edges in enumerate(graph.out):
-        for edge in list(edges):
-            other = edge >> KIND_BITS
-            if edge & KIND_MASK == Kind.RW and not written[number].isdisjoint(written[other]):
+    written = [txn.written_keys() for txn in graph.txns]
+    for number, keys in enumerate(written):
+        for other in graph.successors(number, Kind.RW):
+            if not keys.isdisjoint(written[other]):
                 graph.link(number, other, Kind.CONFLICT)
 
 
@@ -55,7 +54,7 @@ def step_text(inference: Inference, edge: Edge) -> str:
     """Explain an edge of any kind, with {a} and {b} for its transactions."""
     before, after = inference.txns[edge.before], inference.txns[edge.after]
     if edge.kind is Kind.CONFLICT:
-        keys = _written_keys(before) & _written_keys(after)
+        keys = before.written_keys() & after.written_keys()
         both = f"both wrote key {quote(min(keys, key=str))}: {{a}} must have ended before {{b}} started"
         return f"{inference.explain(Edge(edge.before, edge.after, Kind.RW))}, and {both}"
     if edge.kind is not Kind.ORDER:
@@ -83,8 +82,8 @@ def is_lost_update(graph: Graph, cycle: list[Edge]) -> bool:
     for edge in cycle:
         reader, other = graph.txns[edge.before], graph.txns[edge.after]
         first_use = {key: f for f, key, _value in reversed(reader.parts)}
-        has_updated = any(first_use[key] == "r" for key in _written_keys(reader) & _written_keys(other))
-        has_seen_other = (edge.before << KIND_BITS | Kind.WR) in graph.out[edge.after]
+        has_updated = any(first_use[key] == "r" for key in reader.written_keys() & other.written_keys())
+        has_seen_other = edge.before in graph.successors(edge.after, Kind.WR)
         if edge.kind != Kind.WW and has_updated and not has_seen_other:
             return True
     return False
@@ -97,7 +96,3 @@ def escape_braces(text: str) -> str:
 def quote(value: object) -> str:
     """Return a value as short JSON that is safe inside a format string."""
     return escape_braces(value_text(value))
-
-
-def _written_keys(txn: Txn) -> set[Key]:
-    return {key for f, key, _value in txn.parts if f != "r"}

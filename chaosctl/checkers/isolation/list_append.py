@@ -3,6 +3,11 @@
 A list shows all of its earlier versions as prefixes. So the longest read of a key gives the order of its appends, and a
 committed append that no read shows must come after those. K. Kingsbury and P. Alvaro, "Elle" (VLDB 2020), sections 4.2
 and 6.
+
+    T1: append 1
+    T2: append 2        T1 --ww--> T2, because T4 shows 1 before 2
+    T3: read [1]        T1 --wr--> T3 --rw--> T2
+    T4: read [1, 2]     T2 --wr--> T4
 """
 
 from collections import Counter, defaultdict
@@ -32,7 +37,9 @@ class ListAppend:
         self.txns = txns
         self.graph = Graph(txns)
         self.anomalies: list[Anomaly] = []
-        self.is_complete, self.is_saturated, self.reads = True, True, 0
+        self.is_complete = True
+        self.is_saturated = True
+        self.reads = 0
         self.writers: dict[Key, dict[Element, int]] = defaultdict(dict)
         """By key and element, the transaction that appended it."""
         self.orders: dict[Key, Version] = {}
@@ -45,6 +52,7 @@ class ListAppend:
         """Transactions of which a read shows an element. If indeterminate, they count as committed."""
         self._next_writers: dict[Key, list[list[int]]] = {}
         """By key and list length, the transactions that may have appended next."""
+
         for txn in txns:
             self._index(txn)
         for key, reads in self._reads.items():
@@ -54,7 +62,10 @@ class ListAppend:
         self.anomalies += lost_updates(self._updaters())
 
     def explain(self, edge: Edge) -> str:
-        return next(self._explanations(edge))
+        explainers = {Kind.WR: self._explain_wr, Kind.RW: self._explain_rw, Kind.WW: self._explain_ww}
+        return next(explainers[edge.kind](self.txns[edge.before], self.txns[edge.after]))
+
+    # Indexing, and anomalies within one transaction.
 
     def _report(self, name: str, explanation: str, *txns: int) -> None:
         self.anomalies.append(Anomaly(name, txns, (explanation,)))
@@ -93,6 +104,15 @@ class ListAppend:
             raise InvalidHistory(f"operation {txn.begun} read {value_text(value)}, which is not a list")
         return value if set(map(type, value)) <= PLAIN else list(map(hashable, value))
 
+    def _external_version(self, elements: Version, own: Version) -> Version:
+        """Return the version that a read observed, given the transaction's `own` earlier appends.
+
+        If the level allows lost updates, others may append before this transaction commits. Its private view is then no
+        version of the list, so its own elements are removed.
+        """
+        is_own_view = own and not self._forbids_lost_updates and elements[-len(own) :] == own
+        return elements[: -len(own)] if is_own_view else elements
+
     def _check_internal(self, txn: Txn, key: Key, elements: Version, known: Version | None, own: Version) -> None:
         """Check that a read agrees with the same transaction's earlier reads (`known`) and appends (`own`)."""
         if known is None and (not own or elements[-len(own) :] == own):
@@ -113,6 +133,8 @@ class ListAppend:
             elif value in read.get(key, ()):
                 line = f"{{T{txn.number}}} read {quote(value)} from key {quote(key)} before it appended it"
                 self._report("future-read", line, txn.number)
+
+    # The version order of each key.
 
     def _infer_order(self, key: Key, reads: list[Read]) -> None:
         """Take the longest read as the key's version order, and check that all other reads are prefixes of it."""
@@ -160,6 +182,8 @@ class ListAppend:
             if self.txns[writer].outcome == "fail":
                 line = f"{reading} with {quote(element)}, which the failed {{T{writer}}} had appended"
                 self._report("G1a", line, number, writer)
+
+    # From the version order to edges.
 
     def _link(self, key: Key) -> None:
         """Add the ww, wr and rw edges of one key."""
@@ -238,38 +262,30 @@ class ListAppend:
                         updaters[key, hashable(first_reads[key])].append(txn.number)
         return updaters
 
-    def _explanations(self, edge: Edge) -> Iterator[str]:
-        before, after = self.txns[edge.before], self.txns[edge.after]
-        if edge.kind is Kind.WR:
-            for key, elements in self._reads_of(after):
-                if elements and self.writers[key].get(elements[-1]) == before.number:
-                    yield f"{{b}} read key {quote(key)} as {quote(elements)}, and {{a}} had appended the last element"
-        elif edge.kind is Kind.RW:
-            for key, elements in self._reads_of(before):
-                if key in self._next_writers and after.number in self._next_writers[key][len(elements)]:
-                    missed = f"the {quote(self._first_append_from(after, key, len(elements)))} that {{b}} appended"
-                    yield f"{{a}} read key {quote(key)} as {quote(elements)}, without {missed}"
-        else:
-            for key, order in self.orders.items():
-                for position, element in enumerate(order):
-                    is_source = self.writers[key].get(element) == before.number
-                    if is_source and after.number in self._next_writers[key][position + 1]:
-                        what = f"{quote(self._first_append_from(after, key, position + 1))} to key {quote(key)}"
-                        yield f"{{b}} appended {what} after {{a}} had appended {quote(element)}"
+    # Explanations. Edges store no reason, so it is looked up for the few that a report shows.
+
+    def _explain_wr(self, writer: Txn, reader: Txn) -> Iterator[str]:
+        for key, elements in self._reads_of(reader):
+            if elements and self.writers[key].get(elements[-1]) == writer.number:
+                yield f"{{b}} read key {quote(key)} as {quote(elements)}, and {{a}} had appended the last element"
+
+    def _explain_rw(self, reader: Txn, writer: Txn) -> Iterator[str]:
+        for key, elements in self._reads_of(reader):
+            if key in self._next_writers and writer.number in self._next_writers[key][len(elements)]:
+                missed = quote(self._first_append_from(writer, key, len(elements)))
+                yield f"{{a}} read key {quote(key)} as {quote(elements)}, without the {missed} that {{b}} appended"
+
+    def _explain_ww(self, earlier: Txn, later: Txn) -> Iterator[str]:
+        for key, order in self.orders.items():
+            for length, element in enumerate(order, start=1):
+                if self.writers[key].get(element) == earlier.number and later.number in self._next_writers[key][length]:
+                    following = quote(self._first_append_from(later, key, length))
+                    yield f"{{b}} appended {following} to key {quote(key)} after {{a}} had appended {quote(element)}"
 
     def _first_append_from(self, txn: Txn, key: Key, position: int) -> Element:
         """Return the transaction's first element at or after `position`, or its last one if no read shows any."""
         appended = [value for f, part_key, value in txn.parts if f == "append" and part_key == key]
         return next((element for element in self.orders.get(key, [])[position:] if element in appended), appended[-1])
-
-    def _external_version(self, elements: Version, own: Version) -> Version:
-        """Return the version that a read observed, given the transaction's `own` earlier appends.
-
-        If the level allows lost updates, others may append before this transaction commits. Its private view is then no
-        version of the list, so its own elements are removed.
-        """
-        is_own_view = own and not self._forbids_lost_updates and elements[-len(own) :] == own
-        return elements[: -len(own)] if is_own_view else elements
 
     def _reads_of(self, txn: Txn) -> Iterator[tuple[Key, Version]]:
         own: dict[Key, Version] = defaultdict(list)

@@ -1,5 +1,8 @@
 """Long fork: two transactions see two independent writes in opposite orders.
 
+    T1: write x = 1        T3: read x = 1, y = null
+    T2: write y = 1        T4: read x = null, y = 1
+
 Y. Sovran et al., "Transactional storage for geo-replicated systems" (2011): parallel snapshot isolation allows this,
 snapshot isolation does not. As in Jepsen's test of that name, a read of a key tells whether it had been written.
 """
@@ -33,7 +36,7 @@ class LongFork:
             txns = txns_of(recording)
         except InvalidHistory as error:
             return untested(f"{error}.")
-        written = [key for txn in txns for key in {key for f, key, _value in txn.parts if f != "r"}]
+        written = [key for txn in txns for key in txn.written_keys()]
         if len(set(written)) < len(written):
             return untested("Some keys were written more than once. Check snapshot-isolation instead.")
         initial = {key: hashable(recording.info.initial_value(key)) for txn in txns for _f, key, _value in txn.parts}

@@ -7,6 +7,9 @@ P. Alvaro, "Elle", VLDB 2020, section 5):
 - A version that a transaction read precedes the one that it then wrote.
 - If the level respects session order or real time, the versions of each key follow that order.
 
+If T1 writes 1, T2 reads 1 and writes 2, and T3 reads 1, the order is None, 1, 2. So T2 overwrote the write of T1 (ww)
+and the version that T3 read (rw). If T2 had written without reading, neither edge would follow from the values.
+
 For small histories, `saturation` derives more.
 """
 
@@ -15,6 +18,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from operator import itemgetter
 from typing import NamedTuple
 
 from chaosctl.checkers.check import value_text
@@ -22,11 +26,12 @@ from chaosctl.checkers.isolation.anomalies import Anomaly, Edge, Level
 from chaosctl.checkers.isolation.graph import Graph, Kind, Order
 from chaosctl.checkers.isolation.inference import MAX_EDGES_PER_KEY, Updaters, lost_updates, quote
 from chaosctl.checkers.isolation.saturation import (
-    COMMIT_ORDER,
     MAX_SATURATED_TXNS,
-    MISSED_BY_READER,
     WW_RW_KINDS,
+    DerivedEdge,
+    KeyAccesses,
     Reason,
+    Rule,
     Version,
     Writers,
     saturate,
@@ -39,6 +44,7 @@ WHY_LATER = {
     Order.PROCESS: ", which a session saw or wrote later",
     Order.REALTIME: ", which clients saw or wrote later",
 }
+"""Ends the explanation of an edge, by the order from which it was inferred."""
 
 ABSENT = object()
 """Marks that a transaction did not read, or did not write, a key."""
@@ -55,23 +61,23 @@ class RwRegister:
         self._initial = initial
         self.graph = Graph(txns)
         self.anomalies: list[Anomaly] = []
-        self.is_complete, self.reads = True, 0
-        self._keys: dict[Key, _Register] = defaultdict(_Register)
+        self.is_complete = True
+        self.reads = 0
+        self._registers: dict[Key, _Register] = defaultdict(_Register)
         self._updates: Updaters = defaultdict(list)
+        self._derived: dict[DerivedEdge, Reason] = {}
+
         for txn in txns:
             self._index(txn)
         self._observed_txns = {
-            register.writers[value]
-            for register in self._keys.values()
-            for value in register.readers
-            if value in register.writers
+            writer for register in self._registers.values() for writer in register.observed_writers()
         }
-        for key, register in self._keys.items():
+        for key, register in self._registers.items():
             self._check_reads(key, register)
             self._order_versions(register, level)
             self._link(register)
         self.anomalies += lost_updates(self._updates)
-        self._derived: dict[tuple[int, int, Kind], Reason] = {}
+
         needs_saturation = "G-nonadjacent" in level.forbids
         self.is_saturated = not needs_saturation or len(txns) <= MAX_SATURATED_TXNS
         if needs_saturation and self.is_saturated:
@@ -79,9 +85,11 @@ class RwRegister:
 
     def explain(self, edge: Edge) -> str:
         if reason := self._derived.get((edge.before, edge.after, edge.kind)):
-            return self._explain_derived(*reason)
+            return self._explain_derived(reason)
         explanations = self._explain_read if edge.kind is Kind.WR else self._explain_overwrite
-        return next(text for key, register in self._keys.items() for text in explanations(edge, key, register))
+        return next(text for key, register in self._registers.items() for text in explanations(edge, key, register))
+
+    # Indexing, and anomalies that need no graph.
 
     def _report(self, name: str, explanation: str, *txns: int) -> None:
         self.anomalies.append(Anomaly(name, txns, (explanation,)))
@@ -95,7 +103,7 @@ class RwRegister:
             if f == "w":
                 self._record_write(txn.number, key, value)
                 if key in last_writes:
-                    self._keys[key].intermediate.add(last_writes[key])
+                    self._registers[key].intermediate.add(last_writes[key])
                 current[key] = last_writes[key] = value
             else:
                 version = self._version(key, value)
@@ -109,7 +117,7 @@ class RwRegister:
                 self._record_access(key, access)
 
     def _record_write(self, number: int, key: Key, version: Version) -> None:
-        writers = self._keys[key].writers
+        writers = self._registers[key].writers
         if version is None or version in writers:
             what = "null, the initial value of a register," if version is None else value_text(version)
             why = f"{what} was written to key {value_text(key)} more than once, but each value must be unique"
@@ -123,11 +131,11 @@ class RwRegister:
         if expected is not ABSENT:
             line = f"{{T{number}}} read key {quote(key)} as {quote(version)}, after {quote(expected)}"
             self._report("internal", line, number)
-        self._keys[key].readers[version].append(number)
+        self._registers[key].readers[version].append(number)
         self.reads += 1
 
     def _record_access(self, key: Key, access: _Access) -> None:
-        register = self._keys[key]
+        register = self._registers[key]
         register.accesses.append(access)
         if access.read is not ABSENT and access.written is not ABSENT:
             self._updates[key, access.read].append(access.txn)
@@ -159,7 +167,7 @@ class RwRegister:
             if writer is None:
                 self._report("garbage-read", f"{reading}, but no transaction wrote that.", number)
                 continue
-            if writer in readers and self._reads_ahead(writer, key, value):
+            if writer in readers and self._reads_before_writing(writer, key, value):
                 line = f"{{T{writer}}} read key {quote(key)} as {quote(value)} before it wrote {quote(value)}"
                 self._report("future-read", line, writer)
             if not others:
@@ -171,50 +179,27 @@ class RwRegister:
                 line = f"{reading}, which {{T{writer}}} wrote and then overwrote"
                 self._report("G1b", line, number, writer)
 
-    def _reads_ahead(self, number: int, key: Key, value: Version) -> bool:
+    def _reads_before_writing(self, number: int, key: Key, value: Version) -> bool:
         parts = [(f, hashable(part_value)) for f, part_key, part_value in self.txns[number].parts if part_key == key]
         return ("r", value) in parts[: parts.index(("w", value))]
 
+    # From the version order to edges.
+
     def _order_versions(self, register: _Register, level: Level) -> None:
-        writes_only = "G-single" not in level.forbids  # Reads may be stale, so their order says nothing.
         if level.order >= Order.PROCESS:
-            self._order_by_session(register, writes_only=writes_only)
-        if level.order is Order.REALTIME:
-            self._order_by_time(register, writes_only=writes_only)
+            writes_only = "G-single" not in level.forbids  # Reads may be stale, so their order says nothing.
+            spans = list(self._version_spans(register, writes_only=writes_only))
+            register.order_by_session(spans)
+            if level.order is Order.REALTIME:
+                register.order_by_time(spans)
         _break_cycles(register.before)
 
-    def _order_by_session(self, register: _Register, *, writes_only: bool) -> None:
-        """Order the versions that one process accessed in consecutive transactions."""
-        last: dict[int, Version] = {}
+    def _version_spans(self, register: _Register, *, writes_only: bool) -> Iterator[_VersionSpan]:
         for number, read, written in register.accesses:
-            txn = self.txns[number]
-            first, final = _first_and_last(read, written, writes_only=writes_only)
-            if first is ABSENT or not self._is_committed(number):
-                continue
-            _add_order(register, last.get(txn.process), first, Order.PROCESS)
-            if txn.ended < NEVER:
-                last[txn.process] = final
-
-    def _order_by_time(self, register: _Register, *, writes_only: bool) -> None:
-        """Order each version after the latest ones of transactions that had ended before it was accessed."""
-        moments = []  # (row index, whether the transaction ends there, row of its start, version)
-        for number, read, written in register.accesses:
-            first, final = _first_and_last(read, written, writes_only=writes_only)
+            first = written if writes_only or read is ABSENT else read
+            last = read if written is ABSENT else written
             if first is not ABSENT and self._is_committed(number):
-                txn = self.txns[number]
-                moments.append((txn.begun, False, txn.begun, first))
-                if txn.ended < NEVER:
-                    moments.append((txn.ended, True, txn.begun, final))
-        moments.sort(key=lambda moment: moment[:2])
-        latest: dict[Version, int] = {}
-        for index, is_end, begun, version in moments:
-            if not is_end:
-                for earlier in latest:
-                    _add_order(register, earlier, version, Order.REALTIME)
-                continue
-            for earlier in [earlier for earlier, ended in latest.items() if ended < begun]:
-                del latest[earlier]
-            latest[version] = index
+                yield _VersionSpan(self.txns[number], first, last)
 
     def _link(self, register: _Register) -> None:
         """Add the wr, rw and ww edges of one key."""
@@ -250,7 +235,10 @@ class RwRegister:
                     self.graph.link(reader, committed[version], Kind.RW)
 
     def _saturate(self, level: Level) -> None:
-        keys = [(key, self._final_writers(register), register.readers) for key, register in self._keys.items()]
+        keys = [
+            KeyAccesses(key, self._final_writers(register), register.readers)
+            for key, register in self._registers.items()
+        ]
         for order in Order:
             if order <= level.order:
                 self._derived |= saturate(self.graph, keys, order, is_serial="G2-item" in level.forbids)
@@ -262,6 +250,8 @@ class RwRegister:
             for version, number in register.writers.items()
             if version not in register.intermediate and self._is_committed(number)
         }
+
+    # Explanations. Edges store no reason, so it is looked up for the few that a report shows.
 
     def _explain_read(self, edge: Edge, key: Key, register: _Register) -> Iterator[str]:
         for version in register.written_by(edge.before):
@@ -280,14 +270,17 @@ class RwRegister:
                 if edge.kind is ww and register.writers.get(earlier) == edge.before:
                     yield f"{{a}} wrote {quote(earlier)} to key {quote(key)}, and {write}{WHY_LATER[order]}"
 
-    def _explain_derived(self, key: Key, version: Version, other: Version, reader: int) -> str:
-        name = quote(key)
-        if reader == COMMIT_ORDER:
-            return f"{{a}} wrote {quote(other)} to key {name}, and committed before {{b}}, which wrote {quote(version)}"
-        if reader == MISSED_BY_READER:
-            return f"{{a}} read key {name} as {quote(version)}, and {{b}} later wrote {quote(other)}"
-        reading = f"operation {self.txns[reader].begun}"
-        return f"{{a}} wrote {quote(other)} to key {name} before {reading} read {quote(version)}, which {{b}} wrote"
+    def _explain_derived(self, reason: Reason) -> str:
+        key, earlier, later = quote(reason.key), quote(reason.earlier), quote(reason.later)
+        match reason.rule:
+            case Rule.COMMIT_ORDER:
+                return f"{{a}} wrote {earlier} to key {key}, and committed before {{b}}, which wrote {later}"
+            case Rule.MISSED_BY_READER:
+                return f"{{a}} read key {key} as {earlier}, and {{b}} later wrote {later}"
+            case Rule.SEEN_BY_READER:
+                assert reason.reader is not None, "this rule names its reader"
+                reading = f"operation {self.txns[reason.reader].begun}"
+                return f"{{a}} wrote {earlier} to key {key} before {reading} read {later}, which {{b}} wrote"
 
 
 class _Access(NamedTuple):
@@ -296,6 +289,14 @@ class _Access(NamedTuple):
     txn: int
     read: Version
     written: Version
+
+
+class _VersionSpan(NamedTuple):
+    """The first and the last version of one key that a committed transaction accessed."""
+
+    txn: Txn
+    first: Version
+    last: Version
 
 
 @dataclass(slots=True)
@@ -317,17 +318,35 @@ class _Register:
         """Return the versions that precede this one because its writer read them."""
         return [earlier for earlier, order in self.before.get(version, {}).items() if order is Order.NONE]
 
+    def observed_writers(self) -> list[int]:
+        """Return the writers of the versions that were read."""
+        return [self.writers[version] for version in self.readers if version in self.writers]
 
-def _first_and_last(read: Version, written: Version, *, writes_only: bool) -> tuple[Version, Version]:
-    """Return the first and the last version of a key that a transaction accessed."""
-    first = written if writes_only or read is ABSENT else read
-    return first, read if written is ABSENT else written
+    def order_by_session(self, spans: list[_VersionSpan]) -> None:
+        """Order the versions that one process accessed in consecutive transactions."""
+        last_by_process: dict[int, Version] = {}
+        for txn, first, last in spans:
+            self._add_order(last_by_process.get(txn.process), first, Order.PROCESS)
+            if txn.ended < NEVER:
+                last_by_process[txn.process] = last
 
+    def order_by_time(self, spans: list[_VersionSpan]) -> None:
+        """Order each version after the latest ones of transactions that had ended before it was accessed."""
+        starts = [(span.txn.begun, False, span) for span in spans]
+        ends = [(span.txn.ended, True, span) for span in spans if span.txn.ended < NEVER]
+        latest: dict[Version, int] = {}  # Versions without a known successor, and the row at which each was last seen.
+        for row, is_end, span in sorted(starts + ends, key=itemgetter(0)):
+            if is_end:
+                latest = {version: ended for version, ended in latest.items() if ended >= span.txn.begun}
+                latest[span.last] = row
+            else:
+                for earlier in latest:
+                    self._add_order(earlier, span.first, Order.REALTIME)
 
-def _add_order(register: _Register, earlier: Version, later: Version, order: Order) -> None:
-    """Record that one version precedes another. The initial version is always first and needs no record."""
-    if earlier is not None and later is not None and earlier != later:
-        register.before[later].setdefault(earlier, order)
+    def _add_order(self, earlier: Version, later: Version, order: Order) -> None:
+        """Record that one version precedes another. The initial version is always first and needs no record."""
+        if earlier is not None and later is not None and earlier != later:
+            self.before[later].setdefault(earlier, order)
 
 
 def _break_cycles(before: dict[Version, dict[Version, Order]]) -> None:

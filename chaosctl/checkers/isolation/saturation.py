@@ -10,9 +10,11 @@ but the later transaction need not see the earlier one (A. Cerone and A. Gotsman
 
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import NamedTuple
 
-from chaosctl.checkers.isolation.graph import RW_KINDS, WW_KINDS, Adjacency, Graph, Kind, Order, View
+from chaosctl.checkers.isolation.digraph import reachability
+from chaosctl.checkers.isolation.graph import RW_KINDS, WW_KINDS, Graph, Kind, Order, View
 from chaosctl.checkers.isolation.txns import Key
 
 MAX_SATURATED_TXNS = 5_000
@@ -32,47 +34,71 @@ Writers = dict[Version, int]
 Readers = dict[Version, list[int]]
 """The readers of each version of a key."""
 
-MISSED_BY_READER, COMMIT_ORDER = -1, -2
+DerivedEdge = tuple[int, int, Kind]
+"""The source, the target and the kind of an edge."""
+
+
+class KeyAccesses(NamedTuple):
+    """The committed versions of one key, with their writers and readers."""
+
+    key: Key
+    writers: Writers
+    readers: Readers
+
+
+class Rule(Enum):
+    """How an edge follows from two versions of a key."""
+
+    SEEN_BY_READER = auto()
+    """ww: a reader of the later version must have seen the earlier write too."""
+    COMMIT_ORDER = auto()
+    """ww: the writers committed in this order."""
+    MISSED_BY_READER = auto()
+    """rw: a reader of the earlier version missed the later one."""
 
 
 class Reason(NamedTuple):
-    """The two versions of a key from which an edge follows."""
+    """Why an edge was derived, for the report."""
 
+    rule: Rule
     key: Key
-    version: Version
-    other_version: Version
-    reader: int
-    """The third transaction whose read implies the edge, or else the rule: MISSED_BY_READER or COMMIT_ORDER."""
+    earlier: Version
+    later: Version
+    reader: int | None = None
+    """The third transaction of SEEN_BY_READER."""
 
 
-def saturate(
-    graph: Graph, keys: list[tuple[Key, Writers, Readers]], order: Order, *, is_serial: bool
-) -> dict[tuple[int, int, Kind], Reason]:
+def saturate(graph: Graph, keys: list[KeyAccesses], order: Order, *, is_serial: bool) -> dict[DerivedEdge, Reason]:
     """Add the implied edges to the graph, and return the reason for each. Stops once the graph has a cycle.
 
     `is_serial` selects the rules of serializability instead of snapshot isolation.
     """
     kinds = (*WW_KINDS[order], Kind.WR, *RW_KINDS[order])
-    derived: dict[tuple[int, int, Kind], Reason] = {}
+    derived: dict[DerivedEdge, Reason] = {}
     while True:
         view = View(graph, range(len(graph.txns)), kinds, order, nonadjacent_rw=not is_serial)
         closure = _closure(view, len(graph.txns), is_serial=is_serial)
         if closure is None:
             return derived
         new = {
-            edge: reason for accesses in keys for edge, reason in _implied_edges(closure, *accesses, WW_RW_KINDS[order])
+            edge: reason
+            for accesses in keys
+            for edge, reason in _implied_edges(closure, accesses, order)
+            if edge not in derived
         }
-        new = {edge: reason for edge, reason in new.items() if edge not in derived}
         if not new:
             return derived
         derived |= new
-        for source, other, kind in new:
-            graph.link(source, other, kind)
+        for source, target, kind in new:
+            graph.link(source, target, kind)
 
 
 @dataclass(frozen=True)
 class _Closure:
-    """Two bit sets per transaction: those that commit after it, and those that must see its writes."""
+    """Two bit sets per transaction: those that commit after it, and those that must see its writes.
+
+    So `commits_before[a] >> b & 1` reads "a commits before b", and `visible_to[a] >> b & 1` "a is visible to b".
+    """
 
     commits_before: list[int]
     visible_to: list[int]
@@ -81,11 +107,11 @@ class _Closure:
 def _closure(view: View, count: int, *, is_serial: bool) -> _Closure | None:
     """Return the transitive closure of a view with `count` transactions, or None if it has a cycle."""
     if is_serial:
-        serial = _reachability(view.adjacent(), count)
+        serial = reachability(view.adjacent(), count)
         return None if serial is None else _Closure(serial, serial)
     # A path orders commits if it does not start with an rw edge, so it starts at an odd node (see `View`).
     # It implies visibility if it does not end with one either, so it ends at an even node.
-    halves = _reachability(view.adjacent(), 2 * count)
+    halves = reachability(view.adjacent(), 2 * count)
     if halves is None:
         return None
     commits_before, visible_to = [], []
@@ -102,11 +128,10 @@ def _even_bits(bits: int) -> int:
     return int(lowest_first[::2][::-1], 2)
 
 
-def _implied_edges(
-    closure: _Closure, key: Key, writers: Writers, readers: Readers, kinds: tuple[Kind, Kind]
-) -> Iterator[tuple[tuple[int, int, Kind], Reason]]:
+def _implied_edges(closure: _Closure, accesses: KeyAccesses, order: Order) -> Iterator[tuple[DerivedEdge, Reason]]:
     """Yield the edges that the reads of one key imply and the closure still lacks."""
-    ww, rw = kinds
+    key, writers, readers = accesses
+    ww, rw = WW_RW_KINDS[order]
     commits_before, visible_to = closure.commits_before, closure.visible_to
     for version, writer in writers.items():
         version_readers = [number for number in readers.get(version, ()) if number != writer]
@@ -117,33 +142,12 @@ def _implied_edges(
             # A reader saw the other write too, so that write precedes this version.
             if visible_to[other] & reader_bits and not visible_to[other] >> writer & 1:
                 reader = next(number for number in version_readers if visible_to[other] >> number & 1)
-                yield (other, writer, ww), Reason(key, version, other_version, reader)
+                yield (other, writer, ww), Reason(Rule.SEEN_BY_READER, key, other_version, version, reader)
             if not commits_before[writer] >> other & 1:
                 continue
             # The other writer commits later, so it overwrote this version, and all its readers missed that.
             if not visible_to[writer] >> other & 1:
-                yield (writer, other, ww), Reason(key, other_version, version, COMMIT_ORDER)
+                yield (writer, other, ww), Reason(Rule.COMMIT_ORDER, key, version, other_version)
             for reader in version_readers:
                 if reader != other and not commits_before[reader] >> other & 1:
-                    yield (reader, other, rw), Reason(key, version, other_version, MISSED_BY_READER)
-
-
-def _reachability(adjacent: Adjacency, count: int) -> list[int] | None:
-    """Return for each node a bit set of the first `count` nodes that it reaches, or None if there is a cycle."""
-    incoming = [0] * len(adjacent)
-    for edges in adjacent:
-        for successor in edges:
-            incoming[successor] += 1
-    ready = [node for node, edges in enumerate(incoming) if not edges]
-    for node in ready:  # Kahn's topological sort: the list grows during the loop.
-        for successor in adjacent[node]:
-            incoming[successor] -= 1
-            if not incoming[successor]:
-                ready.append(successor)
-    if len(ready) < len(adjacent):
-        return None
-    reachable = [0] * len(adjacent)
-    for node in reversed(ready):
-        for successor in adjacent[node]:
-            reachable[node] |= reachable[successor] | (1 << successor if successor < count else 0)
-    return reachable
+                    yield (reader, other, rw), Reason(Rule.MISSED_BY_READER, key, version, other_version)

@@ -39,12 +39,16 @@ class Txn:
     number: int
     call: Call
     outcome: str
+    """One of "ok", "fail" and "info" (indeterminate)."""
     parts: list[Part]
     begun: int
     """Row index of the invocation."""
     ended: int
     """Row index of the successful completion, or NEVER."""
     process: int
+
+    def written_keys(self) -> set[Key]:
+        return {key for f, key, _value in self.parts if f != "r"}
 
 
 def txns_of(recording: Recording) -> list[Txn]:

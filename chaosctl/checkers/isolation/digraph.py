@@ -1,0 +1,103 @@
+"""Textbook algorithms on directed graphs whose nodes are 0 to n - 1.
+
+None of them recurses, because a path can be as long as the history.
+"""
+
+from collections.abc import Iterator
+
+Adjacency = list[list[int]]
+"""The successors of each node."""
+
+UNVISITED = -1
+
+
+def strongly_connected(adjacent: Adjacency) -> list[list[int]]:
+    """Return the strongly connected components that have more than one node."""
+    return _Tarjan(adjacent).run()
+
+
+def reachability(adjacent: Adjacency, count: int) -> list[int] | None:
+    """Return for each node a bit set of the nodes below `count` that it reaches, or None if there is a cycle."""
+    order = _topological_order(adjacent)
+    if order is None:
+        return None
+    reachable = [0] * len(adjacent)
+    for node in reversed(order):
+        for successor in adjacent[node]:
+            reachable[node] |= reachable[successor]
+            if successor < count:
+                reachable[node] |= 1 << successor
+    return reachable
+
+
+def _topological_order(adjacent: Adjacency) -> list[int] | None:
+    """Sort the nodes so that all edges point forward (A. Kahn, 1962). Return None if there is a cycle."""
+    incoming = [0] * len(adjacent)
+    for successors in adjacent:
+        for successor in successors:
+            incoming[successor] += 1
+    order = [node for node, count in enumerate(incoming) if count == 0]
+    for node in order:  # The list is also the queue: it grows during the loop.
+        for successor in adjacent[node]:
+            incoming[successor] -= 1
+            if incoming[successor] == 0:
+                order.append(successor)
+    return order if len(order) == len(adjacent) else None
+
+
+class _Tarjan:
+    """R. Tarjan, "Depth-First Search and Linear Graph Algorithms" (1972), section 4."""
+
+    def __init__(self, adjacent: Adjacency) -> None:
+        self._adjacent = adjacent
+        self._visited = 0
+        self._index = [UNVISITED] * len(adjacent)
+        """The position of each node in depth-first order."""
+        self._lowlink = [UNVISITED] * len(adjacent)
+        """The lowest index on the stack that each node is known to reach."""
+        self._stack: list[int] = []
+        """Visited nodes whose component is not complete yet."""
+        self._on_stack = [False] * len(adjacent)
+        self._components: list[list[int]] = []
+
+    def run(self) -> list[list[int]]:
+        for root, successors in enumerate(self._adjacent):
+            if successors and self._index[root] == UNVISITED:
+                self._search_from(root)
+        return self._components
+
+    def _search_from(self, root: int) -> None:
+        index, lowlink = self._index, self._lowlink
+        path = [(root, self._visit(root))]
+        while path:
+            node, successors = path[-1]
+            for successor in successors:
+                if index[successor] == UNVISITED:
+                    path.append((successor, self._visit(successor)))
+                    break
+                if self._on_stack[successor]:
+                    lowlink[node] = min(lowlink[node], index[successor])
+            else:  # All successors are done: backtrack.
+                path.pop()
+                if lowlink[node] == index[node]:
+                    self._pop_component(node)
+                else:
+                    parent, _ = path[-1]
+                    lowlink[parent] = min(lowlink[parent], lowlink[node])
+
+    def _visit(self, node: int) -> Iterator[int]:
+        """Number a node and push it on the stack. Return its successors."""
+        self._index[node] = self._lowlink[node] = self._visited
+        self._visited += 1
+        self._stack.append(node)
+        self._on_stack[node] = True
+        return iter(self._adjacent[node])
+
+    def _pop_component(self, root: int) -> None:
+        component = []
+        while self._on_stack[root]:
+            member = self._stack.pop()
+            self._on_stack[member] = False
+            component.append(member)
+        if len(component) > 1:
+            self._components.append(component)
