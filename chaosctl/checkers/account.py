@@ -30,7 +30,8 @@ class AcknowledgedKept:
     needs: ClassVar[tuple[str, ...]] = ("f:statement", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        statements, acknowledged = _final_statements(recording), _acknowledged_entries(recording)
+        statements = _final_statements(recording)
+        acknowledged = _acknowledged_entries(recording)
         if not statements:
             return too_few(recording, "No client received a final statement.")
         if not acknowledged:
@@ -84,7 +85,8 @@ class StatementOrder:
     needs: ClassVar[tuple[str, ...]] = ("f:statement", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        opening, statements = recording.info.int_option("opening"), _final_statements(recording)
+        opening = recording.info.int_option("opening")
+        statements = _final_statements(recording)
         if not statements:
             return too_few(recording, "No client received a final statement.")
         if opening is None:
@@ -112,7 +114,8 @@ class NeverOverdrawn:
             return not_applicable(recording, "The opening balance is not declared.")
         deposits = [call for call in calls_of(recording, "deposit") if call.outcome != "fail"]
         withdrawals = sorted(answered(recording, "withdraw"), key=lambda call: call.last.time)
-        available, withdrawn = opening + sum(map(_amount, deposits)), sum(map(_amount, withdrawals))
+        available = opening + sum(map(_amount, deposits))
+        withdrawn = sum(map(_amount, withdrawals))
         if withdrawn <= available:
             return passed("Clients withdrew no more than the account held.", withdrawn=withdrawn, available=available)
         totals = accumulate(map(_amount, withdrawals))

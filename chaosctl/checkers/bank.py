@@ -168,7 +168,8 @@ class _Transfer(NamedTuple):
 
 def _judge_balances(recording: Recording) -> CheckResult:
     """Compare the final balances with the answers that clients received."""
-    calls, opening = calls_of(recording, "transfer"), opening_balances(recording)
+    calls = calls_of(recording, "transfer")
+    opening = opening_balances(recording)
     audits = final_audits(recording) or _last_read_as_audit(recording)
     last_ns = max((audit.call.invoked.time for audit in audits), default=0)
     if not opening or not any(call.outcome != "info" and call.last.time < last_ns for call in calls):

@@ -7,7 +7,7 @@ Acceptances of the same value under different ballots do not add up.
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import chain
-from typing import Any, ClassVar, NamedTuple
+from typing import ClassVar, NamedTuple
 
 from chaosctl.checkers.check import ballot_text, client_name, event_evidence, hosts_of, operation_evidence, value_text
 from chaosctl.history.calls import calls_of
@@ -92,7 +92,7 @@ class _Choice(NamedTuple):
     """A sign that a value is chosen: a node learned it, a client received it, or a quorum accepted it."""
 
     slot: int
-    value: Any
+    value: object
     sources: Sequence[Learned | Operation | Accepted]
 
 
@@ -108,7 +108,7 @@ class _Tally:
             ballots = self._accepted[event.slot, key_of(event.value)]
             ballots.setdefault(event.ballot, {}).setdefault(event.node, event)
 
-    def ballots_for(self, slot: int, value: Any) -> list[list[Accepted]]:
+    def ballots_for(self, slot: int, value: object) -> list[list[Accepted]]:
         """Return the acceptances of a value, one list per ballot, lowest ballot first."""
         ballots = self._accepted[slot, key_of(value)]
         return [list(ballots[ballot].values()) for ballot in sorted(ballots)]

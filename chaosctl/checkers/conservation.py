@@ -144,7 +144,8 @@ def _judge_shards(recording: Recording, audits: list[Audit], opening: dict[str, 
 
 def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus: int) -> CheckResult:
     """Decide whether transfers in progress, stuck transfers or nothing explain a surplus, which may be negative."""
-    settled_ns, replays = settled_by_ns(recording), replays_of(recording)
+    settled_ns = settled_by_ns(recording)
+    replays = replays_of(recording)
     begun = {gid: transaction for gid, transaction in transactions_of(recording).items() if transaction.all(Committed)}
     recent = {gid for gid in begun if not begun[gid].is_decided_by(settled_ns) and not begun[gid].all(Aborted)}
     if recent and (len(replays) < len(audits) or any(replay.included is None for replay in replays)):
@@ -159,12 +160,19 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
             return unsettled(recording, why)
 
     stuck = [gid for gid, change in changes.items() if change and gid in begun and gid not in recent]
+    return _wrong_total(recording, audits, unit, surplus, changes, stuck)
+
+
+def _wrong_total(
+    recording: Recording, audits: list[Audit], unit: str, surplus: int, changes: Counter[str], stuck: list[str]
+) -> CheckResult:
+    """Report a surplus. It is only overdue if it would vanish once the `stuck` transfers complete."""
     direction = "more" if surplus > 0 else "less"
     why = f"The final audits found {abs(surplus)} units of {unit} {direction} than at the start."
-    evidence = [audit_evidence(audit) for audit in audits] + [
-        event_evidence(begun[gid].all(Committed)[0], f"committed {gid}, which changed the total by {changes[gid]:+}")
-        for gid in stuck[:MAX_EXAMPLES]
-    ]
+    evidence = [audit_evidence(audit) for audit in audits]
+    for gid in stuck[:MAX_EXAMPLES]:
+        commit = transactions_of(recording)[gid].all(Committed)[0]
+        evidence.append(event_evidence(commit, f"committed {gid}, which changed the total by {changes[gid]:+}"))
     if not stuck or surplus != changes.total():  # Even if all transfers completed, the total would be wrong.
         return violated(why, *evidence)
     dead = {transfer_of(gid) for gid in dead_letters(recording)}
@@ -207,7 +215,8 @@ class _Cut:
         return self.difference in sums
 
     def violation(self) -> CheckResult:
-        node, changes = self.audit.last.node, changes_text(sorted(self.difference))
+        node = self.audit.last.node
+        changes = changes_text(sorted(self.difference))
         accounts = {account for account, _ in self.difference}
         related = [
             event_evidence(commit.event, f"committed {commit.event.gid}: {changes_text(commit.effects.items())}")
@@ -223,7 +232,8 @@ def _cuts(recording: Recording, node: str, audits: list[Call]) -> Iterator[_Cut]
 
     A database server shows a commit before the node reports it. There, every later commit counts as concurrent.
     """
-    opening, on_server = opening_balances(recording), is_on_server(recording)
+    opening = opening_balances(recording)
+    on_server = is_on_server(recording)
     commits = sorted(commits_by_node(recording).get(node, []), key=lambda commit: commit.event.time)
     unreported = unreported_commits(recording, node)
     changes: Counter[str] = Counter()

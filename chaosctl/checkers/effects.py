@@ -15,7 +15,7 @@ from chaosctl.history.recording import Recording
 from chaosctl.verdict.liveness import suspected
 from chaosctl.verdict.result import CheckResult, Evidence, overdue, passed, untested, violated
 
-MAX_SHOWN = 4
+MAX_SHOWN_OPERATIONS = 4
 
 WAIT_LONGER = "Shorten the application's timers, or wait longer with expect.deadline."
 
@@ -29,14 +29,16 @@ class Effects:
     needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        final, traces = final_reading(recording), final_traces(recording)
+        final = final_reading(recording)
+        traces = final_traces(recording)
         if final is None:
             return untested("No effects were read. Use this check with [system.services] and [expect.effects].")
         if final.reading.error:
             return untested(f"The effects could not be read at the end. Check {final.reading.error}")
         attempts = attempts_of(recording)
-        for violation in (*_duplicates(final, traces), *_reused_ids(attempts), *_surplus_ids(final, traces, attempts)):
-            return violation
+        violations = [*_duplicates(final, traces), *_reused_ids(attempts), *_surplus_ids(final, traces, attempts)]
+        if violations:
+            return violations[0]
         if incomplete := [trace for trace in traces if trace.is_incomplete]:
             return _judge_incomplete(recording, final, incomplete)
         if pending := _pending_text(final):
@@ -49,7 +51,7 @@ def _duplicates(final: FinalReading, traces: list[Trace]) -> Iterator[CheckResul
         for effect in contract.exactly_once:
             if repeated := [trace for trace in traces if trace.operation == operation and trace.counts[effect] > 1]:
                 why = f'The effect "{effect}" happened more than once for {count_text(len(repeated), "operation")}.'
-                yield violated(why, *map(_evidence, repeated[:MAX_SHOWN]), duplicated=len(repeated))
+                yield violated(why, *map(_evidence, repeated[:MAX_SHOWN_OPERATIONS]), duplicated=len(repeated))
 
 
 def _reused_ids(attempts: list[Attempt]) -> Iterator[CheckResult]:
@@ -76,7 +78,7 @@ def _surplus_ids(final: FinalReading, traces: list[Trace], attempts: list[Attemp
 
 def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: list[Trace]) -> CheckResult:
     incomplete = sorted(incomplete, key=lambda trace: not trace.is_acknowledged)
-    evidence = [_evidence(trace) for trace in incomplete[:MAX_SHOWN]]
+    evidence = [_evidence(trace) for trace in incomplete[:MAX_SHOWN_OPERATIONS]]
     why = f"{count_text(len(incomplete), 'operation')} had incomplete effects after {_waited(final)}"
     if not final.is_conclusive:
         return suspected(untested(f"{why}.", *evidence, incomplete=len(incomplete)), _why_inconclusive(final))
@@ -112,7 +114,7 @@ def _why_inconclusive(final: FinalReading) -> str:
 
 def _pending_text(final: FinalReading) -> str:
     amounts = ", ".join(f"{amount} in {name}" for name, amount in final.reading.pending.items() if amount)
-    return amounts and f"work was still pending ({amounts})"
+    return f"work was still pending ({amounts})" if amounts else ""
 
 
 def _waited(final: FinalReading) -> str:

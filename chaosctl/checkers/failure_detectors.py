@@ -55,7 +55,8 @@ class EventualAccuracy:
     needs: ClassVar[tuple[str, ...]] = ("complete",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        watches, end_ns = watches_of(recording), recording.info.end_ns
+        watches = watches_of(recording)
+        end_ns = recording.info.end_ns
         if not watches:
             return not_applicable(recording, "No node monitors another node.")
         window = (end_ns - max(1, final_window_ns(recording)), end_ns)

@@ -180,7 +180,8 @@ class _Logs:
                 indeterminate = {offset for offset, call in commits if call.outcome != "ok"}
                 if not acknowledged:
                     continue
-                listed, highest = listing.result.get(key, -1), max(acknowledged)
+                listed = listing.result.get(key, -1)
+                highest = max(acknowledged)
                 if listed < highest and listed not in indeterminate:
                     why = f"{node} forgot the committed offset {highest} of log {key}."
                     yield _violation(why, acknowledged[highest], listing)

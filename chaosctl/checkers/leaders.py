@@ -212,13 +212,15 @@ def _minorities(recording: Recording) -> Iterator[_Minority]:
         if len(fault.row.groups) < 2 or start_ns >= fault.end_ns:
             continue
         for group in fault.row.groups:
-            inside, outside = len(voters.intersection(group)), len(voters.difference(group))
+            inside = len(voters.intersection(group))
+            outside = len(voters.difference(group))
             if inside < outside or (inside == outside and info.options.get("tie_breaker") not in group):
                 yield _Minority(set(group), start_ns, fault.end_ns, fault.row.occurrence)
 
 
 def _served_by_minority(recording: Recording, call: Call, side: _Minority) -> CheckResult:
-    request, size = call.invoked, f"{len(side.nodes)} of {len(recording.info.nodes)} nodes"
+    request = call.invoked
+    size = f"{len(side.nodes)} of {len(recording.info.nodes)} nodes"
     sent = operation_evidence(request, f"{client_name(request)} sent {request.f} to {request.node}")
     return violated(
         f"{call.last.node} completed an operation although its side of the partition had no majority ({size}).",

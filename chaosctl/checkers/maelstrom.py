@@ -7,7 +7,7 @@ ones.
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable
-from typing import Any, ClassVar
+from typing import ClassVar
 
 from chaosctl.checkers.check import count_text, missing_from_read, operation_evidence, timed_evidence, value_text
 from chaosctl.checkers.objects import who
@@ -19,8 +19,8 @@ from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, unteste
 
 MAX_SHOWN_ANSWERS = 5
 
-
 ADDS = ("add", "broadcast")
+"""The operations that add an element to a set."""
 
 MAX_SUMS = 100_000
 """Limit on the possible sums of indeterminate adds. The built-in workloads stay far below it."""
@@ -111,35 +111,15 @@ class CounterSums:
         adds = [call for call in calls_of(recording) if call.invoked.f == "add" and call.outcome != "fail"]
         reads = answered(recording, "read")
         initial = recording.info.initial or 0
-        if violation := _read_out_of_bounds(initial, adds, reads):
-            return violation
-        finals = _final_reads(recording, adds, reads)
-        unread = _unread_nodes(recording, finals)
-        if not finals and not unread:
-            return untested(NO_FINAL_READ)
-        certain = [call.invoked.value for call in adds if call.outcome == "ok" and call.last.node not in unread]
-        uncertain = [call.invoked.value for call in adds if call.outcome != "ok" or call.last.node in unread]
-        total = initial + sum(certain)
-        reachable = _possible_sums(total, uncertain)
-        counts = {"adds": len(adds), "reads": len(reads)}
-        if reachable is None:
-            return no_answer(
-                recording, f"Indeterminate adds allow more than {MAX_SUMS} sums: too many to compare.", **counts
-            )
-        for read in finals:
-            if read.result not in reachable:
-                more = f", or {len(reachable) - 1} other sums with indeterminate adds" if len(reachable) > 1 else ""
-                why = f"{_reader(read)} returned {read.result}, but the acknowledged adds sum up to {total}{more}."
-                shown = operation_evidence(read.last, f"{_reader(read)} answered {read.result}")
-                added_ns = max(call.last.time for call in adds if call.outcome == "ok")
-                return missing_from_read(recording, read, added_ns, violated(why, shown, **counts))
-        if unread:
-            return no_answer(recording, _why_unread(unread))
-        return passed(f"Every read is a sum of adds: {len(reads)} compared.", **counts)
+        return _read_out_of_bounds(initial, adds, reads) or _judge_final_sums(recording, initial, adds, reads)
+
+
+# Echo and unique IDs.
 
 
 def _echo_evidence(call: Call) -> Evidence:
-    request, answer = value_text(call.invoked.value), value_text(call.result)
+    request = value_text(call.invoked.value)
+    answer = value_text(call.result)
     return operation_evidence(call.last, f"{call.last.node or 'a node'} received {request} and answered {answer},")
 
 
@@ -148,16 +128,21 @@ def _id_evidence(call: Call) -> Evidence:
     return operation_evidence(call.last, text)
 
 
-def _echoes(answer: Any) -> list[Any]:
+def _echoes(answer: object) -> list[object]:
     """Return the possible echoes in a result. Maelstrom records the whole reply, and chaosctl only its text."""
     return [answer, answer["echo"]] if isinstance(answer, dict) and "echo" in answer else [answer]
+
+
+# Sets.
 
 
 class _FinalSets:
     """Compares the final reads of a set with all elements that were acknowledged or read."""
 
     def __init__(self, recording: Recording, adds: list[Call], reads: list[Call], finals: list[Call]) -> None:
-        self.recording, self.reads, self.finals = recording, reads, finals
+        self.recording = recording
+        self.reads = reads
+        self.finals = finals
         self.unread = _unread_nodes(recording, finals)
         self.adds = {_key(call.invoked.value): call for call in sorted(adds, key=lambda call: call.outcome == "ok")}
         """The add of each element. Of several, an acknowledged one."""
@@ -252,7 +237,7 @@ def _noun(add: Call) -> str:
     return "message" if add.invoked.f == "broadcast" else "element"
 
 
-def _first_wrong_read(adds: list[Call], reads: list[Call], initial: list[Any]) -> tuple[Call, str] | None:
+def _first_wrong_read(adds: list[Call], reads: list[Call], initial: list[object]) -> tuple[Call, str] | None:
     """Return the first read with a duplicate, unknown or refused element, and the reason."""
     requested: dict[Hashable, int] = {}
     refused = {_key(call.invoked.value) for call in adds if call.outcome == "fail"}
@@ -272,31 +257,6 @@ def _first_wrong_read(adds: list[Call], reads: list[Call], initial: list[Any]) -
                 return read, f"{_reader(read)} returned {_text(element)}, but this add was refused."
         valid |= elements
     return None
-
-
-def _final_reads(recording: Recording, adds: list[Call], reads: list[Call]) -> list[Call]:
-    """Return each node's last final read. In an imported history, every read after the last add is final."""
-    if recording.info.nodes or any(row.final for row in recording.operations):
-        finals = [read for read in reads if read.invoked.final]
-    else:
-        end = max(add.last.index for add in adds)
-        finals = [read for read in reads if read.invoked.index > end]
-    return list({read.last.node: read for read in finals}.values())
-
-
-def _reader(read: Call) -> str:
-    """Return the node that answered, or the client if the history names no nodes."""
-    return read.last.node or who(read)
-
-
-def _unread_nodes(recording: Recording, finals: list[Call]) -> set[str]:
-    """Return the nodes without a final read. Updates that only they saw may be missing elsewhere."""
-    requested = {row.node for row in recording.operations if row.final}
-    return (requested or set(recording.info.nodes)) - {read.last.node for read in finals}
-
-
-def _why_unread(unread: set[str]) -> str:
-    return f"{', '.join(sorted(unread))} answered no final read."
 
 
 def _known_since(adds: list[Call], reads: list[Call]) -> dict[Hashable, int]:
@@ -327,6 +287,61 @@ def _staleness(known: dict[Hashable, int], reads: list[Call]) -> dict[str, int]:
     return {"stale": len(lacked_ns)} | {f"stable_ms_{name}": value for name, value in quantiles.items()}
 
 
+def _elements(result: list[object] | None) -> set[Hashable]:
+    """Return a read's elements as hash keys."""
+    result = result or []  # Null is an empty set.
+    return set(result) if set(map(type, result)) <= PLAIN else set(map(_key, result))
+
+
+def _key(element: object) -> Hashable:
+    return element if type(element) in PLAIN else key_of(element)
+
+
+def _text(key: Hashable) -> str:
+    return key.decode() if isinstance(key, bytes) else value_text(key)
+
+
+def _first_duplicate(result: Iterable[object]) -> str:
+    seen: set[Hashable] = set()
+    for element in result:
+        if _key(element) in seen:
+            return value_text(element)
+        seen.add(_key(element))
+    raise AssertionError("some element is there twice")
+
+
+# Counters.
+
+
+def _judge_final_sums(recording: Recording, initial: int, adds: list[Call], reads: list[Call]) -> CheckResult:
+    """Each final read must be the sum of all certain adds and some of the uncertain ones."""
+    finals = _final_reads(recording, adds, reads)
+    unread = _unread_nodes(recording, finals)
+    if not finals and not unread:
+        return untested(NO_FINAL_READ)
+
+    certain = [call.invoked.value for call in adds if call.outcome == "ok" and call.last.node not in unread]
+    uncertain = [call.invoked.value for call in adds if call.outcome != "ok" or call.last.node in unread]
+    total = initial + sum(certain)
+    reachable = _possible_sums(total, uncertain)
+    counts = {"adds": len(adds), "reads": len(reads)}
+    if reachable is None:
+        return no_answer(
+            recording, f"Indeterminate adds allow more than {MAX_SUMS} sums: too many to compare.", **counts
+        )
+
+    for read in finals:
+        if read.result not in reachable:
+            more = f", or {len(reachable) - 1} other sums with indeterminate adds" if len(reachable) > 1 else ""
+            why = f"{_reader(read)} returned {read.result}, but the acknowledged adds sum up to {total}{more}."
+            shown = operation_evidence(read.last, f"{_reader(read)} answered {read.result}")
+            added_ns = max(call.last.time for call in adds if call.outcome == "ok")
+            return missing_from_read(recording, read, added_ns, violated(why, shown, **counts))
+    if unread:
+        return no_answer(recording, _why_unread(unread))
+    return passed(f"Every read is a sum of adds: {len(reads)} compared.", **counts)
+
+
 def _read_out_of_bounds(initial: int, adds: list[Call], reads: list[Call]) -> CheckResult | None:
     """Find a read of a counter outside the range that the adds before its answer allow."""
     for read in reads:
@@ -349,24 +364,29 @@ def _possible_sums(certain: int, uncertain: list[int]) -> set[int] | None:
     return reachable
 
 
-def _elements(result: list[Any] | None) -> set[Hashable]:
-    """Return a read's elements as hash keys."""
-    result = result or []  # Null is an empty set.
-    return set(result) if set(map(type, result)) <= PLAIN else set(map(_key, result))
+# Final reads, of sets and counters alike.
 
 
-def _key(element: object) -> Hashable:
-    return element if type(element) in PLAIN else key_of(element)
+def _final_reads(recording: Recording, adds: list[Call], reads: list[Call]) -> list[Call]:
+    """Return each node's last final read. In an imported history, every read after the last add is final."""
+    if recording.info.nodes or any(row.final for row in recording.operations):
+        finals = [read for read in reads if read.invoked.final]
+    else:
+        end = max(add.last.index for add in adds)
+        finals = [read for read in reads if read.invoked.index > end]
+    return list({read.last.node: read for read in finals}.values())
 
 
-def _text(key: Hashable) -> str:
-    return key.decode() if isinstance(key, bytes) else value_text(key)
+def _reader(read: Call) -> str:
+    """Return the node that answered, or the client if the history names no nodes."""
+    return read.last.node or who(read)
 
 
-def _first_duplicate(result: Iterable[Any]) -> str:
-    seen: set[Hashable] = set()
-    for element in result:
-        if _key(element) in seen:
-            return value_text(element)
-        seen.add(_key(element))
-    raise AssertionError("some element is there twice")
+def _unread_nodes(recording: Recording, finals: list[Call]) -> set[str]:
+    """Return the nodes without a final read. Updates that only they saw may be missing elsewhere."""
+    requested = {row.node for row in recording.operations if row.final}
+    return (requested or set(recording.info.nodes)) - {read.last.node for read in finals}
+
+
+def _why_unread(unread: set[str]) -> str:
+    return f"{', '.join(sorted(unread))} answered no final read."

@@ -35,7 +35,8 @@ class NothingLeft:
     needs: ClassVar[tuple[str, ...]] = ("events:message_stored", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        states, settled_ns = final_message_states(recording), settled_by_ns(recording)
+        states = final_message_states(recording)
+        settled_ns = settled_by_ns(recording)
         left = [event for event in states if isinstance(event, MessageStored) and event.time <= settled_ns]
         dead = len(dead_letters(recording))
         counts = {"messages": len(states), "left": len(left), "dead_letters": dead}
@@ -69,7 +70,8 @@ class AcknowledgedMessages:
     needs: ClassVar[tuple[str, ...]] = ("events:message_acknowledged", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        messages, settled_ns = acknowledged_messages(recording), settled_by_ns(recording)
+        messages = acknowledged_messages(recording)
+        settled_ns = settled_by_ns(recording)
         due = [message for message in messages if message.acknowledgement.time <= settled_ns]
         waiting = [message for message in due if message.consumed_ns is None]
         lost = [message for message in lost_messages(recording) if message.acknowledgement.time <= settled_ns]

@@ -90,7 +90,7 @@ def is_named(calls: Iterable[Call], model: Mutex) -> bool:
         return False
     if model.keyed is not None:
         return model.keyed
-    users: dict[Any, set[int]] = defaultdict(set)
+    users: dict[Hashable, set[int]] = defaultdict(set)
     for call in calls:
         users[hashable(call.invoked.value)].add(call.invoked.process)
     return None not in users and any(len(processes) > 1 for processes in users.values())
@@ -173,7 +173,8 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
     """
     f, node = call.invoked.f, call.last.node or call.invoked.node
     has_result = call.outcome == "ok" and (f in ANSWERING or call.result not in (None, call.invoked.value))
-    argument, result = _without_key(call.invoked.value, key), _without_key(call.result, key)
+    argument = _without_key(call.invoked.value, key)
+    result = _without_key(call.result, key)
     request = f if argument is None else f"{f} {value_text(argument)}"
     through = f" through {node}" if node else ""
     unanswered = ", no answer" if mark_unanswered and call.outcome != "ok" else ""
@@ -195,7 +196,7 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
     return f"{completed}: {value_text(result)}" if has_result else completed
 
 
-def _without_key(value: Any, key: Any) -> Any:
+def _without_key(value: Any, key: Hashable) -> Any:
     """Return the value of `[key, value]`, and anything else unchanged."""
     return value[1] if key is not None and is_pair(value) and hashable(value[0]) == key else value
 
@@ -242,7 +243,7 @@ def _count_contended(calls: list[Call]) -> int:
     return count
 
 
-def _grouped(calls: list[Call], keys: list[Any]) -> Objects:
+def _grouped(calls: list[Call], keys: list[Hashable]) -> Objects:
     by_key: Objects = defaultdict(list)
     for key, call in zip(keys, calls, strict=True):
         by_key["the mutex" if key is None else key].append(call)
@@ -251,9 +252,9 @@ def _grouped(calls: list[Call], keys: list[Any]) -> Objects:
 
 def _by_transaction(calls: list[Call]) -> Objects:
     """Group transactions that share registers, directly or through others (union-find)."""
-    parent: dict[Any, Any] = {}
+    parent: dict[Hashable, Hashable] = {}
 
-    def find(key: Any) -> Any:
+    def find(key: Hashable) -> Hashable:
         while parent.setdefault(key, key) != key:
             parent[key] = parent[parent[key]]  # Path halving.
             key = parent[key]
@@ -263,7 +264,7 @@ def _by_transaction(calls: list[Call]) -> Objects:
     for used in keys:
         for key in used[1:]:
             parent[find(key)] = find(used[0])
-    names: dict[Any, list[Any]] = defaultdict(list)
+    names: dict[Hashable, list[Hashable]] = defaultdict(list)
     for key in parent:
         names[find(key)].append(key)
     for used in keys:

@@ -7,7 +7,7 @@ unique. Together they imply agreement, so they find a bug even in a run in which
 from collections import defaultdict
 from collections.abc import Iterator
 from operator import attrgetter
-from typing import Any, ClassVar, NamedTuple, Self
+from typing import ClassVar, NamedTuple, Self
 
 import msgspec
 
@@ -28,17 +28,8 @@ class PromiseKept:
     def judge(self, recording: Recording) -> CheckResult:
         events: list[Promised | Accepted] = events_of(recording, Promised, Accepted)
         for node, emitted in by_node(events).items():
-            highest: dict[int | None, Promised] = {}  # By slot. None stands for all slots.
-            for event in emitted:
-                if isinstance(event, Promised):
-                    highest[event.slot] = max(highest.get(event.slot, event), event, key=attrgetter("ballot"))
-                    continue
-                promises = [highest[slot] for slot in (event.slot, None) if slot in highest]
-                promise = max(promises, key=attrgetter("ballot"), default=None)
-                if promise and event.ballot < promise.ballot:
-                    promised = f"promised ballot {ballot_text(promise.ballot)}"
-                    why = f"{node} accepted ballot {ballot_text(event.ballot)} after it had {promised}."
-                    return violated(why, event_evidence(promise, promised), _proposal_evidence(event))
+            if violation := _broken_promise(node, emitted):
+                return violation
         accepted = sum(isinstance(event, Accepted) for event in events)
         return passed("No acceptor accepted a ballot below its promise.", accepted=accepted)
 
@@ -79,6 +70,22 @@ class Adoption:
         return passed("Every proposal had the value that its promises require.", proposals=count)
 
 
+def _broken_promise(node: str, events: list[Promised | Accepted]) -> CheckResult | None:
+    """Find an acceptance below an earlier promise among the events of one acceptor."""
+    highest: dict[int | None, Promised] = {}  # By slot. None stands for all slots.
+    for event in events:
+        if isinstance(event, Promised):
+            highest[event.slot] = max(highest.get(event.slot, event), event, key=attrgetter("ballot"))
+            continue
+        promises = [highest[slot] for slot in (event.slot, None) if slot in highest]
+        promise = max(promises, key=attrgetter("ballot"), default=None)
+        if promise and event.ballot < promise.ballot:
+            promised = f"promised ballot {ballot_text(promise.ballot)}"
+            why = f"{node} accepted ballot {ballot_text(event.ballot)} after it had {promised}."
+            return violated(why, event_evidence(promise, promised), _proposal_evidence(event))
+    return None
+
+
 class _Round(NamedTuple):
     """One attempt of a proposer to fill a slot."""
 
@@ -93,7 +100,7 @@ class _Promise(NamedTuple):
     round: _Round
     acceptor: str
     ballot: Ballot | None
-    value: Any
+    value: object
     message_id: int
     delivered_ns: int = 0
 
@@ -116,7 +123,7 @@ class _Proposal(NamedTuple):
     """The first `accept` message of a round and value, with the promises that had reached the proposer by then."""
 
     round: _Round
-    value: Any
+    value: object
     row: MessageRow
     promises: list[_Promise]
 
@@ -131,7 +138,8 @@ class _Proposal(NamedTuple):
         return len({promise.acceptor for promise in matching + lower}) >= quorum
 
     def violation(self, quorum: int) -> CheckResult:
-        proposed, ballot = f"{self.round.proposer} proposed {value_text(self.value)}", ballot_text(self.round.ballot)
+        proposed = f"{self.round.proposer} proposed {value_text(self.value)}"
+        ballot = ballot_text(self.round.ballot)
         if (count := len({promise.acceptor for promise in self.promises})) < quorum:
             why = f"{proposed} under {ballot} with {count} of {quorum} required promises."
         else:
@@ -154,7 +162,8 @@ def _proposals(recording: Recording) -> Iterator[_Proposal]:
             delivered[promise.round].append(promise._replace(delivered_ns=row.time))
         elif row.status == "sent" and row.type == "accept":
             body = msgspec.json.decode(row.body)
-            round_, value = _Round(row.process, body.get("slot", 0), as_ballot(body["ballot"])), body.get("value")
+            round_ = _Round(row.process, body.get("slot", 0), as_ballot(body["ballot"]))
+            value = body.get("value")
             if (round_, key_of(value)) not in seen:
                 seen.add((round_, key_of(value)))
                 yield _Proposal(round_, value, row, list(delivered[round_]))

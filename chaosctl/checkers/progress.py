@@ -112,11 +112,13 @@ def _outage(recording: Recording) -> CheckResult | None:
     evidence = [
         Evidence(f"{gap.kind} through {gap.node}: {gap.error[:MAX_ERROR_CHARS]}") for gap in gaps[:MAX_EVIDENCE_LINES]
     ]
+
     if advice := _timeout_advice(recording) or _overload_advice(recording):
         return untested(f"{why} {advice}", *evidence)
     if worst.is_required and worst.error == "net-timeout" and _was_never_answered(recording, worst.kind):
         # Nothing shows that clients wait long enough even for a healthy system.
         return suspected(untested(why, *evidence), recording.info.timeout_advice or timeout_advice(recording))
+
     why += f' If it needs longer, set recovery_timeout = "{max(1, round(4 * outage.timeout_ns / 1e9))}s".'
     if not worst.is_required:
         return untested(why, *evidence)

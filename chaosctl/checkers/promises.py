@@ -1,9 +1,9 @@
 """Checks of what a service promises about its reads (`expect.promise`): current, cached or eventually consistent."""
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from dataclasses import replace
-from typing import Any, ClassVar
+from typing import ClassVar
 
 from chaosctl.checkers.check import missing_from_read, operation_evidence, value_text
 from chaosctl.checkers.linearizable import Linearizable
@@ -13,6 +13,9 @@ from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import no_answer, not_applicable, too_few
 from chaosctl.verdict.result import CheckResult, Rank, most_severe, passed, violated
 
+_Writes = defaultdict[Hashable, dict[bytes, Call]]
+"""The writes that may have taken effect, by key and by the JSON of their value."""
+
 
 class CounterCurrent:
     """A read of a growing counter includes every add that was acknowledged or read before."""
@@ -21,7 +24,8 @@ class CounterCurrent:
     needs: ClassVar[tuple[str, ...]] = ("ok:add", "ok:read")
 
     def judge(self, recording: Recording) -> CheckResult:
-        adds, reads = answered(recording, "add"), answered(recording, "read")
+        adds = answered(recording, "add")
+        reads = answered(recording, "read")
         if any(call.invoked.value < 0 for call in calls_of(recording, "add")):
             return not_applicable(recording, "This counter can also shrink.")
         return _stale_count(adds, reads) or passed("Every read included all earlier adds.", reads=len(reads))
@@ -52,14 +56,11 @@ class EventualReads:
     needs: ClassVar[tuple[str, ...]] = ("ok:write", "ok:read", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        writes: defaultdict[Any, dict[bytes, Call]] = defaultdict(dict)
-        for call in calls_of(recording):
-            if call.invoked.f != "read" and call.outcome != "fail":
-                key, value = call.invoked.value
-                writes[key][key_of(value[1] if call.invoked.f == "cas" else value)] = call
+        writes = _writes_by_key(recording)
         hits = [read for read in answered(recording, "read") if read.result[1] is not None]
         for read in hits:
-            write = writes[read.result[0]].get(key_of(read.result[1]))
+            key, value = read.result
+            write = writes[key].get(key_of(value))
             if write is None or write.invoked.index > read.last.index:
                 return _violation(read, "no client had written that")
         if "cache" not in recording.info.promises:
@@ -96,12 +97,22 @@ def _stale_count(adds: list[Call], reads: list[Call]) -> CheckResult | None:
     return None
 
 
-def _final_read_violations(finals: list[Call], writes: dict[Any, dict[bytes, Call]]) -> Iterator[CheckResult]:
+def _writes_by_key(recording: Recording) -> _Writes:
+    writes: _Writes = defaultdict(dict)
+    for call in calls_of(recording):
+        if call.invoked.f != "read" and call.outcome != "fail":
+            key, value = call.invoked.value
+            writes[key][key_of(value[1] if call.invoked.f == "cas" else value)] = call
+    return writes
+
+
+def _final_read_violations(finals: list[Call], writes: _Writes) -> Iterator[CheckResult]:
     """Yield the final reads that disagree with another node, or that lack a newer acknowledged write."""
-    first_reads: dict[Any, Call] = {}
+    first_reads: dict[Hashable, Call] = {}
     for read in finals:
         key, value = read.result
-        other, winner = first_reads.setdefault(key, read), writes[key].get(key_of(value))
+        other = first_reads.setdefault(key, read)
+        winner = writes[key].get(key_of(value))
         if other.result != read.result:
             yield _violation(read, f"{other.last.node} returned {value_text(other.result[1])} at the end")
         for written, write in writes[key].items():
@@ -116,5 +127,6 @@ def _follows_on_one_node(later: Call, earlier: Call) -> bool:
 
 
 def _violation(read: Call, but: str) -> CheckResult:
-    answer = f"{read.last.node} returned {value_text(read.result[1])} for key {value_text(read.result[0])}"
+    key, value = read.result
+    answer = f"{read.last.node} returned {value_text(value)} for key {value_text(key)}"
     return violated(f"{answer}, but {but}.", operation_evidence(read.last, answer))

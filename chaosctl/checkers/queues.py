@@ -9,7 +9,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, NamedTuple
+from typing import ClassVar, NamedTuple
 
 from msgspec.structs import replace
 
@@ -181,7 +181,7 @@ def _messages_of(calls: list[Call], *, keyed: bool) -> _Messages:
     return messages
 
 
-def _record_dequeue(messages: _Messages, call: Call, values: list[Any]) -> None:
+def _record_dequeue(messages: _Messages, call: Call, values: list[object]) -> None:
     """Record what a dequeue or drain received. A successful drain always ends at an empty queue."""
     for value in values:
         messages.received[hashable(value)].append(call)
@@ -194,7 +194,7 @@ def _record_dequeue(messages: _Messages, call: Call, values: list[Any]) -> None:
         messages.found_empty.append(call)
 
 
-def _value(call: Call) -> Any:
+def _value(call: Call) -> object:
     return call.invoked.value if call.invoked.f == "enqueue" else call.result
 
 
@@ -260,7 +260,8 @@ def _duplicated(calls: list[Call]) -> CheckResult:
 
 
 def _reordered(late: _Delivery, early: _Delivery) -> CheckResult:
-    value, other = value_text(_value(late.enqueue)), value_text(_value(early.enqueue))
+    value = value_text(_value(late.enqueue))
+    other = value_text(_value(early.enqueue))
     why = f"{other} came out of the queue before {value}, and was sent after it."
     first = operation_evidence(early.dequeue.last, f"{who(early.dequeue)} received {other}")
     second = operation_evidence(late.dequeue.last, f"{who(late.dequeue)} received {value}")

@@ -37,7 +37,8 @@ class RefusalsJustified:
         for refusal in refusals:
             candidates = _candidates(calls, refusal)
             if candidates and not any(_is_justified(recording, call, refusal.time) for call in candidates):
-                request, what = candidates[-1].invoked, legs_text(legs_of(candidates[-1]))
+                request = candidates[-1].invoked
+                what = legs_text(legs_of(candidates[-1]))
                 return violated(
                     f"{refusal.node} refused to move {what}, but the accounts allowed it.",
                     operation_evidence(request, f"{client_name(request)} asked {request.node} to move {what}"),
@@ -59,7 +60,8 @@ def _candidates(calls: list[Call], refusal: Decided) -> list[Call]:
 
 def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:
     """Return whether the request could have overdrawn an account, or raised one above the limit."""
-    request, limit = call.invoked.value, recording.info.int_option("limit") or math.inf
+    request = call.invoked.value
+    limit = recording.info.int_option("limit") or math.inf
     legs = dict(legs_of(call))
     if "guarantor" in request:  # This account does not change, but it must cover the amount too.
         legs[request["guarantor"]] = -request["amount"]

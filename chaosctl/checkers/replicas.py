@@ -10,7 +10,7 @@ last-writer-wins register does not promise that; the metric `lost-writes` counts
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from typing import Any, ClassVar, NamedTuple
+from typing import ClassVar, NamedTuple
 
 import msgspec
 
@@ -49,18 +49,20 @@ class Convergence:
         by_key: defaultdict[bytes, list[Call]] = defaultdict(list)
         for read in answered(recording, "read", final=True):
             by_key[key_of(read.invoked.value[0])].append(read)
-        updated_ns, differences = _last_updates_ns(calls), []
+        updated_ns = _last_updates_ns(calls)
+
+        differences = []
         for key, (first, *others) in by_key.items():
             read_key, value = first.result
             if other := next((read for read in others if read.result[1] != value), None):
-                why = f"At the end, replicas differ: {_read_text(first)}, {_read_text(other)}."
-                finding = violated(why, *(operation_evidence(read.last, _read_text(read)) for read in (first, other)))
+                finding = _divergence(first, other)
                 differences.append(missing_from_read(recording, first, updated_ns.get(key, 0), finding))
             elif is_register and any((key_of(read_key), sibling) not in written for sibling in values_of(value)):
                 why = f"No client wrote the value that all replicas have at the end: {_read_text(first)}."
                 return violated(why, operation_evidence(first.last, _read_text(first)))
         if oldest := most_severe(differences):
             return oldest
+
         compared = sum(len({read.invoked.node for read in reads}) > 1 for reads in by_key.values())
         if not compared:
             return no_answer(recording, "No key has final reads from two nodes.")
@@ -132,12 +134,15 @@ class HintsDelivered:
     needs: ClassVar[tuple[str, ...]] = ("messages", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        handoffs, settled_ns = events_of(recording, HandedBack), settled_by_ns(recording)
+        handoffs = events_of(recording, HandedBack)
+        settled_ns = settled_by_ns(recording)
         delivered_ns = {(event.node, event.home, str(event.key)): event.time for event in handoffs}
         hints = [hint for hint in _confirmed_hints(recording) if hint.time <= settled_ns]
         for hint in hints:
             body = msgspec.json.decode(hint.body)
-            node, replica, key = hint.dest, body["home"], str(body["key"]).removeprefix("key/")
+            node = hint.dest
+            replica = body["home"]
+            key = str(body["key"]).removeprefix("key/")
             if delivered_ns.get((node, replica, key), -1) < hint.time:
                 return overdue(
                     f"{node} confirmed that it keeps a write of key {key} for {replica}, but never delivered it.",
@@ -160,6 +165,11 @@ class DiscardedForGood:
     def judge(self, recording: Recording) -> CheckResult:
         violation = _revived_version(recording) or _revived_write(recording)
         return violation or passed("Nothing that a replica replaced or discarded came back.")
+
+
+def _divergence(*reads: Call) -> CheckResult:
+    evidence = [operation_evidence(read.last, _read_text(read)) for read in reads]
+    return violated(f"At the end, replicas differ: {', '.join(map(_read_text, reads))}.", *evidence)
 
 
 class _Loss(NamedTuple):
@@ -236,7 +246,7 @@ def _handoff_ns(recording: Recording) -> int:
 
 def _revived_version(recording: Recording) -> CheckResult | None:
     """Find a replica that returned to an old version within one incarnation. A restart may lose the newest ones."""
-    histories: defaultdict[tuple[str, int, str], list[Any]] = defaultdict(list)
+    histories: defaultdict[tuple[str, int, str], list[object]] = defaultdict(list)
     for event in events_of(recording, Stored):
         versions = histories[event.node, incarnation_of(event), str(event.key)]
         if event.version not in versions:
@@ -267,7 +277,7 @@ def _revived_write(recording: Recording) -> CheckResult | None:
     return None
 
 
-def _key_value(key: Any, value: Any) -> KeyValue:
+def _key_value(key: object, value: object) -> KeyValue:
     return str(key), key_of(value)
 
 

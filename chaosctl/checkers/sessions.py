@@ -49,6 +49,10 @@ class Access(NamedTuple):
     is_write: bool
     versions: tuple[Version, ...]
 
+    @property
+    def has_siblings(self) -> bool:
+        return len(self.versions) > 1
+
 
 class SessionGuarantee:
     """Base class of the four checks. `promise` completes the reason of a pass."""
@@ -99,22 +103,23 @@ class MonotonicReads(SessionGuarantee):
 
     def check_reads(self, sessions: list[list[Access]]) -> Iterator[CheckResult | None]:
         for session in sessions:
-            seen = _LowerBounds()
-            replaced: dict[tuple[Hashable, Version], tuple[Call, ...]] = {}
-            last: dict[Hashable, Access] = {}
-            for access in session:
-                if access.is_write:
-                    continue
-                if (before := last.get(access.key)) is not None:
-                    evidence = seen.missed_by(access)
-                    if len(access.versions) == 1 and not evidence:
-                        evidence = replaced.get((access.key, access.versions[0]), ())
-                    yield _violation(access, evidence, "which is older than its earlier read")
-                    if before.versions != access.versions and len(before.versions) == 1 == len(access.versions):
-                        replaced.setdefault((access.key, before.versions[0]), (before.call, access.call))
-                for version in access.versions:
-                    seen.add(access.key, version, (access.call,))
-                last[access.key] = access
+            yield from self._check_session([access for access in session if not access.is_write])
+
+    def _check_session(self, reads: list[Access]) -> Iterator[CheckResult | None]:
+        seen = _LowerBounds()
+        replaced: dict[tuple[Hashable, Version], tuple[Call, ...]] = {}  # The two reads that showed each replacement.
+        last_reads: dict[Hashable, Access] = {}
+        for read in reads:
+            if previous := last_reads.get(read.key):
+                evidence = seen.missed_by(read)
+                if not evidence and not read.has_siblings:
+                    evidence = replaced.get((read.key, read.versions[0]), ())
+                yield _violation(read, evidence, "which is older than its earlier read")
+                if previous.versions != read.versions and not previous.has_siblings and not read.has_siblings:
+                    replaced.setdefault((read.key, previous.versions[0]), (previous.call, read.call))
+            for version in read.versions:
+                seen.add(read.key, version, (read.call,))
+            last_reads[read.key] = read
 
 
 class MonotonicWrites(SessionGuarantee):

@@ -37,7 +37,8 @@ class OrdersKept:
     needs: ClassVar[tuple[str, ...]] = ("f:books", "ok:order", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        books, orders = answered(recording, "books", final=True), answered(recording, "order")
+        books = answered(recording, "books", final=True)
+        orders = answered(recording, "order")
         if not books:
             return no_answer(recording, "No storefront returned its final list of orders.")
         lost_everywhere = _unlisted(orders, books)
@@ -98,7 +99,8 @@ class NeverOversold:
     needs: ClassVar[tuple[str, ...]] = ("f:sales",)
 
     def judge(self, recording: Recording) -> CheckResult:
-        units, sales = recording.info.int_option("units"), _sales(recording)
+        units = recording.info.int_option("units")
+        sales = _sales(recording)
         if units is None:
             return not_applicable(recording, "The number of units in stock is not declared.")
         if not sales:
@@ -119,11 +121,13 @@ class SoftStateBounded:
         expiry_s = recording.info.options.get("expiry")
         if not isinstance(expiry_s, int | float):
             return not_applicable(recording, "The allowed age (expiry) is not declared.")
-        all_levels, answers = stock_levels(recording), answered(recording, "browse")
+        all_levels = stock_levels(recording)
+        answers = answered(recording, "browse")
         suspicion = None
         for call in answers:
             item = call.result["item"]
-            start_ns, end_ns = call.invoked.time - round(expiry_s * CLOCK_DRIFT_FACTOR * 1e9), call.last.time
+            start_ns = call.invoked.time - round(expiry_s * CLOCK_DRIFT_FACTOR * 1e9)
+            end_ns = call.last.time
             for stock, units in call.result["left"].items():
                 levels = all_levels.get((stock, item), [])
                 if had_level(levels, units, start_ns, end_ns):

@@ -14,6 +14,7 @@ from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.event_types.business import Obeyed, Promoted, Serving, TaskAccepted, TaskFinished, TaskStarted
 from chaosctl.history.events import by_node, events_of
 from chaosctl.history.recording import Recording
+from chaosctl.history.records import Operation
 from chaosctl.verdict.advice import no_answer, too_few
 from chaosctl.verdict.liveness import suspected_on_busy_machine
 from chaosctl.verdict.machine import lost_ns
@@ -36,18 +37,8 @@ class NoTaskLost:
         answers = {str(call.invoked.value): call.last for call in answered(recording, "task")}
         tasks = list(accepted | answers)
         for audit in audits:
-            if not (missing := [task for task in tasks if task not in audit.result]):
-                continue
-            text = f"the final audit through {audit.invoked.node} listed {len(audit.result)} tasks"
-            listing = operation_evidence(audit.last, text)
-            task = next((task for task in missing if task in answers), missing[0])
-            if task in answers:
-                why = f"Task {task} was answered, but the final audit does not list it."
-                answer = operation_evidence(answers[task], f"task {task} was answered")
-                return violated(why, answer, listing, lost=len(missing))
-            why = f"Task {task} was accepted, but the final audit does not list it."
-            finding = violated(why, event_evidence(accepted[task], f"accepted task {task}"), listing, lost=len(missing))
-            return missing_from_read(recording, audit, accepted[task].time, finding)  # It may still be running.
+            if missing := [task for task in tasks if task not in audit.result]:
+                return _lost_tasks(recording, audit, missing, accepted, answers)
         return passed("At the end, every accepted task was done.", tasks=len(tasks))
 
 
@@ -160,6 +151,26 @@ class RecoveryPoint:
             may_be_late = lost_ns(recording, first_unknown_ns, leader.time) >= leader.time - first_unknown_ns
             return suspected_on_busy_machine(finding, recording) if may_be_late else finding
         return passed("Every new leader knew all answered tasks.", served=len(leaders))
+
+
+def _lost_tasks(
+    recording: Recording,
+    audit: Call,
+    missing: list[str],
+    accepted: dict[str, TaskAccepted],
+    answers: dict[str, Operation],
+) -> CheckResult:
+    """Report the tasks that an audit lacks. An answered one is the best example, because it is certainly lost."""
+    text = f"the final audit through {audit.invoked.node} listed {len(audit.result)} tasks"
+    listing = operation_evidence(audit.last, text)
+    task = next((task for task in missing if task in answers), missing[0])
+    if task in answers:
+        why = f"Task {task} was answered, but the final audit does not list it."
+        answer = operation_evidence(answers[task], f"task {task} was answered")
+        return violated(why, answer, listing, lost=len(missing))
+    why = f"Task {task} was accepted, but the final audit does not list it."
+    finding = violated(why, event_evidence(accepted[task], f"accepted task {task}"), listing, lost=len(missing))
+    return missing_from_read(recording, audit, accepted[task].time, finding)  # It may still be running.
 
 
 class _CountedRun(NamedTuple):

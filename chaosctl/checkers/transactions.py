@@ -42,24 +42,17 @@ class AtomicCommit:
     needs: ClassVar[tuple[str, ...]] = ("events:prepared", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        transactions, lost_data = transactions_of(recording).values(), nodes_with_disk_loss(recording)
+        transactions = transactions_of(recording).values()
+        lost_data = nodes_with_disk_loss(recording)
         for transaction in transactions:
             if violation := _mixed_outcome(transaction) or _reversed_decision(transaction, lost_data):
                 return violation
         committed = [transaction for transaction in transactions if transaction.all(Committed)]
         if not committed:
             return too_few(recording, "No transaction was committed.", transactions=len(transactions))
-        settled_ns, dead = settled_by_ns(recording), dead_letters(recording)
-        undecided = None
-        for transaction in committed:
-            missing = sorted(transaction.participants - {commit.node for commit in transaction.all(Committed)})
-            if missing and transaction.is_decided_by(settled_ns):
-                if transaction.gid not in dead:
-                    return _partly_committed(recording, transaction, missing)
-                why = f"{transaction.gid} is a dead letter, and {', '.join(missing)} may still commit it."
-                undecided = untested(f"{why} {REDELIVER}")
+        counts = {"transactions": len(transactions), "committed": len(committed)}
         why = "Every transaction had the same outcome on all participants."
-        return undecided or passed(why, transactions=len(transactions), committed=len(committed))
+        return _missing_commit(recording, committed) or passed(why, **counts)
 
 
 class SingleEffect:
@@ -177,8 +170,24 @@ def _reversed_decision(transaction: Transaction, lost_data: set[str]) -> CheckRe
     return None
 
 
+def _missing_commit(recording: Recording, committed: list[Transaction]) -> CheckResult | None:
+    """Find a participant that has not followed a commit in time. A dead letter only leaves the result unknown."""
+    settled_ns = settled_by_ns(recording)
+    dead = dead_letters(recording)
+    undecided = None
+    for transaction in committed:
+        missing = sorted(transaction.participants - {commit.node for commit in transaction.all(Committed)})
+        if missing and transaction.is_decided_by(settled_ns):
+            if transaction.gid not in dead:
+                return _partly_committed(recording, transaction, missing)
+            why = f"{transaction.gid} is a dead letter, and {', '.join(missing)} may still commit it."
+            undecided = untested(f"{why} {REDELIVER}")
+    return undecided
+
+
 def _partly_committed(recording: Recording, transaction: Transaction, missing: list[str]) -> CheckResult:
-    first, branches = transaction.all(Committed)[0], transaction.branches
+    first = transaction.all(Committed)[0]
+    branches = transaction.branches
     evidence = [_step_evidence(first), *(_step_evidence(branches[node].last) for node in missing if node in branches)]
     if silent := [node for node in missing if node not in branches]:
         evidence.append(Evidence(f"{' and '.join(silent)} reported nothing about {transaction.gid}"))

@@ -41,7 +41,8 @@ class EventualAtomicity:
     needs: ClassVar[tuple[str, ...]] = ("events:committed", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        transfers, settled_ns = _transfers(recording), settled_by_ns(recording)
+        transfers = _transfers(recording)
+        settled_ns = settled_by_ns(recording)
         requested = {event.gid: event.legs for event in events_of(recording, AcceptedTransfer)}
         due = [transfer for transfer in transfers if transfer.commits[0].event.time <= settled_ns]
         unfinished = [transfer for transfer in due if not transfer.is_finished(requested.get(transfer.gid))]
@@ -87,8 +88,10 @@ class ReconcilesExactly:
     needs: ClassVar[tuple[str, ...]] = ("events:committed", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        injected, reported = _first_events(recording, Damaged), _first_events(recording, DiscrepancyFound)
-        real, settled_ns = injected.keys() | _lost_by_broker(recording), settled_by_ns(recording)
+        injected = _first_events(recording, Damaged)
+        reported = _first_events(recording, DiscrepancyFound)
+        real = injected.keys() | _lost_by_broker(recording)
+        settled_ns = settled_by_ns(recording)
         missed = [event for key, event in injected.items() if key not in reported and event.time <= settled_ns]
         invented = [event for key, event in reported.items() if key not in real]
         counts = {"injected": len(injected), "found": len(reported), "missed": len(missed), "false": len(invented)}

@@ -48,7 +48,7 @@ class Operations:
         for part, samples in demand_of(observed.recording).by_slice.items():
             outcomes = {sample.call.invoked.index: sample.call.outcome for sample in samples}
             counts = Counter(outcomes.values())
-            values += [Value(counts[kind], len(outcomes), *part, {"type": kind}) for kind in ("ok", "fail", "info")]
+            values += [Value(counts[kind], len(outcomes), *part, {"type": kind}) for kind in self.types]
         return values
 
 
@@ -61,7 +61,8 @@ class Throughput:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return a rate for each slice in which an operation was due."""
-        demand, phases = demand_of(observed.recording), observed.phases
+        demand = demand_of(observed.recording)
+        phases = observed.phases
         groups = Counter(
             (call.ended_ns < phases.duration_ns, phases.phase(call.ended_ns), call.invoked.f, call.invoked.node)
             for call in demand.calls
@@ -69,7 +70,10 @@ class Throughput:
         )
         completed = Counter[Slice]()
         for (is_in_duration, phase, f, node), count in groups.items():
-            completed.update(dict.fromkeys(slices_of((ALL, phase) if is_in_duration else (phase,), "", f, node), count))
+            counted_in = (ALL, phase) if is_in_duration else (phase,)
+            for part in set(slices_of(counted_in, side="", f=f, node=node)):
+                completed[part] += count
+
         values = []
         for part, samples in demand.by_slice.items():
             length_ns = sum(end - max(start, demand.started_ns) for start, end in phases.spans(part.phase))

@@ -40,22 +40,12 @@ class LostWrites:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return a count per phase; nothing if no final read was answered."""
-        recording = observed.recording
-        if final := final_reading(recording):
-            traces = [trace for trace in final_traces(recording) if trace.is_acknowledged]
-            times = [trace.attempt.row.time for trace in traces if trace.attempt and trace.is_incomplete]
-            is_known = traces and (final.is_conclusive or not times)  # An application's effects may only be late.
-            return counts_by_phase(observed, times, len(traces)) if is_known else []
-        if messages := acknowledged_messages(recording):
-            return counts_by_phase(
-                observed, [lost.acknowledgement.time for lost in lost_messages(recording)], len(messages)
-            )
-        visibility = visibility_of(recording)
-        if not visibility.lost and not any(read.call.invoked.final for read in visibility.reads):
-            return []
-        samples = sum(write.call.outcome == "ok" or write in visibility.lost for write in visibility.writes)
-        times = [write.call.ended_ns for write in visibility.lost]
-        return counts_by_phase(observed, times, samples, at_least=not visibility.is_exact)
+        if final := final_reading(observed.recording):
+            return _lost_effects(observed, is_conclusive=final.is_conclusive)
+        if messages := acknowledged_messages(observed.recording):
+            times = [lost.acknowledgement.time for lost in lost_messages(observed.recording)]
+            return counts_by_phase(observed, times, len(messages))
+        return _lost_values(observed)
 
 
 class StaleReads:
@@ -130,6 +120,26 @@ class Siblings:
                 for phase in (ALL, observed.phases.phase(read.call.invoked.time)):
                     sizes[phase].append(len(read.values))
         return [Value(max(sizes[phase]), len(sizes[phase]), phase) for phase in PHASES if sizes[phase]]
+
+
+def _lost_effects(observed: Observed, *, is_conclusive: bool) -> list[Value]:
+    """Count the acknowledged operations of an application whose effects are incomplete at the end."""
+    traces = [trace for trace in final_traces(observed.recording) if trace.is_acknowledged]
+    times = [trace.attempt.row.time for trace in traces if trace.attempt and trace.is_incomplete]
+    may_be_late = bool(times) and not is_conclusive
+    if not traces or may_be_late:
+        return []
+    return counts_by_phase(observed, times, len(traces))
+
+
+def _lost_values(observed: Observed) -> list[Value]:
+    """Count the writes that a store's reads show to be lost."""
+    visibility = visibility_of(observed.recording)
+    if not visibility.lost and not any(read.call.invoked.final for read in visibility.reads):
+        return []
+    samples = sum(write.call.outcome == "ok" or write in visibility.lost for write in visibility.writes)
+    times = [write.call.ended_ns for write in visibility.lost]
+    return counts_by_phase(observed, times, samples, at_least=not visibility.is_exact)
 
 
 def _reads(recording: Recording) -> Iterator[tuple[Call, bool]]:

@@ -36,7 +36,8 @@ class SyncsPerOperation:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return a ratio per phase; nothing if chaosctl does not see the disks."""
-        syncs, info = observed.runner_events("synced"), observed.recording.info
+        syncs = observed.runner_events("synced")
+        info = observed.recording.info
         if not syncs and (not info.pattern or info.options.get("backend", "embedded") != "embedded"):
             return []
         return _per_operation(observed, Counter(phase for sync in syncs for phase in observed.phases_at(sync.time)))
@@ -55,7 +56,8 @@ class MessagesPerElection:
 
     def measure(self, observed: Observed) -> list[Value]:
         """Return the ratio over the whole run, the start included; nothing without a message log or a winner."""
-        types, won = observed.recording.info.election_messages, len(observed.terms)
+        types = observed.recording.info.election_messages
+        won = len(observed.terms)
         if not types or not won or (traffic := _traffic(observed.recording)) is None:
             return []
         sent = {kind: traffic.by_type[kind] for kind in types}
@@ -70,7 +72,8 @@ class _Traffic(NamedTuple):
 @cached_per_recording
 def _traffic(recording: Recording) -> _Traffic | None:
     """Count the messages between different nodes in one pass over the log; None if it cannot show them."""
-    observed, nodes = Observed(recording), frozenset(recording.info.nodes)
+    observed = Observed(recording)
+    nodes = frozenset(recording.info.nodes)
     traffic = _Traffic(Counter(), Counter())
     has_log = False
     for row in recording.messages():

@@ -67,9 +67,9 @@ class Demand:
         self.calls = [call for call in load if call.in_time or call.due_ns >= self.started_ns]
         """The operations that count, in the order in which they were due."""
         self._slow_ns = _slow_latencies(self.calls, self.phases)
-        self._starts = sorted(fault.start_ns for fault in self.phases.occurrences)
-        self._ends = sorted(fault.end_ns for fault in self.phases.occurrences if fault.start_ns < fault.end_ns)
-        self._edges = sorted({*self._starts, *self._ends, self.phases.duration_ns})
+        self._fault_starts = sorted(fault.start_ns for fault in self.phases.occurrences)
+        self._fault_ends = sorted(fault.end_ns for fault in self.phases.occurrences if fault.start_ns < fault.end_ns)
+        self._edges = sorted({*self._fault_starts, *self._fault_ends, self.phases.duration_ns})
         self._slowest_in_fault = self._slowest_answers_in_faults()
         self.samples = [sample for call in self.calls for sample in self._samples_of(call)]
         self.by_slice = self._sliced()
@@ -84,7 +84,7 @@ class Demand:
         If it was still within its usual latency when a fault started, and then failed or became slow, it counts at the
         start of that fault.
         """
-        fault_ns = _next_after(self._starts, call.due_ns)
+        fault_ns = _next_after(self._fault_starts, call.due_ns)
         if fault_ns is None or fault_ns > call.ended_ns or not self.is_affected(call):
             return call.due_ns
         return fault_ns if fault_ns - call.due_ns <= self._slow_ns[call.invoked.f] else call.due_ns
@@ -108,7 +108,8 @@ class Demand:
                 outlasted_fault = True
             else:
                 counted_at_ns = end_ns  # It was due so late that it says nothing about the fault.
-        phase, side = self.phases.phase(counted_at_ns), self.phases.side(node, counted_at_ns)
+        phase = self.phases.phase(counted_at_ns)
+        side = self.phases.side(node, counted_at_ns)
         return Sample(call, time_ns, weight, phase, side or "", outlasted_fault)
 
     def _may_have_waited_for(self, call: Call, fault_end_ns: int) -> bool:
@@ -119,7 +120,7 @@ class Demand:
 
     def _fault_end_after(self, time_ns: int) -> int | None:
         """Return when the next fault ends, if one is active at this time."""
-        return _next_after(self._ends, time_ns) if self.phases.phase(time_ns) == FAULTS else None
+        return _next_after(self._fault_ends, time_ns) if self.phases.phase(time_ns) == FAULTS else None
 
     def _slowest_answers_in_faults(self) -> defaultdict[tuple[str, int], int]:
         """Return the highest latency of operations that began and ended during a fault, by node and fault's end."""
@@ -132,12 +133,11 @@ class Demand:
 
     def _sliced(self) -> dict[Slice, list[Sample]]:
         """Return the samples of every slice that has some."""
+        # Samples that agree in phases, side, operation and node lie in the same slices, so group them first.
         groups: defaultdict[tuple[tuple[str, ...], str, str, str], list[Sample]] = defaultdict(list)
         for sample in self.samples:
-            phases: tuple[str, ...] = (
-                (ALL, sample.phase) if sample.time_ns < self.phases.duration_ns else (sample.phase,)
-            )
-            groups[phases, sample.side, sample.call.invoked.f, sample.call.invoked.node].append(sample)
+            counted_in = (ALL, sample.phase) if sample.time_ns < self.phases.duration_ns else (sample.phase,)
+            groups[counted_in, sample.side, sample.call.invoked.f, sample.call.invoked.node].append(sample)
         slices: defaultdict[Slice, list[Sample]] = defaultdict(list)
         for (phases, side, f, node), samples in groups.items():
             for part in slices_of(phases, side, f, node):

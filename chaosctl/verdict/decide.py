@@ -45,6 +45,7 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
     reasons = _coverage_reasons(recording)
     if not checks and not thresholds:
         reasons.insert(0, _Reason("Nothing was checked. Name checks or thresholds in [expect]."))
+
     verdict = Verdict.worst(
         [
             *(result.valid for result in checks.values()),
@@ -55,6 +56,7 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
     ordered = {name: checks[name] for name in in_report_order(checks, expect.violates)}
     if verdict is Verdict.UNKNOWN and (cause := _main_cause(recording, ordered)):
         reasons.insert(0, cause)
+
     exit_code, remark = _compare_with_expectation(expect, verdict, checks, thresholds)
     why = _why(verdict, ordered, thresholds, reasons)
     disturbance = _remark_on_machine(recording, [*reasons, *checks.values(), *thresholds])
@@ -151,9 +153,8 @@ def _compare_with_expectation(
     if (expected := Verdict(expect.verdict)) is not Verdict.FAIL:
         return _exit_code(verdict, expected), _Reason("")
     if not failed:
-        return (ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED), _Reason(
-            "A failure was expected."
-        )
+        exit_code = ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
+        return exit_code, _Reason("A failure was expected.")
     if missed := [name for name in expect.violates if checks[name].valid is Verdict.PASS]:
         return ExitCode.REGRESSED, _Reason(f"{', '.join(missed)} should have failed, but did not.")
     if undecided := [name for name in expect.violates if checks[name].valid is Verdict.UNKNOWN]:
@@ -180,12 +181,12 @@ def _why(
 ) -> _Reason:
     """Return the first reason for the verdict. `checks` must be in report order."""
     of_checks = [_reason(name, result) for name, result in checks.items() if result.valid is verdict]
-    of_thresholds = [_reason(limit.metric, limit) for limit in thresholds if limit.valid == verdict.value]
+    of_thresholds = [_reason(result.metric, result) for result in thresholds if result.valid == verdict.value]
     match verdict:
         case Verdict.FAIL:
             return (of_checks + of_thresholds)[0]
         case Verdict.UNKNOWN:
-            return ([*reasons, *of_checks, *of_thresholds])[0]
+            return [*reasons, *of_checks, *of_thresholds][0]
         case _:
             counted = ((len(checks), "check", "passed"), (len(thresholds), "threshold", "met"))
             return _Reason(", ".join(f"{count} {plural(count, noun)} {verb}" for count, noun, verb in counted if count))

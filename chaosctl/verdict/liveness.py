@@ -42,27 +42,18 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
     if advice := short_timeouts(recording):
         return suspected(result, advice)
 
-    healed_ns = max(_fault_ends_ns(recording, finding, until_ns), default=0)
     recovery_ns = round(info.recovery * 1e9)
     allowed_ns = recovery_ns if finding.needs_ns is None else finding.needs_ns
-    if down := sorted(down_at(recording, until_ns).intersection(finding.waits_for) | _servers_down(recording)):
-        reason = f"{', '.join(down)} {'was' if len(down) == 1 else 'were'} down at the end."
+    down = down_at(recording, until_ns).intersection(finding.waits_for) | _servers_down(recording)
+    if down:
+        reason = f"{', '.join(sorted(down))} {'was' if len(down) == 1 else 'were'} down at the end."
         return _ended_early(result, reason, _more_time(recording, until_ns, RESTART_NS + max(allowed_ns, recovery_ns)))
+
+    healed_ns = max(_fault_ends_ns(recording, finding, until_ns), default=0)
     limits = [_TimeLimit(max(healed_ns, finding.since_ns), allowed_ns)]
     if healed_ns:
         limits.append(_TimeLimit(healed_ns, recovery_ns))
-    limits.sort(key=lambda limit: limit.start_ns + limit.needs_ns, reverse=True)  # Advice must cover the later one.
-    for start_ns, needs_ns in limits:
-        had_ns = until_ns - start_ns
-        if had_ns < MIN_TIME_SHARE * needs_ns:
-            more_time = _more_time(recording, until_ns, needs_ns - had_ns)
-            reason = f"The system may need {needs_ns / 1e9:.3g} s, but it had only {max(0, had_ns) / 1e9:.3g} s."
-            return _ended_early(result, reason, more_time)
-        # If chaosctl itself falls behind, short delays add up: it carries each request several times.
-        min_delay_ns = 0 if info.pattern or rate_not_kept(recording) else MIN_DELAY_SHARE * needs_ns
-        if had_ns - lost_ns(recording, start_ns, until_ns, min_delay_ns) < MIN_TIME_SHARE * needs_ns:
-            return suspected_on_busy_machine(result, recording)
-    return result
+    return _apply_time_limits(result, recording, limits, until_ns)
 
 
 def suspected(result: CheckResult, reason: str) -> CheckResult:
@@ -107,6 +98,24 @@ class _TimeLimit(NamedTuple):
 
     start_ns: int
     needs_ns: int
+
+
+def _apply_time_limits(
+    result: CheckResult, recording: Recording, limits: list[_TimeLimit], until_ns: int
+) -> CheckResult:
+    """Return the result as suspected, unless the nodes had enough undisturbed time for every limit."""
+    # The limit that ends last comes first, so that the advice covers all of them.
+    for start_ns, needs_ns in sorted(limits, key=lambda limit: limit.start_ns + limit.needs_ns, reverse=True):
+        had_ns = until_ns - start_ns
+        if had_ns < MIN_TIME_SHARE * needs_ns:
+            more_time = _more_time(recording, until_ns, needs_ns - had_ns)
+            reason = f"The system may need {needs_ns / 1e9:.3g} s, but it had only {max(0, had_ns) / 1e9:.3g} s."
+            return _ended_early(result, reason, more_time)
+        # If chaosctl itself falls behind, short delays add up: it carries each request several times.
+        min_delay_ns = 0 if recording.info.pattern or rate_not_kept(recording) else MIN_DELAY_SHARE * needs_ns
+        if had_ns - lost_ns(recording, start_ns, until_ns, min_delay_ns) < MIN_TIME_SHARE * needs_ns:
+            return suspected_on_busy_machine(result, recording)
+    return result
 
 
 def _ended_early(result: CheckResult, reason: str, more_time_s: dict[str, float]) -> CheckResult:

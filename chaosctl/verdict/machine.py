@@ -47,14 +47,17 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
     min_delay_ns = HARMLESS_DELAY_SHARE * info.timeout * 1e9 if unit == "share" and not info.pattern else 0
     disturbed_ns = sum(lost_ns(recording, *span, min_delay_ns) for span in spans)
     disturbed_share = disturbed_ns / max(1, sum(end - start for start, end in spans))
+
     late_ns = MAX_SERIAL_MESSAGES * max((event.mean_ns for event in events_of(recording, MessagesLate)), default=0)
     lag_ns = 0.0
     for lag in events_of(recording, RateNotKept):  # There is at most one.
         lag_ns = lag.lag_ns
         disturbed_share += lag.late / lag.due * min(1, DELAY_COST * lag_ns / (info.timeout * 1e9))
+
     # Late messages make the transactions of a pattern collide. Your own programs have far longer timeouts.
     served_share = MIN_SERVED_SHARE if late_ns and info.pattern else 1
     collision_share = 1 / served_share - 1 if better == "higher" else 1 - served_share
+
     match unit:
         case "ms":
             longest_ns = max((end - start for start, end in _disturbed(recording)), default=0)

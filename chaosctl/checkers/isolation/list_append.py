@@ -83,7 +83,8 @@ class ListAppend:
                 if key in known:
                     known[key] = [*known[key], value]
             else:
-                elements, appended = self._elements(txn, value), own.get(key, [])
+                elements = self._elements(txn, value)
+                appended = own.get(key, [])
                 self._check_internal(txn, key, elements, known.get(key), appended)
                 known[key] = elements
                 self._reads[key].append((txn.number, self._external_version(elements, appended)))

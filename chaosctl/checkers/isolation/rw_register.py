@@ -271,7 +271,9 @@ class RwRegister:
                     yield f"{{a}} wrote {quote(earlier)} to key {quote(key)}, and {write}{WHY_LATER[order]}"
 
     def _explain_derived(self, reason: Reason) -> str:
-        key, earlier, later = quote(reason.key), quote(reason.earlier), quote(reason.later)
+        key = quote(reason.key)
+        earlier = quote(reason.earlier)
+        later = quote(reason.later)
         match reason.rule:
             case Rule.COMMIT_ORDER:
                 return f"{{a}} wrote {earlier} to key {key}, and committed before {{b}}, which wrote {later}"
