@@ -63,6 +63,6 @@ def _http_options(service: Service, node: Node, network: TcpProxy | Packets, key
 
 
 def request_options(request: Request) -> dict[str, Any]:
-    """Return the fields of `http_service.Request`."""
+    """Return the fields of `http_exchange.Request`."""
     ((method, path),) = request.methods().items()
     return {"method": method.upper(), "path": path} | request.model_dump(exclude={method}, exclude_defaults=True)

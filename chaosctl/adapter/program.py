@@ -7,12 +7,12 @@ import time
 from collections.abc import Mapping
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
 from chaosctl.adapter.http_client import HttpClient
-from chaosctl.adapter.http_service import HttpOptions, HttpService, Request
+from chaosctl.adapter.http_exchange import Request
+from chaosctl.adapter.http_service import HttpOptions, HttpService, Operation
 from chaosctl.adapter.json_paths import find, parse, suggest
 from chaosctl.adapter.query import MAX_QUERY_S
 from chaosctl.experiment.placeholders import fill, fill_text
@@ -27,6 +27,9 @@ MAX_SILENT_START_S = 5.0
 """A worker counts as ready after this time in any case. Its connections may be too short to be seen."""
 
 POLL_S = 0.05
+
+INODE_COLUMN = 9
+"""The position of a socket's inode in a row of /proc/net/tcp."""
 
 
 class Command(msgspec.Struct, frozen=True):
@@ -76,16 +79,20 @@ class Program(HttpService):
     def value_field(self, operation: str) -> str:  # noqa: ARG002 - all operations return their ID.
         return "id"
 
-    def query(self, client: HttpClient, source: Any, answer: str) -> list[Any]:
+    def query(self, client: HttpClient, source: str | list[str], answer: str) -> list[object]:
         """Return the lines that a command prints, or the values in the answer to a GET request."""
         if isinstance(source, list):
             command = Command(source[0], source, self.options.folder, self.options.environment, MAX_QUERY_S)
             return [line.strip() for line in self._run(command).splitlines() if line.strip()]
+        return self._query_http(client, source, answer)
+
+    def _query_http(self, client: HttpClient, source: str, answer: str) -> list[object]:
+        """GET the path `source`, and return the values at `answer`. In "orders.*.id", `*` means each item of a list."""
         fields = self._values | self._log_in(client)
         with closing(client.with_timeout(MAX_QUERY_S)) as slow_client:
             response = self._send(slow_client, Request("GET", source), fields)
         summary = f"GET {source}: {self._describe(response)}"
-        if response.status // 100 != 2:
+        if not response.is_2xx:
             raise Refused(summary)
         list_path, _, item_path = (part.strip(".") for part in answer.partition("*"))
         found = find(parse(response.body), list_path)
@@ -94,18 +101,20 @@ class Program(HttpService):
             raise Refused(f'{summary} has no IDs or number at "{answer}". Set `answer`, such as "orders.*.id".')
         return values
 
-    def _perform(self, client: HttpClient, operation: dict[str, Any]) -> str:
+    def _perform(self, client: HttpClient, operation: Operation) -> str:
         """Send an operation, and return the ID under which its effects must appear."""
-        request = self.options.operations[operation["type"]]
-        values = self._operation_values(client, operation)
-        document, summary = self._send_checked(client, request, values)
-        found = find(document, request.answer) if request.answer else operation["id"]
+        # The user chooses the names, so an operation called "transfer" must not get the rules of the bank workload.
+        exchange = msgspec.structs.replace(self._send_operation(client, operation), name="")
+        exchange.raise_for_status()
+        exchange.raise_for_body()
+        path = exchange.request.answer
+        found = find(exchange.document, path) if path else operation["id"]
         if not _is_id(found):
-            why = f'{summary} has no ID at "{request.answer}".{suggest(document, request.answer, _is_id)}'
+            why = f'{exchange.summary} has no ID at "{path}".{suggest(exchange.document, path, _is_id)}'
             raise Refused(why, ErrorCode.NOT_SUPPORTED) if "preflight" in operation else Indeterminate(why)
         return str(found)
 
-    def _node_values(self) -> dict[str, Any]:
+    def _node_values(self) -> dict[str, object]:
         return super()._node_values() | self.options.addresses
 
     def _run(self, command: Command) -> str:
@@ -133,14 +142,14 @@ class Program(HttpService):
         return result.stdout
 
 
-def _is_id(value: Any) -> bool:
+def _is_id(value: object) -> bool:
     return type(value) in (int, str)
 
 
 def _has_tcp_socket() -> bool:
     """Return whether a process that this adapter started listens or is connected."""
     tables = [path.read_text() for path in (Path("/proc/net/tcp"), Path("/proc/net/tcp6")) if path.exists()]
-    sockets = {f"socket:[{row.split()[9]}]" for table in tables for row in table.splitlines()[1:]}
+    sockets = {f"socket:[{row.split()[INODE_COLUMN]}]" for table in tables for row in table.splitlines()[1:]}
     for pid in descendants(os.getpid()):
         with suppress(OSError):  # The process may exit, or close a file.
             if any(str(file.readlink()) in sockets for file in Path(f"/proc/{pid}/fd").iterdir()):

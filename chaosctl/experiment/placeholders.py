@@ -9,6 +9,9 @@ from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+Values = Mapping[str, object]
+"""The value of each placeholder by its name, such as "key" or "listen:8080"."""
+
 WITH_PORT = ("listen", "port", "self", "peer", "peers", "members")
 WITHOUT_PORT = ("data", "name", "number")
 
@@ -23,7 +26,7 @@ _PLACEHOLDER = re.compile(
 )
 
 
-def placeholders(template: Any) -> Iterator[re.Match[str]]:
+def placeholders(template: object) -> Iterator[re.Match[str]]:
     """Yield the placeholders in a TOML value. Their groups are `word`, `port`, both as `name`, and `encoding`."""
     if isinstance(template, str):
         yield from (match for match in _PLACEHOLDER.finditer(template) if match["name"])
@@ -32,7 +35,7 @@ def placeholders(template: Any) -> Iterator[re.Match[str]]:
             yield from placeholders(item)
 
 
-def fill_text(template: str, values: Mapping[str, Any], escape: Callable[[str], str] = str) -> str:
+def fill_text(template: str, values: Values, escape: Callable[[str], str] = str) -> str:
     """Return a text with the values in place of their placeholders."""
 
     def replace(match: re.Match[str]) -> str:
@@ -46,7 +49,7 @@ def fill_text(template: str, values: Mapping[str, Any], escape: Callable[[str], 
     return _PLACEHOLDER.sub(replace, template)
 
 
-def fill(template: Any, values: Mapping[str, Any]) -> Any:
+def fill(template: Any, values: Values) -> Any:
     """Return a TOML value with its placeholders filled in. One that stands alone keeps the type of its value."""
     if isinstance(template, dict):
         return {key: fill(item, values) for key, item in template.items()}
@@ -62,11 +65,11 @@ def as_literal(text: str) -> str:
     return re.sub(r"\{[\w:|]+\}", r"{\g<0>}", text)
 
 
-def stands_alone(template: str, values: Mapping[str, Any]) -> bool:
+def stands_alone(template: str, values: Values) -> bool:
     """Return whether a text is one placeholder without an encoding, and nothing else."""
     return template.startswith("{") and template.endswith("}") and template[1:-1] in values
 
 
-def as_text(value: Any) -> str:
+def as_text(value: object) -> str:
     """Return a text as it is, and any other value as JSON."""
     return value if isinstance(value, str) else json.dumps(value)
