@@ -15,7 +15,7 @@ from chaosctl.errors import BadInput
 from chaosctl.experiment.credentials import tables_with_secrets
 from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.model import Component, Experiment, FaultTable, Service
-from chaosctl.experiment.service import mechanism, needing_packets
+from chaosctl.experiment.service import mechanism, packet_settings
 from chaosctl.experiment.suggestions import nearest
 from chaosctl.experiment.toml_positions import path_text
 from chaosctl.linux.namespaces import why_not
@@ -69,7 +69,7 @@ def _require_namespaces(experiment: Experiment, path: Path) -> None:
     """Raise BadInput if the run needs network namespaces and has none. Warn if they would only shield a server."""
     system = experiment.system
     if mechanism(experiment) == "packets" and (reason := why_not()):
-        place = next(needing_packets(experiment), ("system", "service", "network"))
+        place = next(packet_settings(experiment), ("system", "service", "network"))
         raise BadInput(f"{path}: {path_text(place)}: needs a network for each node, but {reason}")
     has_servers = any(service and service.kind for service in (system.service, *system.services.values()))
     if has_servers and mechanism(experiment) == "streams" and (reason := why_not()):

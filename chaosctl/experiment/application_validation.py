@@ -5,9 +5,10 @@ import re
 from chaosctl.experiment.application import WORKLOAD, ports_of, services_for
 from chaosctl.experiment.model import QUERY_SOURCES, Component, Query, is_client
 from chaosctl.experiment.placeholders import WITH_PORT, WITHOUT_PORT
+from chaosctl.experiment.request_validation import check_placeholders, check_ready, check_request
 from chaosctl.experiment.scope import RESERVED, Scope
-from chaosctl.experiment.service import needing_packets
-from chaosctl.experiment.service_validation import check_placeholders, check_ready, check_request, check_traffic
+from chaosctl.experiment.service import packet_settings
+from chaosctl.experiment.service_validation import check_client_links
 from chaosctl.experiment.suggestions import listing, unknown
 from chaosctl.experiment.toml_positions import KeyPath
 
@@ -35,9 +36,9 @@ def check_application(scope: Scope) -> None:
     for name, service in system.services.items():
         _check_service(scope, name, service)
         _check_operations(scope, name, service)
-    for setting in needing_packets(experiment):
+    for setting in packet_settings(experiment):
         diagnostics.add(setting, "cannot affect the TCP streams between services. Use a reset with `probability`.")
-    check_traffic(scope)
+    check_client_links(scope)
     if not diagnostics.has_error_at("expect"):
         _check_effects(scope)
         _check_outcomes(scope)
@@ -131,13 +132,14 @@ def _check_query(scope: Scope, query: Query, path: KeyPath) -> None:
     if len(query.sources()) != 1:
         diagnostics.add(path, f"needs exactly one of {', '.join(QUERY_SOURCES)}.", at_key=True)
         return
-    (source,), able = query.sources(), services_for(query, scope.experiment.system)
-    if not able:
+    (source,) = query.sources()
+    candidates = services_for(query, scope.experiment.system)
+    if not candidates:
         diagnostics.add((*path, source), "no service can answer this kind of query.", at_key=True)
-    elif query.service is None and able[1:] and source != "command":
-        diagnostics.add(path, f"needs `service`. Valid: {listing(able)}.", at_key=True)
-    elif query.service is not None and query.service not in able:
-        diagnostics.add((*path, "service"), unknown(f"service for `{source}`", query.service, able))
+    elif query.service is None and len(candidates) > 1 and source != "command":
+        diagnostics.add(path, f"needs `service`. Valid: {listing(candidates)}.", at_key=True)
+    elif query.service is not None and query.service not in candidates:
+        diagnostics.add((*path, "service"), unknown(f"service for `{source}`", query.service, candidates))
     if query.get is not None and not query.get.startswith("/"):
         diagnostics.add((*path, "get"), 'must be a path, such as "/payments".')
     if query.answer and query.get is None:

@@ -7,6 +7,9 @@ from typing import Any
 from chaosctl.experiment.model import FaultTable
 from chaosctl.node.pattern import Pattern
 
+SystemClass = type[Any]
+"""A subclass of `systems.system.System`. That package is above this one, so the class cannot be imported here."""
+
 
 @dataclass(frozen=True)
 class Catalogue:
@@ -16,7 +19,7 @@ class Catalogue:
     """
 
     systems: tuple[str, ...]
-    system: Callable[[str], Any]
+    system: Callable[[str], SystemClass]
     """Loads a `System` subclass by its name, or from the path of a Python file."""
     patterns: tuple[str, ...]
     pattern: Callable[[str], Pattern]

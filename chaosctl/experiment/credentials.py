@@ -8,6 +8,7 @@ from typing import Any
 
 from chaosctl import masking
 from chaosctl.experiment.placeholders import placeholders
+from chaosctl.experiment.values import TomlTable
 
 _NAME = (
     r"(?P<name>password|passwd|(?<![a-z])pass|requirepass|passphrase|secret|token|credentials?|authorization|cookie"
@@ -31,7 +32,7 @@ IN_TEXT = [
 """Secrets inside a longer string. The group `value` is the secret."""
 
 
-def hide_secrets(data: dict[str, Any]) -> None:
+def hide_secrets(data: TomlTable) -> None:
     """Replace the secrets in a parsed file's service and command faults by references, and have all of them masked."""
     for table in tables_with_secrets(data):
         table.update(_with_references(table))
@@ -39,7 +40,7 @@ def hide_secrets(data: dict[str, Any]) -> None:
             masking.register(name)
 
 
-def tables_with_secrets(data: dict[str, Any]) -> list[dict[str, Any]]:
+def tables_with_secrets(data: TomlTable) -> list[TomlTable]:
     """Return the tables of a parsed file in which `${NAME}` has a meaning."""
     places = {"system": ("service", "services", "environment"), "expect": ("effects", "pending")}
     tables = [data[name].get(key) for name, keys in places.items() if isinstance(data.get(name), dict) for key in keys]

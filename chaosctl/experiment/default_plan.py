@@ -6,10 +6,10 @@ next one. The first node gets the most faults, because small services usually ma
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from chaosctl.experiment.fault_validation import POWER_CUT
-from chaosctl.experiment.values import duration_text
+from chaosctl.experiment.values import TomlTable, duration_text
 
 DEFAULT_RATE = 30
 """Operations per second."""
@@ -33,7 +33,7 @@ MAX_PARTITIONS = 3
 class DefaultPlan(NamedTuple):
     """The generated `[[faults]]` tables, the duration that they need, and the reason for each omitted fault."""
 
-    faults: list[dict[str, Any]]
+    faults: list[TomlTable]
     duration_s: float
     left_out: dict[str, str]
 
@@ -45,7 +45,7 @@ class Step(NamedTuple):
     priority: int
     """If not all faults fit into `duration`, those with the lowest numbers are kept."""
     length_s: float
-    keys: dict[str, Any]
+    keys: TomlTable
 
 
 def default_plan(
@@ -87,7 +87,7 @@ def _inapplicable_faults(nodes: Sequence[str], promises: Collection[str]) -> dic
     return reasons
 
 
-def _schedule(steps: Sequence[Step], stretch: float) -> list[dict[str, Any]]:
+def _schedule(steps: Sequence[Step], stretch: float) -> list[TomlTable]:
     """Return the steps as consecutive fault tables, with all times multiplied by `stretch`."""
     faults = []
     at_s = START_S

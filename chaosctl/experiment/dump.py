@@ -7,7 +7,7 @@ those within a fault, are written inline.
 from typing import Any
 
 from chaosctl.experiment.model import Configured, Experiment, Table
-from chaosctl.experiment.values import toml_key, toml_text
+from chaosctl.experiment.values import TomlTable, toml_key, toml_text
 
 _TAG_KEYS = ("kind", "distribution")
 """Keys that select a table's model. They are written even though they equal that model's default."""
@@ -21,11 +21,11 @@ def dump(experiment: Experiment) -> str:
     return "\n".join(lines).lstrip("\n") + "\n"
 
 
-def as_written(table: Table) -> dict[str, Any]:
+def as_written(table: Table) -> TomlTable:
     """Return a table as plain TOML data, with the keys and units of the file and without defaults."""
     nested = {name for name in type(table).model_fields if _holds_tables(getattr(table, name))}
     scalars = table.model_dump(by_alias=True, exclude_defaults=True, exclude_none=True, exclude=nested)
-    result: dict[str, Any] = {}
+    result: TomlTable = {}
     for name, field in type(table).model_fields.items():
         key, value = field.alias or name, getattr(table, name)
         if name in _TAG_KEYS and value is not None:
@@ -50,7 +50,7 @@ def _holds_tables(value: Any) -> bool:
     return isinstance(value, Table) or (isinstance(value, list) and any(isinstance(item, Table) for item in value))
 
 
-def _write(table: dict[str, Any], path: tuple[str, ...], lines: list[str]) -> None:
+def _write(table: TomlTable, path: tuple[str, ...], lines: list[str]) -> None:
     """Append a table to `lines`. Plain keys come first, because keys after a header would belong to that header."""
     nested = {key: value for key, value in table.items() if _has_header(value, path)}
     lines += [f"{toml_key(key)} = {toml_text(value)}" for key, value in table.items() if key not in nested]

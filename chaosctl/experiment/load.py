@@ -7,7 +7,6 @@ Every step after parsing reports its errors and continues.
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 from chaosctl.errors import BadInput
 from chaosctl.experiment.application_validation import check_application
@@ -28,7 +27,7 @@ from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml import decode, parse, read_file
 from chaosctl.experiment.toml_positions import locate, path_text
 from chaosctl.experiment.validation import check_expect, check_network, check_system, check_top_level, check_workload
-from chaosctl.experiment.values import duration_text, toml_text
+from chaosctl.experiment.values import TomlTable, duration_text, toml_text
 
 NOT_SWARMABLE = ("name", "description", "highlight", "seed", "expect", "swarm")
 """These keys do not change what happens in a run: `[swarm]` cannot vary them."""
@@ -93,7 +92,7 @@ def _check_semantics(scope: Scope) -> None:
             check_when(scope, step.when, ("workload", "script", number, "when"))
 
 
-def _check_swarm_keys(data: dict[str, Any], diagnostics: Diagnostics) -> None:
+def _check_swarm_keys(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Report and remove invalid keys of `[swarm]`. Silently remove those that `--set` overrides."""
     choices = data["swarm"] if isinstance(data.get("swarm"), dict) else {}
     fixed = set(map(path_text, diagnostics.overridden))

@@ -7,14 +7,11 @@ until the workload ends, so that later traffic cannot accidentally repair what a
 
 from dataclasses import dataclass
 from math import ceil
-from typing import Any
 
 from chaosctl.errors import BadInput
 from chaosctl.experiment.service import CHECKS
 from chaosctl.experiment.suggestions import unknown
-from chaosctl.experiment.values import duration_text, parse_duration, toml_key, toml_text
-
-TomlTable = dict[str, Any]
+from chaosctl.experiment.values import TomlTable, duration_text, parse_duration, toml_key, toml_text
 
 WORKLOADS = (
     "bank",

@@ -15,12 +15,10 @@ from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.suggestions import nearest, unknown
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.experiment.type_hints import element, is_duration, members, wrong_type
-from chaosctl.experiment.values import parse_duration
+from chaosctl.experiment.values import TomlTable, parse_duration
 
 
-def check_options(
-    struct: type[Any], options: dict[str, Any], path: KeyPath, diagnostics: Diagnostics
-) -> dict[str, Any]:
+def check_options(struct: type[Any], options: TomlTable, path: KeyPath, diagnostics: Diagnostics) -> TomlTable:
     """Return the valid options with durations in seconds, and report the others."""
     annotations = get_type_hints(struct, include_extras=True)
     annotations = {name: annotations[name] for name in struct.__struct_fields__}
@@ -82,7 +80,7 @@ def _convert(annotation: Any, value: Any, path: KeyPath, diagnostics: Diagnostic
     return value
 
 
-def _check_struct(struct: type[Any], valid: dict[str, Any], path: KeyPath, diagnostics: Diagnostics) -> None:
+def _check_struct(struct: type[Any], valid: TomlTable, path: KeyPath, diagnostics: Diagnostics) -> None:
     """Report missing options. If all options are valid, also report errors from the struct's `__post_init__`."""
     required = [field.name for field in msgspec.structs.fields(struct) if field.required]
     for name in required:

@@ -11,12 +11,13 @@ import tomli
 
 from chaosctl.errors import Diagnostic
 from chaosctl.experiment.toml_positions import KeyPath, path_text
+from chaosctl.experiment.values import TomlTable
 
 _PART = re.compile(r'(?:^|\.)(?:(?P<bare>[A-Za-z0-9_-]+)|"(?P<quoted>[^"]+)")|\[(?P<index>[0-9]+)\]')
 """One step of a key path: `.key`, `."a key"` or `[0]`."""
 
 
-def apply_overrides(data: dict[str, Any], overrides: Sequence[str]) -> tuple[dict[KeyPath, str], list[Diagnostic]]:
+def apply_overrides(data: TomlTable, overrides: Sequence[str]) -> tuple[dict[KeyPath, str], list[Diagnostic]]:
     """Change `data` in place. Return the override that set each path, and the errors of invalid overrides."""
     applied: dict[KeyPath, str] = {}
     diagnostics: list[Diagnostic] = []
@@ -54,7 +55,7 @@ def _parse_value(text: str) -> Any:
     return parsed["value"] if len(parsed) == 1 else text
 
 
-def _assign(data: dict[str, Any], path: KeyPath, value: Any) -> str:
+def _assign(data: TomlTable, path: KeyPath, value: Any) -> str:
     """Set a value, creating missing tables. Return an error message, or "" on success."""
     container: Any = data
     for depth, step in enumerate(path):

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.model import Experiment, System, is_client, means_clients
 from chaosctl.experiment.suggestions import misspelling, nearest, unknown
@@ -226,12 +226,12 @@ class Scope(msgspec.Struct, frozen=True):
             self.diagnostics.add(path, unknown(noun, word, candidates))
 
 
-def is_own_file(kind: Any) -> bool:
+def is_own_file(kind: object) -> bool:
     """Return whether `system.service.kind` names a Python file instead of a built-in system."""
     return isinstance(kind, str) and kind.endswith(".py")
 
 
-def find_system(kind: Any, catalogue: Catalogue) -> Any:
+def find_system(kind: Any, catalogue: Catalogue) -> SystemClass | None:
     """Return the `System` subclass for `system.service.kind`, or None if there is none."""
     exists = Path(kind).is_file() if is_own_file(kind) else kind in catalogue.systems
     return catalogue.system(kind) if exists else None

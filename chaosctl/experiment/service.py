@@ -11,22 +11,29 @@ PACKET_FAULTS = ("loss", "duplicate", "reorder")
 """Faults that affect single packets, which a TCP proxy cannot apply."""
 
 
-class Use(msgspec.Struct, frozen=True):
-    """The operations that a workload sends to a service, each with its placeholders, and which are optional."""
+class Interface(msgspec.Struct, frozen=True):
+    """The operations that a workload sends to a service."""
 
     fields: Mapping[str, tuple[str, ...]]
+    """The placeholders that each operation fills in, by the name of the operation."""
     optional: tuple[str, ...] = ()
+    """The operations that a service may lack."""
+
+    def fits(self, operations: set[str]) -> bool:
+        """Return whether a service has all required operations, and no unknown ones."""
+        known = set(self.fields)
+        return known - set(self.optional) <= operations <= known
 
 
-USES: dict[str, Use] = {
-    "key-value": Use({"read": ("key",), "write": ("key", "value"), "cas": ("key", "from", "to")}, ("cas",)),
-    "g-counter": Use({"read": (), "add": ("delta",)}),
-    "g-set": Use({"read": (), "add": ("element",)}),
-    "queue": Use({"enqueue": ("value",), "dequeue": ()}),
-    "lock": Use({"acquire": ("owner",), "release": ("owner",)}),
-    "txn-list-append": Use({"txn": ("txn",)}),
-    "txn-rw-register": Use({"txn": ("txn",)}),
-    "bank": Use({"transfer": ("from", "to", "amount"), "audit": ()}),
+INTERFACES: dict[str, Interface] = {
+    "key-value": Interface({"read": ("key",), "write": ("key", "value"), "cas": ("key", "from", "to")}, ("cas",)),
+    "g-counter": Interface({"read": (), "add": ("delta",)}),
+    "g-set": Interface({"read": (), "add": ("element",)}),
+    "queue": Interface({"enqueue": ("value",), "dequeue": ()}),
+    "lock": Interface({"acquire": ("owner",), "release": ("owner",)}),
+    "txn-list-append": Interface({"txn": ("txn",)}),
+    "txn-rw-register": Interface({"txn": ("txn",)}),
+    "bank": Interface({"transfer": ("from", "to", "amount"), "audit": ()}),
 }
 """The workloads that a service can have."""
 
@@ -51,10 +58,10 @@ def mechanism(experiment: Experiment) -> str:
     service = experiment.system.service
     if service is None:
         return "streams" if experiment.system.services else "message"
-    return service.network or ("packets" if any(needing_packets(experiment)) else "streams")
+    return service.network or ("packets" if any(packet_settings(experiment)) else "streams")
 
 
-def needing_packets(experiment: Experiment) -> Iterator[KeyPath]:
+def packet_settings(experiment: Experiment) -> Iterator[KeyPath]:
     """Yield the path of each setting that requires a packet-level network between the nodes."""
     network, service = experiment.network, experiment.system.service
     if service is not None and service.capture:

@@ -4,75 +4,91 @@ The operations determine the workload, and the workload determines the checks. A
 default plan. This runs on raw TOML before validation, so values of the wrong type are skipped and reported later.
 """
 
-from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
 from chaosctl.experiment import application
-from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.catalogue import Catalogue, SystemClass
 from chaosctl.experiment.default_plan import DEFAULT_RATE, DefaultPlan, default_plan
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.experiment.promises import promised_checks
 from chaosctl.experiment.scope import find_system, is_own_file
-from chaosctl.experiment.service import CHECKS, USES
+from chaosctl.experiment.service import CHECKS, INTERFACES
 from chaosctl.experiment.validation import MAX_NODES
-from chaosctl.experiment.values import duration_text, parse_duration
+from chaosctl.experiment.values import TomlTable, duration_text, parse_duration
 
-CAS_SHARE, DEQUEUE_SHARE = 0.2, 0.3
-"""Default shares of operations. Dequeues are rarer than enqueues, so that faults hit a non-empty queue."""
+CAS_SHARE = 0.2
+"""The default share of compare-and-set operations."""
+
+DEQUEUE_SHARE = 0.3
+"""Dequeues are rarer than enqueues by default, so that faults hit a non-empty queue."""
+
+DEFAULT_DURATION = "30s"
+DEFAULT_NODE_COUNT = 3
+
+EVENTUAL_SETTLE_TIME = "10s"
+"""How long the replicas of an eventually consistent service get to converge before the final reads."""
 
 
-def add_defaults(data: dict[str, Any], catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+def add_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
     """Add defaults to `data` in place: the checks of a node, or the workload, checks and faults of a service."""
     system = data.get("system")
-    service = system.get("service") if isinstance(system, dict) else None
-    if not isinstance(system, dict) or not (isinstance(service, dict) or {"command", "services"} & set(system)):
+    if not isinstance(system, dict):
         return
-    workload, expect = data.setdefault("workload", {}), data.setdefault("expect", {})
+    is_application = "services" in system
+    is_service = isinstance(system.get("service"), dict)
+    if not (is_application or is_service or "command" in system):
+        return  # A built-in pattern declares its own defaults.
+
+    workload = data.setdefault("workload", {})
+    expect = data.setdefault("expect", {})
     if not isinstance(workload, dict) or not isinstance(expect, dict) or isinstance(workload.get("kind"), list | dict):
         return
-    if "services" in system:
+    if is_application:
         _add_application_defaults(data, diagnostics)
-    elif isinstance(service, dict):
+    elif is_service:
         _add_service_defaults(data, catalogue, diagnostics)
     else:
-        expect.setdefault("checks", list(CHECKS.get(str(workload.get("kind")), ())))
+        checks = CHECKS.get(str(workload.get("kind")), ())
+        expect.setdefault("checks", list(checks))
 
 
-def _add_service_defaults(data: dict[str, Any], catalogue: Catalogue, diagnostics: Diagnostics) -> None:
-    """Add the nodes, then the workload with its checks, and last the faults and times, which depend on both."""
-    system, workload, expect = data["system"], data["workload"], data["expect"]
-    service = system["service"]
+def _add_application_defaults(data: TomlTable, diagnostics: Diagnostics) -> None:
+    system, workload = data["system"], data["workload"]
+    if "nodes" in system:
+        diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
+    system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection, and rely on a restart.
+    workload.setdefault("kind", application.WORKLOAD)
     workload.setdefault("hang_up", True)
-    _locate_system_file(service, Path(diagnostics.file).parent)
-    system_class = find_system(service.get("kind"), catalogue)
-    operations = service.get("operations")
+    workload.setdefault("rate", application.DEFAULT_RATE)
+    if _omits_faults(data) and isinstance(system["services"], dict):
+        plan = application.application_plan(system, _client_timeout_s(data), _seconds_or_none(data.get("duration")))
+        _use_plan(data, plan, diagnostics)
+    data.setdefault("duration", DEFAULT_DURATION)
+
+
+def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+    """Add the nodes, then the workload with its checks, and last the faults and times, which depend on both."""
+    system = data["system"]
+    _locate_system_file(system["service"], Path(diagnostics.file).parent)
+    system_class = find_system(system["service"].get("kind"), catalogue)
     _add_system_defaults(data, system_class)
 
-    kind = workload.get("kind") or (system_class.workloads[0] if system_class else _infer_workload(operations))
-    promise = expect.get("promise", [])
-    promises = [str(name) for name in (promise if isinstance(promise, list) else [promise])]
-    needs_plan = "faults" not in data and "script" not in workload and not {"command", "pattern"} & set(system)
-    if kind in USES:
-        workload["kind"] = kind
-        promised = promised_checks(kind, promises) if promises or (needs_plan and not system_class) else ()
-        checks = promised or CHECKS.get(kind, ())
-        expect.setdefault("checks", [*checks, *_isolation_level(kind, service, system_class)])
-        if isinstance(operations, dict):
-            _add_shares(workload, operations, is_stepwise=bool(data.get("stepwise", needs_plan)))
+    is_ambiguous = "command" in system or "pattern" in system  # Validation rejects these beside a service.
+    needs_plan = _omits_faults(data) and not is_ambiguous
+    _add_workload_defaults(data, system_class, needs_plan=needs_plan)
 
-    if "eventual" in promises:
-        data.setdefault("settle", "10s")
+    if "eventual" in _promises(data):
+        data.setdefault("settle", EVENTUAL_SETTLE_TIME)
     if needs_plan:
-        _add_default_plan(data, promises, diagnostics)
-    data.setdefault("duration", "30s")
+        _add_default_plan(data, diagnostics)
+    data.setdefault("duration", DEFAULT_DURATION)
 
 
-def _locate_system_file(service: dict[str, Any], folder: Path) -> None:
+def _locate_system_file(service: TomlTable, folder: Path) -> None:
     """Make a `kind` such as "mine.py" absolute. The experiment's `folder` comes before the working directory."""
     if is_own_file(service.get("kind")):
         in_folder = folder / service["kind"]
@@ -80,7 +96,7 @@ def _locate_system_file(service: dict[str, Any], folder: Path) -> None:
         service["kind"] = str(file.absolute())
 
 
-def _add_system_defaults(data: dict[str, Any], system_class: Any) -> None:
+def _add_system_defaults(data: TomlTable, system_class: SystemClass | None) -> None:
     """Add the keys that follow from the service's `endpoints`, or from the class that its `kind` names."""
     system = data["system"]
     service = system["service"]
@@ -95,62 +111,69 @@ def _add_system_defaults(data: dict[str, Any], system_class: Any) -> None:
             system.setdefault("nodes", 1)
 
 
-def _add_application_defaults(data: dict[str, Any], diagnostics: Diagnostics) -> None:
-    system, workload = data["system"], data["workload"]
-    if "nodes" in system:
-        diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
-    system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection, and rely on a restart.
-    workload |= {"kind": application.WORKLOAD, "hang_up": True, "rate": application.DEFAULT_RATE} | workload
-    if "faults" not in data and "script" not in workload and isinstance(system["services"], dict):
-        timeout_s = _seconds_or_none(workload.get("timeout")) or CLIENT_TIMEOUT_S
-        plan = application.application_plan(system, timeout_s, _seconds_or_none(data.get("duration")))
-        _use_plan(data, plan, diagnostics)
-    data.setdefault("duration", "30s")
+def _add_workload_defaults(data: TomlTable, system_class: SystemClass | None, *, needs_plan: bool) -> None:
+    """Add the kind of the workload, its mix of operations, and its checks."""
+    service, workload = data["system"]["service"], data["workload"]
+    operations = service.get("operations")
+    workload.setdefault("hang_up", True)
+    kind = workload.get("kind") or (system_class.workloads[0] if system_class else _infer_workload(operations))
+    if kind is None or kind not in INTERFACES:
+        return
+    workload["kind"] = kind
+    if isinstance(operations, dict):
+        _add_operation_mix(workload, operations, is_stepwise=bool(data.get("stepwise", needs_plan)))
 
-
-def _isolation_level(workload: str, service: Mapping[str, Any], system: Any) -> Iterator[str]:
-    """Yield the check for the system's isolation level, if the workload uses transactions."""
-    if system and workload.startswith("txn-"):
-        with suppress(msgspec.ValidationError):  # service_validation.py reports invalid options.
-            if level := system.isolation_level(msgspec.convert(service.get("options", {}), system.Options)):
-                yield level
+    checks = CHECKS.get(kind, ())
+    promises = _promises(data)
+    # Under the default plan, an HTTP service without a `promise` gets the strictest checks.
+    if promises or (needs_plan and system_class is None):
+        checks = promised_checks(kind, promises) or checks
+    if system_class and kind.startswith("txn-"):
+        checks += _isolation_checks(service, system_class)
+    data["expect"].setdefault("checks", list(checks))
 
 
 def _infer_workload(operations: object) -> str | None:
-    """Return the first workload that knows all of these operations and requires no others."""
-    given = set(operations) if isinstance(operations, dict) else set()
-    for kind, use in USES.items():
-        required = set(use.fields) - set(use.optional)
-        if required <= given <= set(use.fields):
-            return kind
-    return None
+    """Return the first workload that fits the table `operations`, if any."""
+    names = set(operations) if isinstance(operations, dict) else set()
+    return next((kind for kind, interface in INTERFACES.items() if interface.fits(names)), None)
 
 
-def _add_shares(workload: dict[str, Any], operations: Mapping[str, Any], *, is_stepwise: bool) -> None:
-    """Make clients send every operation of the file, and keep a backlog in a queue. Stepwise runs build their own."""
+def _add_operation_mix(workload: TomlTable, operations: TomlTable, *, is_stepwise: bool) -> None:
+    """Make clients send every operation of the file, and keep a backlog in a queue."""
     options = workload.setdefault("options", {})
-    if isinstance(options, dict) and workload["kind"] == "key-value" and "cas" in operations:
+    if not isinstance(options, dict):
+        return
+    if workload["kind"] == "key-value" and "cas" in operations:
         options.setdefault("cas", CAS_SHARE)
-    if isinstance(options, dict) and workload["kind"] == "queue" and not is_stepwise:
+    if workload["kind"] == "queue" and not is_stepwise:  # A stepwise run builds its own backlog.
         options.setdefault("dequeues", DEQUEUE_SHARE)
 
 
-def _add_default_plan(data: dict[str, Any], promises: list[str], diagnostics: Diagnostics) -> None:
-    """Add the default faults with their times and their rate. Wrong values in the file are reported later."""
-    workload, nodes = data["workload"], data["system"].get("nodes", 3)
-    names = [f"n{number + 1}" for number in range(min(nodes, MAX_NODES))] if isinstance(nodes, int) else nodes
-    are_valid = isinstance(names, list) and names and all(isinstance(name, str) for name in names)
-    timeout_s = _seconds_or_none(workload.get("timeout")) or CLIENT_TIMEOUT_S
-    plan = default_plan(names if are_valid else ["n1"], timeout_s, promises, _seconds_or_none(data.get("duration")))
-    _use_plan(data, plan, diagnostics)
-    if not are_valid:
-        data["faults"] = []
+def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[str, ...]:
+    """Return the check for the isolation level that the service's options select, if any."""
+    try:
+        level = system_class.isolation_level(msgspec.convert(service.get("options", {}), system_class.Options))
+    except msgspec.ValidationError:  # service_validation.py reports invalid options.
+        return ()
+    return (level,) if level else ()
+
+
+def _add_default_plan(data: TomlTable, diagnostics: Diagnostics) -> None:
+    """Add the default faults of a service, with the times and the rate that they need."""
+    nodes = _node_names(data["system"])
+    duration_s = _seconds_or_none(data.get("duration"))
+    _use_plan(data, default_plan(nodes or ["n1"], _client_timeout_s(data), _promises(data), duration_s), diagnostics)
+    if not nodes:
+        data["faults"] = []  # Their targets would only add follow-up errors to the one in `nodes`.
+
+    workload = data["workload"]
     workload.setdefault("rate", DEFAULT_RATE)
     if workload.get("kind") == "g-counter" and "counter-current" in str(data["expect"].get("checks")):
-        data.setdefault("settle", "0s")
+        data.setdefault("settle", "0s")  # A counter that is always current needs no time to converge.
 
 
-def _use_plan(data: dict[str, Any], plan: DefaultPlan, diagnostics: Diagnostics) -> None:
+def _use_plan(data: TomlTable, plan: DefaultPlan, diagnostics: Diagnostics) -> None:
     if not plan.faults:
         diagnostics.add(("duration",), "is too short for any default fault. Remove it, or write faults = [].")
     data["faults"] = plan.faults
@@ -159,7 +182,32 @@ def _use_plan(data: dict[str, Any], plan: DefaultPlan, diagnostics: Diagnostics)
         data.setdefault("grace", "0s")  # The last step has waited for the recovery.
 
 
-def _seconds_or_none(value: Any) -> float | None:
+def _omits_faults(data: TomlTable) -> bool:
+    """Return whether the file leaves the faults to chaosctl. A scripted workload gets none by default."""
+    return "faults" not in data and "script" not in data["workload"]
+
+
+def _promises(data: TomlTable) -> list[str]:
+    """Return `expect.promise`, which is one name or a list of names."""
+    promise = data["expect"].get("promise", [])
+    return [str(name) for name in promise] if isinstance(promise, list) else [str(promise)]
+
+
+def _node_names(system: TomlTable) -> list[str]:
+    """Return the names for `nodes`, which is a count or a list of names. Empty if it is neither."""
+    nodes = system.get("nodes", DEFAULT_NODE_COUNT)
+    if isinstance(nodes, int):
+        return [f"n{number + 1}" for number in range(min(nodes, MAX_NODES))]
+    if isinstance(nodes, list) and all(isinstance(name, str) for name in nodes):
+        return nodes
+    return []
+
+
+def _client_timeout_s(data: TomlTable) -> float:
+    return _seconds_or_none(data["workload"].get("timeout")) or CLIENT_TIMEOUT_S
+
+
+def _seconds_or_none(value: object) -> float | None:
     with suppress(ValueError):
         return parse_duration(value)
     return None

@@ -23,7 +23,7 @@ from chaosctl.experiment.model import (
 from chaosctl.experiment.suggestions import listing, nearest, suggestion
 from chaosctl.experiment.toml_positions import KeyPath, path_text
 from chaosctl.experiment.type_hints import element, explain, members, wrong_type
-from chaosctl.experiment.values import toml_value
+from chaosctl.experiment.values import TomlTable, toml_value
 
 _MAIN_TABLES: dict[str, type[Table]] = {
     "": Experiment,
@@ -53,7 +53,7 @@ class TableErrors:
         self.misplaced: set[str] = set()
         """Top-level keys that were found inside a table. They are not reported as missing too."""
 
-    def correct_keys(self, model: type[Table], raw: dict[str, Any], path: KeyPath, keys: list[str]) -> dict[str, Any]:
+    def correct_keys(self, model: type[Table], raw: TomlTable, path: KeyPath, keys: list[str]) -> TomlTable:
         """Report unknown keys. Return the table with misspelt keys corrected and the other unknown keys removed."""
         corrected = {key: value for key, value in raw.items() if key in keys}
         for key, value in raw.items():
@@ -66,7 +66,7 @@ class TableErrors:
                 corrected = self.rename_key({**corrected, key: value}, key, closest, path)
         return corrected
 
-    def rename_key(self, raw: dict[str, Any], written: str, key: str, path: KeyPath) -> dict[str, Any]:
+    def rename_key(self, raw: TomlTable, written: str, key: str, path: KeyPath) -> TomlTable:
         """Report a misspelt key and correct it, so that its value is validated too."""
         problem = f"unknown key {toml_value(written)}.{suggestion(written, [key])}"
         self.diagnostics.add((*path, written), problem, at_key=True)
@@ -100,7 +100,7 @@ class TableErrors:
             return []
         return [name for name in self.catalogue.faults if key in self.catalogue.fault(name).model_fields]
 
-    def report(self, error: Mapping[str, Any], fields: dict[str, FieldInfo], raw: dict[str, Any], path: KeyPath) -> str:
+    def report(self, error: Mapping[str, Any], fields: dict[str, FieldInfo], raw: TomlTable, path: KeyPath) -> str:
         """Report one of pydantic's errors. Return its key, or "" if it concerns the whole table."""
         if not error["loc"]:
             if not self.diagnostics.has_error_at(*path):  # Otherwise this is probably a follow-up error.

@@ -22,7 +22,7 @@ from chaosctl.experiment.suggestions import misspelling, nearest, unknown
 from chaosctl.experiment.table_errors import TableErrors, fields_by_key
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.experiment.type_hints import element, members, wrong_type
-from chaosctl.experiment.values import parse_duration, toml_value
+from chaosctl.experiment.values import TomlTable, parse_duration, toml_value
 
 T = TypeVar("T", bound=Table)
 
@@ -31,7 +31,7 @@ class _Dispatched(NamedTuple):
     """The model that a table's tag selects, and the table with its tag corrected."""
 
     model: type[Table]
-    raw: dict[str, Any]
+    raw: TomlTable
     is_known: bool
     """False if the tag matches no model. Then `model` is the base class, and unknown keys are not reported."""
 
@@ -44,7 +44,7 @@ class TableBuilder:
         self.diagnostics = diagnostics
         self.errors = TableErrors(catalogue, diagnostics, options)
 
-    def build(self, model: type[T], raw: dict[str, Any], path: KeyPath = ()) -> T:
+    def build(self, model: type[T], raw: TomlTable, path: KeyPath = ()) -> T:
         """Build a table and report its errors. Invalid fields get their default, or None if they have none."""
         chosen, raw, is_known = self._dispatch(model, raw, path)
         fields = fields_by_key(chosen)
@@ -58,7 +58,7 @@ class TableBuilder:
             invalid = {self.errors.report(error, fields, raw, path) for error in errors.errors(include_url=False)}
         return cast("T", _with_fallbacks(chosen, {key: value for key, value in values.items() if key not in invalid}))
 
-    def _dispatch(self, model: type[Table], raw: dict[str, Any], path: KeyPath) -> _Dispatched:
+    def _dispatch(self, model: type[Table], raw: TomlTable, path: KeyPath) -> _Dispatched:
         """Select the subclass of a tagged model. Other models stay as they are."""
         if model is FaultTable:
             return self._dispatch_on(raw, (*path, "kind"), "fault", self.catalogue.faults, self.catalogue.fault)
@@ -69,7 +69,7 @@ class TableBuilder:
         return _Dispatched(model, raw, is_known=True)
 
     def _dispatch_on(
-        self, raw: dict[str, Any], path: KeyPath, noun: str, names: tuple[str, ...], load: Callable[[str], type[Table]]
+        self, raw: TomlTable, path: KeyPath, noun: str, names: tuple[str, ...], load: Callable[[str], type[Table]]
     ) -> _Dispatched:
         """Select a model by the tag at `path`, or by the closest valid name if the tag is misspelt."""
         key = str(path[-1])
@@ -146,9 +146,9 @@ def _header_name(path: KeyPath) -> str:
     return ".".join(part for part in path if isinstance(part, str))
 
 
-def _with_fallbacks(model: type[Table], values: dict[str, Any]) -> Any:
+def _with_fallbacks(model: type[Table], values: TomlTable) -> Any:
     """Construct a table from its valid `values`, with fallbacks for all other fields."""
-    fields: dict[str, Any] = {}
+    fields: TomlTable = {}
     for name, field in model.model_fields.items():
         key = field.alias or name
         fields[name] = _validated(field, values[key]) if key in values else _fallback(field)

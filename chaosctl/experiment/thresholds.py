@@ -6,13 +6,13 @@ from typing import Any
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.toml_positions import KeyPath
-from chaosctl.experiment.values import parse_duration, toml_value
+from chaosctl.experiment.values import TomlTable, parse_duration, toml_value
 
 UNITS_PER_SECOND = {"s": 1, "ms": 1000}
 _PERCENT = re.compile(r"\s*([0-9]+(?:\.[0-9]+)?)\s*%\s*")
 
 
-def convert_thresholds(data: dict[str, Any], catalogue: Catalogue, diagnostics: Diagnostics) -> None:
+def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
     """Convert the bounds in the raw TOML in place. Report and remove those that do not fit their metric."""
     expect = data.get("expect")
     thresholds = expect.get("thresholds") if isinstance(expect, dict) else None

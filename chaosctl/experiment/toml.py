@@ -15,6 +15,7 @@ from chaosctl.errors import BadInput, Diagnostic, cannot_read
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.suggestions import nearest
 from chaosctl.experiment.toml_positions import Span
+from chaosctl.experiment.values import TomlTable
 
 MAX_FILE_BYTES = 1_000_000
 """A typical experiment has a few thousand."""
@@ -74,7 +75,7 @@ def decode(content: str | bytes, file: str) -> str:
     return text.removeprefix("\ufeff")
 
 
-def parse(text: str, diagnostics: Diagnostics) -> dict[str, Any]:
+def parse(text: str, diagnostics: Diagnostics) -> TomlTable:
     """Parse TOML. Raises BadInput if the text is empty, invalid or nested too deeply."""
     if not text.strip():
         diagnostics.add((), "is empty. To write a new file, run `chaosctl new NAME --pattern PATTERN`.")
@@ -153,7 +154,7 @@ def _duplicate_key_advice(text: str, line: int, lines: list[str]) -> str:
     return " This key is already set."
 
 
-def _depth(data: dict[str, Any]) -> int:
+def _depth(data: TomlTable) -> int:
     """Return how many levels of tables and lists there are, without recursion: a hostile file has thousands."""
     depth = 0
     level: list[Any] = [data]

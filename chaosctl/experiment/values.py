@@ -9,6 +9,9 @@ from typing import Annotated, Any, NamedTuple
 
 from pydantic import BeforeValidator, PlainSerializer, WithJsonSchema
 
+TomlTable = dict[str, Any]
+"""A table as the TOML parser returns it, before validation."""
+
 UNITS = {
     unit: Decimal(size)
     for unit, size in (("ns", "1e-9"), ("us", "1e-6"), ("ms", "1e-3"), ("s", 1), ("m", 60), ("h", 3600))

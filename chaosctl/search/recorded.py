@@ -7,7 +7,7 @@ from chaosctl.catalogue import catalogue
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.scope import is_own_file
-from chaosctl.experiment.service import USES
+from chaosctl.experiment.service import INTERFACES
 from chaosctl.history.folder import EXPERIMENT, StoredRun
 from chaosctl.systems.system import System
 
@@ -32,7 +32,7 @@ def recorded_experiment(run: StoredRun) -> Experiment:
 class _AnySystem(System):
     """A placeholder that supports every workload. The recorded file already has the real system's defaults."""
 
-    workloads: ClassVar[tuple[str, ...]] = tuple(USES)
+    workloads: ClassVar[tuple[str, ...]] = tuple(INTERFACES)
 
     @classmethod
     def has_leader(cls) -> bool:

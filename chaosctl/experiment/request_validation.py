@@ -1,0 +1,94 @@
+"""Semantic checks of the HTTP requests and placeholders of a service or an application.
+
+`fields` are the placeholders that a template may use besides those of the node: arguments of the operation such as
+"key", and addresses of other services such as "db:5432".
+"""
+
+import re
+from collections.abc import Sequence
+
+from chaosctl.experiment.model import METHODS, Request
+from chaosctl.experiment.options import reject_dates
+from chaosctl.experiment.placeholders import BASE64, PORT, WITH_PORT, WITHOUT_PORT, placeholders
+from chaosctl.experiment.scope import Scope
+from chaosctl.experiment.suggestions import nearest, suggestion, unknown
+from chaosctl.experiment.toml_positions import KeyPath
+
+FINAL_STATUSES = range(200, 600)
+
+NODE_FIELDS = (*WITH_PORT, *WITHOUT_PORT)
+
+
+def check_request(scope: Scope, request: Request, fields: Sequence[str], path: KeyPath) -> None:
+    """Check that a request has one method with a path, valid templates, and valid rules for its response."""
+    if len(request.methods()) != 1:
+        scope.diagnostics.add(path, f"needs exactly one of {', '.join(METHODS)}.", at_key=True)
+    public_fields = [field for field in fields if field != "token"]  # Paths end up in logs.
+    for method, target in request.methods().items():
+        if not target.startswith("/"):
+            scope.diagnostics.add((*path, method), 'must be a path, such as "/kv/{key}".')
+        check_placeholders(scope, target, public_fields, (*path, method))
+    for key, template in (("body", request.body), ("headers", request.headers), ("success", request.success)):
+        check_placeholders(scope, template, fields, (*path, key))
+        reject_dates(template, (*path, key), scope.diagnostics)
+    _check_response_rules(scope, request, path)
+
+
+def check_ready(scope: Scope, ready: str | None, path: KeyPath) -> None:
+    """Check that `ready` is an address of the node itself."""
+    if ready is not None and not re.match(r"https?://\{(listen|self):[0-9]+\}(/|$)", ready):
+        scope.diagnostics.add(path, 'must be an address such as "http://{listen:8080}/health".')
+
+
+def check_placeholders(scope: Scope, template: object, fields: Sequence[str], path: KeyPath) -> None:
+    """Check that each placeholder in a TOML value is well-formed, and names a field or a property of the node."""
+    if isinstance(template, dict):
+        for key, item in template.items():
+            check_placeholders(scope, item, fields, (*path, key))
+    elif isinstance(template, list):
+        for index, item in enumerate(template):
+            check_placeholders(scope, item, fields, (*path, index))
+    else:
+        for placeholder in placeholders(template):
+            if problem := _placeholder_error(placeholder, fields, path):
+                scope.diagnostics.add(path, problem)
+
+
+def _check_response_rules(scope: Scope, request: Request, path: KeyPath) -> None:
+    _, _, encoding = request.answer.partition("|")
+    if encoding not in ("", BASE64):
+        scope.diagnostics.add((*path, "answer"), unknown("encoding", encoding, (BASE64,)))
+    is_missing_valid = request.missing in FINAL_STATUSES or (request.missing == "absent" and request.answer)
+    if request.missing is not None and not is_missing_valid:
+        scope.diagnostics.add((*path, "missing"), 'must be a status such as 404, or "absent" together with `answer`.')
+    if len(request.same) == 1:
+        scope.diagnostics.add((*path, "same"), "needs at least two places to compare.")
+
+
+def _placeholder_error(placeholder: re.Match[str], fields: Sequence[str], path: KeyPath) -> str:
+    """Return the error in a placeholder of the form `{word:port|encoding}`, or "" if it is valid."""
+    word, port, encoding = placeholder.group("word", "port", "encoding")
+    if addresses := [field for field in fields if field.startswith(f"{word}:")]:
+        is_valid = placeholder["name"] in addresses and encoding in (None, PORT)
+        return "" if is_valid else f"write {{{addresses[0]}}}, or {{{addresses[0]}|{PORT}}} for the port."
+    if word not in (*fields, *NODE_FIELDS):
+        return _unknown_placeholder(placeholder, fields)
+    needs_port = word in WITH_PORT
+    if needs_port != bool(port):
+        return f"write {{{word}:8080}}." if needs_port else f"write {{{word}}}."
+    if word == "peer" and path[-2] != "start":  # The path of an argument ends with "start" and its index.
+        return f"{placeholder[0]} repeats an argument of `start`. Write {{peers:{port}}}."
+    if encoding not in (None, BASE64):
+        return unknown("encoding", encoding, (BASE64,))
+    return ""
+
+
+def _unknown_placeholder(placeholder: re.Match[str], fields: Sequence[str]) -> str:
+    """Return an error that suggests the closest name, or else says how to escape the braces."""
+    if placeholder["word"] == "token":
+        return "{token} needs `login`, and belongs in a header or body: paths end up in logs."
+    valid = (*fields, *NODE_FIELDS)
+    has_known_port = any(field.endswith(f":{placeholder['port']}") for field in fields)
+    name = placeholder["name"] if has_known_port else placeholder["word"]
+    escape_hint = "" if nearest(name, valid) else f" For the text itself, write {{{placeholder[0]}}}."
+    return f"unknown placeholder {{{name}}}.{suggestion(name, valid)}{escape_hint}"
