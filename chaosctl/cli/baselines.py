@@ -1,6 +1,7 @@
 """Saves, reads and compares baselines for `report --save-baseline`, `run --baseline` and `sweep --baseline`."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 import typer
 
@@ -15,6 +16,19 @@ from chaosctl.search.baseline import Baseline
 from chaosctl.search.pool import cores
 
 
+@dataclass(frozen=True)
+class SavedBaseline:
+    """A baseline, and its experiment as it is now. `name` labels the experiment in reports."""
+
+    name: str
+    experiment: Experiment
+    measurements: Baseline
+
+    def compare(self) -> BaselineComparison:
+        """Repeat the baseline's simulations and return the differences."""
+        return baseline.compared(self.measurements, self.experiment, self.name, cores())
+
+
 def save_baselines(names: Sequence[str]) -> None:
     """Simulate each experiment and save its baseline beside its file. All files are validated first."""
     files = [find(name) for name in names]
@@ -25,21 +39,16 @@ def save_baselines(names: Sequence[str]) -> None:
         typer.echo(str(baseline.path_of(file)))
 
 
-def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> list[tuple[Experiment, Baseline]]:
+def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> list[SavedBaseline]:
     """Return each experiment with its baseline. Raises BadInput with the errors of all of them."""
-    pairs: list[tuple[Experiment, Baseline]] = []
+    saved: list[SavedBaseline] = []
     diagnostics: list[Diagnostic] = []
     for name in names:
         try:
             experiment = load_plan(find(name), seed=0, overrides=overrides, simulate=True).experiment
-            pairs.append((experiment, baseline.read(baseline.path_of(find(name)))))
+            saved.append(SavedBaseline(name, experiment, baseline.read(baseline.path_of(find(name)))))
         except BadInput as error:
             diagnostics += error.diagnostics
     if diagnostics:
         raise BadInput(diagnostics)
-    return pairs
-
-
-def compare_with_baseline(experiment: Experiment, saved: Baseline, name: str) -> BaselineComparison:
-    """Repeat the baseline's simulations and return the differences. `name` labels the experiment in reports."""
-    return baseline.compared(saved, experiment, name, cores())
+    return saved

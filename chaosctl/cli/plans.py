@@ -1,8 +1,9 @@
-"""Turns the experiments named on the command line into plans, and runs a plan."""
+"""Turns the experiments named on the command line into plans, runs them, and records which ones ran."""
 
 import secrets
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -10,10 +11,11 @@ import typer
 
 from chaosctl.catalogue import catalogue, load_pattern, load_workload
 from chaosctl.cli.programs import resolve_programs
-from chaosctl.errors import BadInput, Diagnostic
+from chaosctl.errors import BadInput, ChaosctlError, Diagnostic
 from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
+from chaosctl.history.folder import CommandRuns, save_command
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import RunResult, Watcher, run_in_simulation, run_on_processes, run_slow_enough
 
@@ -80,6 +82,19 @@ def run_one(
     if slowdown is not None:
         return run_on_processes(plan, results, watcher, slowdown)
     return run_slow_enough(plan, results, watcher, notify=partial(typer.echo, err=True))
+
+
+@contextmanager
+def recorded_command(results: Path, name: str) -> Iterator[CommandRuns]:
+    """Record the runs of a command for `report --junit`. An error that ends the command is recorded under `name`."""
+    command = CommandRuns()
+    try:
+        yield command
+    except ChaosctlError as error:
+        command.errors[name] = str(error)
+        raise
+    finally:
+        save_command(results, command)
 
 
 def _watcher(*, verbose: bool) -> Watcher | None:

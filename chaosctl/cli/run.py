@@ -1,23 +1,25 @@
 """`chaosctl run`: run experiments, record and print their results, and exit with the worst verdict."""
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
-from functools import partial
+from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import exit_code_of, print_comparison
-from chaosctl.cli.plans import load_plans, run_one
+from chaosctl.cli.plans import load_plans, recorded_command, run_one
 from chaosctl.cli.report import print_run
 from chaosctl.errors import BadInput, ChaosctlError, ExitCode
 from chaosctl.experiment.library import find
 from chaosctl.history.findings import BaselineComparison
-from chaosctl.history.folder import BASELINE, CommandRuns, read_run, save_command, write_json
+from chaosctl.history.folder import BASELINE, read_run, write_json
 from chaosctl.runner.plan import Plan
+
+if TYPE_CHECKING:
+    from chaosctl.cli.baselines import SavedBaseline
 
 Simulate = Annotated[bool, typer.Option("--simulate", help="Run in simulation. The same seed gives the same result.")]
 Seed = Annotated[
@@ -49,11 +51,13 @@ def run(
 
     Example: chaosctl run raft-election/leader-crash
     """
+    output = _Output(as_json=as_json, quiet=quiet, show_all=show_all)
     with recorded_command(results, " ".join(experiments)) as command:
         plans = load_plans(experiments, seed=seed, overrides=overrides or [], simulate=simulate)
         if slowdown is not None:
             _check_slowdown(plans, simulate=simulate)
-        comparers = _baseline_comparers(experiments, overrides or []) if baseline else {}
+        # Read the baselines now, so that a missing one is reported before anything runs.
+        baselines = _read_baselines(experiments, overrides or []) if baseline else {}
 
         codes: list[ExitCode] = []
         for name, plan in zip(experiments, plans, strict=True):
@@ -65,50 +69,41 @@ def run(
                 codes.append(error.exit_code)
                 command.errors[name] = str(error)
                 continue
-            codes.append(result.exit_code)
             assert result.folder is not None, "a recorded run has a folder"
             command.add(result.folder)
+            codes.append(result.exit_code)
 
             comparison = None
             if baseline and not result.interrupted:
-                comparison = comparers[name]()
+                comparison = baselines[name].compare()
                 write_json(result.folder / BASELINE, comparison)
                 codes.append(exit_code_of(comparison))
-
-            print_run(result.folder, as_json=as_json, quiet=quiet, show_all=show_all)
-            if comparison is not None and as_json:  # The text report already includes it.
-                print_comparison(comparison, as_json=True)
-            if in_github():
-                _report_to_github(result.folder, name)
+            output.show(name, result.folder, comparison)
             if result.interrupted:
                 break
     raise typer.Exit(ExitCode.worst(codes))
 
 
-@contextmanager
-def recorded_command(results: Path, name: str) -> Iterator[CommandRuns]:
-    """Record the runs of a command for `report --junit`. An error that ends the command is recorded under `name`."""
-    command = CommandRuns()
-    try:
-        yield command
-    except ChaosctlError as error:
-        command.errors[name] = str(error)
-        raise
-    finally:
-        save_command(results, command)
+@dataclass(frozen=True)
+class _Output:
+    """The options that choose how a finished run is shown."""
+
+    as_json: bool
+    quiet: bool
+    show_all: bool
+
+    def show(self, name: str, folder: Path, comparison: BaselineComparison | None) -> None:
+        print_run(folder, as_json=self.as_json, quiet=self.quiet, show_all=self.show_all)
+        if comparison is not None and self.as_json:  # The text report already includes it.
+            print_comparison(comparison, as_json=True)
+        if in_github():
+            _report_to_github(folder, name)
 
 
-def _baseline_comparers(names: Sequence[str], overrides: Sequence[str]) -> dict[str, Callable[[], BaselineComparison]]:
-    """Return for each experiment a function that compares it with its baseline.
+def _read_baselines(names: Sequence[str], overrides: Sequence[str]) -> dict[str, "SavedBaseline"]:
+    from chaosctl.cli.baselines import read_baselines  # noqa: PLC0415 - slow to import.
 
-    The baselines are read now, so that a missing one raises BadInput before anything runs.
-    """
-    from chaosctl.cli.baselines import compare_with_baseline, read_baselines  # noqa: PLC0415 - slow to import.
-
-    return {
-        name: partial(compare_with_baseline, experiment, saved, name)
-        for name, (experiment, saved) in zip(names, read_baselines(names, overrides), strict=True)
-    }
+    return {saved.name: saved for saved in read_baselines(names, overrides)}
 
 
 def _check_slowdown(plans: list[Plan], *, simulate: bool) -> None:
@@ -125,6 +120,7 @@ def _report_to_github(folder: Path, name: str) -> None:
     """Show a run in a GitHub workflow: annotations in the experiment's file, and a summary."""
     from chaosctl.reports import github, markdown  # noqa: PLC0415 - slow to import.
 
-    run, file = read_run(folder), find(name)
+    run = read_run(folder)
+    file = find(name)
     annotations = github.annotations(run, file_for_github(file), file.read_text(encoding="utf-8"))
     report_to_github(annotations, markdown.render(run))

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
-from chaosctl.cli.baselines import compare_with_baseline, read_baselines
+from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline, Workers, seconds_of
 from chaosctl.cli.output import exit_code_of, print_comparison, print_json, terminal_width, write_page
@@ -73,7 +73,7 @@ def sweep(
     limit_s = None if seconds is None else seconds_of("--time", seconds)
     worker_count = workers or cores()
 
-    comparisons = [compare_with_baseline(*pair, name) for name, pair in zip(experiments, baselines, strict=False)]
+    comparisons = [saved.compare() for saved in baselines]
     deferred = _report_regressions(comparisons, as_json=as_json)
     codes = [exit_code_of(comparison) for comparison in comparisons]
 

@@ -12,9 +12,8 @@ import typer
 
 from chaosctl.catalogue import catalogue
 from chaosctl.cli.options import Results
-from chaosctl.cli.plans import plan_of, run_one
+from chaosctl.cli.plans import plan_of, recorded_command, run_one
 from chaosctl.cli.report import print_run
-from chaosctl.cli.run import recorded_command
 from chaosctl.errors import BadInput, ExitCode
 from chaosctl.experiment.load import load
 from chaosctl.experiment.maelstrom import Options, experiment_text, seconds
