@@ -23,7 +23,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from chaosctl.adapter.driver import FILE, Instructions, SystemDriver
+from chaosctl.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
 from chaosctl.adapter.query import QueryRequest
 from chaosctl.errors import ADAPTER_EXIT, REFUSED, SERVICE_EXIT
 from chaosctl.events import TERMINATED
@@ -46,7 +46,8 @@ POLL_S = 0.05
 TCP_LISTEN = "0A"
 """The state of a listening socket in /proc/net/tcp."""
 
-Body = dict[str, Any]
+JsonObject = dict[str, Any]
+Process = subprocess.Popen[bytes]
 
 _exit_lock = threading.Lock()
 
@@ -59,14 +60,17 @@ def command() -> tuple[str, ...]:
 def main() -> None:
     """Start the service, and serve the runner until either of them exits."""
     ctypes.CDLL(None).prctl(SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    instructions = msgspec.json.decode(Path("..", FILE).read_bytes(), type=Instructions)
+    instructions = msgspec.json.decode(Path("..", INSTRUCTIONS_FILE).read_bytes(), type=Instructions)
     enter(instructions.namespaces)  # Before anything starts a thread.
-    incarnation, has_disk = read_settings(os.environ).incarnation, Path("..", DISK).exists()
-    if has_disk and incarnation:
+    incarnation = read_settings(os.environ).incarnation
+    is_first_start = incarnation == 0
+    has_disk = Path("..", DISK).exists()
+    if has_disk and not is_first_start:
         _restore_power(instructions.start_timeout)
-    driver, stopping = SystemDriver(instructions, _abort), threading.Event()
-    programs = _start_service(driver, instructions, stopping, needs_setup=incarnation == 0)
-    if programs and has_disk and incarnation == 0:
+    driver = SystemDriver(instructions, _abort)
+    stopping = threading.Event()
+    programs = _start_service(driver, instructions, stopping, needs_setup=is_first_start)
+    if programs and has_disk and is_first_start:
         sync_disk(Path.cwd())  # A power cut must not undo the initial setup.
 
     init = msgspec.json.decode(sys.stdin.buffer.readline())
@@ -74,11 +78,17 @@ def main() -> None:
     output.answer(init, {"type": "init_ok"})
     if instructions.has_leader:
         threading.Thread(target=driver.watch_leader, args=(output.report,), daemon=True).start()
+    _serve(driver, programs, output, stopping, instructions.timeout)
 
+
+def _serve(
+    driver: SystemDriver, programs: list[Process], output: "_Output", stopping: threading.Event, timeout_s: float
+) -> NoReturn:
+    """Handle the operations of clients and the commands of the runner, until `exit` or the end of stdin."""
     threads = ThreadPoolExecutor(driver.system.max_clients)
     for message in map(msgspec.json.decode, sys.stdin.buffer):
         if message["src"] != RUNNER:
-            threads.submit(_perform, driver, message, output.answer, time.monotonic() + instructions.timeout)
+            threads.submit(_perform, driver, message, output.answer, time.monotonic() + timeout_s)
         elif message["body"]["type"] == "query":
             threads.submit(driver.answer_query, msgspec.convert(message["body"], QueryRequest))
         elif message["body"]["type"] == "terminate":
@@ -92,7 +102,7 @@ def main() -> None:
 
 def _start_service(
     driver: SystemDriver, instructions: Instructions, stopping: threading.Event, *, needs_setup: bool
-) -> list[subprocess.Popen[bytes]]:
+) -> list[Process]:
     """Start the node's programs, and return them when it is ready. A service that already runs has none."""
     commands = driver.commands()
     if not commands:
@@ -114,8 +124,9 @@ def _restore_power(timeout: float) -> None:
         _abort(f"cannot mount the disk after the power cut: {error}")
 
 
-def _start(command: list[str], system: System) -> subprocess.Popen[bytes]:
-    variables = {key: value for key, value in os.environ.items() if key != SETTINGS_VARIABLE} | dict(system.environment)
+def _start(command: list[str], system: System) -> Process:
+    variables = {key: value for key, value in os.environ.items() if key != SETTINGS_VARIABLE}
+    variables.update(system.environment)
     folder = variables["PWD"] = system.working_folder or str(Path.cwd())
     try:
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=variables, cwd=folder)
@@ -145,7 +156,7 @@ def _has_listener(ports: list[int]) -> bool:
     return False
 
 
-def _watch(service: subprocess.Popen[bytes], stopping: threading.Event) -> None:
+def _watch(service: Process, stopping: threading.Event) -> None:
     """Exit when the service does, so that the runner sees the node exit."""
     status = service.wait()
     if stopping.is_set():
@@ -155,7 +166,7 @@ def _watch(service: subprocess.Popen[bytes], stopping: threading.Event) -> None:
     _exit(f"the service ended {how}{advice}", max(status, 1), prefix=SERVICE_EXIT)
 
 
-def _terminate(programs: list[subprocess.Popen[bytes]], report: Callable[[str], None]) -> None:
+def _terminate(programs: list[Process], report: Callable[[str], None]) -> None:
     """Stop the programs as a container is stopped: they get SIGTERM, and children that outlive them are killed."""
     for program in programs:
         program.terminate()
@@ -175,7 +186,9 @@ def _wait_until_ready(steps: list[Callable[[], str]], timeout: float) -> None:
             time.sleep(POLL_S)
 
 
-def _perform(driver: SystemDriver, message: Body, answer: Callable[[Body, Body], None], deadline: float) -> None:
+def _perform(
+    driver: SystemDriver, message: JsonObject, answer: Callable[[JsonObject, JsonObject], None], deadline: float
+) -> None:
     """Do one operation and answer it. An error says whether the operation may have happened."""
     operation = message["body"]
     name = operation["type"]
@@ -204,7 +217,7 @@ class _Output:
         self._event_numbers = count(1)
         self._lock = threading.Lock()
 
-    def answer(self, request: Body, body: Body) -> None:
+    def answer(self, request: JsonObject, body: JsonObject) -> None:
         self._send(request["src"], body | {"in_reply_to": request["body"]["msg_id"]})
 
     def report(self, event: str, term: int | None = None) -> None:
@@ -213,7 +226,7 @@ class _Output:
         fields = {} if term is None else {"term": term}
         self._send(RUNNER, {"type": "event", "event": event, "role": "server", "id": event_id, "fields": fields})
 
-    def _send(self, dest: str, body: Body) -> None:
+    def _send(self, dest: str, body: JsonObject) -> None:
         line = msgspec.json.encode({"src": self._node, "dest": dest, "body": body}, enc_hook=_to_builtin) + b"\n"
         with self._lock:
             while line:
@@ -221,7 +234,7 @@ class _Output:
                 line = line[written:]
 
 
-def _to_builtin(value: Any) -> Any:
+def _to_builtin(value: object) -> object:
     """Return the built-in value for an instance of a subclass, such as the Int64 of MongoDB's driver."""
     for kind in (int, float, str):
         if isinstance(value, kind):

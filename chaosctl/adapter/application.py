@@ -1,11 +1,8 @@
 """Turns `[system.services]` into the instructions for the adapter of each node."""
 
 from pathlib import Path
-from typing import Any
 
-import msgspec
-
-from chaosctl.adapter.driver import FILE, Instructions
+from chaosctl.adapter.driver import Instructions
 from chaosctl.adapter.instructions import request_options
 from chaosctl.adapter.program import Command, Program
 from chaosctl.adapter.servers import SERVERS
@@ -29,7 +26,8 @@ def write_instructions(system: System, timeout: float, proxy: TcpProxy, data: di
     """Write the instructions for each node; `data` are the nodes' folders, `timeout` is that of a client."""
     for name, replicas in system.replicas().items():
         service = system.services[name]
-        ports, system_class = _all_ports(service, system), SERVERS[service.kind] if service.kind else Program
+        ports = _all_ports(service, system)
+        system_class = SERVERS[service.kind] if service.kind else Program
         addresses = {node: {port: proxy.places[node, port].outside for port in ports} for node in replicas}
         for number, node in enumerate(replicas):
             listening = {port: proxy.places[node, port].inside for port in ports}
@@ -42,14 +40,14 @@ def write_instructions(system: System, timeout: float, proxy: TcpProxy, data: di
                 start_timeout=service.start_timeout,
                 timeout=timeout,
             )
-            (data[node].parent / FILE).write_bytes(msgspec.json.format(msgspec.json.encode(instructions)))
+            instructions.write(data[node])
 
 
 def _all_ports(service: Component, system: System) -> tuple[int, ...]:
     return SERVERS[service.kind].ports if service.kind else ports_of(service, system)
 
 
-def _program_options(service: Component, replica: int, system: System, proxy: TcpProxy) -> dict[str, Any]:
+def _program_options(service: Component, replica: int, system: System, proxy: TcpProxy) -> dict[str, object]:
     """Return the fields of `ProgramOptions`. The nth replica of a program uses the nth replica of another one."""
     return service.model_dump(include={"start", "folder", "headers"}) | {
         "ready": service.ready or "",

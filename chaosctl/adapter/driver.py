@@ -21,7 +21,7 @@ from chaosctl.node.messages import ErrorCode
 from chaosctl.registry import load
 from chaosctl.systems.system import LEADER_EVENTS, OWN_FILE, Indeterminate, Node, Refused, System, load_system
 
-FILE = "service.json"
+INSTRUCTIONS_FILE = "service.json"
 """The instructions for a node's adapter, beside the node's data folder."""
 
 HTTP_SERVICE = "chaosctl.adapter.http_service:HttpService"
@@ -50,9 +50,13 @@ class Instructions(msgspec.Struct):
     system_class: str = HTTP_SERVICE
     """The `System` to load if there is no `kind`."""
 
+    def write(self, data_folder: Path) -> None:
+        """Write the file that the adapter of the node with this data folder reads when it starts."""
+        (data_folder.parent / INSTRUCTIONS_FILE).write_bytes(msgspec.json.format(msgspec.json.encode(self)))
+
 
 class SystemDriver:
-    """Does operations by calling the description's methods. `abort` gets a programming error in the user's file."""
+    """Calls a System from any thread. On a programming error in the user's file, it calls `abort` with a message."""
 
     def __init__(self, instructions: Instructions, abort: Callable[[str], NoReturn] = sys.exit) -> None:
         kind = instructions.kind
@@ -61,7 +65,8 @@ class SystemDriver:
         node = msgspec.structs.replace(instructions.node, password=expand(instructions.node.password))
         self._clients: list[Any] = []
         self._probe_clients: list[Any] = []  # Apart, so that probes do not change what operations see.
-        self._lock, self._abort = threading.Lock(), abort
+        self._lock = threading.Lock()
+        self._abort = abort
         self._user_file = inspect.getfile(system) if kind and kind.endswith(OWN_FILE) else None
         with self._calling(system.__init__, may_fail=False):
             self.system = system(node, options, instructions.timeout)
@@ -72,7 +77,7 @@ class SystemDriver:
             return [[find_program(program) or program, *map(str, words)] for program, *words in self.system.start()]
 
     def try_setup(self) -> str:
-        """Return why the node's part in forming the cluster failed; empty if it is done."""
+        """Call the system's `setup`, if it has one. Return the error, or "" on success."""
         try:
             if type(self.system).setup is not System.setup:
                 self._call(self._probe_clients, self.system.setup)

@@ -3,7 +3,7 @@
 The runner sends it along with the operation. Only the adapter sees the whole body, and can suggest a better JSON path.
 """
 
-from typing import Any, Literal
+from typing import Literal
 
 import msgspec
 
@@ -14,7 +14,7 @@ class Expectation(msgspec.Struct, frozen=True):
     """A value of a certain shape. If `written` is not empty, it must be one of these."""
 
     shape: Shape
-    written: list[Any] = []
+    written: list[object] = []
     after: str = ""
     """An earlier operation whose value must be there by now."""
 
@@ -25,7 +25,7 @@ class Expectation(msgspec.Struct, frozen=True):
     def __str__(self) -> str:
         return f"the written value {self.written[-1]}" if self.written else self.shape
 
-    def fits(self, value: Any) -> bool:
+    def fits(self, value: object) -> bool:
         """Return whether a value is as expected."""
         if self.written:
             return not isinstance(value, bool) and value in self.written

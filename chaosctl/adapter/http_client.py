@@ -16,19 +16,19 @@ from urllib.parse import urlsplit
 from urllib.request import Request
 
 import msgspec
-from urllib3 import HTTPHeaderDict
+from urllib3 import HTTPHeaderDict, HTTPResponse
 from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.exceptions import HTTPError
 from urllib3.util import wait_for_read
 
 from chaosctl.systems.system import Indeterminate, Refused
 
-MAX_BODY_BYTES = 1 << 24
+MAX_BODY_BYTES = 16 * 1024 * 1024
 
 MAX_FIRST_ANSWER_S = 0.05
 """A new connection that is silent for longer may be waiting until another one closes."""
 
-ERRORS = (OSError, HTTPError, HTTPException, ValueError)
+TRANSPORT_ERRORS = (OSError, HTTPError, HTTPException, ValueError)
 
 
 class Response(msgspec.Struct, frozen=True):
@@ -50,7 +50,9 @@ class HttpClient:
     """
 
     def __init__(self, timeout_s: float, ca_file: str | None = None, hostname: str | None = None) -> None:
-        self._timeout_s, self._ca_file, self._hostname = timeout_s, ca_file, hostname
+        self._timeout_s = timeout_s
+        self._ca_file = ca_file
+        self._hostname = hostname
         self._lock = threading.Lock()
         self._idle: dict[str, list[HTTPConnection]] = defaultdict(list)
         self._starved: Counter[str] = Counter()  # By origin: new connections that the server does not serve yet.
@@ -64,27 +66,17 @@ class HttpClient:
         reused = self._take_idle(origin)
         connection = reused or self._connect(origin)
         try:
-            connection.request(
-                method, url[len(origin) :] or "/", body, self._headers(url, headers), preload_content=False
-            )
+            target = url[len(origin) :] or "/"
+            connection.request(method, target, body, self._headers(url, headers), preload_content=False)
             is_starved = not reused and not wait_for_read(connection.sock, MAX_FIRST_ANSWER_S)
-            with self._making_room(origin) if is_starved else nullcontext():
+            with self._without_idle_connections(origin) if is_starved else nullcontext():
                 response = connection.getresponse()
-            with response:
-                content = response.read(MAX_BODY_BYTES)
-                if response.read(1):  # This read also raises if bytes are missing.
-                    raise ValueError(f"the answer has more than {MAX_BODY_BYTES} bytes")
-        except ERRORS as error:
+            content = _read_body(response)
+        except TRANSPORT_ERRORS as error:
             connection.close()
             raise Indeterminate(f"{method} {url}: {type(error).__name__} {error}".strip()) from error
-        with self._lock:
-            if "Set-Cookie" in response.headers:
-                self._cookies.extract_cookies(response, Request(url))  # type: ignore[arg-type]  # It needs only info().
-                self.cookie_values = tuple(cookie.value or "" for cookie in self._cookies)
-            if self._starved[origin]:
-                connection.close()
-            else:
-                self._idle[origin].append(connection)
+        self._store_cookies(url, response)
+        self._release(origin, connection)
         return Response(response.status, content, response.headers.get("Location"))
 
     def with_timeout(self, timeout_s: float) -> "HttpClient":
@@ -109,6 +101,20 @@ class HttpClient:
                 connection.close()
         return None
 
+    def _release(self, origin: str, connection: HTTPConnection) -> None:
+        """Keep a connection for the next request, unless another one waits for the server."""
+        with self._lock:
+            if self._starved[origin]:
+                connection.close()
+            else:
+                self._idle[origin].append(connection)
+
+    def _store_cookies(self, url: str, response: HTTPResponse) -> None:
+        if "Set-Cookie" in response.headers:
+            with self._lock:
+                self._cookies.extract_cookies(response, Request(url))  # type: ignore[arg-type]  # It needs only info().
+                self.cookie_values = tuple(cookie.value or "" for cookie in self._cookies)
+
     def _connect(self, origin: str) -> HTTPConnection:
         parts = urlsplit(origin)
         try:
@@ -121,7 +127,7 @@ class HttpClient:
             else:
                 connection = HTTPConnection(host, port or 80, timeout=timeout)
             connection.connect()
-        except ERRORS as error:
+        except TRANSPORT_ERRORS as error:
             hint = " (see `ca_file` and `tls_name`)" if isinstance(error, ssl.SSLCertVerificationError) else ""
             raise Refused(f"no connection to {parts.netloc}: {error.__cause__ or error}{hint}") from error
         return connection
@@ -140,7 +146,7 @@ class HttpClient:
         return headers
 
     @contextmanager
-    def _making_room(self, origin: str) -> Iterator[None]:
+    def _without_idle_connections(self, origin: str) -> Iterator[None]:
         """Keep no idle connection meanwhile: a single-threaded server serves one connection until it closes."""
         with self._lock:
             self._starved[origin] += 1
@@ -150,3 +156,12 @@ class HttpClient:
         finally:
             with self._lock:
                 self._starved[origin] -= 1
+
+
+def _read_body(response: HTTPResponse) -> bytes:
+    """Read and close a response. Raises one of TRANSPORT_ERRORS if its body is incomplete or too large."""
+    with response:
+        content = response.read(MAX_BODY_BYTES)
+        if response.read(1):  # This read also raises if bytes are missing.
+            raise ValueError(f"the answer has more than {MAX_BODY_BYTES} bytes")
+    return content

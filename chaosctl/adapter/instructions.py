@@ -2,11 +2,8 @@
 
 import secrets
 from pathlib import Path
-from typing import Any
 
-import msgspec
-
-from chaosctl.adapter.driver import FILE, Instructions
+from chaosctl.adapter.driver import Instructions
 from chaosctl.experiment.model import Request, Service
 from chaosctl.experiment.placeholders import placeholders
 from chaosctl.linux.packets import Packets
@@ -46,10 +43,10 @@ def write_instructions(service: Service, timeout: float, network: TcpProxy | Pac
             timeout=timeout,
             has_leader=load_system(service.kind).has_leader() if service.kind else service.leader is not None,
         )
-        (folder.parent / FILE).write_bytes(msgspec.json.format(msgspec.json.encode(instructions)))
+        instructions.write(folder)
 
 
-def _http_options(service: Service, node: Node, network: TcpProxy | Packets, key_prefix: int) -> dict[str, Any]:
+def _http_options(service: Service, node: Node, network: TcpProxy | Packets, key_prefix: int) -> dict[str, object]:
     """Return the fields of `HttpOptions`."""
     unchanged = {"start", "folder", "environment", "member", "headers", "ca_file", "tls_name"}
     return service.model_dump(include=unchanged, exclude_none=True) | {
@@ -62,7 +59,7 @@ def _http_options(service: Service, node: Node, network: TcpProxy | Packets, key
     }
 
 
-def request_options(request: Request) -> dict[str, Any]:
+def request_options(request: Request) -> dict[str, object]:
     """Return the fields of `http_exchange.Request`."""
     ((method, path),) = request.methods().items()
     return {"method": method.upper(), "path": path} | request.model_dump(exclude={method}, exclude_defaults=True)

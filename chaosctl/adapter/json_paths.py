@@ -11,14 +11,17 @@ from typing import Any
 
 from chaosctl.experiment.placeholders import BASE64
 
-ABSENT: Any = object()
+ABSENT = object()
 """The result of `find` for a path that does not exist. None would mean JSON's null."""
 
 MAX_CANDIDATES = 200
 """Paths that `suggest` considers."""
 
+_INTEGER = re.compile(r"0|-?[1-9][0-9]{0,17}")
+"""An integer that fits into 64 bits. With a leading zero, a text is an ID and not a number."""
 
-def parse(body: bytes) -> Any:
+
+def parse(body: bytes) -> object:
     """Return a body as JSON, or else as text. An empty one is None."""
     try:
         return json.loads(body) if body else None
@@ -26,7 +29,7 @@ def parse(body: bytes) -> Any:
         return body.decode(errors="replace").strip()
 
 
-def find(document: Any, path: str) -> Any:
+def find(document: Any, path: str) -> object:
     """Return the value at a path, or ABSENT. The empty path is the whole document."""
     dotted, _, encoding = path.partition("|")
     steps = dotted.split(".") if dotted else []
@@ -38,12 +41,12 @@ def find(document: Any, path: str) -> Any:
     if encoding and isinstance(document, str):
         with suppress(ValueError):  # A damaged value is for the checks to see.
             document = parse(b64decode(document, validate=True))
-    if isinstance(document, str) and re.fullmatch(r"0|-?[1-9][0-9]{0,17}", document):
+    if isinstance(document, str) and _INTEGER.fullmatch(document):
         return int(document)  # Many services store numbers as text.
     return document
 
 
-def suggest(document: Any, written: str, fits: Callable[[Any], bool]) -> str:
+def suggest(document: object, written: str, fits: Callable[[object], bool]) -> str:
     """Return a hint that names the path most like `written` whose value fits, or "" if none fits."""
     candidates = list(islice(_all_paths(document), MAX_CANDIDATES))
     candidates += [f"{path}|{BASE64}" for path in candidates]
@@ -54,7 +57,7 @@ def suggest(document: Any, written: str, fits: Callable[[Any], bool]) -> str:
     return f" Did you mean answer = {json.dumps(likely)}?" if likely else " Remove `answer`."
 
 
-def _all_paths(document: Any, path: str = "") -> Iterator[str]:
+def _all_paths(document: object, path: str = "") -> Iterator[str]:
     yield path
     if isinstance(document, dict | list):
         children = document.items() if isinstance(document, dict) else enumerate(document)
