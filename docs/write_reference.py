@@ -16,7 +16,7 @@ from pydantic import BaseModel
 from chaosctl.catalogue import catalogue, load_fault
 from chaosctl.cli.entries import entries
 from chaosctl.experiment import model
-from chaosctl.experiment.meanings import meanings
+from chaosctl.experiment.docstrings import key_docstrings
 from chaosctl.experiment.values import Duration, duration_text, toml_text
 from chaosctl.faults.link_faults import LinkFault
 from chaosctl.reports import document
@@ -97,13 +97,13 @@ def reference() -> str:
 
 
 def _own_keys(table: type[BaseModel], parent: type[BaseModel]) -> list[str]:
-    inherited = meanings(parent)
+    inherited = key_docstrings(parent)
     return [f"- `{key}`: {text}" for key, _, text in _keys(table) if inherited.get(key) != text]
 
 
 def _keys(table: type[BaseModel]) -> Iterator[tuple[str, str, str]]:
     """Yield key, default and meaning of each key of a table."""
-    texts, types = meanings(table), get_type_hints(table, include_extras=True)
+    texts, types = key_docstrings(table), get_type_hints(table, include_extras=True)
     for name, field in table.model_fields.items():
         key = field.alias or name
         if key in texts:

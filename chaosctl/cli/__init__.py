@@ -45,7 +45,7 @@ def _report_to_github(error: ChaosctlError) -> None:
         report_to_github(errors(error), f"## ✗ chaosctl: no result\n\n```text\n{error}\n```")
 
 
-class Output(io.FileIO):
+class _Stdout(io.FileIO):
     """Standard output that survives a closed pipe, so that `chaosctl run | head` still exits with the verdict."""
 
     def write(self, data: Any, /) -> int:
@@ -72,7 +72,7 @@ def _prepare_output() -> None:
     sys.stderr = sys.stderr or open(2, "w", closefd=False, encoding="utf-8")  # noqa: SIM115 - open to the end.
     encoding = sys.stdout.encoding if sys.stdout else "utf-8"
     if sys.stdout is None or sys.stdout is sys.__stdout__:
-        buffer = io.BufferedWriter(Output(1, "w", closefd=False))
+        buffer = io.BufferedWriter(_Stdout(1, "w", closefd=False))
         sys.stdout = io.TextIOWrapper(buffer, encoding, "backslashreplace", line_buffering=os.isatty(1))
 
 

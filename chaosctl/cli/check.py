@@ -81,16 +81,16 @@ def check(
             continue
         show_history(checked, as_json=as_json)
         codes += [EXIT_CODES[result.valid] for result in checked.checks.values()]
-        drawing = drawing or (_first_drawing(checked.recording, checked.checks) if svg else None)
+        drawing = drawing or (_counterexample_svg(checked.recording, checked.checks) if svg else None)
     for run_name in run_names:
         try:
             run, verdict = _check_run(run_name, results, write=write)
         except BadInput as error:
             diagnostics += _input_errors(run_name or str(results), error, as_json=as_json)
             continue
-        _show(run, as_json=as_json)
+        _print_run(run, as_json=as_json)
         codes.append(ExitCode(verdict.exit_code))
-        drawing = drawing or (_first_drawing(run.recording, verdict.checks) if svg else None)
+        drawing = drawing or (_counterexample_svg(run.recording, verdict.checks) if svg else None)
     if diagnostics:
         raise BadInput(list(dict.fromkeys(diagnostics)))
     if svg is not None:
@@ -117,7 +117,7 @@ def _check_run(name: str, results: Path, *, write: bool) -> tuple[StoredRun, Fin
     run = _reevaluate(find_runs([name] if name else [], results)[0])
     assert run.verdict is not None, "a checked run has a verdict"
     if write:
-        _write(run)
+        _save_findings(run)
     return run, run.verdict
 
 
@@ -136,13 +136,13 @@ def _reevaluate(folder: Path) -> StoredRun:
     return replace(run, verdict=verdict, metrics=metrics)
 
 
-def _write(run: StoredRun) -> None:
+def _save_findings(run: StoredRun) -> None:
     assert run.metrics is not None, "the run was just measured"
     write_json(run.folder / METRICS, run.metrics.as_json())
     write_json(run.folder / VERDICT, run.verdict)
 
 
-def _show(run: StoredRun, *, as_json: bool) -> None:
+def _print_run(run: StoredRun, *, as_json: bool) -> None:
     from chaosctl.reports import document, terminal  # noqa: PLC0415 - slow to import.
 
     if as_json:
@@ -151,7 +151,7 @@ def _show(run: StoredRun, *, as_json: bool) -> None:
         terminal.render(run, terminal.standard_console())
 
 
-def _first_drawing(recording: Recording, checks: dict[str, CheckResult]) -> str | None:
+def _counterexample_svg(recording: Recording, checks: dict[str, CheckResult]) -> str | None:
     """Return the first counterexample that can be drawn, as SVG."""
     return next((svg for result in checks.values() if (svg := drawing_of(recording, result)) is not None), None)
 

@@ -1,7 +1,6 @@
 """`chaosctl compare`: run several experiments, or variants of one, with the same seeds and tabulate the results."""
 
 import shutil
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
@@ -11,7 +10,7 @@ import typer
 from chaosctl.catalogue import catalogue
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results
-from chaosctl.cli.output import print_json, write_page
+from chaosctl.cli.output import print_json, stdout_symbols, write_page
 from chaosctl.cli.plans import load_plan
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.errors import BadInput, Diagnostic, ExitCode
@@ -23,7 +22,7 @@ from chaosctl.history.search_documents import CompareDocument
 from chaosctl.metrics import METRICS
 from chaosctl.reports import compare_text, github
 from chaosctl.reports.compare_text import render, render_markdown
-from chaosctl.reports.symbols import UNICODE, symbols_for
+from chaosctl.reports.symbols import UNICODE
 from chaosctl.search.compare import Column, Comparison, keep_examples, new_folder, on_processes, simulated
 from chaosctl.search.compare import compare as run_comparison
 from chaosctl.search.compare_document import as_document, exit_code, what_got_worse
@@ -174,7 +173,7 @@ def _save(document: CompareDocument, folder: Path, metrics: Sequence[str]) -> No
 
 def _print_table(document: CompareDocument, metrics: Sequence[str], *, details: bool) -> None:
     width = max(TABLE_WIDTH, shutil.get_terminal_size().columns)
-    typer.echo(render(document, symbols_for(sys.stdout.encoding or "ascii"), width, metrics, details=details))
+    typer.echo(render(document, stdout_symbols(), width, metrics, details=details))
 
 
 def _write_html(comparison: Comparison, document: CompareDocument, folder: Path, metrics: list[str]) -> None:

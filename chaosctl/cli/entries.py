@@ -20,7 +20,7 @@ from chaosctl.catalogue import (
     patterns_by_group,
 )
 from chaosctl.experiment import library
-from chaosctl.experiment.meanings import meanings, option_meanings
+from chaosctl.experiment.docstrings import key_docstrings, option_docstrings
 from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.type_hints import is_duration
 from chaosctl.experiment.values import duration_text, toml_text
@@ -52,7 +52,7 @@ def details(kind: str, name: str) -> Entry:
     if kind == "patterns":
         return {"when": _triggers(load_pattern(name))}
     if kind == "faults":
-        common = {key: meaning for key, meaning in meanings(FaultTable).items() if key != "kind"}
+        common = {key: meaning for key, meaning in key_docstrings(FaultTable).items() if key != "kind"}
         return {"common": common, "example": _example_command(name)}
     return {}
 
@@ -111,7 +111,7 @@ def _workload(name: str) -> Entry:
 def _fault(name: str) -> Entry:
     kind = load_fault(name)
     own = [field.alias or key for key, field in kind.model_fields.items() if key not in FaultTable.model_fields]
-    descriptions = meanings(kind)
+    descriptions = key_docstrings(kind)
     return {"text": inspect.getdoc(kind) or "", "keys": {key: descriptions.get(key, "") for key in own}}
 
 
@@ -145,7 +145,7 @@ def _read(name: str) -> dict[str, Any]:
 
 def _options(options: type[msgspec.Struct]) -> dict[str, dict[str, str]]:
     """Return the default, in TOML syntax, and the description of each option of a struct."""
-    descriptions = option_meanings(options)
+    descriptions = option_docstrings(options)
     return {
         field.name: {"default": _default(field), "meaning": descriptions[field.name]}
         for field in msgspec.structs.fields(options)

@@ -1,18 +1,16 @@
 """`chaosctl explore`: inject each single fault, or pair of faults, at every point and message of an experiment."""
 
-import sys
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from chaosctl.cli.options import ExperimentName, Overrides, Results, Workers, seconds_of
-from chaosctl.cli.output import print_json, terminal_width, write_page
+from chaosctl.cli.output import print_json, stdout_symbols, terminal_width, write_page
 from chaosctl.cli.plans import load_plans
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.history.folder import below, safe_name
 from chaosctl.reports import explore_text
-from chaosctl.reports.symbols import symbols_for
 from chaosctl.search.explore import Breadth, as_document, local_workers, write_files
 from chaosctl.search.explore import explore as explore_all
 from chaosctl.search.pool import cores
@@ -61,7 +59,7 @@ def explore(
         print_json(document)
     else:
         width = terminal_width()
-        typer.echo(explore_text.render(document, symbols_for(sys.stdout.encoding or "ascii"), width) + "\n")
+        typer.echo(explore_text.render(document, stdout_symbols(), width) + "\n")
     if as_html:
         from chaosctl.reports.html.searches import explore_page  # noqa: PLC0415 - slow to import.
 

@@ -154,7 +154,7 @@ def _assume_initial_values(history: _History, calls: list[Call]) -> None:
     recording.info = msgspec.structs.replace(recording.info, initial_by_key=history.preexisting)
     if isinstance(history.model, MultiRegister):
         history.model.is_initial_assumed = True
-    values = _listed(history.preexisting)
+    values = _format_values(history.preexisting)
     history.assumed.append(f"values that no client wrote existed at the start: {values} (change with --initial)")
 
 
@@ -170,7 +170,9 @@ def _failure_hints(history: _History) -> list[str]:
     """Suggest options for failures that may come from a wrong assumption and not from a bug."""
     notes = []
     if history.preexisting and isinstance(history.model, Register):
-        notes.append(f"No client wrote {_listed(history.preexisting)}. If it existed before the test, use --initial.")
+        notes.append(
+            f"No client wrote {_format_values(history.preexisting)}. If it existed before the test, use --initial."
+        )
     is_reentrant = isinstance(history.model, ReentrantMutex)
     if isinstance(history.model, Mutex) and not is_reentrant and _is_reacquired(calls_of(history.recording)):
         notes.append("An owner acquired the lock again. If the lock allows this, use --model reentrant-mutex.")
@@ -229,7 +231,7 @@ def _is_reacquired(calls: list[Call]) -> bool:
     return False
 
 
-def _listed(values: dict[str, Any]) -> str:
+def _format_values(values: dict[str, Any]) -> str:
     """Format the first few values as `key = value`."""
     shown = ", ".join(f"{key} = {value_text(value)}" for key, value in list(values.items())[:MAX_LISTED_KEYS])
     return shown + (f" and {len(values) - MAX_LISTED_KEYS} more" if len(values) > MAX_LISTED_KEYS else "")
@@ -264,7 +266,7 @@ def _with_initial(info: RunInfo, name: str, options: HistoryOptions, model: Mode
     return msgspec.structs.replace(info, initial=initial)
 
 
-def _is_valid_initial(name: str, model: Model | None, value: Any) -> bool:
+def _is_valid_initial(name: str, model: Model | None, value: object) -> bool:
     if name in ("broadcast", "drained-queue", "list-append"):
         return isinstance(value, list)
     if name in ("unique-ids", "echo", "kafka"):
@@ -290,10 +292,15 @@ def _without_nulls(recording: Recording) -> Recording:
         if _is_null_read(completed):
             changed[completed.index] = msgspec.structs.replace(completed, type="info")
         elif completed.f == "txn" and isinstance(completed.value, list):
-            known = [index for index, part in enumerate(completed.value) if part[0] not in READS or part[2] is not None]
+            known = [index for index, part in enumerate(completed.value) if not _is_null_micro_read(part)]
             for row in (invoked, completed):
                 changed[row.index] = msgspec.structs.replace(row, value=[row.value[index] for index in known])
     return replace(recording, operations=[changed.get(row.index, row) for row in recording.operations])
+
+
+def _is_null_micro_read(part: Sequence[object]) -> bool:
+    """Return whether a part of a transaction, [operation, key, value], read null."""
+    return part[0] in READS and part[2] is None
 
 
 def _require_known(what: str, name: str, known: Collection[str]) -> None:

@@ -67,6 +67,23 @@ LOG_VALUES: dict[str, tuple[Any, Any]] = {
 """The argument and result types of operations on a Kafka-style log."""
 
 
+def _always(_calls: list[Call]) -> bool:
+    return True
+
+
+@dataclass(frozen=True)
+class HistoryKind:
+    """A data type that a history may exercise, and the checks that apply to it."""
+
+    operations: frozenset[str]
+    fits: Callable[[list[Call]], bool]
+    """Whether the values of the calls have the right shape."""
+    checks: tuple[str, ...]
+    default_checks: tuple[str, ...]
+    is_likely: Callable[[list[Call]], bool] = _always
+    """Whether to assume this kind if it fits and the user names no model."""
+
+
 def choose_model(path: Path, calls: list[Call], requested: str, checks: Sequence[str]) -> str:
     """Return the `requested` model, or if that is empty the first one that fits the calls and supports `checks`.
 
@@ -110,23 +127,6 @@ def _why_none_fits(names: set[str]) -> str:
     )
 
 
-def _always(_calls: list[Call]) -> bool:
-    return True
-
-
-@dataclass(frozen=True)
-class HistoryKind:
-    """A data type that a history may exercise, and the checks that apply to it."""
-
-    operations: frozenset[str]
-    fits: Callable[[list[Call]], bool]
-    """Whether the values of the calls have the right shape."""
-    checks: tuple[str, ...]
-    default_checks: tuple[str, ...]
-    is_likely: Callable[[list[Call]], bool] = _always
-    """Whether to assume this kind if it fits and the user names no model."""
-
-
 def _object_kind(name: str, model: type[Model]) -> HistoryKind:
     """Return the kind of history for a sequential specification."""
     checks = ["linearizable", "sequential"]
@@ -142,12 +142,12 @@ def _object_kind(name: str, model: type[Model]) -> HistoryKind:
 
 def _has_micro_operations(calls: list[Call], names: Collection[str]) -> bool:
     """Return whether all transactions are lists of [name, key, value] with these names."""
-    values = [value for call in calls for value in (call.invoked.value, call.result or [])]
-    return all(
-        isinstance(value, list)
-        and all(isinstance(part, list) and len(part) == PART_LENGTH and part[0] in names for part in value)
-        for value in values
-    )
+
+    def is_micro_operation(part: object) -> bool:
+        return isinstance(part, list) and len(part) == PART_LENGTH and part[0] in names
+
+    transactions = [value for call in calls for value in (call.invoked.value, call.result or [])]
+    return all(isinstance(parts, list) and all(map(is_micro_operation, parts)) for parts in transactions)
 
 
 def _is_bank(calls: list[Call]) -> bool:
@@ -173,19 +173,19 @@ def _is_kafka(calls: list[Call]) -> bool:
     return True
 
 
-def _has_single_writes(calls: list[Call]) -> bool:
-    """Return whether transactions write one key each, which no other one writes, or read several."""
+def _is_long_fork(calls: list[Call]) -> bool:
+    """Return whether each transaction writes one new key or only reads, and at least one reads several keys."""
     values = [call.invoked.value for call in calls]
     written = [parts[0][1] for parts in values if len(parts) == 1 and parts[0][0] not in READS]
     reads = [parts for parts in values if parts and all(part[0] in READS for part in parts)]
-    is_once = len(set(map(value_text, written))) == len(written)
-    return is_once and len(written) + len(reads) == len(values) and any(len(parts) > 1 for parts in reads)
+    are_keys_unique = len(set(map(value_text, written))) == len(written)
+    return are_keys_unique and len(written) + len(reads) == len(values) and any(len(parts) > 1 for parts in reads)
 
 
 KINDS = {
     "long-fork": HistoryKind(
         frozenset({"txn"}),
-        lambda calls: accepts(MultiRegister(), calls) and _has_single_writes(calls),
+        lambda calls: accepts(MultiRegister(), calls) and _is_long_fork(calls),
         (*LEVELS, "long-fork"),
         ("strict-serializable",),
     ),

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from enum import StrEnum
 from itertools import chain
 from textwrap import shorten, wrap
-from typing import Annotated, Any, NamedTuple
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
@@ -20,7 +20,10 @@ from chaosctl.metrics import METRICS
 from chaosctl.systems import SYSTEMS
 from chaosctl.workloads import WORKLOADS
 
-TITLES = {"broken": "broken variants", "when": "what a fault can wait for", "common": "keys of every fault"}
+if TYPE_CHECKING:
+    from chaosctl.cli.entries import Entry
+
+SECTION_TITLES = {"broken": "broken variants", "when": "what a fault can wait for", "common": "keys of every fault"}
 
 FIRST_EXPERIMENT = "raft-election/leader-crash"
 MAX_COLUMNS = 120
@@ -88,7 +91,7 @@ def list_(
         typer.echo("\n".join(_summary_lines(rows[kind.value])))
 
 
-def _find_row(kind: Kind, name: str, rows: list[dict[str, Any]]) -> dict[str, Any]:
+def _find_row(kind: Kind, name: str, rows: list["Entry"]) -> "Entry":
     """Return the row with this name, or raise BadInput that suggests the closest one."""
     word = kind.value.removesuffix("s")
     for row in rows:
@@ -101,22 +104,22 @@ def _overview() -> list[str]:
     """Return the lines of the overview: a count and some examples per kind."""
     groups = patterns_by_group()
     lines = [
-        _count(Kind.EXPERIMENTS, library.names(), f"Start with {FIRST_EXPERIMENT}."),
-        _count(Kind.PATTERNS, list(chain(*groups.values())), "Built-in systems under test:"),
+        _overview_row(Kind.EXPERIMENTS, library.names(), f"Start with {FIRST_EXPERIMENT}."),
+        _overview_row(Kind.PATTERNS, list(chain(*groups.values())), "Built-in systems under test:"),
     ]
     for group, names in groups.items():
         text, margin = ", ".join(names), " " * 16
         lines += wrap(text, 80, initial_indent=f"  {group:<14}", subsequent_indent=margin, break_on_hyphens=False)
-    lines += [_count(kind, line.names, line.text()) for kind, line in OVERVIEW.items()]
+    lines += [_overview_row(kind, line.names, line.text()) for kind, line in OVERVIEW.items()]
     lines += ["", "To see all names of one kind:  chaosctl list faults"]
     return [*lines, "To see all about one name:     chaosctl list faults partition"]
 
 
-def _count(kind: Kind, known: Collection[str], text: str) -> str:
+def _overview_row(kind: Kind, known: Collection[str], text: str) -> str:
     return f"{kind.value:<12} {len(known):<3}  {text}"
 
 
-def _summary_lines(rows: list[dict[str, Any]]) -> list[str]:
+def _summary_lines(rows: list["Entry"]) -> list[str]:
     """Return one line per name. Lines are truncated only on a terminal, so that grep sees the full text."""
     width = _width()
     longest = min(max(len(row["name"]) for row in rows), width // 2)
@@ -124,17 +127,21 @@ def _summary_lines(rows: list[dict[str, Any]]) -> list[str]:
     for row in rows:
         name = f"{'*' if row.get('start') else ' '} {row['name']:<{longest}}  "
         text = " ".join(row["text"].partition("\n\n")[0].split())
-        lines.append(name + (shorten(text, width - len(name), placeholder=" ...") if sys.stdout.isatty() else text))
-    return [*lines, "", "* Start with this one."] if any(row.get("start") for row in rows) else lines
+        if sys.stdout.isatty():
+            text = shorten(text, width - len(name), placeholder=" ...")
+        lines.append(name + text)
+    if any(row.get("start") for row in rows):
+        lines += ["", "* Start with this one."]
+    return lines
 
 
-def _page(row: dict[str, Any]) -> str:
+def _page(row: "Entry") -> str:
     """Render the full entry of one name."""
     width = _width() - 2
     lines = _prose(row["text"], width)
     for key, value in row.items():
         if isinstance(value, dict) and value:
-            lines += ["", f"{TITLES.get(key, key)}:", *_table(value, width)]
+            lines += ["", f"{SECTION_TITLES.get(key, key)}:", *_table(value, width)]
         elif key not in {"name", "text", "group", "start"} and value:
             text = f"{key}: {', '.join(value) if isinstance(value, list) else value}"
             lines += ["", *_wrapped(text, width, " " * (len(key) + 2))]
@@ -167,7 +174,7 @@ def _prose(text: str, width: int) -> list[str]:
     return lines[1:]
 
 
-def _table(rows: dict[str, Any], width: int) -> list[str]:
+def _table(rows: dict[str, str | list[str] | dict[str, str]], width: int) -> list[str]:
     """Render aligned rows. A value is a description, a list of names, or an option with default and meaning."""
     longest = max(map(len, rows))
     defaults = max((len(row["default"]) for row in rows.values() if isinstance(row, dict)), default=0)

@@ -8,12 +8,13 @@ import shutil
 import sys
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import msgspec
 import typer
 
 from chaosctl.errors import ExitCode
+from chaosctl.reports.symbols import Symbols, symbols_for
 
 if TYPE_CHECKING:
     from chaosctl.history.findings import BaselineComparison
@@ -24,7 +25,7 @@ SCHEMA_VERSION = 1
 """Incremented when a key is removed or changes its meaning, but not when one is added."""
 
 
-def print_json(document: Mapping[str, Any]) -> None:
+def print_json(document: Mapping[str, object]) -> None:
     """Print a document as one line of JSON, with the schema version."""
     typer.echo(msgspec.json.encode({"schema": SCHEMA_VERSION} | dict(document)).decode())
 
@@ -32,16 +33,20 @@ def print_json(document: Mapping[str, Any]) -> None:
 def print_comparison(comparison: "BaselineComparison", *, as_json: bool = False, quiet: bool = False) -> None:
     """Print on stdout what changed since the baseline."""
     from chaosctl.reports.baseline_text import render  # noqa: PLC0415 - slow to import.
-    from chaosctl.reports.symbols import symbols_for  # noqa: PLC0415 - slow to import.
 
     if as_json:
         print_json({"baseline": msgspec.to_builtins(comparison)})
     else:
-        typer.echo(render(comparison, symbols_for(sys.stdout.encoding or "ascii"), quiet=quiet))
+        typer.echo(render(comparison, stdout_symbols(), quiet=quiet))
 
 
 def exit_code_of(comparison: "BaselineComparison") -> ExitCode:
     return ExitCode.REGRESSED if comparison.worse else ExitCode.PASSED
+
+
+def stdout_symbols() -> Symbols:
+    """Return the Unicode symbols if stdout can encode them, and otherwise the ASCII ones."""
+    return symbols_for(sys.stdout.encoding or "ascii")
 
 
 def terminal_width() -> int:

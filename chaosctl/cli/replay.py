@@ -1,16 +1,14 @@
 """`chaosctl replay`: repeat a recorded simulation and verify that it produces the same bytes."""
 
-import sys
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from chaosctl.cli.options import Recorded
-from chaosctl.cli.output import print_json, terminal_width
+from chaosctl.cli.output import print_json, stdout_symbols, terminal_width
 from chaosctl.errors import ExitCode
 from chaosctl.history.folder import find_runs
-from chaosctl.reports.symbols import symbols_for
 from chaosctl.search.replay import Replay
 from chaosctl.search.replay import replay as replay_run
 from chaosctl.text import printable
@@ -39,7 +37,7 @@ def replay(
 
 
 def _render(folder: Path, outcome: Replay) -> str:
-    signs, divergence = symbols_for(sys.stdout.encoding or "ascii").verdicts, outcome.divergence
+    signs, divergence = stdout_symbols().verdicts, outcome.divergence
     if divergence is None:
         return f"{signs['pass']} PASS  {printable(str(folder))}: the same result, byte for byte"
     location = f"{divergence.file}, line {divergence.line}"

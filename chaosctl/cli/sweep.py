@@ -1,6 +1,5 @@
 """`chaosctl sweep`: run an experiment with many seeds, and summarize its failures and metrics."""
 
-import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Annotated, Any
@@ -10,7 +9,7 @@ import typer
 from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline, Workers, seconds_of
-from chaosctl.cli.output import exit_code_of, print_comparison, print_json, terminal_width, write_page
+from chaosctl.cli.output import exit_code_of, print_comparison, print_json, stdout_symbols, terminal_width, write_page
 from chaosctl.cli.plans import load_plans
 from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.errors import ExitCode
@@ -20,7 +19,6 @@ from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.folder import below, safe_name
 from chaosctl.reports import github, markdown, sweep_text
 from chaosctl.reports.sweep_text import progress_line
-from chaosctl.reports.symbols import symbols_for
 from chaosctl.search.dask_pool import DaskPool
 from chaosctl.search.determinism import check_determinism as run_twice
 from chaosctl.search.pool import Pool, cores
@@ -153,7 +151,7 @@ def _print(document: Mapping[str, Any], render: Callable[..., str], *, as_json: 
         print_json(document)
     else:
         width = terminal_width()
-        typer.echo(render(document, symbols_for(sys.stdout.encoding or "ascii"), width) + "\n")
+        typer.echo(render(document, stdout_symbols(), width) + "\n")
 
 
 def _progress_text(state: Sweep) -> str:

@@ -90,7 +90,7 @@ def try_node(
     Example: chaosctl test -w broadcast --bin ./node.py --node-count 5 --time-limit 20 --nemesis partition,kill
     """
     names = _node_names(node_count, nodes)
-    workload_options: dict[str, Any] = {
+    workload_options: dict[str, object] = {
         "topology": topology,
         "keys": key_count,
         "longest": max_txn_length,
@@ -155,7 +155,9 @@ def _node_names(count: int | None, names: str | None) -> list[str]:
         raise BadInput("choose --node-count or --nodes, not both.")
     if names is not None:
         return [name.strip() for name in names.split(",")]
-    return [f"n{i}" for i in range(count)] if count is not None else [f"n{i}" for i in range(1, 6)]
+    if count is not None:
+        return [f"n{number}" for number in range(count)]  # Maelstrom counts from 0 here, but from 1 by default.
+    return ["n1", "n2", "n3", "n4", "n5"]
 
 
 def _split_commas(text: str) -> list[str]:

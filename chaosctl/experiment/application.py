@@ -5,13 +5,20 @@ link at a time while the others work. Then single messages get lost or come late
 client believes to have failed. Crashes come last, because a restart also repairs a stuck program.
 """
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator
 
-from chaosctl.experiment.default_plan import FAILOVER_S, MAX_DELAY_S, RESET_S, RESTART_S, DefaultPlan, Step, fit_steps
+from chaosctl.experiment.default_plan import (
+    FAILOVER_S,
+    RESET_S,
+    RESTART_S,
+    DefaultPlan,
+    Step,
+    delay_beyond,
+    fit_steps,
+)
 from chaosctl.experiment.model import Component, Query, System
 from chaosctl.experiment.placeholders import WITH_PORT, placeholders
-from chaosctl.experiment.values import duration_text
+from chaosctl.experiment.values import TomlTable, duration_text
 
 WORKLOAD = "application"
 
@@ -20,7 +27,13 @@ DEFAULT_RATE = 10
 
 SERVER_PORTS = {"postgresql": 5432, "mariadb": 3306, "redis": 6379, "rabbitmq": 5672}
 
-FLAKY_SHARE, FLAKY_S = 0.15, 5.0
+SERVERS_BY_QUERY = {"sql": ("postgresql", "mariadb"), "redis": ("redis",), "queue": ("rabbitmq",)}
+"""The kinds of servers that answer each kind of query. Other queries go to programs, whose `kind` is None."""
+
+FLAKY_S = 5.0
+"""How long a link stays flaky."""
+
+FLAKY_SHARE = 0.15
 """A flaky link resets at this share of its messages. On a broken one, no transaction gets as far as its COMMIT."""
 
 
@@ -35,7 +48,7 @@ def ports_of(service: Component, system: System) -> tuple[int, ...]:
 def services_for(query: Query, system: System) -> list[str]:
     """Return the services that can answer a query."""
     (source,) = query.sources()
-    kinds = {"sql": ("postgresql", "mariadb"), "redis": ("redis",), "queue": ("rabbitmq",)}.get(source, (None,))
+    kinds = SERVERS_BY_QUERY.get(source, (None,))
     return [
         name
         for name, service in system.services.items()
@@ -43,30 +56,41 @@ def services_for(query: Query, system: System) -> list[str]:
     ]
 
 
-def application_plan(system: Mapping[str, Any], timeout_s: float, duration_s: float | None) -> DefaultPlan:
+def application_plan(system: TomlTable, timeout_s: float, duration_s: float | None) -> DefaultPlan:
     """Return the default faults for a `[system]` table as the file has it, which may not be valid yet."""
-    return fit_steps(list(_steps(system, min(timeout_s + 0.5, MAX_DELAY_S))), {}, duration_s)
+    return fit_steps(list(_steps(system, delay_beyond(timeout_s))), {}, duration_s)
 
 
-def _steps(system: Mapping[str, Any], late_s: float) -> Iterator[Step]:
+def _steps(system: TomlTable, late_s: float) -> Iterator[Step]:
     tables = system["services"].items()
     services = {name: table for name, table in tables if isinstance(table, dict) and not table.get("once")}
     programs = [name for name, table in services.items() if "kind" not in table]
-    uses = {
-        name: {match["word"] for match in placeholders([services[name], system.get("environment")])} - {name}
-        for name in programs
-    }
+    servers = [name for name in services if name not in programs]
     for callee in services:
-        callers = [name for name in programs if callee in uses[name]]
-        for caller in callers:
-            yield Step(f"reset-{caller}-to-{callee}", 3, 2 * RESET_S, {"kind": "reset", "from": caller, "to": callee})
+        callers = [name for name in programs if name != callee and _knows_address(system, name, callee)]
         if callers:
-            answers = {"from": callee, "to": callers}
-            flaky = {"kind": "reset", "probability": FLAKY_SHARE}
-            yield Step(f"flaky-to-{callee}", 1, FLAKY_S, flaky | {"from": callers, "to": callee})
-            yield Step(f"flaky-from-{callee}", 1, FLAKY_S, flaky | answers)
-            yield Step(f"delay-from-{callee}", 4, late_s, {"kind": "delay", "amount": duration_text(late_s), **answers})
-            yield Step(f"isolate-{callee}", 5, FAILOVER_S, {"kind": "partition", "groups": [[callee], ["rest"]]})
-    for name in sorted(services, key=lambda name: name in programs):
-        yield Step(f"crash-{name}", 2, RESTART_S, {"kind": "crash", "target": name})
-    yield Step("crash-all", 0, RESTART_S, {"kind": "crash", "target": "all"})
+            yield from _link_faults(callers, callee, late_s)
+    for name in (*servers, *programs):
+        yield Step(f"crash-{name}", {"kind": "crash", "target": name}, RESTART_S, priority=2)
+    yield Step("crash-all", {"kind": "crash", "target": "all"}, RESTART_S, priority=0)
+
+
+def _knows_address(system: TomlTable, caller: str, callee: str) -> bool:
+    """Return whether the caller's table or the shared environment has a placeholder such as `{callee:5432}`."""
+    templates = [system["services"][caller], system.get("environment")]
+    return any(match["word"] == callee for match in placeholders(templates))
+
+
+def _link_faults(callers: list[str], callee: str, late_s: float) -> Iterator[Step]:
+    """Yield the faults on the links between a service and the programs that use it."""
+    for caller in callers:
+        reset = {"kind": "reset", "from": caller, "to": callee}
+        yield Step(f"reset-{caller}-to-{callee}", reset, 2 * RESET_S, priority=3)
+    requests = {"from": callers, "to": callee}
+    answers = {"from": callee, "to": callers}
+    flaky = {"kind": "reset", "probability": FLAKY_SHARE}
+    delay = {"kind": "delay", "amount": duration_text(late_s)}
+    yield Step(f"flaky-to-{callee}", flaky | requests, FLAKY_S, priority=1)
+    yield Step(f"flaky-from-{callee}", flaky | answers, FLAKY_S, priority=1)
+    yield Step(f"delay-from-{callee}", delay | answers, late_s, priority=4)
+    yield Step(f"isolate-{callee}", {"kind": "partition", "groups": [[callee], ["rest"]]}, FAILOVER_S, priority=5)

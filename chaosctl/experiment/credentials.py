@@ -10,6 +10,9 @@ from chaosctl import masking
 from chaosctl.experiment.placeholders import placeholders
 from chaosctl.experiment.values import TomlTable
 
+SECRET_TABLES = {"system": ("service", "services", "environment"), "expect": ("effects", "pending")}
+"""The tables that may hold secrets, by their parent. Command faults may hold them too."""
+
 _NAME = (
     r"(?P<name>password|passwd|(?<![a-z])pass|requirepass|passphrase|secret|token|credentials?|authorization|cookie"
     r"|(?<![a-z])auth|(?:api|access|secret|private|master)[-_]?key)"
@@ -42,12 +45,13 @@ def hide_secrets(data: TomlTable) -> None:
 
 def tables_with_secrets(data: TomlTable) -> list[TomlTable]:
     """Return the tables of a parsed file in which `${NAME}` has a meaning."""
-    places = {"system": ("service", "services", "environment"), "expect": ("effects", "pending")}
-    tables = [data[name].get(key) for name, keys in places.items() if isinstance(data.get(name), dict) for key in keys]
-    faults = data.get("faults")
-    fault_tables = [fault for fault in faults if isinstance(fault, dict)] if isinstance(faults, list) else []
-    commands = [fault for fault in fault_tables if fault.get("kind") == "command"]
-    return [*commands, *(table for table in tables if isinstance(table, dict))]
+    tables = []
+    if isinstance(faults := data.get("faults"), list):
+        tables += [fault for fault in faults if isinstance(fault, dict) and fault.get("kind") == "command"]
+    for name, keys in SECRET_TABLES.items():
+        if isinstance(parent := data.get(name), dict):
+            tables += [parent[key] for key in keys if isinstance(parent.get(key), dict)]
+    return tables
 
 
 def _with_references(value: Any, key: str = "") -> Any:
@@ -61,7 +65,8 @@ def _with_references(value: Any, key: str = "") -> Any:
             for word, item in zip(preceding, value, strict=False)
         ]
     if isinstance(value, str):
-        for pattern in [WHOLE_VALUE] if SECRET_KEY.search(key) else IN_TEXT:
+        patterns = [WHOLE_VALUE] if SECRET_KEY.search(key) else IN_TEXT
+        for pattern in patterns:
             value = pattern.sub(lambda match: _replace_secret(match, key), value)
     return value
 
@@ -72,6 +77,6 @@ def _replace_secret(match: re.Match[str], key: str) -> str:
     if "${" in secret or "{{" in secret or "\0" in secret or any(placeholders(secret)):
         return match[0]
     reference = masking.store(match.groupdict().get("name") or key or "password", secret)
-    return (
-        match.string[match.start() : match.start("value")] + reference + match.string[match.end("value") : match.end()]
-    )
+    before = match.string[match.start() : match.start("value")]
+    after = match.string[match.end("value") : match.end()]
+    return before + reference + after

@@ -14,8 +14,11 @@ from chaosctl.experiment.values import TomlTable, duration_text
 DEFAULT_RATE = 30
 """Operations per second."""
 
-START_S, CALM_S = 1.5, 0.4
-"""Time without a fault before the first one, and after the recovery from each."""
+START_S = 1.5
+"""Time before the first fault."""
+
+CALM_S = 0.4
+"""Time between the recovery from one fault and the start of the next."""
 
 FAILOVER_S = 2.5
 """Most systems replace a silent node within this time. A shorter fault would not show what they do without it."""
@@ -42,23 +45,29 @@ class Step(NamedTuple):
     """A fault before it has a start time. `keys` are the other keys of its table."""
 
     name: str
+    keys: TomlTable
+    length_s: float
     priority: int
     """If not all faults fit into `duration`, those with the lowest numbers are kept."""
-    length_s: float
-    keys: TomlTable
 
 
 def default_plan(
     nodes: Sequence[str], timeout_s: float, promises: Collection[str], duration_s: float | None = None
 ) -> DefaultPlan:
     """Return the plan for these nodes. A long `duration_s` stretches it, and a short one leaves faults out."""
-    late_s = min(timeout_s + 0.5, MAX_DELAY_S)  # Long enough for clients to time out.
+    late_s = delay_beyond(timeout_s)
     steps: list[Step] = []
     if len(nodes) > 1:
         steps += _network_faults(list(nodes), late_s)
-    steps.append(Step(f"pause-{nodes[0]}", 4, max(FAILOVER_S, late_s), {"kind": "pause", "target": nodes[0]}))
+    pause = {"kind": "pause", "target": nodes[0]}
+    steps.append(Step(f"pause-{nodes[0]}", pause, max(FAILOVER_S, late_s), priority=4))
     steps += _crashes(nodes, promises)
     return fit_steps(steps, _inapplicable_faults(nodes, promises), duration_s)
+
+
+def delay_beyond(timeout_s: float) -> float:
+    """Return a delay in seconds after which clients have timed out, but at most MAX_DELAY_S."""
+    return min(timeout_s + 0.5, MAX_DELAY_S)
 
 
 def fit_steps(steps: list[Step], left_out: dict[str, str], duration_s: float | None) -> DefaultPlan:
@@ -99,34 +108,41 @@ def _schedule(steps: Sequence[Step], stretch: float) -> list[TomlTable]:
 
 
 def _network_faults(nodes: list[str], late_s: float) -> Iterator[Step]:
-    # One direction at a time: a request arrives and takes effect, but its answer is lost or late.
     first, *others = nodes
-    for name, priority, senders, receivers in ((first, 2, [first], others), ("others", 6, others, nodes)):
-        ends = {"from": senders, "to": receivers}
-        yield Step(f"reset-from-{name}", priority, RESET_S, {"kind": "reset", **ends})
-        yield Step(
-            f"delay-from-{name}", priority, late_s, {"kind": "delay", "amount": _rounded_duration(late_s), **ends}
-        )
+    yield from _one_way_faults(first, {"from": [first], "to": others}, late_s, priority=2)
+    yield from _one_way_faults("others", {"from": others, "to": nodes}, late_s, priority=6)
     # Every node is on the smaller side once, and so the leader is too.
-    for number in range(MAX_PARTITIONS if len(nodes) > 2 else 1):
-        group = nodes[number::MAX_PARTITIONS]
-        keys = {"kind": "partition", "groups": [group, ["rest"]]}
-        priority, length_s = (5, FAILOVER_S) if number else (1, FAILOVER_S + 1)
-        yield Step(f"isolate-{'-'.join(group[:3])}", priority, length_s, keys)
+    groups = [nodes[offset::MAX_PARTITIONS] for offset in range(MAX_PARTITIONS)]
+    yield _partition(groups[0], FAILOVER_S + 1, priority=1)
+    if len(nodes) > 2:
+        for group in groups[1:]:
+            yield _partition(group, FAILOVER_S, priority=5)
+
+
+def _one_way_faults(sender: str, direction: TomlTable, late_s: float, *, priority: int) -> Iterator[Step]:
+    """Disturb one direction only: a request arrives and takes effect, but its answer is lost or late."""
+    delay = {"kind": "delay", "amount": _rounded_duration(late_s)}
+    yield Step(f"reset-from-{sender}", {"kind": "reset"} | direction, RESET_S, priority)
+    yield Step(f"delay-from-{sender}", delay | direction, late_s, priority)
+
+
+def _partition(group: list[str], length_s: float, *, priority: int) -> Step:
+    label = "-".join(group[:3])
+    return Step(f"isolate-{label}", {"kind": "partition", "groups": [group, ["rest"]]}, length_s, priority)
 
 
 def _crashes(nodes: Sequence[str], promises: Collection[str]) -> Iterator[Step]:
     if "no-durability" in promises:
         return
-    yield Step(f"crash-{nodes[0]}", 3, FAILOVER_S / 2, {"kind": "crash", "target": nodes[0]})
+    yield Step(f"crash-{nodes[0]}", {"kind": "crash", "target": nodes[0]}, FAILOVER_S / 2, priority=3)
     if len(nodes) > 1:
-        yield Step(f"crash-{nodes[-1]}", 6, RESTART_S, {"kind": "crash", "target": nodes[-1]})
-    everything = {"kind": "crash", "target": "all"}
-    yield Step("crash-all", 0, RESTART_S, everything)
+        yield Step(f"crash-{nodes[-1]}", {"kind": "crash", "target": nodes[-1]}, RESTART_S, priority=6)
+    crash_all = {"kind": "crash", "target": "all"}
+    yield Step("crash-all", crash_all, RESTART_S, priority=0)
     if "no-fsync" in promises:
-        yield Step("crash-all-again", 0, RESTART_S, everything)
+        yield Step("crash-all-again", crash_all, RESTART_S, priority=0)
     else:
-        yield Step("power-cut", 0, RESTART_S, everything | {"disk": POWER_CUT})
+        yield Step("power-cut", crash_all | {"disk": POWER_CUT}, RESTART_S, priority=0)
 
 
 def _rounded_duration(seconds: float) -> str:

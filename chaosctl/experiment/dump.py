@@ -4,8 +4,6 @@
 those within a fault, are written inline.
 """
 
-from typing import Any
-
 from chaosctl.experiment.model import Configured, Experiment, Table
 from chaosctl.experiment.values import TomlTable, toml_key, toml_text
 
@@ -39,13 +37,13 @@ def as_written(table: Table) -> TomlTable:
     return result
 
 
-def _nested_as_written(value: Table | list[Table] | dict[str, Table]) -> Any:
+def _nested_as_written(value: Table | list[Table] | dict[str, Table]) -> TomlTable | list[TomlTable]:
     if isinstance(value, dict):
         return {name: as_written(table) for name, table in value.items()}
     return as_written(value) if isinstance(value, Table) else [as_written(table) for table in value]
 
 
-def _holds_tables(value: Any) -> bool:
+def _holds_tables(value: object) -> bool:
     value = list(value.values()) if isinstance(value, dict) else value
     return isinstance(value, Table) or (isinstance(value, list) and any(isinstance(item, Table) for item in value))
 
@@ -65,7 +63,7 @@ def _write(table: TomlTable, path: tuple[str, ...], lines: list[str]) -> None:
             _write(item, child_path, lines)
 
 
-def _has_header(value: Any, path: tuple[str, ...]) -> bool:
+def _has_header(value: object, path: tuple[str, ...]) -> bool:
     if path and path[0] == "faults":
         return False
     is_list = isinstance(value, list) and bool(value) and all(isinstance(item, dict) for item in value)

@@ -67,7 +67,8 @@ def typical_s(latency: Latency) -> float:
     mean = mean_ns(latency) / 1e9
     if mean == inf:
         draw, random = sampler(latency), Random(0)
-        mean = fmean(sorted(draw(random) for _ in range(1000))[:900])
+        samples = sorted(draw(random) for _ in range(1000))
+        mean = fmean(samples[:900])
     return max(mean, MIN_LATENCY_S)
 
 
@@ -140,7 +141,8 @@ def _mean(latency: Latency) -> float:
         case Pareto(min=low, alpha=alpha):
             return low * alpha / (alpha - 1) if alpha > 1 else inf
         case Mixture(of=shares):
-            return fsum(share.weight * _mean(share.latency) for share in shares) / fsum(s.weight for s in shares)
+            total_weight = fsum(share.weight for share in shares)
+            return fsum(share.weight * _mean(share.latency) for share in shares) / total_weight
     raise ValueError(f"unknown distribution {latency.distribution!r}")
 
 

@@ -127,9 +127,11 @@ def _check_sizes(
     has_errors = any(diagnostics.has_error_at(table, "options") for table in ("system", "workload"))
     if selection.pattern is None or selection.workload not in selection.pattern.workloads or has_errors:
         return
-    system_options, struct = selection.pattern.options(**checked["system"].options), selection.options["workload"]
+    system_options = selection.pattern.options(**checked["system"].options)
+    struct = selection.options["workload"]
     for name in struct.of_pattern:
-        available, used = getattr(system_options, name), checked["workload"].options.get(name)
+        available = getattr(system_options, name)
+        used = checked["workload"].options.get(name)
         if used is not None and used > available:
             diagnostics.add(
                 ("workload", "options", name), f"must be at most {available}, as system.options.{name} says."
@@ -142,15 +144,18 @@ def _check_ranges(experiment: Experiment, selection: Selection, diagnostics: Dia
     """Check that no duration `x_min` exceeds `x_max`. Either may be a default that depends on the network."""
     names = durations(selection.pattern.options) if selection.pattern else frozenset()
     for high in sorted(names):
-        if high.endswith("_max") and (low := f"{high.removesuffix('max')}min") in names:
-            lengths = Timeouts(experiment, selection.pattern).lengths
-            if lengths[low] > lengths[high]:
-                values = f"{duration_text(lengths[low])} and {duration_text(lengths[high])}"
-                path = ("system", "options", high if high in experiment.system.options else low)
-                diagnostics.add(path, f"{low} must not be above {high}, but they are {values}.")
+        low = high.removesuffix("_max") + "_min"
+        if not high.endswith("_max") or low not in names:
+            continue
+        lengths = Timeouts(experiment, selection.pattern).lengths
+        if lengths[low] > lengths[high]:
+            values = f"{duration_text(lengths[low])} and {duration_text(lengths[high])}"
+            path = ("system", "options", high if high in experiment.system.options else low)
+            diagnostics.add(path, f"{low} must not be above {high}, but they are {values}.")
 
 
 def _with_checked_options(table: Configured, selection: Selection, name: str, diagnostics: Diagnostics) -> Configured:
+    """Return the table `name` with only its valid options, and their durations in seconds."""
     struct = selection.options[name]
     checked = check_options(struct, table.options, (name, "options"), diagnostics)
     configured = table.model_copy(update={"options": checked})

@@ -118,7 +118,7 @@ class Configured(Table):
         return {key: _with_unit(value) if key in self._durations else value for key, value in self.options.items()}
 
 
-def _with_unit(value: Any) -> Any:
+def _with_unit(value: object) -> object:
     if isinstance(value, list):
         return [_with_unit(item) for item in value]
     return duration_text(value) if isinstance(value, float) else value

@@ -45,7 +45,7 @@ def durations(struct: type[Any]) -> frozenset[str]:
     return frozenset(name for name, annotation in annotations.items() if _holds_duration(annotation))
 
 
-def reject_dates(value: Any, path: KeyPath, diagnostics: Diagnostics) -> None:
+def reject_dates(value: object, path: KeyPath, diagnostics: Diagnostics) -> None:
     """Report TOML dates and times anywhere in a value, because JSON messages cannot carry them."""
     if isinstance(value, dt.date | dt.time):
         diagnostics.add(path, f'must not be a date or time. Write it in quotes: "{value}".')
@@ -54,7 +54,7 @@ def reject_dates(value: Any, path: KeyPath, diagnostics: Diagnostics) -> None:
             reject_dates(item, (*path, key), diagnostics)
 
 
-def _convert(annotation: Any, value: Any, path: KeyPath, diagnostics: Diagnostics) -> Any:
+def _convert(annotation: Any, value: object, path: KeyPath, diagnostics: Diagnostics) -> object:
     """Return the value with durations in seconds, and report its errors."""
     written = value
     if all(is_duration(member) for member in members(annotation)):

@@ -4,7 +4,7 @@ A value is parsed as TOML if possible: `16`, `true`, `["n1"]`. Otherwise it is a
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import tomli
@@ -47,15 +47,15 @@ def _parse_path(text: str) -> KeyPath | None:
     return tuple(parts) if parts and isinstance(parts[0], str) else None
 
 
-def _parse_value(text: str) -> Any:
+def _parse_value(text: str) -> object:
     try:
-        parsed: Mapping[str, Any] = tomli.loads(f"value = {text}")
+        parsed = tomli.loads(f"value = {text}")
     except (ValueError, RecursionError):
         return text
     return parsed["value"] if len(parsed) == 1 else text
 
 
-def _assign(data: TomlTable, path: KeyPath, value: Any) -> str:
+def _assign(data: TomlTable, path: KeyPath, value: object) -> str:
     """Set a value, creating missing tables. Return an error message, or "" on success."""
     container: Any = data
     for depth, step in enumerate(path):

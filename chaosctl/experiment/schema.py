@@ -9,7 +9,7 @@ from pydantic import BaseModel, TypeAdapter
 from pydantic.json_schema import models_json_schema
 
 from chaosctl.experiment.catalogue import Catalogue
-from chaosctl.experiment.meanings import meanings
+from chaosctl.experiment.docstrings import key_docstrings
 from chaosctl.experiment.model import (
     DISTRIBUTIONS,
     Action,
@@ -62,7 +62,7 @@ def schema(catalogue: Catalogue) -> dict[str, Any]:
     _add_valid_values({model: definitions[name_of[model]]["properties"] for model in TABLES}, catalogue)
     for table, name in name_of.items():
         if properties := definitions[name].get("properties"):  # Unions have none.
-            for key, text in meanings(table).items():
+            for key, text in key_docstrings(table).items():
                 properties[key]["description"] = text
 
     experiment = definitions.pop(name_of[Experiment])

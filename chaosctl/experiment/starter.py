@@ -4,7 +4,7 @@ from typing import Any, get_type_hints
 
 import msgspec
 
-from chaosctl.experiment.meanings import option_meanings
+from chaosctl.experiment.docstrings import option_docstrings
 from chaosctl.experiment.type_hints import describe, element, is_duration
 from chaosctl.experiment.values import duration_text, toml_text
 from chaosctl.node.pattern import Pattern
@@ -51,7 +51,7 @@ verdict = "pass"                # or "fail", with violates = ["CHECK"], if the e
 """
 
 
-def starter(name: str, file: str, pattern: Pattern, workload_options: type[Any]) -> str:
+def starter(name: str, file: str, pattern: Pattern, workload_options: type[msgspec.Struct]) -> str:
     """Return the starter file for a pattern. `workload_options` is the options struct of its first workload."""
     others = [workload for workload in pattern.workloads if workload != pattern.workloads[0]]
     variants = ", ".join(toml_text(variant) for variant in pattern.broken)
@@ -71,18 +71,20 @@ def starter(name: str, file: str, pattern: Pattern, workload_options: type[Any])
     )
 
 
-def _commented_options(struct: type[Any]) -> str:
+def _commented_options(struct: type[msgspec.Struct]) -> str:
     """Return one commented line per option: its default and description, or its type if it has no default."""
-    kinds, descriptions = get_type_hints(struct, include_extras=True), option_meanings(struct)
+    annotations = get_type_hints(struct, include_extras=True)
+    descriptions = option_docstrings(struct)
     lines = []
     for field in msgspec.structs.fields(struct):
         default = field.default_factory() if field.default_factory is not msgspec.NODEFAULT else field.default
-        kind = kinds[field.name]
+        kind = annotations[field.name]
         if default is msgspec.NODEFAULT or default is None:
             lines.append(f"# {field.name} =             # {describe(kind)}\n")
         else:
             key = f"# {field.name} = {toml_text(_with_units(kind, default))}"
-            lines.append(f"{key:<31} # {descriptions[field.name].partition('. ')[0].rstrip('.')}\n")
+            first_sentence = descriptions[field.name].partition(". ")[0].rstrip(".")
+            lines.append(f"{key:<31} # {first_sentence}\n")
     return "".join(lines)
 
 

@@ -2,14 +2,13 @@
 
 import itertools
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 from chaosctl.experiment.values import toml_text
 
 APPLICATION_TEXT = "your application"
 
 
-def system_text(system: str, broken: str | None, options: Mapping[str, Any], nodes: int) -> str:
+def system_text(system: str, broken: str | None, options: Mapping[str, object], nodes: int) -> str:
     """Describe a system with its settings, such as "split-brain (rule none), 5 nodes"."""
     settings = [f"broken variant {broken}"] if broken else []
     settings += [f"{name} {value if isinstance(value, str) else toml_text(value)}" for name, value in options.items()]

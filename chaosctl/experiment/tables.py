@@ -5,7 +5,7 @@ default. Faults and latencies have a tag, `kind` or `distribution`, which select
 """
 
 from collections.abc import Callable, Collection, Mapping
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import NamedTuple, TypeGuard, TypeVar, cast
 
 from pydantic import ConfigDict, TypeAdapter, ValidationError
 from pydantic.fields import FieldInfo
@@ -90,27 +90,29 @@ class TableBuilder:
             return _Dispatched(load(closest), {**raw, key: closest}, is_known=True)
         return _Dispatched((FaultTable if key == "kind" else Latency), {**raw, key: ""}, is_known=False)
 
-    def _build_value(self, field: FieldInfo, value: Any, path: KeyPath) -> Any:
+    def _build_value(self, field: FieldInfo, value: object, path: KeyPath) -> object:
         """Build the tables within a field's value. Return None if a table is required and the value is not one."""
         for member in members(field.annotation):
             item_type = element(member, 0)
-            if isinstance(member, type) and issubclass(member, Table):
-                return self._build_table(member, value, path, alone=len(members(field.annotation)) == 1)
-            if isinstance(item_type, type) and issubclass(item_type, Table):
+            if _is_table(member):
+                return self._build_table(member, value, path, must_be_table=len(members(field.annotation)) == 1)
+            if _is_table(item_type):
                 return self._build_list(item_type, value, path)
             entry_type = element(member, "")
-            if isinstance(entry_type, type) and issubclass(entry_type, Table) and isinstance(value, dict):
-                built = {key: self._build_table(entry_type, value[key], (*path, key), alone=True) for key in value}
+            if _is_table(entry_type) and isinstance(value, dict):
+                built = {
+                    key: self._build_table(entry_type, value[key], (*path, key), must_be_table=True) for key in value
+                }
                 return {key: table for key, table in built.items() if table is not None}
         return value
 
-    def _build_table(self, model: type[Table], value: Any, path: KeyPath, *, alone: bool) -> Any:
-        """Build one nested table. `alone` means that the field accepts nothing but a table."""
+    def _build_table(self, model: type[Table], value: object, path: KeyPath, *, must_be_table: bool) -> object:
+        """Build one nested table. Any other value is an error if `must_be_table`, and is otherwise left as it is."""
         if isinstance(value, dict):
             return self.build(model, value, path)
         if model is Latency and not isinstance(value, list):
             return self._constant_latency(value, path)
-        if not alone:
+        if not must_be_table:
             return value
         if isinstance(value, list) and value and all(isinstance(item, dict) for item in value):
             name = _header_name(path)
@@ -120,7 +122,7 @@ class TableBuilder:
         self.diagnostics.add(path, f"must be a table{hint}, not {toml_value(value)}.")
         return None
 
-    def _constant_latency(self, value: Any, path: KeyPath) -> Latency | None:
+    def _constant_latency(self, value: object, path: KeyPath) -> Latency | None:
         """Expand the shorthand `latency = "100ms"`. Return None if the value is not a duration."""
         try:
             parse_duration(value)
@@ -129,7 +131,7 @@ class TableBuilder:
             return None
         return self.build(Latency, {"distribution": "constant", "mean": value}, path)
 
-    def _build_list(self, model: type[Table], value: Any, path: KeyPath) -> Any:
+    def _build_list(self, model: type[Table], value: object, path: KeyPath) -> list[object] | None:
         name = _header_name(path)
         if isinstance(value, dict):
             self.diagnostics.add(path, f"must be a list of tables. Write [[{name}]] with two brackets.", at_key=True)
@@ -137,8 +139,14 @@ class TableBuilder:
         if not isinstance(value, list):
             self.diagnostics.add(path, f"must be a list of tables, each under [[{name}]], not {toml_value(value)}.")
             return None
-        built = [self._build_table(model, item, (*path, number), alone=True) for number, item in enumerate(value)]
+        built = [
+            self._build_table(model, item, (*path, number), must_be_table=True) for number, item in enumerate(value)
+        ]
         return [item for item in built if item is not None]
+
+
+def _is_table(annotation: object) -> TypeGuard[type[Table]]:
+    return isinstance(annotation, type) and issubclass(annotation, Table)
 
 
 def _header_name(path: KeyPath) -> str:
@@ -146,7 +154,7 @@ def _header_name(path: KeyPath) -> str:
     return ".".join(part for part in path if isinstance(part, str))
 
 
-def _with_fallbacks(model: type[Table], values: TomlTable) -> Any:
+def _with_fallbacks(model: type[Table], values: TomlTable) -> Table:
     """Construct a table from its valid `values`, with fallbacks for all other fields."""
     fields: TomlTable = {}
     for name, field in model.model_fields.items():
@@ -155,15 +163,15 @@ def _with_fallbacks(model: type[Table], values: TomlTable) -> Any:
     return model.model_construct(**fields)
 
 
-def _fallback(field: FieldInfo) -> Any:
+def _fallback(field: FieldInfo) -> object:
     """Return the replacement for an invalid or missing value: its default, a table of defaults, or None."""
     kind = members(field.annotation)[0]
     if not field.is_required():
         return field.get_default(call_default_factory=True)
-    return _with_fallbacks(kind, {}) if isinstance(kind, type) and issubclass(kind, Table) else None
+    return _with_fallbacks(kind, {}) if _is_table(kind) else None
 
 
-def _validated(field: FieldInfo, value: Any) -> Any:
+def _validated(field: FieldInfo, value: object) -> object:
     """Convert a valid value to the field's type. Nested tables are already built."""
     if isinstance(value, Table) or (isinstance(value, list) and any(isinstance(item, Table) for item in value)):
         return value

@@ -1,7 +1,6 @@
 """Converts the bounds of thresholds, such as `max = "50ms"` or `min = "95%"`, to numbers in the metric's unit."""
 
 import re
-from typing import Any
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
@@ -19,22 +18,23 @@ def convert_thresholds(data: TomlTable, catalogue: Catalogue, diagnostics: Diagn
     if not isinstance(thresholds, list):
         return
     for number, threshold in enumerate(thresholds):
-        if not isinstance(threshold, dict) or not isinstance(threshold.get("metric"), str):
-            continue
-        metric = threshold["metric"]
-        if metric not in catalogue.metrics():
-            continue
-        for key in ("min", "max"):
-            path: KeyPath = ("expect", "thresholds", number, key)
-            try:
-                if key in threshold:
-                    threshold[key] = _in_unit(threshold[key], metric, catalogue.metric_unit(metric))
-            except ValueError as error:
-                diagnostics.add(path, str(error))
-                del threshold[key]
+        metric = threshold.get("metric") if isinstance(threshold, dict) else None
+        if isinstance(metric, str) and metric in catalogue.metrics():
+            _convert_bounds(threshold, catalogue.metric_unit(metric), ("expect", "thresholds", number), diagnostics)
 
 
-def _in_unit(bound: Any, metric: str, unit: str) -> Any:
+def _convert_bounds(threshold: TomlTable, unit: str, path: KeyPath, diagnostics: Diagnostics) -> None:
+    for key in ("min", "max"):
+        if key not in threshold:
+            continue
+        try:
+            threshold[key] = _in_unit(threshold[key], threshold["metric"], unit)
+        except ValueError as error:
+            diagnostics.add((*path, key), str(error))
+            del threshold[key]
+
+
+def _in_unit(bound: object, metric: str, unit: str) -> object:
     """Convert one bound, or raise ValueError. Values of other types are left for the model to reject."""
     if unit == "share":
         match = _PERCENT.fullmatch(bound) if isinstance(bound, str) else None

@@ -34,15 +34,18 @@ class Timeouts:
         struct = pattern.options if pattern else Options
         self._experiment = experiment
         self._grace_s = pattern.grace if pattern else None
-        self._elects = pattern is not None and pattern.leader_event is not None
+        self._has_elections = pattern is not None and pattern.leader_event is not None
         self._given = experiment.system.options
         self._types = get_type_hints(struct, include_extras=True)
-        self._local: dict[str, float] = {name: getattr(struct(), name) for name in sorted(durations(struct))}
+        self._local_defaults: dict[str, float] = {name: getattr(struct(), name) for name in sorted(durations(struct))}
         """The defaults for a local network."""
-        self._given_timeouts = [name for name in self._local if name in self._given and self._types[name] == Timeout]
+        given_durations = [name for name in self._local_defaults if name in self._given]
+        self._given_timeouts = [name for name in given_durations if self._types[name] == Timeout]
         self._factor = timeout_factor(experiment)
         self.round_trip_s = round_trip_s(experiment)
-        self.lengths: dict[str, float] = {name: self._given.get(name, self._default(name)) for name in self._local}
+        self.lengths: dict[str, float] = {
+            name: self._given.get(name, self._default(name)) for name in self._local_defaults
+        }
         """The value of each option in this run."""
 
     @property
@@ -87,7 +90,7 @@ class Timeouts:
         """By how much to delay faults that may come before the first election is over."""
         starts = [fault.at.low for fault in self._experiment.faults if fault.at is not None and fault.at.low > 0]
         needed_s = self._factor * LOCAL_START_S
-        if self._factor == 1 or not self._elects or not starts or min(starts) >= needed_s:
+        if self._factor == 1 or not self._has_elections or not starts or min(starts) >= needed_s:
             return ""
         later = f'Add {ceil(needed_s - min(starts))} s to "duration" and to "at" of each fault.'
         return f"The first election may take {needed_s:g} s on this network. {later}"
@@ -108,7 +111,9 @@ class Timeouts:
     @property
     def _derived(self) -> dict[str, float]:
         lengths = self.lengths.items()
-        return {name: length for name, length in lengths if name not in self._given and length != self._local[name]}
+        return {
+            name: length for name, length in lengths if name not in self._given and length != self._local_defaults[name]
+        }
 
     @property
     def _round_trip_text(self) -> str:
@@ -122,12 +127,17 @@ class Timeouts:
             factor = self._factor
         elif self._types[name] in (Interval, Pause):
             # Heartbeats must not outgrow a timeout that the file sets.
-            limits = (int(round(self._given[timeout] / self._local[timeout], 6)) for timeout in self._given_timeouts)
+            limits = (
+                int(round(self._given[timeout] / self._local_defaults[timeout], 6)) for timeout in self._given_timeouts
+            )
             factor = max(1, min([self._factor, *limits]))
-        return round(factor * self._local[name], 9)
+        return round(factor * self._local_defaults[name], 9)
 
     def _is_short(self, given: float, default: float) -> bool:
-        """Many timeouts span several round trips. On a slow network, the derived default says how many."""
+        """Return whether a timeout may expire although nothing has failed.
+
+        Many timeouts span several round trips, so on a slow network one below half of its default is too short too.
+        """
         return given <= self.round_trip_s or (self._factor > 1 and given < default / 2)
 
     def _means_never(self, name: str) -> bool:

@@ -28,8 +28,6 @@ _POSITION = re.compile(r" \(at (?:line (?P<line>\d+), column (?P<column>\d+)|end
 _TUPLE = re.compile(r"\('(.*?)',?\)")
 """How tomli names a table: ('faults',) or ('system', 'roles')."""
 
-_QUOTED_DOT = "', '"
-
 _HEADER = re.compile(r"\s*\[\[?([^\[\]]*)\]\]?")
 
 _COMMON_ERRORS = (
@@ -110,10 +108,16 @@ def _report_syntax_error(error: str, diagnostics: Diagnostics) -> None:
     if match is None:  # Only the error of int() has no position.
         diagnostics.add((), "has a number with thousands of digits.")
         return
-    problem = _TUPLE.sub(lambda key: f"[{key[1].replace(_QUOTED_DOT, '.')}]", error[: match.start()])
+    problem = _TUPLE.sub(_as_header, error[: match.start()])
     line, column = _error_position(match, diagnostics.lines)
     advice = _advice(problem, line, column, diagnostics.lines)
     diagnostics.add_at(Span(line, column, 1), f"is not TOML: {problem[:1].lower()}{problem[1:]}.{advice}")
+
+
+def _as_header(table: re.Match[str]) -> str:
+    """Rewrite ('system', 'roles') as [system.roles]."""
+    name = table[1].replace("', '", ".")
+    return f"[{name}]"
 
 
 def _error_position(position: re.Match[str], lines: list[str]) -> tuple[int, int]:
@@ -160,8 +164,8 @@ def _depth(data: TomlTable) -> int:
     level: list[Any] = [data]
     while level:
         depth += 1
-        children = [
-            value for container in level for value in (container.values() if isinstance(container, dict) else container)
-        ]
+        children: list[object] = []
+        for container in level:
+            children += container.values() if isinstance(container, dict) else container
         level = [value for value in children if isinstance(value, dict | list)]
     return depth

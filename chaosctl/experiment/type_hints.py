@@ -17,24 +17,19 @@ _PLURAL = {int: "whole numbers", float: "numbers", str: "texts in quotes", bool:
 
 def members(annotation: Any) -> list[Any]:
     """Return the members of a union except None. Any other type is its own only member."""
-    origin = get_origin(annotation)
-    if origin is Union or origin is types.UnionType:
-        return [
-            member
-            for argument in get_args(annotation)
-            if argument is not types.NoneType
-            for member in members(argument)
-        ]
-    return [annotation]
+    if get_origin(annotation) not in (Union, types.UnionType):
+        return [annotation]
+    arguments = [argument for argument in get_args(annotation) if argument is not types.NoneType]
+    return [member for argument in arguments for member in members(argument)]
 
 
-def describe(annotation: Any, constraints: Sequence[Any] = ()) -> str:
+def describe(annotation: Any, constraints: Sequence[object] = ()) -> str:
     """Describe the valid values of a type, such as "a whole number from 1"."""
     alternatives = dict.fromkeys(_describe_member(member) for member in members(annotation))
     return " or ".join(alternatives) + _describe_bounds(constraints)
 
 
-def wrong_type(annotation: Any, constraints: Sequence[Any], value: Any) -> str:
+def wrong_type(annotation: Any, constraints: Sequence[object], value: object) -> str:
     """Return the message for a value of the wrong type. For a Literal, suggest the closest choice."""
     choices = [choice for member in members(annotation) if get_origin(member) is Literal for choice in get_args(member)]
     sentence = f"must be {describe(annotation, constraints)}, not {toml_value(value)}."
@@ -43,14 +38,14 @@ def wrong_type(annotation: Any, constraints: Sequence[Any], value: Any) -> str:
     return sentence
 
 
-def explain(error: Mapping[str, Any], annotation: Any, constraints: Sequence[Any]) -> str:
+def explain(error: Mapping[str, Any], annotation: Any, constraints: Sequence[object]) -> str:
     """Translate one entry of pydantic's `ValidationError.errors()` into our message."""
     if error["type"] == "value_error":
         return str(error["ctx"]["error"])
     if error["type"] == "too_short":
-        return f"must have at least {error['ctx']['min_length']} {_entries(error['ctx']['min_length'])}."
+        return f"must have at least {_entries(error['ctx']['min_length'])}."
     if error["type"] == "too_long":
-        return f"must have at most {error['ctx']['max_length']} {_entries(error['ctx']['max_length'])}."
+        return f"must have at most {_entries(error['ctx']['max_length'])}."
     if error["type"] == "string_pattern_mismatch":
         return f"must look like {error['ctx']['pattern']}, not {toml_value(error['input'])}."
     return wrong_type(annotation, constraints, error["input"])
@@ -96,7 +91,7 @@ def _describe_member(member: Any) -> str:
     return _SINGULAR.get(origin or member, "a table")
 
 
-def _describe_bounds(constraints: Sequence[Any]) -> str:
+def _describe_bounds(constraints: Sequence[object]) -> str:
     """Describe the numeric bounds in annotated-types or msgspec metadata, such as " from 0 to 1"."""
     text = ""
     for name, preposition in (("ge", "from"), ("gt", "above"), ("le", "to"), ("lt", "below")):
@@ -105,10 +100,10 @@ def _describe_bounds(constraints: Sequence[Any]) -> str:
     return text
 
 
-def _bound(constraints: Sequence[Any], name: str) -> Any:
+def _bound(constraints: Sequence[object], name: str) -> float | None:
     bounds = [getattr(constraint, name) for constraint in constraints if getattr(constraint, name, None) is not None]
     return bounds[0] if bounds else None
 
 
 def _entries(count: int) -> str:
-    return "entry" if count == 1 else "entries"
+    return "1 entry" if count == 1 else f"{count} entries"

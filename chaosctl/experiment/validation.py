@@ -39,18 +39,7 @@ def check_top_level(scope: Scope) -> None:
 def check_system(scope: Scope) -> None:
     """Check the choice of pattern, command or service, and its nodes, roles and broken variant."""
     system, diagnostics, pattern = scope.experiment.system, scope.diagnostics, scope.pattern
-    names = scope.catalogue.patterns
-    given = [key for key in ("pattern", "command", "service") if getattr(system, key) is not None]
-    given += ["services"] if system.services else []
-    if len(given) > 1:
-        problem = "a system has a pattern, a command or a service, and only one of them."
-        diagnostics.add(("system", given[1]), problem, at_key=True)
-    elif not given and not diagnostics.has_error_at("system"):
-        diagnostics.add(("system",), f"needs a pattern ({listing(names)}), a command or a service.", at_key=True)
-    if system.pattern is not None and system.pattern not in names:
-        diagnostics.add(("system", "pattern"), unknown("pattern", system.pattern, names))
-    if system.command is not None and not any(system.command):
-        diagnostics.add(("system", "command"), 'must name a program, such as ["python", "my_node.py"].')
+    _check_system_choice(scope)
     _check_nodes(scope)
     _check_roles(scope)
     _check_placement(scope)
@@ -59,13 +48,7 @@ def check_system(scope: Scope) -> None:
     if system.broken is not None and pattern is not None and system.broken not in pattern.broken:
         diagnostics.add(("system", "broken"), unknown("broken variant", system.broken, tuple(pattern.broken)))
     if system.pattern is None and system.is_yours:
-        for key in ("broken", "roles", "options"):
-            if getattr(system, key):
-                diagnostics.add(
-                    ("system", key),
-                    "only patterns have this key. Pass arguments to your own node instead.",
-                    at_key=True,
-                )
+        _reject_pattern_keys(scope)
 
 
 def check_network(scope: Scope) -> None:
@@ -97,22 +80,6 @@ def check_workload(scope: Scope) -> None:
     _check_script(scope)
 
 
-def _check_script(scope: Scope) -> None:
-    diagnostics = scope.diagnostics
-    for number, step in enumerate(scope.experiment.workload.script):
-        path: KeyPath = ("workload", "script", number)
-        if (step.at is None) == (step.when is None) and not diagnostics.has_error_at(*path):
-            diagnostics.add(path, "needs either `at` or `when`.", at_key=True)
-        if step.at is not None and scope.experiment.duration is not None and step.at >= scope.experiment.duration:
-            end = duration_text(scope.experiment.duration)
-            diagnostics.add((*path, "at"), f"is after the end of the workload, which runs for {end}.")
-        if step.node is not None:
-            scope.check_node(step.node, (*path, "node"))
-        if step.f is not None:
-            scope.check_operation(step.f, (*path, "f"))
-        reject_dates(step.value, (*path, "value"), diagnostics)
-
-
 def check_expect(scope: Scope) -> None:
     """Check the names of checks, the thresholds, and that excluding a runtime comes with a reason."""
     expect, diagnostics = scope.experiment.expect, scope.diagnostics
@@ -130,6 +97,30 @@ def check_expect(scope: Scope) -> None:
         _check_threshold(scope, threshold, ("expect", "thresholds", number))
 
 
+def _check_system_choice(scope: Scope) -> None:
+    """Require exactly one of `pattern`, `command`, `service` and `services`."""
+    system, diagnostics = scope.experiment.system, scope.diagnostics
+    names = scope.catalogue.patterns
+    given = [key for key in ("pattern", "command", "service") if getattr(system, key) is not None]
+    given += ["services"] if system.services else []
+    if len(given) > 1:
+        problem = "a system has a pattern, a command or a service, and only one of them."
+        diagnostics.add(("system", given[1]), problem, at_key=True)
+    elif not given and not diagnostics.has_error_at("system"):
+        diagnostics.add(("system",), f"needs a pattern ({listing(names)}), a command or a service.", at_key=True)
+    if system.pattern is not None and system.pattern not in names:
+        diagnostics.add(("system", "pattern"), unknown("pattern", system.pattern, names))
+    if system.command is not None and not any(system.command):
+        diagnostics.add(("system", "command"), 'must name a program, such as ["python", "my_node.py"].')
+
+
+def _reject_pattern_keys(scope: Scope) -> None:
+    for key in ("broken", "roles", "options"):
+        if getattr(scope.experiment.system, key):
+            problem = "only patterns have this key. Pass arguments to your own node instead."
+            scope.diagnostics.add(("system", key), problem, at_key=True)
+
+
 def _check_nodes(scope: Scope) -> None:
     diagnostics, nodes = scope.diagnostics, scope.experiment.system.nodes
     path: KeyPath = ("system", "nodes")
@@ -141,16 +132,19 @@ def _check_nodes(scope: Scope) -> None:
     for number, name in enumerate(nodes):
         if name in nodes[:number]:
             diagnostics.add((*path, number), f'two nodes have the name "{name}".')
-        if name in RESERVED or is_client(name):
-            diagnostics.add((*path, number), f'"{name}" is a reserved name. Use another one, such as n{number + 1}.')
-        elif scope.roles and name in scope.roles:
-            diagnostics.add(
-                (*path, number), f'"{name}" is a role of this pattern. Use another name, such as n{number + 1}.'
-            )
-        elif not _NAME.fullmatch(name):
-            diagnostics.add(
-                (*path, number), f'"{name}" is not a valid name. Use letters, digits and hyphens, such as "n1".'
-            )
+        if problem := _node_name_error(scope, name, example=f"n{number + 1}"):
+            diagnostics.add((*path, number), problem)
+
+
+def _node_name_error(scope: Scope, name: str, example: str) -> str:
+    """Return why no node can have this name, or "" if it is valid."""
+    if name in RESERVED or is_client(name):
+        return f'"{name}" is a reserved name. Use another one, such as {example}.'
+    if scope.roles and name in scope.roles:
+        return f'"{name}" is a role of this pattern. Use another name, such as {example}.'
+    if not _NAME.fullmatch(name):
+        return f'"{name}" is not a valid name. Use letters, digits and hyphens, such as "n1".'
+    return ""
 
 
 def _check_quorums(scope: Scope) -> None:
@@ -214,6 +208,22 @@ def _check_placement(scope: Scope) -> None:
     for role, reason in pattern.misplaced(list(nodes), pattern.place(list(nodes), system.roles)):
         path: KeyPath = ("system", "roles", role) if role in system.roles else ("system", "nodes")
         scope.diagnostics.add(path, reason, at_key=role not in system.roles)
+
+
+def _check_script(scope: Scope) -> None:
+    diagnostics = scope.diagnostics
+    for number, step in enumerate(scope.experiment.workload.script):
+        path: KeyPath = ("workload", "script", number)
+        if (step.at is None) == (step.when is None) and not diagnostics.has_error_at(*path):
+            diagnostics.add(path, "needs either `at` or `when`.", at_key=True)
+        if step.at is not None and scope.experiment.duration is not None and step.at >= scope.experiment.duration:
+            end = duration_text(scope.experiment.duration)
+            diagnostics.add((*path, "at"), f"is after the end of the workload, which runs for {end}.")
+        if step.node is not None:
+            scope.check_node(step.node, (*path, "node"))
+        if step.f is not None:
+            scope.check_operation(step.f, (*path, "f"))
+        reject_dates(step.value, (*path, "value"), diagnostics)
 
 
 def _check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:

@@ -21,6 +21,9 @@ UNITS = {
 MAX_DURATION_S = 1000 * 3600.0
 """Keeps times in nanoseconds well within 64 bits."""
 
+MAX_SHOWN_CHARS = 60
+"""The longest value that an error message repeats in full."""
+
 _DURATION = re.compile(r"([0-9]+(?:\.[0-9]+)?)\s*(ns|us|ms|s|m|h)")
 
 _EXPECTED = 'must be a duration with a unit, such as "250ms", "5s" or "2m"'
@@ -33,7 +36,7 @@ _INVISIBLE = re.compile("[\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 
 
-def parse_duration(value: Any) -> float:
+def parse_duration(value: object) -> float:
     """Parse a string such as "250ms" as seconds. Raises ValueError with a message for the user."""
     if isinstance(value, str) and (match := _DURATION.fullmatch(value.strip())):
         seconds = float(Decimal(match[1]) * UNITS[match[2]])
@@ -71,7 +74,7 @@ class Range(NamedTuple):
         return self.low if self.low == self.high else random.uniform(self.low, self.high)
 
 
-def parse_range(value: Any) -> Range:
+def parse_range(value: object) -> Range:
     """Return the range for "5s" or { random = ["2s", "5s"] }; raises ValueError."""
     if isinstance(value, Range):
         return value
@@ -89,7 +92,7 @@ def parse_range(value: Any) -> Range:
     return Range(seconds, seconds)
 
 
-def range_value(bounds: Range) -> Any:
+def range_value(bounds: Range) -> str | TomlTable:
     """Return the TOML value of a range. The inverse of `parse_range`."""
     if bounds.low == bounds.high:
         return duration_text(bounds.low)
@@ -112,7 +115,7 @@ Moment = Annotated[
 """A field that is either a duration or `{ random = [LOW, HIGH] }`."""
 
 
-def toml_text(value: Any) -> str:
+def toml_text(value: object) -> str:
     """Return a value as TOML writes it on one line: strings, numbers, lists, inline tables."""
     if isinstance(value, bool):
         return "true" if value else "false"
@@ -136,13 +139,13 @@ def toml_key(key: str) -> str:
     return key if _BARE_KEY.fullmatch(key) else toml_text(key)
 
 
-def toml_value(value: Any) -> str:
+def toml_value(value: object) -> str:
     """Return a value in TOML syntax, truncated for use in an error message."""
     text = toml_text(value)
-    return text if len(text) <= 60 else text[:57] + "..."
+    return text if len(text) <= MAX_SHOWN_CHARS else text[: MAX_SHOWN_CHARS - len("...")] + "..."
 
 
-def _advice(value: Any) -> str:
+def _advice(value: object) -> str:
     """Return a hint for a common way to miswrite a duration, with a leading space, or ""."""
     if isinstance(value, time):
         seconds = value.hour * 3600 + value.minute * 60 + value.second + value.microsecond / 1e6

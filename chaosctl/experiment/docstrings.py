@@ -12,13 +12,13 @@ import msgspec
 from pydantic import BaseModel
 
 
-def meanings(table: type[BaseModel]) -> dict[str, str]:
+def key_docstrings(table: type[BaseModel]) -> dict[str, str]:
     """Return the docstrings of a table's keys, including inherited ones, by their names in the file."""
     docstrings = _inherited_docstrings(table, BaseModel)
     return {field.alias or name: docstrings[name] for name, field in table.model_fields.items() if name in docstrings}
 
 
-def option_meanings(options: type[msgspec.Struct]) -> dict[str, str]:
+def option_docstrings(options: type[msgspec.Struct]) -> dict[str, str]:
     """Return the docstring of each option as a single line. It is empty for undocumented options."""
     docstrings = _inherited_docstrings(options, msgspec.Struct)
     return {name: " ".join(docstrings.get(name, "").split()) for name in options.__struct_fields__}
