@@ -33,8 +33,9 @@ def wrong_type(annotation: Any, constraints: Sequence[object], value: object) ->
     """Return the message for a value of the wrong type. For a Literal, suggest the closest choice."""
     choices = [choice for member in members(annotation) if get_origin(member) is Literal for choice in get_args(member)]
     sentence = f"must be {describe(annotation, constraints)}, not {toml_value(value)}."
-    if isinstance(value, str) and nearest(value, choices) is not None:
-        return sentence + suggestion(value, choices)
+    words = [choice for choice in choices if isinstance(choice, str)]
+    if isinstance(value, str) and nearest(value, words) is not None:
+        return sentence + suggestion(value, words)
     return sentence
 
 

@@ -180,3 +180,9 @@ def test_an_invalid_service_gets_one_helpful_error(text, message):
         load(text, catalogue())
     assert message in str(raised.value)
     assert len(raised.value.diagnostics) == 1
+
+
+def test_text_for_a_choice_of_numbers_is_an_input_error():
+    text = 'name = "x"\n[system.service]\nkind = "galera"\noptions.wsrep_sync_wait = "on"'
+    with pytest.raises(BadInput, match='must be one of 0, 1, not "on"'):
+        load(text, catalogue())
