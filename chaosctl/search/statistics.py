@@ -103,7 +103,15 @@ def _resamples(size: int) -> tuple[tuple[int, ...], ...]:
 
 
 def _binomial_cdf(failures: int, runs: int, rate: float) -> float:
-    return sum(math.comb(runs, k) * rate**k * (1 - rate) ** (runs - k) for k in range(failures + 1))
+    """Return the probability of at most `failures` failures, for 0 < rate < 1."""
+    return math.fsum(_binomial_pmf(count, runs, rate) for count in range(failures + 1))
+
+
+def _binomial_pmf(failures: int, runs: int, rate: float) -> float:
+    # Add logarithms: from 1,030 runs on, the binomial coefficient can exceed the largest float.
+    passes = runs - failures
+    log_coefficient = math.lgamma(runs + 1) - math.lgamma(failures + 1) - math.lgamma(passes + 1)
+    return math.exp(log_coefficient + failures * math.log(rate) + passes * math.log1p(-rate))
 
 
 def _lowest_rate(condition: Callable[[float], bool]) -> float:

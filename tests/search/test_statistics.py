@@ -3,7 +3,12 @@
 import pytest
 
 from chaosctl.node.seeds import stream
-from chaosctl.search.statistics import bootstrap_interval, is_significantly_higher, signed_rank_p_value
+from chaosctl.search.statistics import (
+    bootstrap_interval,
+    failure_rate_interval,
+    is_significantly_higher,
+    signed_rank_p_value,
+)
 
 
 def samples(seed, difference):
@@ -51,3 +56,15 @@ def test_separated_samples_need_four_seeds(seeds, is_significant):
     high, low = dict.fromkeys(range(seeds), 2.0), dict.fromkeys(range(seeds), 1.0)
     assert is_significantly_higher(high, low, 0.025) == is_significant
     assert not is_significantly_higher(low, high, 0.025)
+
+
+@pytest.mark.parametrize(
+    ("failures", "runs", "interval"),
+    [
+        (5, 10, (0.1871, 0.8129)),
+        (200, 10_000, (0.01739, 0.02299)),  # Wilson's interval with continuity correction, which is close here.
+        (2000, 2000, (0.025 ** (1 / 2000), 1)),
+    ],
+)
+def test_failure_rate_interval(failures, runs, interval):
+    assert failure_rate_interval(failures, runs) == pytest.approx(interval, abs=1e-4)
