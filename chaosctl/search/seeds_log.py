@@ -4,6 +4,7 @@ The first line identifies the sweep by its experiment, a digest of the code, and
 changed, the old results are discarded.
 """
 
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -25,30 +26,35 @@ class SeedsLog:
         self._header = {"format": 1, "source": source_digest(), "swarm": swarm, "experiment": text}
 
     def read(self) -> list[Result]:
-        """Return earlier results and prepare the file for appending. An incomplete last line is dropped."""
-        try:
-            lines = self._path.read_bytes().split(b"\n")[:-1]
-        except FileNotFoundError:
-            lines = []
-        if not lines or _decode_or_none(lines[0]) != self._header:
-            lines = [msgspec.json.encode(self._header)]
+        """Return earlier results and prepare the file for appending. Damaged lines go, so their seeds run again."""
+        results = self._intact_results()
         try:
             self.folder.mkdir(parents=True, exist_ok=True)
-            self._path.write_bytes(b"".join(line + b"\n" for line in lines))
+            self._path.write_bytes(b"".join(map(_line, [self._header, *results])))
         except OSError as error:
             raise cannot_write(self._path, error) from error
-        return [msgspec.json.decode(line, type=Result) for line in lines[1:]]
+        return results
 
     def append(self, result: Result) -> None:
         try:
             with self._path.open("ab") as file:
-                file.write(msgspec.json.encode(result) + b"\n")
+                file.write(_line(result))
         except OSError as error:
             raise cannot_write(self._path, error) from error
 
+    def _intact_results(self) -> list[Result]:
+        try:
+            lines = self._path.read_bytes().splitlines(keepends=True)
+        except OSError:
+            return []  # The log only saves time. If its path is unusable, writing reports that.
+        if not lines or lines[0] != _line(self._header):
+            return []
+        results = []
+        for line in lines[1:]:
+            with suppress(msgspec.DecodeError, UnicodeDecodeError):
+                results.append(msgspec.json.decode(line, type=Result))
+        return results
 
-def _decode_or_none(line: bytes) -> object:
-    try:
-        return msgspec.json.decode(line)
-    except msgspec.DecodeError:
-        return None
+
+def _line(content: object) -> bytes:
+    return msgspec.json.encode(content) + b"\n"
