@@ -10,6 +10,7 @@ import os
 import re
 import stat
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 from typing import Any, TypeVar
@@ -236,7 +237,10 @@ def find_runs(names: Sequence[str], results: Path) -> list[Path]:
 
 def save_command(results: Path, command: CommandRuns) -> None:
     """Record the runs and errors of a command. A single run needs no record, since it is the newest."""
-    if not results.is_dir() or not os.access(results, os.W_OK):  # The run has reported that.
+    if command.errors:  # An invalid experiment ends the command before any run has created the folder.
+        with suppress(OSError):
+            results.mkdir(parents=True, exist_ok=True)
+    if not results.is_dir() or not os.access(results, os.W_OK):  # A second error would hide the first.
         return
     if command.errors or len(command.runs) > 1:
         write_json(results / LAST_COMMAND, msgspec.structs.replace(command, newest=_newest_name(results)))

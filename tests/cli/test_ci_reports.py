@@ -38,3 +38,10 @@ def test_check_prints_json_for_unreadable_inputs(command):
     result = command("check --json torn.edn missing.edn no-run")
     assert result.exception.exit_code == 2
     assert [json.loads(line)["file"] for line in result.stdout.splitlines()] == ["torn.edn", "missing.edn", "no-run"]
+
+
+def test_junit_reports_an_invalid_experiment_in_a_fresh_checkout(command):
+    Path("typo.toml").write_text(GOOD.replace("single", "singel"))
+    assert command("run --simulate typo.toml").exit_code
+    [report] = map(ET.parse, command("report --junit").stdout.split())
+    assert "singel" in report.findtext(".//error")

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.history.folder import LAST_COMMAND
 from tests.conftest import HANGS
 from tests.runs.whole_program import Program, experiment
 
@@ -46,7 +47,7 @@ def test_invalid_file_exits_2_before_anything_starts(program):
     result = program.run("run", file)
     assert (result.returncode, result.stdout) == (2, "")
     assert re.match(r'it\.toml:\d+:\d+: workload\.kind: .*"ecko".*"echo"', result.stderr)
-    assert not (program.folder / "results").exists()
+    assert [path.name for path in (program.folder / "results").iterdir()] == [LAST_COMMAND]
 
 
 def test_failed_start_exits_3_with_the_nodes_stderr(program):
