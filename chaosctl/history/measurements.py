@@ -1,7 +1,7 @@
 """The metrics of one run, as `metrics.measure_all` returns them and metrics.json stores them."""
 
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple, Self
 
 import msgspec
 
@@ -102,3 +102,22 @@ class Measured(msgspec.Struct, kw_only=True):
     better: str = ""
     """Which direction is better: "higher", "lower", or empty for neither."""
     values: list[MeasuredValue] = []
+
+
+class MetricKey(NamedTuple):
+    """Names one value in sweeps, comparisons and baselines. Files have it as "availability/faults/majority"."""
+
+    metric: str
+    phase: str
+    slices: tuple[str, ...] = ()
+    """Whichever of side, operation and type apply, in that order."""
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Return the key that `str` turns into this text."""
+        metric, _, selection = text.partition("/")
+        phase, *slices = selection.split("/")
+        return cls(metric, phase, tuple(slices))
+
+    def __str__(self) -> str:
+        return "/".join([self.metric, self.phase, *self.slices])

@@ -5,17 +5,23 @@ from textwrap import fill
 from typing import Any
 
 from chaosctl.experiment.values import toml_text
+from chaosctl.history.measurements import MetricKey
 from chaosctl.history.search_documents import SeedGroup, SweepDocument
 from chaosctl.reports.compare_text import COMMON, SPECIFIC
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import Headline, amount, search_headline
 from chaosctl.text import plural, printable
 
-QUANTILES, NARROW_QUANTILES = ("min", "p5", "median", "p95", "max"), ("min", "median", "max")
+QUANTILES = ("min", "p5", "median", "p95", "max")
+
+NARROW_QUANTILES = ("min", "median", "max")
+"""The columns of the metrics table if not all fit."""
 
 MAX_REASONS = 8
+"""Groups of unknown seeds, or of run errors, that the text lists."""
 
 MAX_SEEDS = 10
+"""Seeds that the text names for each group."""
 
 
 def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
@@ -106,15 +112,19 @@ def main_metrics(metrics: Collection[str]) -> list[str]:
 
 def is_shown(name: str) -> bool:
     """Return whether the HTML report shows this key: a metric of the whole run, or of a partition's side."""
-    metric, phase, *rest = name.split("/")
-    if phase == "all":
-        return len(rest) == 1 if metric == "operations" else not rest  # Operations are always split by outcome.
-    return phase == "faults" and rest in (["majority"], ["minority"])
+    key = MetricKey.parse(name)
+    if key.phase != "all":
+        return key.phase == "faults" and key.slices in (("majority",), ("minority",))
+    if key.metric == "operations":
+        return len(key.slices) == 1  # Operations are always split by outcome.
+    return not key.slices
 
 
 def label(name: str) -> str:
     """Turn a key such as "availability/faults/majority" into a row label."""
-    return name.replace("/all", "").replace("/", " ")
+    key = MetricKey.parse(name)
+    phase = [] if key.phase == "all" else [key.phase]
+    return " ".join([key.metric, *phase, *key.slices])
 
 
 def _overall_verdict(document: SweepDocument) -> str:

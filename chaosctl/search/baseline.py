@@ -23,6 +23,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml_positions import KeyPath, path_text
 from chaosctl.history.findings import BaselineComparison, Change
 from chaosctl.history.folder import write_text
+from chaosctl.history.measurements import MetricKey
 from chaosctl.metrics import METRICS, load
 from chaosctl.search.pool import Died, Pool
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
@@ -32,7 +33,7 @@ FORMAT = 2
 
 SEEDS = range(20)
 
-FIRST = range(5)
+SCREENING_SEEDS = range(5)
 """The seeds that a comparison runs first. The others follow only if something looks worse."""
 
 SIDES = {"majority", "minority"}
@@ -109,7 +110,9 @@ def read(path: Path) -> Baseline:
             f"{path}: its experiment no longer works: {diagnostic.path}: {diagnostic.what} Save a new one."
         ) from error
     # Someone may have removed a metric since the baseline was saved.
-    baseline.metrics = {name: values for name, values in baseline.metrics.items() if name.partition("/")[0] in METRICS}
+    baseline.metrics = {
+        name: values for name, values in baseline.metrics.items() if MetricKey.parse(name).metric in METRICS
+    }
     return baseline
 
 
@@ -120,9 +123,11 @@ def compared(before: Baseline, now: Experiment, file: str, workers: int) -> Base
     """
     saved = plan_of(Trial(before.experiment, 0)).experiment
     changed = [path for path in _changed_keys(as_written(saved), as_written(now), ()) if path[0] not in IGNORED_KEYS]
-    after, tolerance = measured(before.experiment, workers, FIRST), now.expect.tolerance
+    after, tolerance = measured(before.experiment, workers, SCREENING_SEEDS), now.expect.tolerance
     if any(change.is_worse for change in changes(before, after, tolerance, is_chance_allowed=False)):
-        after = _concatenate(after, measured(before.experiment, workers, SEEDS[len(FIRST) : len(before.seeds)]))
+        after = _concatenate(
+            after, measured(before.experiment, workers, SEEDS[len(SCREENING_SEEDS) : len(before.seeds)])
+        )
     differences = changes(before, after, tolerance)
     if any(path[0] == "expect" for path in changed):
         differences = [change for change in differences if change.what != "verdict"]
@@ -183,10 +188,11 @@ def _relative_size(change: Change) -> float:
 
 def _concatenate(first: Baseline, more: Baseline) -> Baseline:
     """Append the seeds of `more` to those of `first`."""
-    counts = len(first.seeds), len(more.seeds)
-    padding: list[list[float | None]] = [[None] * count for count in counts]
-    names = dict.fromkeys([*first.metrics, *more.metrics])
-    metrics = {name: first.metrics.get(name, padding[0]) + more.metrics.get(name, padding[1]) for name in names}
+    metrics = {}
+    for name in first.metrics | more.metrics:
+        earlier = first.metrics.get(name, [None] * len(first.seeds))
+        later = more.metrics.get(name, [None] * len(more.seeds))
+        metrics[name] = earlier + later
     return replace(first, seeds=first.seeds + more.seeds, metrics=metrics)
 
 
@@ -209,7 +215,7 @@ def _rounded(value: float | None) -> float | None:
 
 def _is_tracked(name: str) -> bool:
     """Return whether baselines keep this metric: it has a better direction, and covers a phase or a side."""
-    metric, _phase, *slices = name.split("/")
+    metric, _phase, slices = MetricKey.parse(name)
     return set(slices) <= SIDES and load(metric).better != ""
 
 
@@ -233,7 +239,7 @@ def _verdict_changes(before: Baseline, now: Baseline, alpha: float) -> Iterator[
 
 def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, alpha: float) -> Change | None:
     """Return how a metric changed, or None if every seed has the same value as before."""
-    metric, phase, *slices = name.split("/")
+    metric, phase, slices = MetricKey.parse(name)
     old, new = (_sample(name, side, len(now.seeds)) for side in (before, now))
     if old == new:
         return None

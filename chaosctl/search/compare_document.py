@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from statistics import fmean, median, median_high
 
 from chaosctl.errors import ExitCode
+from chaosctl.history.measurements import MetricKey
 from chaosctl.history.phases import AFTER, ALL, BEFORE, FAULTS
 from chaosctl.history.search_documents import (
     ColumnDifference,
@@ -115,12 +116,13 @@ def _mean_availability(outcomes: Iterable[Outcome]) -> list[tuple[float, float]]
 
 
 def _order(name: str) -> tuple[int, int, str]:
-    metric, phase, *rest = name.split("/")
-    return list(METRICS).index(metric), (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(rest)
+    """Return a sort key: metrics as in the registry, then phases by time, then slices by name."""
+    metric, phase, slices = MetricKey.parse(name)
+    return list(METRICS).index(metric), (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(slices)
 
 
 def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> ComparedMetric:
-    metric, phase, *slices = name.split("/")
+    metric, phase, slices = MetricKey.parse(name)
     definition = load(metric)
     samples = [
         {seed: outcome.metrics[name] for seed, outcome in outcomes.items() if name in outcome.metrics}
@@ -133,7 +135,7 @@ def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> Compare
     return {
         "metric": metric,
         "phase": phase,
-        "slice": slices,
+        "slice": list(slices),
         "unit": definition.unit,
         "better": definition.better,
         "values": values,

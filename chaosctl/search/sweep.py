@@ -18,6 +18,7 @@ from typing import Any, Protocol
 from chaosctl.errors import ExitCode, RunError
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
+from chaosctl.history.measurements import MetricKey
 from chaosctl.history.search_documents import SeedGroup, SweepDocument
 from chaosctl.metrics import METRICS, load
 from chaosctl.search.pool import Died
@@ -226,7 +227,7 @@ def as_document(state: Sweep, kept: Mapping[str, Path]) -> SweepDocument:
         "system": state.experiment.system.text(),
         "runtime": "processes" if state.experiment.system.is_yours else "simulation",
         "expected": state.experiment.expect.verdict,
-        "as_expected": code == 0,
+        "as_expected": code == ExitCode.PASSED,
         "exit_code": int(code),
         "is_interrupted": state.is_interrupted,
         "first_seed": state.search.first,
@@ -247,7 +248,9 @@ def as_document(state: Sweep, kept: Mapping[str, Path]) -> SweepDocument:
         "broken": _reasons(state.having(BROKEN)),
         "died": {str(seed): why for seed, why in sorted(state.died.items())},
         "medians": {
-            name: _median(getattr(result, name) for result in state.results) for name in ("hit", "lost", "leaders")
+            "hit": _median(result.hit for result in state.results),
+            "lost": _median(result.lost for result in state.results),
+            "leaders": _median(result.leaders for result in state.results),
         },
         "sometimes": {
             name: {"seeds": sum(map(bool, times)), "median": _median(times)}
@@ -286,13 +289,14 @@ def _reasons(results: list[Result]) -> list[SeedGroup]:
 
 
 def _metrics(results: list[Result]) -> dict[str, Any]:
+    """Return the unit and quantiles of each value over the seeds, in the order of the registry."""
     columns: dict[str, list[float]] = {}
     for result in results:
         for name, value in result.metrics.items():
             columns.setdefault(name, []).append(value)
-    order = {metric: index for index, metric in enumerate(METRICS)}
-    names = sorted(columns, key=lambda name: order[name.partition("/")[0]])
-    return {name: {"unit": load(name.partition("/")[0]).unit, **_distribution(columns[name])} for name in names}
+    metric_of = {name: MetricKey.parse(name).metric for name in columns}
+    names = sorted(columns, key=lambda name: list(METRICS).index(metric_of[name]))
+    return {name: {"unit": load(metric_of[name]).unit, **_distribution(columns[name])} for name in names}
 
 
 def _distribution(values: list[float]) -> dict[str, float]:

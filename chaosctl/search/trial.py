@@ -5,6 +5,7 @@ they are always kept.
 """
 
 import time
+from collections import Counter
 from collections.abc import Generator, Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -14,7 +15,7 @@ import msgspec
 
 from chaosctl.catalogue import load_pattern, load_workload
 from chaosctl.errors import RunError
-from chaosctl.history.measurements import RunMetrics
+from chaosctl.history.measurements import MetricKey, RunMetrics
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import RunResult, run_slow_enough, simulate_to_verdict
 from chaosctl.search.pool import Died
@@ -51,7 +52,7 @@ class Result(msgspec.Struct, kw_only=True):
     violated: list[str] = []
     """The names of the failed checks and thresholds."""
     metrics: dict[str, float] = {}
-    """Values by the keys that `flat` gives them."""
+    """Values by `MetricKey`, as text."""
     sometimes: dict[str, int] = {}
     """How often each of the pattern's rare events happened."""
     hit: int = 0
@@ -113,16 +114,14 @@ def plan_of(trial: Trial) -> Plan:
 
 
 def flat(metrics: RunMetrics) -> dict[str, float]:
-    """Flatten metrics to keys such as "availability/faults/majority". Missing and per-node values are omitted.
-
-    A key has the metric's name, followed by whichever of phase, side, operation and outcome apply.
-    """
+    """Return each number by its `MetricKey` as text. Missing and per-node values are omitted."""
     values: dict[str, float] = {}
     for metric, measured in metrics.items():
         for value in measured.values:
             if value.value is not None and not value.node:
-                slices = (value.phase, value.side, value.f, value.type)
-                values[intern("/".join([metric, *filter(None, slices)]))] = float(value.value)
+                slices = tuple(part for part in (value.side, value.f, value.type) if part)
+                key = MetricKey(metric, value.phase, slices)
+                values[intern(str(key))] = float(value.value)
     return values
 
 
@@ -140,12 +139,9 @@ def _ignore_ineffective_faults(run: RunResult) -> RunResult:
 def _result(trial: Trial, run: RunResult, wall_s: float) -> Result:
     recording, verdict = run.recording, run.verdict
     pattern = run.plan.pattern
-    counts = dict.fromkeys(pattern.sometimes if pattern else (), 0)
-    leaders = 0
-    for event in recording.events:
-        if event.event in counts:
-            counts[event.event] += 1
-        leaders += event.event == recording.info.leader_event
+    rare_events = pattern.sometimes if pattern else ()
+    events = Counter(event.event for event in recording.events)
+    leader_event = recording.info.leader_event
     return Result(
         seed=trial.seed,
         verdict=str(verdict.verdict),
@@ -154,10 +150,10 @@ def _result(trial: Trial, run: RunResult, wall_s: float) -> Result:
         why=verdict.why,
         is_suspected=verdict.is_suspected,
         metrics=flat(run.metrics),
-        sometimes=counts,
+        sometimes={name: events[name] for name in rare_events},
         hit=sum(1 for row in recording.faults if row.phase == "healed" and row.touched),
         lost=sum(1 for row in recording.messages() if row.status == "dropped"),
-        leaders=leaders,
+        leaders=events[leader_event] if leader_event else 0,
         simulated_s=recording.info.end_ns / 1e9,
         wall_s=wall_s,
         run=str(run.folder or ""),
