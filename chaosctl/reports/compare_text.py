@@ -49,14 +49,20 @@ HEADLINES = {
     ExitCode.INTERRUPTED: ("fail", "INTERRUPTED"),
     ExitCode.REGRESSED: ("fail", "NOT AS EXPECTED"),
 }
+"""For each exit code, the verdict whose sign the headline shows, and its words."""
+
 MAX_NAMES = 3
 """Experiments that the first line names; the columns name them all."""
 
 MAX_PERCENT = 1000
 """Larger changes are shown as a factor."""
 
-SIDES, OUTCOMES = {"majority", "minority"}, {"ok", "fail", "info"}
+SIDES = {"majority", "minority"}
+OUTCOMES = {"ok", "fail", "info"}
+
 GAP = 2
+"""Spaces between columns."""
+
 LEGEND = (
     "Each value is the median of the seeds. Changes are relative to the first column; [ ] is their 95 % confidence"
     " interval. Better and worse: significant at the 5 % level. [n]: only n seeds have a value. >=: lasted to the end"
@@ -200,27 +206,15 @@ def column_notes(document: CompareDocument) -> Iterator[str]:
 def rows(document: CompareDocument, symbols: Symbols, metrics: Collection[str]) -> Iterator[Row]:
     """Yield the rows of the detailed table."""
     columns = document["columns"]
-    yield Row("verdicts (seeds)")
-    for word in ("pass", "fail", "unknown", "broken"):
-        counts = [column["verdicts"].get(word, 0) for column in columns]
-        if any(counts):
-            yield Row(word, tuple(Cell(str(count)) for count in counts), "verdicts (seeds)")
-    violated = dict.fromkeys(check for column in columns for check in column["violated"])
-    if violated:
-        yield Row("failed checks (seeds)")
-    for check in violated:
-        failed = [str(column["violated"].get(check, 0)) if check in column["checked"] else "-" for column in columns]
-        yield Row(printable(check), tuple(map(Cell, failed)), "failed checks (seeds)")
-    signs = [symbols.verdicts[HEADLINES[ExitCode(column["exit_code"])][0]] for column in columns]
-    yield Row(
-        "expected", tuple(Cell(f"{column['expected']} {sign}") for column, sign in zip(columns, signs, strict=True))
-    )
-    measurements = list(shown(document["metrics"], metrics))
-    for metric in dict.fromkeys(measured["metric"] for measured in measurements):
-        label = with_deadline(printable(metric), {column["deadline"] for column in columns})
-        yield from _metric_rows(
-            [measured for measured in measurements if measured["metric"] == metric], label, document["seeds"]
-        )
+    yield from _verdict_rows(columns)
+    yield from _failed_check_rows(columns)
+    yield Row("expected", tuple(_expectation_cell(column, symbols) for column in columns))
+    deadlines = {column["deadline"] for column in columns}
+    by_metric: dict[str, list[ComparedMetric]] = {}
+    for measured in shown(document["metrics"], metrics):
+        by_metric.setdefault(measured["metric"], []).append(measured)
+    for metric, measurements in by_metric.items():
+        yield from _metric_rows(measurements, with_deadline(printable(metric), deadlines), document["seeds"])
 
 
 def shown(measurements: Sequence[ComparedMetric], metrics: Collection[str]) -> Iterator[ComparedMetric]:
@@ -247,6 +241,32 @@ def cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:
     if value is None or "difference" not in value:
         return median
     return replace(median, difference=_difference(value, unit), interval=_interval(value, unit), rating=value["rating"])
+
+
+def _verdict_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
+    title = "verdicts (seeds)"
+    yield Row(title)
+    for verdict in ("pass", "fail", "unknown", "broken"):
+        counts = [column["verdicts"].get(verdict, 0) for column in columns]
+        if any(counts):
+            yield Row(verdict, tuple(Cell(str(count)) for count in counts), title)
+
+
+def _failed_check_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
+    """Yield in how many seeds each check failed. A column in which it was never decided has "-", not 0."""
+    title = "failed checks (seeds)"
+    violated = dict.fromkeys(check for column in columns for check in column["violated"])
+    if violated:
+        yield Row(title)
+    for check in violated:
+        counts = [str(column["violated"].get(check, 0)) if check in column["checked"] else "-" for column in columns]
+        yield Row(printable(check), tuple(map(Cell, counts)), title)
+
+
+def _expectation_cell(column: ColumnSummary, symbols: Symbols) -> Cell:
+    """Show the expected verdict, and a sign for whether the column met it."""
+    sign, _word = HEADLINES[ExitCode(column["exit_code"])]
+    return Cell(f"{column['expected']} {symbols.verdicts[sign]}")
 
 
 def _median_cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:

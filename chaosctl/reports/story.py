@@ -25,7 +25,7 @@ from chaosctl.verdict.machine import slowdown_advised
 from chaosctl.verdict.result import in_report_order
 
 MAX_METRICS = 4
-
+"""Metrics that the opening shows."""
 
 MAX_REASONS = 3
 """Reasons for an unknown verdict that a report shows; all are in verdict.json."""
@@ -144,21 +144,25 @@ def _reasons(run: StoredRun) -> Iterator[str]:
 
 
 def _failures(run: StoredRun, failed: list[str]) -> Iterator[str]:
+    """Explain the first failed check or threshold, and name the others."""
     assert run.verdict is not None, "only a verdict fails"
     unmet = [threshold for threshold in run.verdict.thresholds if threshold.valid == "fail"]
-    others = [*failed[1:], *(f"threshold {threshold.metric}" for threshold in (unmet if failed else unmet[1:]))]
     if failed:
         yield printable(f"{failed[0]}: {run.verdict.checks[failed[0]].why}")
     elif unmet:
-        unit = _unit(run, unmet[0].metric)
-        value = "no value" if unmet[0].value is None else brief(unmet[0].value, unit)
-        yield printable(
-            f"{unmet[0].metric} was {value}, but the threshold is {bounds(unmet[0].min, unmet[0].max, unit)}."
-        )
+        yield _unmet_threshold(run, unmet[0])
     else:
         yield printable(run.verdict.why)
-    if others:
-        yield printable(f"Also failed: {', '.join(dict.fromkeys(others))}")
+    names = [*failed, *(f"threshold {threshold.metric}" for threshold in unmet)]
+    if others := dict.fromkeys(names[1:]):
+        yield printable(f"Also failed: {', '.join(others)}")
+
+
+def _unmet_threshold(run: StoredRun, threshold: ThresholdResult) -> str:
+    unit = _unit(run, threshold.metric)
+    value = "no value" if threshold.value is None else brief(threshold.value, unit)
+    allowed = bounds(threshold.min, threshold.max, unit)
+    return printable(f"{threshold.metric} was {value}, but the threshold is {allowed}.")
 
 
 def _passed(findings: Findings) -> str:

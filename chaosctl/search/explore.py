@@ -137,13 +137,9 @@ class Exploration:
             return ExitCode.UNKNOWN if self.suspected else ExitCode.REGRESSED
         if failures:
             return ExitCode.REGRESSED
-        unknown = sum(self.unknown.values())
-        is_conclusive = (
-            self.passed
-            and not (self.suspected or self.baseline.is_suspected)
-            and unknown <= MAX_UNKNOWN_SHARE * self.tried
-        )
-        return ExitCode.PASSED if is_conclusive else ExitCode.UNKNOWN
+        if not self.passed or self.suspected or self.baseline.is_suspected:
+            return ExitCode.UNKNOWN
+        return ExitCode.UNKNOWN if self.unknown.total() > MAX_UNKNOWN_SHARE * self.tried else ExitCode.PASSED
 
     @property
     def progress(self) -> str:
@@ -288,7 +284,10 @@ class _Search:
     def __init__(
         self, exploration: Exploration, breadth: Breadth, workers: Workers, progress: Callable[[Exploration], None]
     ) -> None:
-        self._exploration, self._breadth, self._workers, self._progress = exploration, breadth, workers, progress
+        self._exploration = exploration
+        self._breadth = breadth
+        self._workers = workers
+        self._progress = progress
         self._started = time.perf_counter()
 
     def run(self) -> None:
