@@ -157,6 +157,8 @@ class Findings(msgspec.Struct, kw_only=True):
     as_expected: bool = True
     exit_code: int = 0
     why: str = ""
+    cause: str = ""
+    """What `why` is about: a check, a threshold's metric, or a gap such as "incomplete". Empty for a pass."""
     reasons: list[str] = []
     checks: dict[str, CheckResult] = {}
     thresholds: list[ThresholdResult] = []

@@ -5,7 +5,6 @@ worth a report are repeated into a folder afterwards.
 """
 
 import math
-import re
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Set
 from contextlib import closing
@@ -244,8 +243,8 @@ def as_document(state: Sweep, kept: Mapping[str, Path]) -> SweepDocument:
             {"violates": name, "run": str(kept.get(name, "")), **_group(group)}
             for name, group in state.groups().items()
         ],
-        "unknown": _reasons(state.having("unknown")),
-        "broken": _reasons(state.having(BROKEN)),
+        "unknown": _groups_by_cause(state.having("unknown")),
+        "broken": _groups_by_cause(state.having(BROKEN)),
         "died": {str(seed): why for seed, why in sorted(state.died.items())},
         "medians": {
             "hit": _median(result.hit for result in state.results),
@@ -280,11 +279,11 @@ def _group(group: list[Result]) -> SeedGroup:
     return {"count": len(group), "why": group[0].why, "seeds": [result.seed for result in group]}
 
 
-def _reasons(results: list[Result]) -> list[SeedGroup]:
-    """Group results by their reason, ignoring the numbers in it. The largest group comes first."""
-    grouped: dict[str, list[Result]] = {}
+def _groups_by_cause(results: list[Result]) -> list[SeedGroup]:
+    """Group results by cause, the largest group first. Suspected bugs stay apart, so that no other seed hides them."""
+    grouped: dict[tuple[str, bool], list[Result]] = {}
     for result in results:
-        grouped.setdefault(re.sub(r"[0-9][0-9.,]*", "0", result.why), []).append(result)
+        grouped.setdefault((result.cause, result.is_suspected), []).append(result)
     return sorted(map(_group, grouped.values()), key=lambda group: -group["count"])
 
 

@@ -4,6 +4,7 @@ Simulations write no files, because their seed can reproduce them later. Runs of
 they are always kept.
 """
 
+import re
 import time
 from collections import Counter
 from collections.abc import Generator, Iterable
@@ -48,6 +49,8 @@ class Result(msgspec.Struct, kw_only=True):
     """One of pass, fail, unknown and BROKEN."""
     as_expected: bool
     why: str
+    cause: str = ""
+    """What `why` is about, without the details of this seed. Sweeps group by it."""
     is_suspected: bool = False
     violated: list[str] = []
     """The names of the failed checks and thresholds."""
@@ -73,7 +76,7 @@ def run_trial(trial: Trial) -> Result:
     try:
         run = simulate_to_verdict(plan_of(trial), None, messages_wanted=trial.messages_wanted)
     except RunError as error:
-        return Result(seed=trial.seed, verdict=BROKEN, as_expected=False, why=str(error))
+        return _run_error(trial, error)
     if trial.swarm and run.verdict.verdict == "unknown":
         run = _ignore_ineffective_faults(run)
     return _result(trial, run, time.perf_counter() - started)
@@ -92,7 +95,7 @@ class RealRuns:
             try:
                 run = run_slow_enough(plan_of(trial), self.results)
             except RunError as error:
-                yield trial, Result(seed=trial.seed, verdict=BROKEN, as_expected=False, why=str(error))
+                yield trial, _run_error(trial, error)
                 continue
             if run.interrupted:
                 raise KeyboardInterrupt
@@ -136,6 +139,12 @@ def _ignore_ineffective_faults(run: RunResult) -> RunResult:
     return msgspec.structs.replace(run, recording=recording, verdict=verdict)
 
 
+def _run_error(trial: Trial, error: RunError) -> Result:
+    # The message often quotes a node's stderr, which has no structure. Its ports and times differ with each run.
+    cause = re.sub(r"[0-9][0-9.,]*", "0", str(error))
+    return Result(seed=trial.seed, verdict=BROKEN, as_expected=False, why=str(error), cause=cause)
+
+
 def _result(trial: Trial, run: RunResult, wall_s: float) -> Result:
     recording, verdict = run.recording, run.verdict
     pattern = run.plan.pattern
@@ -148,6 +157,7 @@ def _result(trial: Trial, run: RunResult, wall_s: float) -> Result:
         as_expected=verdict.as_expected,
         violated=verdict.violated,
         why=verdict.why,
+        cause=verdict.cause,
         is_suspected=verdict.is_suspected,
         metrics=flat(run.metrics),
         sometimes={name: events[name] for name in rare_events},

@@ -4,8 +4,9 @@ A run that did not cannot pass, whatever its checks say. It can still fail.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from math import ceil
+from typing import NamedTuple
 
 from chaosctl.checkers.check import at
 from chaosctl.history.calls import Call, calls_of
@@ -35,6 +36,9 @@ from chaosctl.verdict.steady_state import reasons_unsteady
 MIN_TRIES = 10
 """With fewer operations of a kind, faults and conflicts may explain why none succeeded."""
 
+BUSY_MACHINE = "busy-machine"
+"""The cause of a gap that the delays of the machine explain."""
+
 REPLY_TO_REQUEST = "Set in_reply_to to the msg_id of the request."
 
 PROBLEMS: dict[type[Problem], tuple[str, str]] = {
@@ -45,25 +49,40 @@ PROBLEMS: dict[type[Problem], tuple[str, str]] = {
 """The problems that make a run unknown, each with its explanation and its advice."""
 
 
-def reasons_for_unknown(recording: Recording) -> list[str]:
-    """Return why this run proves nothing, each in a sentence; empty if it may prove something.
+class CoverageGap(NamedTuple):
+    """A reason why a run proves nothing. Runs with the same gap share its `cause`; `text` has this run's details."""
 
-    The verdict shows the first one, so causes come before their consequences.
+    cause: str
+    text: str
+
+
+def coverage_gaps(recording: Recording) -> list[CoverageGap]:
+    """Return why this run proves nothing; empty if it may prove something.
+
+    The verdict shows the first gap, so causes come before their consequences.
     """
-    problems = [*_problems(recording)]
-    gaps = [*_nothing_finished(recording), *_ineffective_faults(recording), *reasons_unsteady(recording)]
-    if not gaps:
-        gaps = [*_never_succeeded(recording)]
-    busy = busy_machine(recording) if problems or (gaps and _may_be_delayed(recording)) else ""
-    return [
-        *_own_bugs(recording),
-        *_bypassed_network(recording),
-        *dict.fromkeys(event.why for event in events_of(recording, CommandFailed)),
-        *([busy] if busy else []),
-        *problems,
-        *_incomplete(recording),
-        *gaps,
+    problems = _gaps("node-problem", _problems(recording))
+    untested = [
+        *_gaps("nothing-finished", _nothing_finished(recording)),
+        *_ineffective_faults(recording),
+        *_gaps("unsteady", reasons_unsteady(recording)),
     ]
+    if not untested:
+        untested = _gaps("never-succeeded", _never_succeeded(recording))
+    busy = busy_machine(recording) if problems or (untested and _may_be_delayed(recording)) else ""
+    return [
+        *_gaps("own-bug", _own_bugs(recording)),
+        *_gaps("bypassed-network", _bypassed_network(recording)),
+        *_gaps("command-failed", dict.fromkeys(event.why for event in events_of(recording, CommandFailed))),
+        *_gaps(BUSY_MACHINE, [busy] if busy else []),
+        *problems,
+        *_gaps("incomplete", _incomplete(recording)),
+        *untested,
+    ]
+
+
+def _gaps(cause: str, texts: Iterable[str]) -> list[CoverageGap]:
+    return [CoverageGap(cause, text) for text in texts]
 
 
 def _incomplete(recording: Recording) -> Iterator[str]:
@@ -90,7 +109,7 @@ def _nothing_finished(recording: Recording) -> Iterator[str]:
         yield f"No operation finished{unmatched}. {REPLY_TO_REQUEST if unmatched else timeout_advice(recording)}"
 
 
-def _ineffective_faults(recording: Recording) -> Iterator[str]:
+def _ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason for each fault that never started, or had no effect in any of its occurrences."""
     rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
     for row in recording.faults:
@@ -99,14 +118,17 @@ def _ineffective_faults(recording: Recording) -> Iterator[str]:
     any_effect = any(row.touched for row in recording.faults)
     if recording.info.is_service and any_applied and not any_effect:
         # Its nodes may share state where no partition reaches.
-        yield 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
+        text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
+        yield CoverageGap("no-effect", text)
         return
     for name, rows in rows_by_fault.items():
         if not any(row.phase == "applied" for row in rows):
             why = next((row.why for row in rows if row.phase == "never" and row.why), "its time did not come")
-            yield f'Fault "{name}" did not start: {why}. Change its time or target.'
+            text = f'Fault "{name}" did not start: {why}. Change its time or target.'
+            yield CoverageGap(f"not-started/{name}", text)
         elif not any(row.touched for row in rows if row.phase == "healed") and not _may_have_no_effect(recording, rows):
-            yield f'Fault "{name}" had no effect: it affected no node and no message. Check its target and time.'
+            text = f'Fault "{name}" had no effect: it affected no node and no message. Check its target and time.'
+            yield CoverageGap(f"no-effect/{name}", text)
 
 
 def _may_have_no_effect(recording: Recording, rows: list[FaultRow]) -> bool:

@@ -20,7 +20,7 @@ from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.recording import Recording
 from chaosctl.text import plural
 from chaosctl.verdict.advice import not_applicable
-from chaosctl.verdict.coverage import reasons_for_unknown
+from chaosctl.verdict.coverage import BUSY_MACHINE, coverage_gaps
 from chaosctl.verdict.liveness import decide_overdue, time_needed_s, with_time_advice
 from chaosctl.verdict.machine import busy_machine, is_disturbed, rate_not_kept
 from chaosctl.verdict.needs import missing_need
@@ -44,7 +44,9 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
     thresholds = judge_thresholds(expect.thresholds, metrics, recording)
     reasons = _coverage_reasons(recording)
     if not checks and not thresholds:
-        reasons.insert(0, _Reason("Nothing was checked. Name checks or thresholds in [expect]."))
+        reasons.insert(
+            0, _Reason("Nothing was checked. Name checks or thresholds in [expect].", cause="nothing-checked")
+        )
 
     verdict = Verdict.worst(
         [
@@ -66,6 +68,7 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
         as_expected=exit_code == ExitCode.PASSED,
         exit_code=int(exit_code),
         why=f"{why.text.removesuffix('.')}. {remark.text}" if remark.text else why.text,
+        cause=why.cause,
         reasons=[reason.text for reason in reasons],
         checks=checks,
         thresholds=thresholds,
@@ -108,15 +111,17 @@ class _Reason(NamedTuple):
 
     text: str
     disturbance: str = ""
+    cause: str = ""
+    """As in `Findings`."""
 
 
 def _reason(label: str, result: CheckResult | ThresholdResult) -> _Reason:
-    return _Reason(f"{label}: {result.why}", result.disturbance)
+    return _Reason(f"{label}: {result.why}", result.disturbance, cause=label)
 
 
 def _coverage_reasons(recording: Recording) -> list[_Reason]:
-    busy = busy_machine(recording)
-    return [_Reason(text, busy if text == busy else "") for text in reasons_for_unknown(recording)]
+    gaps = coverage_gaps(recording)
+    return [_Reason(gap.text, gap.text if gap.cause == BUSY_MACHINE else "", gap.cause) for gap in gaps]
 
 
 def _main_cause(recording: Recording, checks: Mapping[str, CheckResult]) -> _Reason | None:
@@ -125,7 +130,7 @@ def _main_cause(recording: Recording, checks: Mapping[str, CheckResult]) -> _Rea
         if check.is_suspected:
             return _reason(name, check)  # It may be a bug, so no other reason may hide it.
     advice = recording.info.timeout_advice
-    return _Reason(advice) if advice and recording.complete else None
+    return _Reason(advice, cause="short-timeouts") if advice and recording.complete else None
 
 
 def _remark_on_machine(recording: Recording, results: Sequence[_Reason | CheckResult | ThresholdResult]) -> str:

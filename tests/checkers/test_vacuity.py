@@ -3,12 +3,16 @@
 import pytest
 
 from chaosctl.history.records import MessageRow
-from chaosctl.verdict.coverage import reasons_for_unknown
+from chaosctl.verdict.coverage import coverage_gaps
 from chaosctl.verdict.needs import missing_need
 from tests.checkers.stories import Story
 
 FAULT_START_MS, FAULT_END_MS = 1000, 2000
 LEADER_EVENTS = {"leader_event": "became_leader", "stepped_down_event": "stepped_down"}
+
+
+def reasons_for_unknown(recording):
+    return [gap.text for gap in coverage_gaps(recording)]
 
 
 def _steady_run(*, from_ms: int = 0, until_ms: int = 3000, failing_from_ms: int = 10_000, **declared) -> Story:

@@ -297,3 +297,13 @@ def test_one_delay_affects_only_near_misses(metric, value, bounds, valid):
 )
 def test_a_check_of_another_protocol_proves_nothing(check, events):
     assert Story(events).check(check).valid == "unknown"
+
+
+def test_cause_ignores_the_details_of_a_run():
+    stories = [_story(ONE_LEADER).fault_row("never", why=why) for why in ("no node was leader", "n2 was down")]
+    first, second, failed = (
+        judge(story.recording(), Expect(), [SAFE], RunMetrics()) for story in [*stories, _story(TWO_LEADERS)]
+    )
+    assert first.why != second.why
+    assert first.cause == second.cause != ""
+    assert failed.cause == SAFE

@@ -46,8 +46,8 @@ def failed(seed, *violated):
     return Result(seed=seed, verdict="fail", as_expected=False, why=f"{violated}", violated=list(violated))
 
 
-def unknown(seed, why="nobody asked"):
-    return Result(seed=seed, verdict="unknown", as_expected=False, why=why)
+def unknown(seed, why="nobody asked", **more):
+    return Result(seed=seed, verdict="unknown", as_expected=False, why=why, **more)
 
 
 def run_sweep(experiment, search, workers, results):
@@ -201,10 +201,15 @@ def test_document_has_metric_quantiles(correct):
     assert document["medians"]["hit"] == 50.5
 
 
-def test_unknown_reasons_ignore_numbers(correct):
-    why = ["no operation ended before 1.250 s", "no operation ended before 12.000 s", "no node was leader"]
-    document = as_document(sweep_with(correct, *(unknown(seed, text) for seed, text in enumerate(why))), {})
-    assert [(reason["count"], reason["seeds"]) for reason in document["unknown"]] == [(2, [0, 1]), (1, [2])]
+def test_unknown_seeds_are_grouped_by_cause(correct):
+    results = [
+        unknown(0, "n1 answered no read", cause="converged"),
+        unknown(1, "n2 and n3 answered no read", cause="converged"),
+        unknown(2, "n1 and n2 still differ", cause="converged", is_suspected=True),
+        unknown(3, "no operation finished", cause="nothing-finished"),
+    ]
+    groups = as_document(sweep_with(correct, *results), {})["unknown"]
+    assert [(group["count"], group["seeds"]) for group in groups] == [(2, [0, 1]), (1, [2]), (1, [3])]
 
 
 def without_wall_time(result):
