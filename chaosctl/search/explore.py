@@ -137,9 +137,13 @@ class Exploration:
             return ExitCode.UNKNOWN if self.suspected else ExitCode.REGRESSED
         if failures:
             return ExitCode.REGRESSED
+        return ExitCode.PASSED if self._is_conclusive() else ExitCode.UNKNOWN
+
+    def _is_conclusive(self) -> bool:
+        """Return whether finding no counterexample counts as a pass."""
         if not self.passed or self.suspected or self.baseline.is_suspected:
-            return ExitCode.UNKNOWN
-        return ExitCode.UNKNOWN if self.unknown.total() > MAX_UNKNOWN_SHARE * self.tried else ExitCode.PASSED
+            return False
+        return self.unknown.total() <= MAX_UNKNOWN_SHARE * self.tried
 
     @property
     def progress(self) -> str:
@@ -170,7 +174,7 @@ class Exploration:
             if has_failed:
                 counts.failed += 1
         if isinstance(outcome, Died):
-            self.died.append(f"{describe_schedule(schedule, self.durations)}: {outcome}")
+            self.died.append(f"{describe_schedule(schedule, self.durations)}: {outcome.how}")
         else:
             self._count_verdict(schedule, outcome)
         if len(schedule) == 1 and (has_failed or isinstance(outcome, Died) or outcome.missed):

@@ -12,6 +12,7 @@ from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load_file
 from chaosctl.history.findings import BaselineComparison
+from chaosctl.history.folder import LAST_COMMAND
 from chaosctl.reports.baseline_text import render
 from chaosctl.reports.symbols import symbols_for
 from chaosctl.search.baseline import Baseline, SeedVerdict, changes, compared, path_of, read
@@ -144,7 +145,7 @@ def test_missing_or_invalid_baseline_exits_2(kind, chaosctl, tmp_path):
         file.write_text("{" if kind == "garbage" else json.dumps(content | {kind: wrong[kind]}))
     refused = chaosctl("run", "--simulate", "--baseline").exception
     assert isinstance(refused, BadInput)  # main() turns this into exit code 2.
-    assert not (tmp_path / "results").exists()
+    assert [path.name for path in (tmp_path / "results").iterdir()] == [LAST_COMMAND]
 
 
 @pytest.mark.conformance
