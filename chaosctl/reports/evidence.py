@@ -90,7 +90,6 @@ def _explain(run: StoredRun, name: str, check: CheckResult, index: "_RowIndex") 
     findings = check.evidence
     if all(finding.time_ns is not None for finding in findings):
         findings = sorted(findings, key=lambda finding: finding.time_ns or 0)
-    findings = [finding for finding in findings if finding.text not in check.why]
     has_failed = check.valid == "fail"
     lost = index.lost(findings) if has_failed else None
     last_ns = _decisive_ns(run, findings)
@@ -139,15 +138,14 @@ def _active_faults(run: StoredRun, findings: Sequence[Evidence], last_ns: int, d
         named.add(dropped_by)
     if not phases.occurrences or not (last_ns or named):
         return ""
-    active = [occurrence for occurrence in phases.occurrences if occurrence.row.occurrence in named]
-    if named and not active:
-        return ""
-    begun = [occurrence for occurrence in phases.occurrences if occurrence.start_ns <= last_ns]
-    active = (
-        active
-        or [occurrence for occurrence in begun if occurrence.end_ns >= last_ns]
-        or sorted(begun, key=attrgetter("end_ns"))[-1:]
-    )
+    if named:
+        active = [occurrence for occurrence in phases.occurrences if occurrence.row.occurrence in named]
+        if not active:
+            return ""
+    else:
+        begun = [occurrence for occurrence in phases.occurrences if occurrence.start_ns <= last_ns]
+        ongoing = [occurrence for occurrence in begun if occurrence.end_ns >= last_ns]
+        active = ongoing or sorted(begun, key=attrgetter("end_ns"))[-1:]
     return fault_line(active, run.recording.info.nodes, phases.end_ns)
 
 

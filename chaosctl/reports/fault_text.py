@@ -45,9 +45,9 @@ SHAPES = {
 }
 
 
-def sentence(occurrence: Occurrence, nodes: Sequence[str], end_ns: int, leader: str | None = None) -> str:
-    """Describe one occurrence of a fault with its times. `end_ns` is the end of the run."""
-    return f"{fault_clause(occurrence.row, nodes, leader)}{_times(occurrence, end_ns)}."
+def timed_clause(occurrence: Occurrence, nodes: Sequence[str], end_ns: int, leader: str | None = None) -> str:
+    """Describe one occurrence of a fault with its times, without a full stop. `end_ns` is the end of the run."""
+    return f"{fault_clause(occurrence.row, nodes, leader)}{_times(occurrence, end_ns)}"
 
 
 def fault_clause(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> str:

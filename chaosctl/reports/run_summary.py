@@ -12,7 +12,7 @@ from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import LeaderTerm, known_until_ns, leader_at, terms_of
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import FAULTS, MAJORITY, Occurrence, Phases
-from chaosctl.reports.fault_text import counted, fault_clause, names, sentence
+from chaosctl.reports.fault_text import counted, fault_clause, names, timed_clause
 from chaosctl.reports.words import span_text, time_text
 from chaosctl.text import plural, printable
 
@@ -88,11 +88,11 @@ def _faults(run: StoredRun, phases: Phases) -> Iterator[TimedSentence]:
             yield fault.start_ns, printable(f'Fault "{fault.row.name}" had no effect.')
             continue
         term = leader_at(terms, fault.start_ns)
-        text = sentence(fault, run.recording.info.nodes, phases.end_ns, term.node if term else None)
+        text = timed_clause(fault, run.recording.info.nodes, phases.end_ns, term.node if term else None)
         is_restarted = fault.row.kind == "crash" and (run.recording.complete or fault.end_ns < phases.end_ns)
         if is_restarted and fault.row.occurrence not in takeovers:
-            text = f"{text.removesuffix('.')} and {_restart(fault, phases)}."
-        yield fault.start_ns, text
+            text += f" and {_restart(fault, phases)}"
+        yield fault.start_ns, f"{text}."
         if term is not None and fault.row.occurrence in takeovers:
             yield from _succession(run, phases, fault, term, takeovers[fault.row.occurrence])
         if is_restarted and fault.row.occurrence in takeovers:

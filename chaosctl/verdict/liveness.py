@@ -18,7 +18,7 @@ from chaosctl.history.findings import Overdue
 from chaosctl.history.phases import occurrences
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.machine import busy_machine, lost_ns, rate_not_kept
-from chaosctl.verdict.result import CheckResult, Evidence, Verdict
+from chaosctl.verdict.result import CheckResult, Verdict
 
 MIN_TIME_SHARE = 0.75
 """This share of a time limit is enough. Limits are generous, and nodes use a part of the grace period to restart."""
@@ -58,8 +58,7 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
 
 def suspected(result: CheckResult, reason: str) -> CheckResult:
     """Return a finding as unknown: it may be a bug, but `reason` can explain it too."""
-    evidence = result.evidence or [Evidence(result.why)]
-    return replace(result, valid=Verdict.UNKNOWN, why=f"{result.why} {reason}", evidence=evidence, is_suspected=True)
+    return replace(result, valid=Verdict.UNKNOWN, why=f"{result.why} {reason}", is_suspected=True)
 
 
 def suspected_on_busy_machine(result: CheckResult, recording: Recording) -> CheckResult:
