@@ -163,8 +163,10 @@ def _violation(inference: Inference, anomalies: list[Anomaly]) -> CheckResult:
         by_name.setdefault(anomaly.name, []).append(anomaly)
     examples = [min(group, key=lambda anomaly: (len(anomaly.txns), anomaly.txns)) for group in by_name.values()]
     examples.sort(key=lambda anomaly: anomaly.severity)
-    evidence = [line for anomaly in examples[:MAX_EXPLAINED_ANOMALIES] for line in _evidence(inference, anomaly)]
     worst, *others = examples
+    evidence = _evidence(inference, worst)
+    for anomaly in examples[1:MAX_EXPLAINED_ANOMALIES]:
+        evidence += [Evidence(f"{anomaly.name}: {anomaly.meaning}"), *_evidence(inference, anomaly)]
     why = f"{worst.name}: {worst.meaning}."
     if others:
         why += f" Also: {', '.join(anomaly.name for anomaly in others)}."
@@ -175,10 +177,10 @@ def _violation(inference: Inference, anomalies: list[Anomaly]) -> CheckResult:
 
 
 def _evidence(inference: Inference, anomaly: Anomaly) -> list[Evidence]:
-    """Describe an anomaly: its definition, its transactions, and the reason for each edge."""
+    """Describe an anomaly: its transactions, and the reason for each edge."""
     names = _names(anomaly)
     calls = {number: inference.txns[number].call for number in dict.fromkeys(anomaly.txns)}
-    lines = [Evidence(f"{anomaly.name}: {anomaly.meaning}")]
+    lines = []
     for number, call in list(calls.items())[:MAX_SHOWN_TXNS]:
         text = f"{names[f'T{number}']} is {who(call)}: {parts_text(call.last.value)}{OUTCOME_NOTES[call.outcome]}"
         lines.append(Evidence(text, operations=(call.invoked.index,), time_ns=call.invoked.time))
