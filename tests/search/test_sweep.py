@@ -238,10 +238,10 @@ def test_failures_of_a_real_system_bound_its_failure_rate(failures, runs, betwee
 
 @pytest.mark.parametrize("damaged", [b'{"seed":1,"ver', b'{"seed":"1"}', b'{"why":"\xff"}', b""])
 def test_seed_of_a_damaged_line_runs_again(correct, tmp_path, damaged):
-    sweep(correct, Search(count=3), Here(passed), tmp_path, lambda _: None)
+    sweep(correct, Search(count=3), InlinePool(passed), tmp_path, lambda _: None)
     [log] = tmp_path.rglob(SEEDS)
     header, first, _, last = log.read_bytes().splitlines()
     log.write_bytes(b"\n".join([header, first, damaged, last, b""]))
-    workers = Here(passed)
+    workers = InlinePool(passed)
     resumed = sweep(correct, Search(count=3), workers, tmp_path, lambda _: None)
     assert (workers.begun, len(resumed.results)) == ([1], 3)
