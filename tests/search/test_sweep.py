@@ -244,4 +244,4 @@ def test_seed_of_a_damaged_line_runs_again(correct, tmp_path, damaged):
     log.write_bytes(b"\n".join([header, first, damaged, last, b""]))
     workers = InlinePool(passed)
     resumed = sweep(correct, Search(count=3), workers, tmp_path, lambda _: None)
-    assert (workers.begun, len(resumed.results)) == ([1], 3)
+    assert (workers.seeds_run, len(resumed.results)) == ([1], 3)
