@@ -1,0 +1,1 @@
+"""Labels for the messages between an application and its servers. Start with `decoder.py`."""
