@@ -17,10 +17,12 @@ import msgspec
 from chaosctl.history.event_types.runner import (
     ForeignSource,
     InboxFull,
+    LineTooLong,
     MalformedAnswer,
     MalformedLine,
     NeverAsked,
     Problem,
+    UnfinishedLine,
     UnknownDestination,
     UnknownSource,
 )
@@ -30,7 +32,7 @@ from chaosctl.node.messages import RUNNER
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.maelstrom_services import Service
 from chaosctl.runner.members import INIT_CLIENT, Members
-from chaosctl.runtimes.runtime import Runtime
+from chaosctl.runtimes.runtime import OutputProblem, Runtime
 from chaosctl.workloads.clients import Clients
 
 DropReason = Literal["dest-dead", "inbox-full", "late", "never-asked", "nobody-asked", "malformed"]
@@ -129,9 +131,10 @@ class Router:
             self._report_wrong_source(node, envelope.src, line)
         self._route(node, envelope, header, line)
 
-    def node_garbled(self, node: str, problem: type[Problem], line: bytes) -> None:
+    def node_garbled(self, node: str, problem: OutputProblem, line: bytes) -> None:
         """Record output that was not a complete line."""
-        self._report_line(node, problem, line, "the line is incomplete")
+        kind = LineTooLong if problem == "line-too-long" else UnfinishedLine
+        self._report_line(node, kind, line, "the line is incomplete")
 
     def client_sent(self, client: str, dest: str, body: dict[str, Any]) -> None:
         """Route a client's request."""

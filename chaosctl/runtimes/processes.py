@@ -26,13 +26,12 @@ import msgspec
 import trio
 
 from chaosctl.errors import RunError
-from chaosctl.history.event_types.runner import LineTooLong, Problem, UnfinishedLine
 from chaosctl.linux.process_tree import descendants, is_waiting, signal_tree
 from chaosctl.node.messages import RUNNER
 from chaosctl.runtimes.delays import MANY_NODES, waited_ns
 from chaosctl.runtimes.lines import LineSplitter
 from chaosctl.runtimes.pipes import PIPE_BYTES, Outbox, copy_to_log, read_chunks
-from chaosctl.runtimes.runtime import MAX_INBOX_LINES, Launch, Timer
+from chaosctl.runtimes.runtime import MAX_INBOX_LINES, Launch, OutputProblem, Timer
 from chaosctl.runtimes.stderr_log import StderrExcerpt, read_excerpt
 from chaosctl.runtimes.supervisor import Exited, Forget, Order, Report, Start, Started, Supervisor
 from chaosctl.runtimes.timers import Timers
@@ -59,7 +58,7 @@ class Processes:
     def __init__(self, supervisor: Supervisor, *, slowdown: float = 1.0) -> None:
         self.on_line: Callable[[str, bytes], None] = _ignore
         self.on_exit: Callable[[str, int, int], None] = _ignore
-        self.on_problem: Callable[[str, type[Problem], bytes], None] = _ignore
+        self.on_problem: Callable[[str, OutputProblem, bytes], None] = _ignore
         self._socket = supervisor.socket
         self.slowdown = slowdown
         self._timers = Timers(slowdown)
@@ -244,7 +243,7 @@ class Processes:
                 with suppress(BlockingIOError):
                     self._report_lines(launch.node, lines, os.read(stdout, PIPE_BYTES))
             if lines.rest() and not incarnation.is_killed:
-                self.on_problem(launch.node, UnfinishedLine, lines.rest())
+                self.on_problem(launch.node, "unfinished-line", lines.rest())
             self._unread_lines[launch.node] = incarnation.inbox.lines_left(stdin)
         finally:
             for descriptor in descriptors:
@@ -277,7 +276,7 @@ class Processes:
         for line in lines.feed(data):
             self.on_line(node, line)
         for head in lines.take_too_long():
-            self.on_problem(node, LineTooLong, head)
+            self.on_problem(node, "line-too-long", head)
 
 
 @dataclass

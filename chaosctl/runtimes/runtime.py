@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import Literal, Protocol
 
 import msgspec
 
-from chaosctl.history.event_types.runner import Problem
 from chaosctl.node.host import Settings
 from chaosctl.runtimes.delays import Delay
 from chaosctl.runtimes.stderr_log import StderrExcerpt
 
 MAX_INBOX_LINES = 10_000
 """Unread lines that a runtime queues per node. Further lines are dropped."""
+
+OutputProblem = Literal["line-too-long", "unfinished-line"]
 
 
 class Runtime(Protocol):
@@ -30,8 +31,8 @@ class Runtime(Protocol):
     """Called with (node, line) for each line of output, without the newline."""
     on_exit: Callable[[str, int, int], None]
     """Called with (node, incarnation, status) after the last line of output. A negative status is a signal."""
-    on_problem: Callable[[str, type[Problem], bytes], None]
-    """Called with (node, problem, excerpt) for malformed output: `LineTooLong` or `UnfinishedLine`."""
+    on_problem: Callable[[str, OutputProblem, bytes], None]
+    """Called with (node, problem, excerpt) for output that is not a complete line."""
 
     def now_ns(self) -> int:
         """Return the run time since the runtime was created, which is before the workload's time 0."""

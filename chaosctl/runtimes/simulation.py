@@ -14,13 +14,12 @@ import trio
 from outcome import Error, capture
 
 from chaosctl.errors import RunError
-from chaosctl.history.event_types.runner import Problem
 from chaosctl.node.seeds import LazyRandom, stream
 from chaosctl.runtimes.delays import Delay
 from chaosctl.runtimes.fixed_order import run_in_fixed_order
 from chaosctl.runtimes.guard import guarded, inside_node, watched
 from chaosctl.runtimes.memory_disk import MemoryDisk
-from chaosctl.runtimes.runtime import Launch
+from chaosctl.runtimes.runtime import Launch, OutputProblem
 from chaosctl.runtimes.simulated_node import KILLED, Machine, Program, SimulatedHost
 from chaosctl.runtimes.stderr_log import StderrExcerpt, excerpt_of
 from chaosctl.runtimes.virtual_clock import SECOND_NS, VirtualClock
@@ -80,7 +79,7 @@ class Simulation:
     def __init__(self, seed: int, clock: VirtualClock, nursery: trio.Nursery, start: ProgramFactory) -> None:
         self.on_line: Callable[[str, bytes], None] = _ignore
         self.on_exit: Callable[[str, int, int], None] = _ignore
-        self.on_problem: Callable[[str, type[Problem], bytes], None] = _ignore  # Simulated lines are always whole.
+        self.on_problem: Callable[[str, OutputProblem, bytes], None] = _ignore  # Simulated lines are always whole.
         self.call_at = clock.call_at
         self.sleep_until = clock.sleep_until
         self._seed, self._clock, self._nursery, self._start = seed, clock, nursery, start

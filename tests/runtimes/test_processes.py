@@ -14,7 +14,6 @@ import pytest
 import trio
 
 from chaosctl.errors import RunError
-from chaosctl.history.event_types.runner import LineTooLong, UnfinishedLine
 from chaosctl.node.host import Settings
 from chaosctl.runtimes.delays import MANY_NODES
 from chaosctl.runtimes.processes import Processes
@@ -253,7 +252,7 @@ def test_an_overlong_line_is_reported_and_skipped(run):
         cluster.start("n1", sys.executable, "-c", "print('before'); print('y' * 3_000_000); print('after')")
         await cluster.wait_for_exit("n1")
         assert cluster.lines["n1"] == [b"before", b"after"]
-        assert [(node, why, len(line)) for node, why, line in cluster.problems] == [("n1", LineTooLong, 1024)]
+        assert [(node, why, len(line)) for node, why, line in cluster.problems] == [("n1", "line-too-long", 1024)]
 
     run(scenario)
 
@@ -263,7 +262,7 @@ def test_an_unfinished_line_is_reported_on_exit(run):
         cluster.start("n1", "printf", "whole\\nhalf")
         await cluster.wait_for_exit("n1")
         assert cluster.lines["n1"] == [b"whole"]
-        assert cluster.problems == [("n1", UnfinishedLine, b"half")]
+        assert cluster.problems == [("n1", "unfinished-line", b"half")]
 
     run(scenario)
 
