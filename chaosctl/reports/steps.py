@@ -4,8 +4,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from chaosctl.history.calls import Call
-from chaosctl.history.event_types.runner import NotTried, StepEnded
+from chaosctl.history.calls import Call, calls_of
+from chaosctl.history.downtimes import NEVER
+from chaosctl.history.event_types.runner import NotRecovered, NotTried, StepEnded
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
 from chaosctl.metrics.demand import demand_of
@@ -33,6 +34,7 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
     if not ends:
         return
     demand, ineffective = demand_of(recording), _without_traffic(recording)
+    unreadable_ns = _unreadable_since_ns(recording)
     for fault in demand.phases.occurrences:
         end = ends.get(fault.row.name)
         if end is None or fault.row.name in ineffective:
@@ -40,12 +42,11 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
         calls = [call for call in demand.calls if fault.start_ns <= demand.charged_at(call) < end.time]
         counts = Counter(map(_result, calls))
         results = [f"{counts[word]} {word}" for word in RESULTS if counts[word]]
-        recovery = "recovered within" if end.has_recovered else "not recovered after"
         yield StepRow(
             printable(fault.row.name),
             f"{fault.start_ns / 1e9:.1f} s",
             ", ".join(results) or "no operation",
-            f"{recovery} {(end.time - fault.end_ns) / 1e9:.1f} s",
+            _recovery_text(end, fault.end_ns, unreadable_ns),
         )
 
 
@@ -61,6 +62,29 @@ def not_tried(recording: Recording) -> Iterator[str]:
     if steps := events_of(recording, StepEnded):
         for f in steps[0].held_back:
             yield printable(f"Not tried: {f} during faults. Availability there is that of the other operations.")
+
+
+def _recovery_text(end: StepEnded, fault_end_ns: int, unreadable_ns: int) -> str:
+    waited = f"{(end.time - fault_end_ns) / 1e9:.1f} s"
+    if not end.has_recovered:
+        return f"not recovered after {waited}"
+    return "old data stayed unreadable" if unreadable_ns <= end.time else f"recovered within {waited}"
+
+
+def _unreadable_since_ns(recording: Recording) -> int:
+    """Return since when some read failed every time, up to and including the final reads; otherwise NEVER.
+
+    The runner goes on to the next fault once new data is served. Only the end shows that old data never came back.
+    """
+    nodes = {gap.node for outage in events_of(recording, NotRecovered) for gap in outage.unserved}
+    failures: defaultdict[tuple[str, str, str], list[Call]] = defaultdict(list)
+    for call in calls_of(recording):
+        request = call.invoked.node, call.invoked.f, repr(call.invoked.value)
+        if call.is_answered:
+            failures.pop(request, None)
+        elif call.invoked.node in nodes:
+            failures[request].append(call)
+    return min((calls[0].invoked.time for calls in failures.values() if calls[-1].invoked.final), default=NEVER)
 
 
 def _without_traffic(recording: Recording) -> list[str]:

@@ -1,0 +1,22 @@
+"""The fault table of a stepwise run."""
+
+import pytest
+
+from chaosctl.reports.steps import step_rows
+from tests.metrics.written import Written
+
+
+@pytest.mark.parametrize(
+    ("later_read", "afterwards"), [("ok", "recovered within 0.5 s"), ("info:crash", "old data stayed unreadable")]
+)
+def test_service_has_not_recovered_if_an_old_key_is_never_read_again(later_read, afterwards):
+    run = Written(is_stepwise=True).fault(1000, 1500, "pause").fault(3000, 3500, "crash")
+    run.event(2000, "", "step_ended", "runner", fault="pause", has_recovered=True)
+    run.event(4000, "", "step_ended", "runner", fault="crash", has_recovered=True)
+    for at_ms, outcome in ((1100, "info:crash"), (1600, "ok"), (3600, "info:crash"), (5000, later_read)):
+        run.call(at_ms, 5, outcome, value=["old", None])
+    run.call(3700, 5, value=["new", None]).call(9000, 5, "info:crash", value=["old", None], final=True)
+    unserved = [{"node": "n1", "kind": "read", "error": "crash", "is_final": True}]
+    run.event(9900, "", "not_recovered", "runner", since_ns=0, timeout_ns=1, unserved=unserved)
+
+    assert [row.recovery for row in step_rows(run.recording)] == ["recovered within 0.5 s", afterwards]
