@@ -18,7 +18,7 @@ from chaosctl.history.findings import CheckResult, Evidence
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Phases
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
-from chaosctl.reports.fault_text import fault_line
+from chaosctl.reports.fault_text import affected_nodes, fault_line
 from chaosctl.reports.lost_messages import LostMessage, lost_message, lost_messages
 from chaosctl.reports.story import run_argument
 from chaosctl.reports.symbols import Symbols
@@ -259,9 +259,8 @@ def _event_text(event: Event) -> str:
 
 def _fault_text(rows: list[FaultRow]) -> str:
     first = rows[0]
-    where = " | ".join(",".join(group) for group in first.groups) or ",".join(first.targets)
     steps = ", ".join(f"{row.phase} {time_text(row.time)}" for row in rows)
-    return printable(f"fault {first.name} ({first.kind}) {where}: {steps}")
+    return printable(f"fault {first.name} ({first.kind}) {affected_nodes(first)}: {steps}")
 
 
 def _truncate(lines: Iterable[str]) -> list[str]:

@@ -79,6 +79,16 @@ def names(nodes: Sequence[str], leader: str | None = None) -> str:
     return printable(" and ".join(nodes) if len(nodes) == 2 else ", ".join(nodes))
 
 
+def name_and_kind(row: FaultRow) -> str:
+    """Return "split (partition)", or only the name if that contains the kind."""
+    return row.name if row.kind in row.name else f"{row.name} ({row.kind})"
+
+
+def affected_nodes(row: FaultRow) -> str:
+    """Return the sides of a partition, "n1 | n2,n3", or else the targets."""
+    return " | ".join(",".join(group) for group in row.groups) or ",".join(row.targets)
+
+
 def _labelled(occurrence: Occurrence, nodes: Sequence[str], end_ns: int) -> str:
     """Describe an occurrence with its kind and its name in the experiment file first."""
     row = occurrence.row

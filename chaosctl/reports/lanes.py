@@ -5,14 +5,18 @@ overlaps. Bars are numbered in the longest valid order, and tooltips give the re
 """
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from html import escape
+from itertools import chain
 from typing import NamedTuple
 
 from chaosctl.checkers.objects import ANSWERING
 from chaosctl.history.calls import Call, calls_of
+from chaosctl.history.downtimes import NEVER
 from chaosctl.history.findings import Contradiction
+from chaosctl.history.phases import occurrences
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
 from chaosctl.reports.words import time_text
@@ -30,6 +34,8 @@ LANE_HEIGHT = 34
 BAR_HEIGHT = 24
 MIN_ROW_GAP = 22
 CHAR_WIDTH = 7
+LINE_HEIGHT = 18
+MARGIN = 10
 MIN_WIDTH = 760
 
 FILLS = {"stuck": ("#c62828", "#ffffff"), "involved": ("#ffd54f", "#1a1a1a"), "other": ("#dfe3e8", "#1a1a1a")}
@@ -47,6 +53,11 @@ class Bar:
     text: str
     role: str
     note: str
+
+    @property
+    def min_width(self) -> int:
+        """The width of the label, with a margin of one character on each side."""
+        return CHAR_WIDTH * (min(len(self.text), MAX_LABEL_CHARS) + 2)
 
 
 class FaultSpan(NamedTuple):
@@ -69,16 +80,15 @@ class Picture:
 
     def places(self) -> list[int]:
         """Return the x coordinate of each row and of the right edge, spaced so that every label fits its bar."""
-        ending: dict[int, list[Bar]] = {}
-        for bar in (bar for lane in self.lanes.values() for bar in lane):
-            ending.setdefault(len(self.times_ns) if bar.end is None else bar.end, []).append(bar)
-        xs = [LEFT]
-        for row in range(1, len(self.times_ns) + 1):
-            room = (
-                xs[bar.begin] + CHAR_WIDTH * min(len(bar.text), MAX_LABEL_CHARS) + 14 for bar in ending.get(row, ())
-            )
-            xs.append(max([xs[-1] + MIN_ROW_GAP, *room]))
-        return xs
+        edge = len(self.times_ns)
+        bars_by_end: defaultdict[int, list[Bar]] = defaultdict(list)
+        for bar in chain.from_iterable(self.lanes.values()):
+            bars_by_end[edge if bar.end is None else bar.end].append(bar)
+        places = [LEFT]
+        for row in range(1, edge + 1):
+            label_ends = [places[bar.begin] + bar.min_width for bar in bars_by_end[row]]
+            places.append(max([places[-1] + MIN_ROW_GAP, *label_ends]))
+        return places
 
 
 def picture_of(recording: Recording, contradiction: Contradiction, max_operations: int = MAX_OPERATIONS) -> Picture:
@@ -106,31 +116,18 @@ def draw(picture: Picture) -> str:
     places = picture.places()
     width = max(MIN_WIDTH, places[-1] + MIN_ROW_GAP)
     bottom = TOP + LANE_HEIGHT * len(picture.lanes)
-    height = bottom + 30 + 18 * len(picture.lines)
+    height = bottom + 30 + LINE_HEIGHT * len(picture.lines)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" viewBox="0 0 {width} {height}" '
         f'font-family="sans-serif" font-size="12" role="img">',
         f'<rect width="{width}" height="{height}" fill="#ffffff"/>',
-        _label(10, 18, picture.title, limit=160, weight="bold"),
+        _label(MARGIN, LINE_HEIGHT, picture.title, limit=160, weight="bold"),
+        *_fault_bands(picture, places, bottom),
+        *_lanes(picture, places, width),
+        *_axis(picture, places, bottom),
     ]
-    for name, begin, end in picture.faults:
-        left, right = places[begin], places[end]
-        parts.append(
-            f'<rect x="{left}" y="{TOP - 22}" width="{right - left}" height="{bottom - TOP + 22}" fill="{FAULT_FILL}" '
-            f'fill-opacity="0.3">{_tooltip(name)}</rect>'
-        )
-        parts.append(_label(left + 4, TOP - 10, name, limit=MAX_LABEL_CHARS, colour="#4527a0"))
-    for lane, (client, bars) in enumerate(picture.lanes.items()):
-        y = TOP + LANE_HEIGHT * lane
-        middle = y + LANE_HEIGHT // 2
-        parts.append(f'<line x1="{LEFT}" y1="{middle}" x2="{width}" y2="{middle}" stroke="#9aa0a6"/>')
-        parts.append(_label(10, middle + 4, client, limit=14))
-        parts += [_bar(bar, y, places) for bar in bars]
-    parts += list(_axis(picture, places, bottom))
-    parts += [
-        _label(10, bottom + 36 + 18 * position, line, limit=width // CHAR_WIDTH)
-        for position, line in enumerate(picture.lines)
-    ]
+    for number, line in enumerate(picture.lines, 2):  # The axis is line 1.
+        parts.append(_label(MARGIN, bottom + LINE_HEIGHT * number, line, limit=width // CHAR_WIDTH))
     return "\n".join([*parts, "</svg>"]) + "\n"
 
 
@@ -165,12 +162,10 @@ def _select(calls: list[Call], contradiction: Contradiction, max_operations: int
 
 def _faults(recording: Recording, times: Sequence[int]) -> Iterator[FaultSpan]:
     """Yield each fault that overlaps the row `times`."""
-    healed = {row.occurrence: row.time for row in recording.faults if row.phase == "healed"}
-    for row in recording.faults:
-        if row.phase == "applied":
-            begin, end = bisect_left(times, row.time), bisect_left(times, healed.get(row.occurrence, 1 << 62))
-            if begin < len(times) and end > 0:
-                yield FaultSpan(row.name or row.kind, begin, max(end, begin + 1))
+    for fault in occurrences(recording, NEVER):
+        begin, end = bisect_left(times, fault.start_ns), bisect_left(times, fault.end_ns)
+        if begin < len(times) and end > 0:
+            yield FaultSpan(fault.row.name or fault.row.kind, begin, max(end, begin + 1))
 
 
 def _text(invoked: Operation, completed: Operation | None, key: str) -> str:
@@ -187,6 +182,26 @@ def _text(invoked: Operation, completed: Operation | None, key: str) -> str:
 
 def _without_key(value: object, key: str) -> object:
     return value[1] if isinstance(value, list | tuple) and len(value) == 2 and str(value[0]) == key else value
+
+
+def _fault_bands(picture: Picture, places: list[int], bottom: int) -> Iterator[str]:
+    top = TOP - 22  # Room for the name above the first lane.
+    for name, begin, end in picture.faults:
+        left, right = places[begin], places[end]
+        yield (
+            f'<rect x="{left}" y="{top}" width="{right - left}" height="{bottom - top}" fill="{FAULT_FILL}" '
+            f'fill-opacity="0.3">{_tooltip(name)}</rect>'
+        )
+        yield _label(left + 4, top + 12, name, limit=MAX_LABEL_CHARS, colour="#4527a0")
+
+
+def _lanes(picture: Picture, places: list[int], width: int) -> Iterator[str]:
+    for number, (client, bars) in enumerate(picture.lanes.items()):
+        top = TOP + LANE_HEIGHT * number
+        middle = top + LANE_HEIGHT // 2
+        yield f'<line x1="{LEFT}" y1="{middle}" x2="{width}" y2="{middle}" stroke="#9aa0a6"/>'
+        yield _label(MARGIN, middle + 4, client, limit=14)
+        yield from (_bar(bar, top, places) for bar in bars)
 
 
 def _bar(bar: Bar, y: int, places: list[int]) -> str:

@@ -2,15 +2,15 @@
 
 import sys
 from collections import deque
-from collections.abc import Mapping, Sequence
-from itertools import combinations
+from collections.abc import Sequence
+from itertools import combinations, permutations, product
 
 import trio
 from rich.console import Console, Group
 from rich.live import Live
-from rich.markup import escape
 from rich.text import Text
 
+from chaosctl.reports.symbols import UNICODE
 from chaosctl.runner.conductor import Conductor
 
 FRAME_INTERVAL_S = 0.1
@@ -21,14 +21,14 @@ MAX_SAMPLES = 60
 LONG_START_S = 30
 """When to report a slow start. On an idle machine, a silent node times out well before this."""
 
-LEVELS = " ▁▂▃▄▅▆▇█"
+LABEL_COLUMNS = 15
 
 
 async def watch(conductor: Conductor) -> None:
     """Show the run on stderr until it is cancelled."""
     console = Console(stderr=True)
     screen = _Screen(conductor, console.width)
-    with Live(screen.draw(), console=console, refresh_per_second=10, transient=True) as live:
+    with Live(screen.draw(), console=console, refresh_per_second=1 / FRAME_INTERVAL_S, transient=True) as live:
         while True:
             await trio.sleep(FRAME_INTERVAL_S)
             screen.sample()
@@ -44,13 +44,11 @@ async def report_slow_start(conductor: Conductor) -> None:
 
 def links_text(nodes: Sequence[str], cut: set[tuple[str, str]]) -> str:
     """Describe blocked links as a partition, `n1 n2 ╫ n3`, or else one by one. A one-way block is `n1 ↛ n2`."""
-    severed = [pair for pair in combinations(nodes, 2) if pair in cut and pair[::-1] in cut]
-    sides = _sides(nodes, severed)
-    across = sum(len(left) * len(right) for left, right in combinations(sides, 2))
-    is_partition = len(severed) == across and len(cut) == 2 * across  # Exactly the links between sides, both ways.
-    if cut and is_partition:
+    sides = _sides(nodes, cut)
+    between_sides = {link for left, right in permutations(sides, 2) for link in product(left, right)}
+    if cut and cut == between_sides:
         return " ╫ ".join(" ".join(side) for side in sides)
-    both = [f"{left} ╫ {right}" for left, right in severed]
+    both = [f"{left} ╫ {right}" for left, right in combinations(nodes, 2) if {(left, right), (right, left)} <= cut]
     one_way = [f"{left} ↛ {right}" for left, right in sorted(cut) if (right, left) not in cut]
     return ", ".join(both + one_way)
 
@@ -65,7 +63,7 @@ class _Screen:
 
     def __init__(self, conductor: Conductor, width: int) -> None:
         self._width = width
-        self._strip_width = max(10, width - len("availability   "))
+        self._strip_width = max(10, width - LABEL_COLUMNS)
         self._conductor = conductor
         self._ended = self._ok = 0
         self._strip: deque[float | None] = deque(maxlen=MAX_SAMPLES)
@@ -85,71 +83,70 @@ class _Screen:
         return Group(*lines)
 
     def _head(self) -> Text:
-        conductor = self._conductor
-        if conductor.journal.zero_ns is None:
-            return Text.from_markup(
-                f"[bold]{escape(conductor.plan.experiment.name)}[/] starting: {_waiting(conductor)}"
-            )
-        tally = conductor.clients.tally
-        total = conductor.plan.experiment.duration + conductor.plan.grace
-        recoveries = " plus recoveries" if conductor.plan.experiment.stepwise else ""
-        counts = "  ".join(f"{kind} {count}" for kind, count in tally.outcomes.items())
-        return Text.from_markup(
-            f"[bold]{escape(conductor.plan.experiment.name)}[/]  {conductor.journal.now_ns() / 1e9:5.1f} of "
-            f"{total:.1f} s{recoveries}   {counts}"
-        )
+        name = self._conductor.plan.experiment.name
+        if self._conductor.journal.zero_ns is None:
+            return Text.assemble((name, "bold"), f" starting: {_waiting(self._conductor)}")
+        counts = "  ".join(f"{kind} {count}" for kind, count in self._conductor.clients.tally.outcomes.items())
+        return Text.assemble((name, "bold"), f"  {self._progress()}   {counts}")
+
+    def _progress(self) -> str:
+        plan, elapsed_s = self._conductor.plan, self._conductor.journal.now_ns() / 1e9
+        recoveries = " plus recoveries" if plan.experiment.stepwise else ""
+        return f"{elapsed_s:5.1f} of {plan.experiment.duration + plan.grace:.1f} s{recoveries}"
 
     def _nodes(self) -> Text:
-        text = Text("nodes         ")
+        line = _line("nodes")
         leaders = self._conductor.members.leaders()
         for name, member in self._conductor.members.members.items():
             if member.state == "down":
-                text.append(f" ✕ {name} ", style="red")
+                line.append(f"✕ {name}  ", style="red")
             elif member.is_paused:
-                text.append(f" ‖ {name} ", style="yellow")
+                line.append(f"‖ {name}  ", style="yellow")
             elif name in leaders:
-                text.append(f" ▲ {name} ", style="bold green")
+                line.append(f"▲ {name}  ", style="bold green")
             else:
-                text.append(f" ● {name} ")
-        return text
+                line.append(f"● {name}  ")
+        return line
 
     def _roles(self) -> list[Text]:
+        """Return the line of roles, or none if all nodes have the same."""
         placement = self._conductor.plan.placement
         if len({frozenset(hosts) for hosts in placement.values()}) < 2:
             return []
-        text = ", ".join(f"{role} {' '.join(hosts)}" for role, hosts in placement.items())
-        return [Text("roles          " + text)]
+        return [_line("roles", ", ".join(f"{role} {' '.join(hosts)}" for role, hosts in placement.items()))]
 
     def _links(self) -> Text:
-        cut = self._conductor.router.network.cut_links(self._conductor.plan.nodes)
-        text = links_text(self._conductor.plan.nodes, cut)
-        return Text("links          " + (text or "all whole"), style="red" if text else "dim")
+        nodes = self._conductor.plan.nodes
+        blocked = links_text(nodes, self._conductor.router.network.cut_links(nodes))
+        return _line("links", blocked or "none blocked", style="red" if blocked else "dim")
 
     def _availability(self) -> Text:
-        text = Text("availability   ")
+        line = _line("availability")
         for share in list(self._strip)[-self._strip_width :]:
-            if share is None:
-                text.append("·", style="dim")
-            else:
-                text.append(LEVELS[max(1, round(share * (len(LEVELS) - 1)))], style=_colour(share))
-        return text
+            line.append(UNICODE.level(share), style=_style(share))
+        return line
 
     def _faults(self) -> Text:
-        active = self._conductor.schedule.active()
-        return Text("faults         " + (", ".join(active) if active else "none"), style="red" if active else "dim")
+        active = ", ".join(self._conductor.schedule.active())
+        return _line("faults", active or "none", style="red" if active else "dim")
 
 
-def _colour(availability: float) -> str:
-    if availability > 0.99:
+def _line(label: str, text: str = "", style: str = "") -> Text:
+    return Text(label.ljust(LABEL_COLUMNS) + text, style=style)
+
+
+def _style(availability: float | None) -> str:
+    if availability is None:
+        return "dim"
+    if availability >= 1:
         return "green"
     return "yellow" if availability > 0 else "red"
 
 
-def _sides(nodes: Sequence[str], severed: Sequence[tuple[str, str]]) -> list[list[str]]:
-    """Return the connected components that remain without the `severed` links."""
-    side: Mapping[str, list[str]] = {node: [node] for node in nodes}
-    for left, right in combinations(nodes, 2):
-        if (left, right) not in severed and side[left] is not side[right]:
-            merged = sorted(side[left] + side[right], key=list(nodes).index)
-            side = {node: merged if node in merged else group for node, group in side.items()}
-    return [list(group) for group in dict.fromkeys(tuple(side[node]) for node in nodes)]
+def _sides(nodes: Sequence[str], cut: set[tuple[str, str]]) -> list[list[str]]:
+    """Group the nodes that reach the same nodes."""
+    sides: dict[frozenset[str], list[str]] = {}
+    for node in nodes:
+        reached = frozenset(other for other in nodes if (node, other) not in cut)
+        sides.setdefault(reached, []).append(node)
+    return list(sides.values())

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from heapq import merge
 from itertools import groupby
 from textwrap import wrap
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -21,6 +21,7 @@ from chaosctl.history.folder import StoredRun
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
+from chaosctl.reports.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.story import story_of
 from chaosctl.text import printable, value_text
 
@@ -29,6 +30,7 @@ Row = Operation | Event | MessageRow | FaultRow
 MAX_VALUE_CHARS = 72
 """Applies to message bodies, event fields and operation values."""
 
+MIN_ACTOR_COLUMNS = 4
 MAX_VERDICT_COLUMNS = 120
 
 _HEADER = ("type", "msg_id", "in_reply_to")
@@ -37,8 +39,8 @@ _FAULT, _EXIT = "a fault", "an end"
 
 def transcript(run: StoredRun, start_ns: int | None = None, end_ns: int | None = None) -> Iterator[str]:
     """Yield the lines for the whole run, or for the time from `start_ns` up to but excluding `end_ns`."""
-    recording = run.recording
-    yield f"# {story_of(run).name}: {story_of(run).tested}"
+    recording, story = run.recording, story_of(run)
+    yield f"# {story.name}: {story.tested}"
     formatter = _Formatter(recording)
     rows: Iterator[Row] = merge(
         recording.faults, recording.operations, recording.events, recording.messages(), key=lambda row: row.time
@@ -90,54 +92,79 @@ def _rank(row: Row) -> int:
     return 2 if isinstance(row, Event) and row.role == RUNNER else 0
 
 
+class _Entry(NamedTuple):
+    """The columns of a line after its time."""
+
+    actor: str
+    verb: str
+    what: str
+
+
 class _Formatter:
     """Formats rows as lines. It numbers the messages, so it must see all of them in order."""
 
     def __init__(self, recording: Recording) -> None:
         self._faults = {fault.occurrence: fault.name for fault in recording.faults}
         self._clients = {operation.client for operation in recording.operations}
+        self._actor_columns = max([MIN_ACTOR_COLUMNS, *map(len, recording.info.nodes)])
         self._sent: Counter[tuple[str, str, str]] = Counter()
         self._messages: dict[int, tuple[str, str]] = {}
 
     def line(self, row: Row) -> str:
         """Return the line for a row, or "" if it is omitted."""
-        match row:
-            case MessageRow(status="sent"):
-                parts = row.process, "sent", self._name_message(row) + _spaced(_body(row))
-            case MessageRow():
-                name, dest = self._messages.get(row.id, (f"message {row.id}", ""))
-                if row.status == "delivered" and dest in self._clients:
-                    return ""
-                parts = dest, "lost" if row.status == "dropped" else row.status, name + self._cause(row)
-            case Operation(type="invoke"):
-                parts = row.client, "invoked", f"{row.f}{_value(row.value)} at {row.node}"
-            case Operation():
-                parts = row.client, row.type, f"{row.f} {row.error[0]}" if row.error else row.f + _value(row.value)
-            case FaultRow():
-                parts = (
-                    "",
-                    "ended" if row.phase == "healed" else row.phase,
-                    f"{row.name}{_kind(row)}{_spaced(_fault(row))}",
-                )
-            case Event(role="runner"):
-                fields = {key: value for key, value in row.fields.items() if value and key != "duration_ns"}
-                parts = row.node, row.event, _fields(fields)
-            case Event():
-                parts = row.node, "emitted", row.event + _spaced(_fields(row.fields))
-        actor, verb, what = parts
-        return f"{row.time / 1e9:10.6f}  {printable(actor):<4}  {printable(verb):<9}  {printable(what)}".rstrip()
+        entry = self._entry(row)
+        if entry is None:
+            return ""
+        actor, verb, what = map(printable, entry)
+        return f"{row.time / 1e9:10.6f}  {actor:<{self._actor_columns}}  {verb:<9}  {what}".rstrip()
 
-    def _name_message(self, row: MessageRow) -> str:
+    def _entry(self, row: Row) -> _Entry | None:
+        match row:
+            case MessageRow():
+                return self._departure(row) if row.status == "sent" else self._arrival(row)
+            case Operation():
+                return _operation(row)
+            case FaultRow():
+                return _fault(row)
+            case Event():
+                return _event(row)
+
+    def _departure(self, row: MessageRow) -> _Entry:
         link = row.type, row.process, row.dest
         self._sent[link] += 1
         name = f"{row.type} {row.process}>{row.dest}#{self._sent[link]}"
         self._messages[row.id] = name, row.dest
-        return name
+        return _Entry(row.process, "sent", name + _spaced(_body(row)))
+
+    def _arrival(self, row: MessageRow) -> _Entry | None:
+        name, dest = self._messages.get(row.id, (f"message {row.id}", ""))
+        if row.status == "delivered" and dest in self._clients:
+            return None
+        return _Entry(dest, "lost" if row.status == "dropped" else row.status, name + self._cause(row))
 
     def _cause(self, row: MessageRow) -> str:
         names = dict.fromkeys(self._faults.get(fault, str(fault)) for fault in row.faults)
         by = f"by {', '.join(names)}" if names else ""
         return _spaced(" ".join(filter(None, (row.why, by))))
+
+
+def _operation(row: Operation) -> _Entry:
+    if row.type == "invoke":
+        return _Entry(row.client, "invoked", f"{row.f}{_value(row.value)} at {row.node}")
+    return _Entry(row.client, row.type, f"{row.f} {row.error[0]}" if row.error else row.f + _value(row.value))
+
+
+def _fault(row: FaultRow) -> _Entry:
+    if row.phase == "healed":
+        return _Entry("", "ended", f"{name_and_kind(row)}  affected {row.touched}")
+    return _Entry("", row.phase, name_and_kind(row) + _spaced(row.why or affected_nodes(row)))
+
+
+def _event(row: Event) -> _Entry:
+    if row.role != RUNNER:
+        return _Entry(row.node, "emitted", row.event + _spaced(_fields(row.fields)))
+    fields = {key: value for key, value in row.fields.items() if value and key != "duration_ns"}
+    return _Entry(row.node, row.event, _fields(fields))
 
 
 def _body(row: MessageRow) -> str:
@@ -151,16 +178,6 @@ def _fields(fields: Mapping[str, Any]) -> str:
 
 def _value(value: Any) -> str:
     return "" if value is None else f" {value_text(value, MAX_VALUE_CHARS)}"
-
-
-def _kind(row: FaultRow) -> str:
-    return "" if row.kind in row.name else f" ({row.kind})"
-
-
-def _fault(row: FaultRow) -> str:
-    if row.phase == "healed":
-        return f"affected {row.touched}"
-    return row.why or " | ".join(",".join(group) for group in row.groups) or ",".join(row.targets)
 
 
 def _spaced(text: str) -> str:

@@ -6,12 +6,14 @@ All timelines have the same width and margins, so their axes line up.
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import islice
 
 from chaosctl.history.downtimes import downtimes_of
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import terms_of
-from chaosctl.history.phases import Phases
+from chaosctl.history.phases import Occurrence, Phases
 from chaosctl.history.records import NOT_SENT, Operation
+from chaosctl.reports.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.words import number, time_text
 from chaosctl.text import printable, value_text
 
@@ -108,7 +110,8 @@ def nodes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
             ticks[event.node].add(round(scale.x(event.time)))
     for node, places in ticks.items():
         lanes[node].paths["decided"] = "".join(f"M{x:g} 19v6" for x in sorted(places))
-    return Lanes(list(lanes.values()), _left_out("nodes", len(names)))
+    notes = [f"the first {MAX_LANES} of {len(names):,} nodes"] if len(names) > MAX_LANES else []
+    return Lanes(list(lanes.values()), notes)
 
 
 def bands(phases: Phases, scale: Scale) -> list[Band]:
@@ -116,21 +119,7 @@ def bands(phases: Phases, scale: Scale) -> list[Band]:
     visible = (
         fault for fault in phases.occurrences if fault.end_ns >= scale.start_ns and fault.start_ns <= scale.end_ns
     )
-    result = []
-    for fault in visible:
-        left, right = scale.x(fault.start_ns), scale.x(fault.end_ns)
-        name = fault.row.name if fault.row.kind in fault.row.name else f"{fault.row.name} ({fault.row.kind})"
-        where = " | ".join(",".join(group) for group in fault.row.groups) or ",".join(fault.row.targets)
-        result.append(
-            Band(
-                printable(f"{name} {where}"),
-                left,
-                round(max(2.0, right - left), 2),
-                printable(fault.row.kind),
-                printable(where),
-            )
-        )
-    return result[:MAX_BANDS]
+    return [_band(fault, scale) for fault in islice(visible, MAX_BANDS)]
 
 
 def outcome_of(completed: Operation | None) -> str:
@@ -157,11 +146,14 @@ def _downtimes(run: StoredRun, end_ns: int) -> list[tuple[str, int, int]]:
     return [(node, down.died_ns, min(down.started_ns, end_ns)) for node, down in downtimes if down.died_ns < end_ns]
 
 
+def _band(fault: Occurrence, scale: Scale) -> Band:
+    left, right = scale.x(fault.start_ns), scale.x(fault.end_ns)
+    where = affected_nodes(fault.row)
+    name = printable(f"{name_and_kind(fault.row)} {where}")
+    return Band(name, left, round(max(2.0, right - left), 2), printable(fault.row.kind), printable(where))
+
+
 def _mark(scale: Scale, start_ns: int, end_ns: int, kind: str, text: str, label: str = "") -> Mark:
     left, right = scale.x(start_ns), scale.x(end_ns)
     width = round(max(1.5, right - left), 2)
     return Mark(left, width, kind, printable(text), label if width > 12 else "")
-
-
-def _left_out(what: str, count: int) -> list[str]:
-    return [f"the first {MAX_LANES} of {count:,} {what}"] if count > MAX_LANES else []
