@@ -23,6 +23,7 @@ ALLOWED_IMPORTS = {
     "events": set(),
     "masking": set(),
     "text": set(),
+    "traffic": set(),
     "node": set(),
     "experiment": {"node"},
     "network": {"experiment", "node"},

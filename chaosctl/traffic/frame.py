@@ -14,8 +14,8 @@ class Frame(msgspec.Struct, frozen=True, kw_only=True):
     """Such as `COMMIT (INSERT payments)`: the same for every request, without values or secrets."""
     is_answer: bool = False
     commits: bool = False
-    """The message asks for a lasting change, or is the answer that confirms one."""
+    """The message may make a lasting change, or answers such a message without an error."""
     exchange: int = 0
     """Shared, within one connection, by a request and its answer, a whole transaction, or a delivery and its ack."""
     ids: frozenset[str] = frozenset()
-    """The followed IDs in this message itself. Others of its exchange may have more."""
+    """The followed IDs in this message, or in those that an AMQP ack settles. Others of its exchange may have more."""
