@@ -46,11 +46,6 @@ def node_events(recording: Recording, *names: str) -> list[Event]:
     return [recording.events[position] for position in sorted(positions)]
 
 
-def runner_events(recording: Recording, name: str) -> list[Event]:
-    """Return the rows that the runner recorded under this name. Use `events_of` to read their fields."""
-    return [recording.events[position] for position in _index(recording).get((name, True), ())]
-
-
 def by_node(events: Iterable[E]) -> dict[str, list[E]]:
     """Group events by node, in the order of emission. Without IDs such as "n1/0/17", a node's order stays as given."""
     groups: defaultdict[str, list[E]] = defaultdict(list)

@@ -72,7 +72,7 @@ class RunMetrics(Mapping[str, "Measured"]):
         return f"<RunMetrics: {', '.join(self)}>"
 
 
-class MeasuredValue(msgspec.Struct, kw_only=True):
+class MeasuredValue(msgspec.Struct):
     """A metric's value for one phase, side, operation or node. It is None if there was no sample."""
 
     value: float | None

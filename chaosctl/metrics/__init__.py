@@ -83,6 +83,5 @@ def measure_all(recording: "Recording") -> RunMetrics:
         except MalformedEventError:
             continue  # A value from the remaining events could look better than the truth.
         if values:
-            rows = [MeasuredValue(**vars(value)) for value in values]
-            measured[name] = Measured(unit=metric.unit, better=metric.better, values=rows)
+            measured[name] = Measured(unit=metric.unit, better=metric.better, values=values)
     return RunMetrics(measured)

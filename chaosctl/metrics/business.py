@@ -6,7 +6,8 @@ from typing import ClassVar
 from chaosctl.history.calls import answered, calls_of
 from chaosctl.history.event_types.business import TaskStarted
 from chaosctl.history.events import events_of
-from chaosctl.metrics.metric import Observed, Value, counts_by_phase
+from chaosctl.history.measurements import MeasuredValue
+from chaosctl.metrics.metric import Observed, counts_by_phase
 
 
 class ConflictingWrites:
@@ -18,11 +19,11 @@ class ConflictingWrites:
     dimensions: ClassVar[tuple[str, ...]] = ()
     needs: ClassVar[tuple[str, ...]] = ("workload:account",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing if no entry was acknowledged."""
         entries = [*answered(observed.recording, "deposit"), *answered(observed.recording, "withdraw")]
         places = Counter(call.result["place"] for call in entries)
-        return [Value(sum(count for count in places.values() if count > 1), len(entries))] if entries else []
+        return [MeasuredValue(sum(count for count in places.values() if count > 1), len(entries))] if entries else []
 
 
 class Overdrawn:
@@ -34,7 +35,7 @@ class Overdrawn:
     dimensions: ClassVar[tuple[str, ...]] = ()
     needs: ClassVar[tuple[str, ...]] = ("workload:account",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the amount; nothing if the opening balance is unknown. Unanswered deposits count as paid in."""
         opening = observed.recording.info.int_option("opening")
         deposits, withdrawals = (calls_of(observed.recording, f) for f in ("deposit", "withdraw"))
@@ -42,7 +43,7 @@ class Overdrawn:
             return []
         paid_in = sum(call.invoked.value["amount"] for call in deposits if call.outcome != "fail")
         paid_out = sum(call.invoked.value["amount"] for call in withdrawals if call.outcome == "ok")
-        return [Value(max(0, paid_out - opening - paid_in), len(deposits) + len(withdrawals))]
+        return [MeasuredValue(max(0, paid_out - opening - paid_in), len(deposits) + len(withdrawals))]
 
 
 class TasksRepeated:
@@ -53,7 +54,7 @@ class TasksRepeated:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("event:started",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no task was started."""
         runs = events_of(observed.recording, TaskStarted)
         first = {run.task: run for run in reversed(runs)}
@@ -69,7 +70,7 @@ class TasksRecovered:
     dimensions: ClassVar[tuple[str, ...]] = ()
     needs: ClassVar[tuple[str, ...]] = ("event:recovered",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing in a run without tasks or promotions."""
         samples = len(observed.events("started", "promoted"))
-        return [Value(len(observed.events("recovered")), samples)] if samples else []
+        return [MeasuredValue(len(observed.events("recovered")), samples)] if samples else []

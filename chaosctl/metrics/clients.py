@@ -8,10 +8,11 @@ from collections import Counter
 from itertools import accumulate
 from typing import ClassVar, NamedTuple
 
+from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import ALL
 from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.metrics.demand import Sample, Slice, demand_of, slices_of
-from chaosctl.metrics.metric import Observed, Value
+from chaosctl.metrics.metric import Observed
 
 
 class Availability:
@@ -25,12 +26,12 @@ class Availability:
     better: ClassVar[str] = "higher"
     dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each slice in which an operation was due."""
         values = []
         for part, samples in demand_of(observed.recording).by_slice.items():
             available = sum(sample.weight for sample in samples if sample.is_available(part))
-            values.append(Value(available / sum(sample.weight for sample in samples), len(samples), *part))
+            values.append(MeasuredValue(available / sum(sample.weight for sample in samples), len(samples), *part))
         return values
 
 
@@ -42,13 +43,13 @@ class Operations:
     dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
     types: ClassVar[tuple[str, ...]] = ("ok", "fail", "info")
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return three counts for each slice in which an operation was due."""
         values = []
         for part, samples in demand_of(observed.recording).by_slice.items():
             outcomes = {sample.call.invoked.index: sample.call.outcome for sample in samples}
             counts = Counter(outcomes.values())
-            values += [Value(counts[kind], len(outcomes), *part, {"type": kind}) for kind in self.types]
+            values += [MeasuredValue(counts[kind], len(outcomes), *part, {"type": kind}) for kind in self.types]
         return values
 
 
@@ -59,7 +60,7 @@ class Throughput:
     better: ClassVar[str] = "higher"
     dimensions: ClassVar[tuple[str, ...]] = ("phase", "f", "node")
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a rate for each slice in which an operation was due."""
         demand = demand_of(observed.recording)
         phases = observed.phases
@@ -78,7 +79,7 @@ class Throughput:
         for part, samples in demand.by_slice.items():
             length_ns = sum(end - max(start, demand.started_ns) for start, end in phases.spans(part.phase))
             if length_ns > 0 and not part.side:
-                values.append(Value(completed[part] * 1e9 / length_ns, len(samples), *part))
+                values.append(MeasuredValue(completed[part] * 1e9 / length_ns, len(samples), *part))
         return values
 
 
@@ -93,10 +94,10 @@ class LatencyP50:
     dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
     percent: ClassVar[int] = 50
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a latency for each slice in which an operation was answered."""
         return [
-            Value(latencies.percentile(self.percent) / 1e6, len(latencies.sorted_ns), *part)
+            MeasuredValue(latencies.percentile(self.percent) / 1e6, len(latencies.sorted_ns), *part)
             for part, latencies in _latencies_by_slice(observed.recording).items()
             if latencies.sorted_ns
         ]

@@ -14,7 +14,8 @@ from chaosctl.history.event_types.consensus import (
     Proposed,
 )
 from chaosctl.history.events import events_of
-from chaosctl.metrics.metric import Observed, Value
+from chaosctl.history.measurements import MeasuredValue
+from chaosctl.metrics.metric import Observed
 
 
 class PrematureBeliefs:
@@ -28,7 +29,7 @@ class PrematureBeliefs:
     dimensions: ClassVar[tuple[str, ...]] = ()
     needs: ClassVar[tuple[str, ...]] = ("event:proposed",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing without a quorum or a learned value."""
         quorum = observed.recording.info.quorum
         if quorum is None or not observed.events("learned", "chosen_seen"):
@@ -41,7 +42,7 @@ class PrematureBeliefs:
             elif isinstance(event, Learned) and event.ballot:
                 beliefs += 1
                 premature += len(acceptors[event.slot, event.ballot]) < quorum
-        return [Value(premature, beliefs)] if beliefs else []
+        return [MeasuredValue(premature, beliefs)] if beliefs else []
 
 
 class BallotsWasted:
@@ -52,7 +53,7 @@ class BallotsWasted:
     dimensions: ClassVar[tuple[str, ...]] = ()
     needs: ClassVar[tuple[str, ...]] = ("event:proposed",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing if no decision names its ballot. Samples are decided slots."""
         recording = observed.recording
         decisive = {(event.slot, event.ballot) for event in events_of(recording, Learned, ChosenSeen) if event.ballot}
@@ -63,4 +64,4 @@ class BallotsWasted:
             recording, Promised, Proposed, Accepted, BallotRefused
         )
         begun = {(step.slot or 0, step.ballot) for step in steps}
-        return [Value(sum(slot in slots for slot, _ in begun - decisive), len(slots))]
+        return [MeasuredValue(sum(slot in slots for slot, _ in begun - decisive), len(slots))]

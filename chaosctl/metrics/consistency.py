@@ -14,11 +14,12 @@ from chaosctl.history.effects import final_reading, final_traces
 from chaosctl.history.event_types.business import Settled
 from chaosctl.history.event_types.transactions import Damaged, Repaired
 from chaosctl.history.events import events_of
+from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import ALL
 from chaosctl.history.recording import Recording
 from chaosctl.history.stock_levels import had_level, stock_levels
 from chaosctl.history.visibility import DATA_TYPES, visibility_of
-from chaosctl.metrics.metric import PHASES, Interval, Observed, Value, counts_by_phase, longest, shares_by_phase
+from chaosctl.metrics.metric import PHASES, Interval, Observed, counts_by_phase, longest, shares_by_phase
 from chaosctl.metrics.transactions import transfers_of
 
 READ_AT_THE_END = "|".join(f"workload:{name}" for name in DATA_TYPES)
@@ -38,7 +39,7 @@ class LostWrites:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = (f"{READ_AT_THE_END}|workload:application|event:message_acknowledged",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no final read was answered."""
         if final := final_reading(observed.recording):
             return _lost_effects(observed, is_conclusive=final.is_conclusive)
@@ -59,7 +60,7 @@ class StaleReads:
     dimensions: ClassVar[tuple[str, ...]] = ("phase", "side")
     needs: ClassVar[tuple[str, ...]] = (READ_UNDER_LOAD,)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase and side with reads."""
         by_side: defaultdict[str, list[tuple[int, bool]]] = defaultdict(list)
         for call, is_stale in _reads(observed.recording):
@@ -84,7 +85,7 @@ class ConvergenceTime:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = (f"{READ_UNDER_LOAD}|event:prepared",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time per phase; nothing if no write could be observed."""
         unseen = _unseen_writes(observed.recording)
         lags = [*unseen, *_partial_transfers(observed), *_open_orders(observed), *_discrepancies(observed)]
@@ -110,7 +111,7 @@ class Siblings:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("workload:key-value",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the highest number for each phase in which a read returned a value."""
         if observed.recording.info.workload != "key-value":
             return []
@@ -119,10 +120,10 @@ class Siblings:
             if read.values and not read.call.invoked.final:
                 for phase in (ALL, observed.phases.phase(read.call.invoked.time)):
                     sizes[phase].append(len(read.values))
-        return [Value(max(sizes[phase]), len(sizes[phase]), phase) for phase in PHASES if sizes[phase]]
+        return [MeasuredValue(max(sizes[phase]), len(sizes[phase]), phase) for phase in PHASES if sizes[phase]]
 
 
-def _lost_effects(observed: Observed, *, is_conclusive: bool) -> list[Value]:
+def _lost_effects(observed: Observed, *, is_conclusive: bool) -> list[MeasuredValue]:
     """Count the acknowledged operations of an application whose effects are incomplete at the end."""
     traces = [trace for trace in final_traces(observed.recording) if trace.is_acknowledged]
     times = [trace.attempt.row.time for trace in traces if trace.attempt and trace.is_incomplete]
@@ -132,7 +133,7 @@ def _lost_effects(observed: Observed, *, is_conclusive: bool) -> list[Value]:
     return counts_by_phase(observed, times, len(traces))
 
 
-def _lost_values(observed: Observed) -> list[Value]:
+def _lost_values(observed: Observed) -> list[MeasuredValue]:
     """Count the writes that a store's reads show to be lost."""
     visibility = visibility_of(observed.recording)
     if not visibility.lost and not any(read.call.invoked.final for read in visibility.reads):

@@ -8,8 +8,11 @@ from collections import Counter
 from typing import ClassVar, NamedTuple
 
 from chaosctl.history.calls import load_of
+from chaosctl.history.event_types.runner import Synced
+from chaosctl.history.events import events_of
+from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.recording import Recording, cached_per_recording
-from chaosctl.metrics.metric import PHASES, Observed, Value
+from chaosctl.metrics.metric import PHASES, Observed
 
 
 class MessagesPerOperation:
@@ -20,7 +23,7 @@ class MessagesPerOperation:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("messages",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a ratio per phase; nothing without a message log."""
         traffic = _traffic(observed.recording)
         return [] if traffic is None else _per_operation(observed, traffic.by_phase)
@@ -34,9 +37,9 @@ class SyncsPerOperation:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("pattern",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a ratio per phase; nothing if chaosctl does not see the disks."""
-        syncs = observed.runner_events("synced")
+        syncs = events_of(observed.recording, Synced)
         info = observed.recording.info
         if not syncs and (not info.pattern or info.options.get("backend", "embedded") != "embedded"):
             return []
@@ -54,14 +57,14 @@ class MessagesPerElection:
     dimensions: ClassVar[tuple[str, ...]] = ()
     needs: ClassVar[tuple[str, ...]] = ("election-messages",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the ratio over the whole run, the start included; nothing without a message log or a winner."""
         types = observed.recording.info.election_messages
         won = len(observed.terms)
         if not types or not won or (traffic := _traffic(observed.recording)) is None:
             return []
         sent = {kind: traffic.by_type[kind] for kind in types}
-        return [Value(sum(sent.values()) / won, won, extra={"sent": sent})]
+        return [MeasuredValue(sum(sent.values()) / won, won, extra={"sent": sent})]
 
 
 class _Traffic(NamedTuple):
@@ -85,8 +88,8 @@ def _traffic(recording: Recording) -> _Traffic | None:
     return traffic if has_log and not recording.info.is_service else None
 
 
-def _per_operation(observed: Observed, counts: Counter[str]) -> list[Value]:
+def _per_operation(observed: Observed, counts: Counter[str]) -> list[MeasuredValue]:
     """Divide each phase's count by the number of operations that succeeded in that phase."""
     times = [call.ended_ns for call in load_of(observed.recording) if call.outcome == "ok"]
     done = Counter(phase for time in times for phase in observed.phases_at(time))
-    return [Value(counts[phase] / done[phase], done[phase], phase) for phase in PHASES if done[phase]]
+    return [MeasuredValue(counts[phase] / done[phase], done[phase], phase) for phase in PHASES if done[phase]]

@@ -4,9 +4,10 @@ from dataclasses import replace
 from typing import ClassVar, NotRequired, TypedDict
 
 from chaosctl.history.leadership import LeaderTerm, known_until_ns, leaders_between
+from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import ALL, Occurrence, Span
 from chaosctl.history.suspicions import overlaps
-from chaosctl.metrics.metric import PHASES, Observed, Value, counts_by_phase
+from chaosctl.metrics.metric import PHASES, Observed, counts_by_phase
 
 
 class Elections:
@@ -17,7 +18,7 @@ class Elections:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("leader",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase, from the start of the workload to the end of the grace period."""
         if observed.recording.info.leader_event is None:
             return []
@@ -33,7 +34,7 @@ class DualLeaderTime:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("leader",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the total per phase. `all` includes the grace period. A leader that cannot be asked is left out."""
         if observed.recording.info.leader_event is None:
             return []
@@ -47,7 +48,7 @@ class DualLeaderTime:
                 certain_ns = _dual_leader_ns(confirmed, run, spans)
                 possible_ns = _dual_leader_ns(observed.terms, run, spans)
                 extra = {"at_least": True} if certain_ns < possible_ns else {}
-                values.append(Value(certain_ns / 1e9, 1, phase, extra=extra))
+                values.append(MeasuredValue(certain_ns / 1e9, 1, phase, extra=extra))
         return values
 
 
@@ -63,7 +64,7 @@ class LeaderConvergenceTime:
     dimensions: ClassVar[tuple[str, ...]] = ()
     needs: ClassVar[tuple[str, ...]] = ("leader", "partition")
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no partition ended."""
         phases = observed.phases
         healed = [fault for fault in phases.occurrences if fault.row.cuts and fault.end_ns < phases.end_ns]
@@ -72,7 +73,7 @@ class LeaderConvergenceTime:
         convergences = [_convergence(observed, partition) for partition in healed]
         slowest = max(convergences, key=lambda convergence: convergence["seconds"])
         at_least = {"at_least": True} if slowest.get("at_least") else {}
-        return [Value(slowest["seconds"], len(convergences), extra={"each": convergences} | at_least)]
+        return [MeasuredValue(slowest["seconds"], len(convergences), extra={"each": convergences} | at_least)]
 
 
 def _dual_leader_ns(terms: list[LeaderTerm], run: Span, spans: list[Span]) -> int:

@@ -10,10 +10,11 @@ from typing import ClassVar, NamedTuple
 from chaosctl.history.event_types.elections import Suspected
 from chaosctl.history.events import events_of
 from chaosctl.history.leadership import LeaderTerm, leader_at
+from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import Occurrence
 from chaosctl.history.records import FaultRow
 from chaosctl.history.suspicions import overlaps, watches_of
-from chaosctl.metrics.metric import PHASES, Interval, Observed, Value, longest
+from chaosctl.metrics.metric import PHASES, Interval, Observed, longest
 
 
 class DetectTime:
@@ -28,7 +29,7 @@ class DetectTime:
     dimensions: ClassVar[tuple[str, ...]] = ()
     needs: ClassVar[tuple[str, ...]] = ("fault", "event:suspected|event:election_started")
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if there was nothing to detect."""
         if crashes := list(_crash_detections(observed)):
             return [longest(crashes, mean_s=sum(crash.seconds for crash in crashes) / len(crashes))]
@@ -47,7 +48,7 @@ class TakeoverTime:
     dimensions: ClassVar[tuple[str, ...]] = ()
     needs: ClassVar[tuple[str, ...]] = ("leader", "fault")
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if no fault ended a leader's term."""
         takeovers = [_takeover(observed, term, faults) for term, faults in _faults_by_term(observed)]
         return _slowest([takeover for takeover in takeovers if takeover is not None])
@@ -61,10 +62,10 @@ class MistakeRate:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("pattern", "workload:suspects")
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a rate per phase; nothing without monitors."""
         return [
-            Value(sums.mistakes * 1e9 / sums.watched_ns, 1, sums.phase, extra={"mistakes": sums.mistakes})
+            MeasuredValue(sums.mistakes * 1e9 / sums.watched_ns, 1, sums.phase, extra={"mistakes": sums.mistakes})
             for sums in _accuracies(observed)
         ]
 
@@ -80,9 +81,9 @@ class QueryAccuracy:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("pattern", "workload:suspects")
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share per phase; nothing without monitors."""
-        return [Value(1 - sums.wrong_ns / sums.watched_ns, 1, sums.phase) for sums in _accuracies(observed)]
+        return [MeasuredValue(1 - sums.wrong_ns / sums.watched_ns, 1, sums.phase) for sums in _accuracies(observed)]
 
 
 class _Reaction(NamedTuple):
@@ -151,7 +152,7 @@ def _takeover(observed: Observed, term: LeaderTerm, faults: list[Occurrence]) ->
     return _Reaction(cause, observed.interval(cause.start_ns, next_ns))
 
 
-def _slowest(reactions: list[_Reaction]) -> list[Value]:
+def _slowest(reactions: list[_Reaction]) -> list[MeasuredValue]:
     """Return the longest reaction time, with all reactions in `extra.each`."""
     entries = [
         {"fault": fault.row.name, "occurrence": fault.row.occurrence, "seconds": interval.seconds}

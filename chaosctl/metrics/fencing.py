@@ -7,7 +7,8 @@ from typing import ClassVar
 
 from chaosctl.history.event_types.elections import WorkWritten
 from chaosctl.history.events import events_of
-from chaosctl.metrics.metric import Observed, Value, counts_by_phase
+from chaosctl.history.measurements import MeasuredValue
+from chaosctl.metrics.metric import Observed, counts_by_phase
 
 
 class FencedWrites:
@@ -18,7 +19,7 @@ class FencedWrites:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("workload:fenced-work", "event:fenced")
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no write reached the resource."""
         times = [event.time for event in observed.events("fenced")]
         return counts_by_phase(observed, times, len(observed.events("written", "fenced")))
@@ -33,7 +34,7 @@ class DamagingWrites:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("workload:fenced-work", "event:written")
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return per phase how many writes followed one with a higher fencing token."""
         writes = sorted(events_of(observed.recording, WorkWritten), key=lambda event: event.position)
         highest, times = 0, []

@@ -5,7 +5,8 @@ from typing import ClassVar
 from chaosctl.history.deliveries import dead_letters, final_message_states
 from chaosctl.history.event_types.transactions import DeadLettered, Parked
 from chaosctl.history.events import events_of
-from chaosctl.metrics.metric import Observed, Value, counts_by_phase
+from chaosctl.history.measurements import MeasuredValue
+from chaosctl.metrics.metric import Observed, counts_by_phase
 
 
 class Redeliveries:
@@ -16,7 +17,7 @@ class Redeliveries:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("event:redelivered",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no message was stored."""
         times = [event.time for event in observed.events("redelivered")]
         return counts_by_phase(observed, times, len(observed.events("message_stored")))
@@ -34,7 +35,7 @@ class DuplicatesAbsorbed:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("event:absorbed",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing without transactions."""
         times = [event.time for event in observed.events("absorbed")]
         return counts_by_phase(observed, times, len(observed.events("absorbed", "prepared", "message_stored")))
@@ -48,8 +49,12 @@ class DeadLetters:
     dimensions: ClassVar[tuple[str, ...]] = ()
     needs: ClassVar[tuple[str, ...]] = ("event:message_stored",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing if no message was stored."""
         stored = {event.message for event in final_message_states(observed.recording)}
         ever = {event.message for event in events_of(observed.recording, DeadLettered, Parked)}
-        return [Value(len(dead_letters(observed.recording)), len(stored), extra={"ever": len(ever)})] if stored else []
+        return (
+            [MeasuredValue(len(dead_letters(observed.recording)), len(stored), extra={"ever": len(ever)})]
+            if stored
+            else []
+        )

@@ -1,13 +1,13 @@
 """The `Metric` protocol with its input and its values, and the usual ways to count, share and time by phase."""
 
 from collections import Counter
-from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, ClassVar, NamedTuple, Protocol
 
 from chaosctl.history.calls import Call, load_of
-from chaosctl.history.events import node_events, runner_events
+from chaosctl.history.events import node_events
 from chaosctl.history.leadership import LeaderTerm, terms_of
+from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import AFTER, ALL, BEFORE, FAULTS, Phases
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Event
@@ -27,7 +27,7 @@ class Metric(Protocol):
     better: ClassVar[str]
     dimensions: ClassVar[tuple[str, ...]]
 
-    def measure(self, observed: "Observed") -> "list[Value]":
+    def measure(self, observed: "Observed") -> list[MeasuredValue]:
         """Return the metric's values; an empty list if the run cannot show it."""
 
 
@@ -59,26 +59,9 @@ class Observed:
         """Return the interval between two times. Without an end, it is open and lasts as long as the run."""
         return Interval(start_ns, max(start_ns, self.phases.end_ns if end_ns is None else end_ns), end_ns is None)
 
-    def runner_events(self, name: str) -> list[Event]:
-        """Return the events of this name that the runner itself recorded."""
-        return runner_events(self.recording, name)
-
     def events(self, *names: str) -> list[Event]:
         """Return the rows that nodes emitted under these names, to count them. `events_of` reads their fields."""
         return node_events(self.recording, *names)
-
-
-@dataclass(frozen=True)
-class Value:
-    """One number of a metric, for a phase, side, operation and node. An empty string selects all of them."""
-
-    value: float | None
-    samples: int
-    phase: str = "all"
-    side: str = ""
-    f: str = ""
-    node: str = ""
-    extra: dict[str, Any] = field(default_factory=dict)
 
 
 class Interval(NamedTuple):
@@ -99,25 +82,29 @@ class Interval(NamedTuple):
         return Interval(start_ns, max(start_ns, end_ns), self.is_open and start_ns < end_ns)
 
 
-def longest(intervals: list[Interval], phase: str = ALL, node: str = "", **extra: Any) -> Value:
+def longest(intervals: list[Interval], phase: str = ALL, node: str = "", **extra: Any) -> MeasuredValue:
     """Return the longest interval in seconds. An open one is a lower bound, which cannot meet a `max` threshold."""
     seconds, is_open = max((interval.seconds, interval.is_open) for interval in intervals)
-    return Value(seconds, len(intervals), phase, node=node, extra=extra | ({"at_least": True} if is_open else {}))
+    return MeasuredValue(
+        seconds, len(intervals), phase, node=node, extra=extra | ({"at_least": True} if is_open else {})
+    )
 
 
-def counts_by_phase(observed: Observed, times_ns: list[int], samples: int, *, at_least: bool = False) -> list[Value]:
+def counts_by_phase(
+    observed: Observed, times_ns: list[int], samples: int, *, at_least: bool = False
+) -> list[MeasuredValue]:
     """Return how many times fall into each phase; nothing without samples. `all` covers the whole run."""
     counts = Counter(map(observed.phases.phase, times_ns))
     counts[ALL] = len(times_ns)
     return [
-        Value(counts[phase], samples, phase, extra={"at_least": True} if at_least else {})
+        MeasuredValue(counts[phase], samples, phase, extra={"at_least": True} if at_least else {})
         for phase in PHASES
         if samples and (counts[phase] or observed.phases.spans(phase))
     ]
 
 
-def shares_by_phase(observed: Observed, samples: list[tuple[int, bool]], side: str = "") -> list[Value]:
+def shares_by_phase(observed: Observed, samples: list[tuple[int, bool]], side: str = "") -> list[MeasuredValue]:
     """Return the share of true samples for each phase that has samples. Each comes with its time in nanoseconds."""
     total = Counter(phase for time_ns, _ in samples for phase in observed.phases_at(time_ns))
     true = Counter(phase for time_ns, is_true in samples if is_true for phase in observed.phases_at(time_ns))
-    return [Value(true[phase] / total[phase], total[phase], phase, side) for phase in PHASES if total[phase]]
+    return [MeasuredValue(true[phase] / total[phase], total[phase], phase, side) for phase in PHASES if total[phase]]

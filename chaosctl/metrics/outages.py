@@ -11,9 +11,10 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar, NamedTuple
 
 from chaosctl.history.calls import Call
+from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import ALL, BEFORE, Phases, Side, Span
 from chaosctl.metrics.demand import Demand, Slice, demand_of
-from chaosctl.metrics.metric import Observed, Value
+from chaosctl.metrics.metric import Observed
 
 
 class LongestUnavailability:
@@ -27,7 +28,7 @@ class LongestUnavailability:
     better: ClassVar[str] = "lower"
     dimensions: ClassVar[tuple[str, ...]] = ("phase", "side", "f", "node")
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest outage of each slice. `extra` says when the overall one ended."""
         demand = demand_of(observed.recording)
         outages = _outages_by_slice(demand)
@@ -38,7 +39,7 @@ class LongestUnavailability:
                 spans = _clipped(spans, demand.phases.spans(part.phase))
             start_ns, end_ns = max(spans, key=lambda span: span[1] - span[0], default=(0, 0))
             extra = {"end_ns": end_ns} if part == Slice() and spans else {}
-            values.append(Value((end_ns - start_ns) / 1e9, len(samples), *part, extra))
+            values.append(MeasuredValue((end_ns - start_ns) / 1e9, len(samples), *part, extra))
         return values
 
 
@@ -54,7 +55,7 @@ class RecoveryTime:
     dimensions: ClassVar[tuple[str, ...]] = ()
     needs: ClassVar[tuple[str, ...]] = ("fault",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; no value without faults."""
         demand = demand_of(observed.recording)
         faults = demand.phases.fault_spans
@@ -71,7 +72,7 @@ class RecoveryTime:
         ]
         is_unobserved = demand.calls[-1].due_ns < faults[-1][1]
         extra = {"at_least": True} if is_unobserved or not all(recovery.is_over for recovery in recoveries) else {}
-        return [Value(max(recovery.length_ns for recovery in recoveries) / 1e9, len(faults), extra=extra)]
+        return [MeasuredValue(max(recovery.length_ns for recovery in recoveries) / 1e9, len(faults), extra=extra)]
 
 
 def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Span]]:

@@ -11,8 +11,9 @@ from typing import ClassVar, NamedTuple
 from chaosctl.history.calls import Call, answered
 from chaosctl.history.event_types.transactions import Committed, Decided, HeuristicDecision, Presumed, StepRefused
 from chaosctl.history.events import events_of
+from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.transactions import transactions_of
-from chaosctl.metrics.metric import PHASES, Interval, Observed, Value, longest, shares_by_phase
+from chaosctl.metrics.metric import PHASES, Interval, Observed, longest, shares_by_phase
 
 NO_CAUSE = "untold"
 """The cause of an abort for which the node reported none."""
@@ -42,7 +43,7 @@ class InDoubtTime:
     dimensions: ClassVar[tuple[str, ...]] = ("node",)
     needs: ClassVar[tuple[str, ...]] = ("event:prepared",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time overall and per node; nothing if no transaction was prepared."""
         by_node: defaultdict[str, list[Interval]] = defaultdict(list)
         for transaction in transactions_of(observed.recording).values():
@@ -73,7 +74,7 @@ class AbortRate:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("event:decided",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase with decisions, and one for each cause that occurred."""
         decisions = _decisions(observed)
         causes = sorted({decision.cause for decision in decisions} - {""})
@@ -81,10 +82,10 @@ class AbortRate:
         for phase in PHASES:
             counts = Counter(cause for time_ns, cause in decisions if phase in observed.phases_at(time_ns))
             if total := counts.total():
-                values.append(Value((total - counts[""]) / total, total, phase))
+                values.append(MeasuredValue((total - counts[""]) / total, total, phase))
                 for cause in causes:
                     extra = {"type": cause, "transactions": counts[cause]}
-                    values.append(Value(counts[cause] / total, total, phase, extra=extra))
+                    values.append(MeasuredValue(counts[cause] / total, total, phase, extra=extra))
         return values
 
 
@@ -96,7 +97,7 @@ class FracturedReads:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("event:prepared",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase with audits."""
         return _audits_before(observed, lambda transfer: transfer.partial.end_ns)
 
@@ -110,7 +111,7 @@ class DirtyReads:
     dimensions: ClassVar[tuple[str, ...]] = ("phase",)
     needs: ClassVar[tuple[str, ...]] = ("event:prepared",)
 
-    def measure(self, observed: Observed) -> list[Value]:
+    def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase with audits."""
         return _audits_before(observed, lambda transfer: transfer.undone_ns)
 
@@ -156,7 +157,7 @@ def _decisions(observed: Observed) -> list[_Decision]:
     return list(decisions.values())
 
 
-def _audits_before(observed: Observed, until: Callable[[Transfer], int | None]) -> list[Value]:
+def _audits_before(observed: Observed, until: Callable[[Transfer], int | None]) -> list[MeasuredValue]:
     """Return the share of audits that began after a transfer's commit on their node and ended before `until`."""
     windows: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
     for transfer in transfers_of(observed):
