@@ -14,7 +14,7 @@ def printable(text: str, limit: int = 400) -> str:
     return shorten(escape_controls(text[: limit + 1]), limit)
 
 
-def value_text(value: object, limit: int = 80) -> str:
+def printable_json(value: object, limit: int = 80) -> str:
     """Return a value as compact, printable JSON of at most `limit` characters."""
     return printable(msgspec.json.encode(value).decode(), limit)
 

@@ -33,10 +33,10 @@ SHIPPED_PATTERNS = tuple(name for name, place in PATTERNS.items() if place.start
 IS_FULL = bool(os.environ.get("CHAOSCTL_CONFORMANCE"))
 """True under `make conformance`. Otherwise some tests run a shorter version."""
 
-HANGS = 240
+HANG_TIMEOUT_S = 240
 """Seconds after which a process counts as hung. On a busy machine, starting alone can take a minute."""
 
-ASK = """
+SHORT_PAXOS = """
 name = "ask"
 duration = "300ms"
 grace = "50ms"

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 
 POLL_INTERVAL_S = 0.02
 
@@ -13,8 +13,8 @@ T = TypeVar("T")
 
 def wait_until(condition: Callable[[], T]) -> T:
     """Call `condition` until its result is truthy, and return that result. Fail the test if it never is."""
-    deadline = time.monotonic() + HANGS
+    deadline = time.monotonic() + HANG_TIMEOUT_S
     while not (result := condition()):
-        assert time.monotonic() < deadline, f"the condition was still false after {HANGS} s"
+        assert time.monotonic() < deadline, f"the condition was still false after {HANG_TIMEOUT_S} s"
         time.sleep(POLL_INTERVAL_S)
     return result

@@ -58,7 +58,7 @@ def objects_of(calls: list[Call], model: Model) -> Objects:
     if isinstance(model, MultiRegister):
         return _by_transaction(calls)
     if isinstance(model, Mutex):
-        has_names = is_named(calls, model)
+        has_names = values_name_mutexes(calls, model)
         return _grouped(calls, [hashable(call.invoked.value) if has_names else None for call in calls])
     if has_keys(calls, model):
         return _grouped(calls, [hashable(call.invoked.value[0]) for call in calls])
@@ -84,7 +84,7 @@ def is_keyed(calls: Iterable[Call]) -> bool:
     )
 
 
-def is_named(calls: Iterable[Call], model: Mutex) -> bool:
+def values_name_mutexes(calls: Iterable[Call], model: Mutex) -> bool:
     """Return whether values name mutexes. If no two processes use the same value, they name clients instead."""
     if isinstance(model, OwnerAwareMutex):
         return False

@@ -18,7 +18,7 @@ from chaosctl.checkers.check import value_text
 from chaosctl.checkers.isolation.txns import READS
 from chaosctl.checkers.linearizable_models import Model, MultiRegister, Mutex, OwnerAwareMutex, ReentrantMutex, Register
 from chaosctl.checkers.locks import with_owners
-from chaosctl.checkers.objects import accepts, has_keys, is_keyed, is_named, recordings_of
+from chaosctl.checkers.objects import accepts, has_keys, is_keyed, recordings_of, values_name_mutexes
 from chaosctl.checkers.preloaded import infer_initial_values
 from chaosctl.cli.history_models import BANK_CHECKS, CHECKS, FALLBACK_CHECKS, KINDS, OBJECTS, TXN_MODELS, choose_model
 from chaosctl.cli.output import print_json
@@ -244,7 +244,7 @@ def _key_assumptions(calls: list[Call], model: Model) -> list[str]:
     if isinstance(model, Mutex):
         if all(call.invoked.value is None for call in calls):
             return []
-        if is_named(calls, model):
+        if values_name_mutexes(calls, model):
             return ["each value names a lock (change with --no-keyed)"]
         return ["there is one lock (change with --keyed)"]
     return ["each value is [key, value] (change with --no-keyed)"] if has_keys(calls, model) else []

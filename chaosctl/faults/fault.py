@@ -15,8 +15,8 @@ class Fault(FaultTable):
     only sets `occurrence.effect` in `aim`; the schedule adds and removes that effect.
     """
 
-    at_point: ClassVar[Literal["crash", "stall", "tell"]] = "tell"
-    """What a node does when it reaches a named point that triggers this fault. "tell" only reports it."""
+    at_point: ClassVar[Literal["crash", "stall", "report"]] = "report"
+    """What a node does when it reaches a named point that triggers this fault."""
 
     def ends_at(self) -> When | None:
         """Return the trigger that ends the fault, if it has one."""

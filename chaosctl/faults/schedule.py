@@ -303,7 +303,7 @@ class Schedule:
             planned.why = "its point was never reached"
             return True
         for node in point.nodes(self._control):
-            self._control.arm(node, ArmedPoint(point.name, point.nth, "tell"))
+            self._control.arm(node, ArmedPoint(point.name, point.nth, "report"))
         return False
 
     def _exact_targets(self, fault: Fault, point: Point) -> list[str]:
@@ -312,7 +312,7 @@ class Schedule:
         That requires a target that is known in advance and is the node that reaches the point. Otherwise the result is
         empty, and the fault starts slightly later, when the node's report arrives.
         """
-        if fault.at_point == "tell":
+        if fault.at_point == "report":
             return []
         if point.name == EVERY_POINT and fault.target is not None:  # "leader" means the current leader here.
             return resolve(fault.target, self._control)

@@ -44,7 +44,7 @@ MAX_LOG_TAIL_BYTES = 65_536
 T = TypeVar("T")
 
 
-class ServiceText(msgspec.Struct):
+class StoredService(msgspec.Struct):
     """The `[system.service]` table of a stored experiment."""
 
     start: list[str] = []
@@ -53,13 +53,13 @@ class ServiceText(msgspec.Struct):
     options: dict[str, Any] = {}
 
 
-class SystemText(msgspec.Struct):
+class StoredSystem(msgspec.Struct):
     """The `[system]` table of a stored experiment."""
 
     broken: str = ""
     command: list[str] = []
-    service: ServiceText | None = None
-    services: dict[str, ServiceText] = {}
+    service: StoredService | None = None
+    services: dict[str, StoredService] = {}
     options: dict[str, Any] = {}
 
     @property
@@ -72,19 +72,19 @@ class SystemText(msgspec.Struct):
         return f"your node {' '.join(self.command)}".strip()
 
 
-class ExpectText(msgspec.Struct):
+class StoredExpect(msgspec.Struct):
     """The `[expect]` table of a stored experiment."""
 
     violates: list[str] = []
 
 
-class ExperimentText(msgspec.Struct):
+class StoredExperiment(msgspec.Struct):
     """The parts of experiment.toml that reports show."""
 
     description: str = ""
     highlight: list[str] = []
-    system: SystemText = msgspec.field(default_factory=SystemText)
-    expect: ExpectText = msgspec.field(default_factory=ExpectText)
+    system: StoredSystem = msgspec.field(default_factory=StoredSystem)
+    expect: StoredExpect = msgspec.field(default_factory=StoredExpect)
 
 
 class StoredRun(msgspec.Struct, frozen=True):
@@ -96,7 +96,7 @@ class StoredRun(msgspec.Struct, frozen=True):
     recording: Recording
     verdict: Findings | None
     metrics: RunMetrics | None
-    experiment: ExperimentText = msgspec.field(default_factory=ExperimentText)
+    experiment: StoredExperiment = msgspec.field(default_factory=StoredExperiment)
     baseline: BaselineComparison | None = None
     """None if the run was not compared with a baseline."""
 
@@ -383,11 +383,11 @@ def _read_run_json(folder: Path) -> dict[str, Any]:
     return about
 
 
-def _read_experiment(path: Path) -> ExperimentText:
+def _read_experiment(path: Path) -> StoredExperiment:
     try:
-        return msgspec.convert(tomli.loads(path.read_text(encoding="utf-8")), ExperimentText)
+        return msgspec.convert(tomli.loads(path.read_text(encoding="utf-8")), StoredExperiment)
     except FileNotFoundError:
-        return ExperimentText()
+        return StoredExperiment()
     except OSError as error:
         raise cannot_read(path, error) from error
     except (ValueError, RecursionError) as error:  # The errors of tomli and msgspec are ValueErrors.

@@ -17,7 +17,7 @@ from trio.lowlevel import Abort, Task, current_task, reschedule, wait_task_resch
 
 from chaosctl.errors import BadInput
 from chaosctl.node.calls import Incarnation
-from chaosctl.node.messages import ORDERS, RUNNER, Error, ErrorCode, Init, InitOk, Message, Request, RpcError
+from chaosctl.node.messages import CONTROL_MESSAGES, RUNNER, Error, ErrorCode, Init, InitOk, Message, Request, RpcError
 from chaosctl.node.role import LockTimeout, Role
 from chaosctl.node.wire import (
     BodyHeader,
@@ -44,7 +44,7 @@ MAX_EARLY_MESSAGES = 10_000
 NOT_HANDLERS = frozenset({"on_operator", "on_error"})
 """Methods that start with `on_` but are dispatched separately."""
 
-RESERVED = (Init, InitOk, Error, *ORDERS)
+RESERVED = (Init, InitOk, Error, *CONTROL_MESSAGES)
 """Messages that the node itself understands."""
 
 

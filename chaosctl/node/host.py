@@ -73,8 +73,8 @@ class ArmedPoint(msgspec.Struct, frozen=True):
     """`role.call:pre`, `role.call:post`, or `*` for any point."""
     nth: int
     """Which pass triggers it, from 1 and over all incarnations (for `*`: from now). 0 means every pass."""
-    action: Literal["crash", "stall", "tell"]
-    """"tell" only reports the pass to the runner."""
+    action: Literal["crash", "stall", "report"]
+    """With "report", the node notifies the runner and continues."""
     seen: int = 0
     """Earlier passes that the runner knows of. Used if it exceeds the host's own count."""
     stall: float = 0.0

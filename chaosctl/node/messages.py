@@ -93,7 +93,7 @@ class Arm(Message):
 
     name: str
     nth: int
-    action: Literal["crash", "stall", "tell"]
+    action: Literal["crash", "stall", "report"]
     seen: int = 0
     stall: float = 0.0
 
@@ -110,7 +110,7 @@ class Disarm(Message):
     """From the runner: disarm all points, because the workload has ended."""
 
 
-ORDERS = (Operator, Clock, Disk, Disconnect, Arm, Disarm)
+CONTROL_MESSAGES = (Operator, Clock, Disk, Disconnect, Arm, Disarm)
 """The messages that only the runner may send."""
 
 

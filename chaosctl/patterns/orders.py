@@ -27,7 +27,7 @@ from chaosctl.node.role import Role
 
 
 Status = Literal["pending", "filled", "refused"]
-Known = Literal["pending", "filled", "refused", "unknown"]
+TrackedStatus = Literal["pending", "filled", "refused", "unknown"]
 
 
 class Order(msgspec.Struct):
@@ -80,7 +80,7 @@ class Track(Message):
 class TrackOk(Message):
     """What this storefront knows. It may not know yet an order that another one has accepted."""
 
-    status: Known
+    status: TrackedStatus
 
 
 class Levels(Message):

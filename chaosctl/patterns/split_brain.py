@@ -18,8 +18,6 @@ from collections.abc import Sequence
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-import msgspec
-
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, ErrorCode, Message, Request, RpcError
 from chaosctl.node.pattern import Pattern, Pause, Variants, majority
@@ -88,7 +86,7 @@ class Have(Message):
     """I promise, and these are my entries. `entries_term`: the term of the leader that sent them."""
 
     term: int
-    entries_term: int = msgspec.field(name="reign")
+    entries_term: int
     entries: list[Entry]
 
 

@@ -23,7 +23,7 @@ from chaosctl.reports.lost_messages import LostMessage, lost_message, lost_messa
 from chaosctl.reports.story import run_argument
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import time_text
-from chaosctl.text import printable, value_text
+from chaosctl.text import printable, printable_json
 from chaosctl.verdict.result import in_report_order
 
 MAX_STEPS = 7
@@ -242,18 +242,18 @@ def _message_rows(run: StoredRun, wanted: set[int]) -> dict[int, list[MessageRow
 def _operation_text(call: Call, symbols: Symbols) -> str:
     invoked, completed = call.invoked, call.completed
     begin = f"operation {invoked.index}: {time_text(invoked.time)} {invoked.client} at {invoked.node}: {invoked.f}"
-    argument = "" if invoked.value is None else f" {value_text(invoked.value)}"
+    argument = "" if invoked.value is None else f" {printable_json(invoked.value)}"
     if completed is None:
         return printable(f"{begin}{argument} {symbols.arrow} no answer")
-    result = "" if completed.value is None or completed.type != "ok" else f" {value_text(completed.value)}"
-    error = f" {value_text(completed.error)}" if completed.error else ""
+    result = "" if completed.value is None or completed.type != "ok" else f" {printable_json(completed.value)}"
+    error = f" {printable_json(completed.error)}" if completed.error else ""
     return printable(
         f"{begin}{argument} {symbols.arrow} {completed.type}{result}{error} at {time_text(completed.time)}"
     )
 
 
 def _event_text(event: Event) -> str:
-    fields = ", ".join(f"{key} {value_text(value)}" for key, value in event.fields.items())
+    fields = ", ".join(f"{key} {printable_json(value)}" for key, value in event.fields.items())
     return printable(f"event {event.id}: {time_text(event.time)} {event.node} {event.event} {fields}")
 
 

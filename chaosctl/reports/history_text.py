@@ -7,7 +7,7 @@ import msgspec
 from chaosctl.history.findings import CheckResult, Contradiction
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
-from chaosctl.text import printable, value_text
+from chaosctl.text import printable, printable_json
 
 MAX_ORDER_OPERATIONS = 12
 """Only the end of a longer valid order is shown."""
@@ -55,6 +55,6 @@ def _order(recording: Recording, contradiction: Contradiction) -> Iterator[str]:
     yield "  longest valid order" + (f", without its first {more} operations:" if more else ":")
     for effect in shown:
         row = rows[effect.operation]
-        argument = "" if row.value is None else f" {value_text(row.value, 40)}"
+        argument = "" if row.value is None else f" {printable_json(row.value, 40)}"
         client = row.client or f"process {row.process}"
         yield printable(f"    {client:<12} {row.f + argument:<24} leaves {effect.state}")

@@ -20,7 +20,7 @@ from chaosctl.history.phases import occurrences
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
 from chaosctl.reports.words import time_text
-from chaosctl.text import printable, value_text
+from chaosctl.text import printable, printable_json
 
 MAX_OPERATIONS = 60
 
@@ -171,13 +171,13 @@ def _faults(recording: Recording, times: Sequence[int]) -> Iterator[FaultSpan]:
 def _text(invoked: Operation, completed: Operation | None, key: str) -> str:
     """Label an operation, omitting the key that all operations share."""
     argument = _without_key(invoked.value, key)
-    label = invoked.f if argument is None else f"{invoked.f} {value_text(argument)}"
+    label = invoked.f if argument is None else f"{invoked.f} {printable_json(argument)}"
     if completed is None or completed.type != "ok":
         return label
     answer = _without_key(completed.value, key)
     if invoked.f not in ANSWERING and answer in (None, argument):
         return label
-    return f"{invoked.f} = {value_text(answer)}"
+    return f"{invoked.f} = {printable_json(answer)}"
 
 
 def _without_key(value: object, key: str) -> object:

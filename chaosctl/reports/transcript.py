@@ -23,7 +23,7 @@ from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.story import story_of
-from chaosctl.text import printable, value_text
+from chaosctl.text import printable, printable_json
 
 Row = Operation | Event | MessageRow | FaultRow
 
@@ -173,11 +173,11 @@ def _body(row: MessageRow) -> str:
 
 
 def _fields(fields: Mapping[str, Any]) -> str:
-    return printable(", ".join(f"{key} {value_text(value)}" for key, value in fields.items()), MAX_VALUE_CHARS)
+    return printable(", ".join(f"{key} {printable_json(value)}" for key, value in fields.items()), MAX_VALUE_CHARS)
 
 
 def _value(value: Any) -> str:
-    return "" if value is None else f" {value_text(value, MAX_VALUE_CHARS)}"
+    return "" if value is None else f" {printable_json(value, MAX_VALUE_CHARS)}"
 
 
 def _spaced(text: str) -> str:

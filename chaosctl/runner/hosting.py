@@ -10,13 +10,12 @@ from contextlib import nullcontext
 import trio
 
 from chaosctl.history.recorder import Recorder
-from chaosctl.history.records import Event
 from chaosctl.node.host import ArmedPoint
-from chaosctl.node.messages import RUNNER
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.runner.assembly import assemble
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.interrupts import Interrupts
+from chaosctl.runner.journal import record_limit
 from chaosctl.runner.machine import connect_service, mount_disks
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.run_folder import Ending, RunFolder
@@ -89,7 +88,7 @@ def host_in_simulation(
         conductor = assemble(plan, runtime, recorder)
         if report_points:
             for node in plan.nodes:
-                conductor.members.arm(node, ArmedPoint(EVERY_POINT, 0, "tell"))
+                conductor.members.arm(node, ArmedPoint(EVERY_POINT, 0, "report"))
         try:
             with interrupts.cancellable() if interrupts else nullcontext():
                 await _track_ending(main, conductor, ending)
@@ -104,8 +103,7 @@ def host_in_simulation(
         with interrupts or nullcontext():
             run_simulated(plan.seed, root_task, start, plan.events_per_s, lambda: ending.interrupted)
     except LimitReached as limit:
-        why = {"why": str(limit)}
-        recorder.event(Event(time=ending.end_ns, node=RUNNER, event="limit-reached", role=RUNNER, fields=why))
+        record_limit(recorder, ending.end_ns, str(limit))
 
 
 def collect_previous_run() -> None:

@@ -9,7 +9,7 @@ from typing import ParamSpec
 
 import msgspec
 
-from chaosctl.history.event_types.runner import PastNetwork, Problem, RunnerEvent
+from chaosctl.history.event_types.runner import LimitReached, PastNetwork, Problem, RunnerEvent
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
@@ -113,3 +113,8 @@ class Journal:
     def _buffer(self, row: Event | MessageRow) -> None:
         if len(self._early) < MAX_EARLY_ROWS:
             self._early.append(row)
+
+
+def record_limit(recorder: Recorder, time_ns: int, why: str) -> None:
+    """Record that a simulation hit a limit. Its journal has ended with it, perhaps before time 0."""
+    recorder.event(Event(time=time_ns, node=RUNNER, event=LimitReached.event_name(), role=RUNNER, fields={"why": why}))

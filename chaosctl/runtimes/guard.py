@@ -79,10 +79,10 @@ def guarded() -> Iterator[None]:
 
 
 @contextmanager
-def watched(clock: VirtualClock, is_unwanted: Callable[[], bool]) -> Iterator[None]:
+def watched(clock: VirtualClock, is_interrupted: Callable[[], bool]) -> Iterator[None]:
     """End the simulation if a node computes for `BUSY_S` without awaiting.
 
-    Once `is_unwanted` returns True, as after Ctrl-C, the limit drops to `WATCH_S`. The watchdog uses a signal, so it
+    Once `is_interrupted` returns True, as after Ctrl-C, the limit drops to `WATCH_S`. The watchdog uses a signal, so it
     does nothing outside of the main thread.
     """
     if threading.current_thread() is not threading.main_thread():
@@ -97,7 +97,7 @@ def watched(clock: VirtualClock, is_unwanted: Callable[[], bool]) -> Iterator[No
         progress = (clock.now_ns, clock.steps)
         stuck_s = stuck_s + every_s if progress == last_progress else 0.0
         last_progress = progress
-        if stuck_s >= (every_s if is_unwanted() else busy_s) and inside_node.get():
+        if stuck_s >= (every_s if is_interrupted() else busy_s) and inside_node.get():
             clock.end_by_limit(f"{inside_node.get()} computed for {stuck_s:g} s of CPU time and never waited")
             raise BusyLoop
 

@@ -35,12 +35,12 @@ def run_simulated(
     main: Callable[["Simulation"], Awaitable[T]],
     start: ProgramFactory | None = None,
     events_per_s: int = SECOND_NS,
-    is_unwanted: Callable[[], bool] = lambda: False,
+    is_interrupted: Callable[[], bool] = lambda: False,
 ) -> T:
     """Call `main` with a new Simulation and return its result.
 
     `start` creates the program whenever `main` starts a node. `events_per_s` limits the average number of events per
-    simulated second. `is_unwanted` returns True once the user has interrupted the run; see `guard.watched`.
+    simulated second. `is_interrupted` returns True once the user has interrupted the run; see `guard.watched`.
 
     After a deadlock, a busy loop or a flood of events, this cancels `main` and raises LimitReached.
     """
@@ -59,7 +59,7 @@ def run_simulated(
         finally:
             clock.is_over = True
 
-    with guarded(), watched(clock, is_unwanted):
+    with guarded(), watched(clock, is_interrupted):
         outcome = capture(run_in_fixed_order, run_main, clock, stream(seed, "scheduler").getrandbits(64))
     if isinstance(outcome, Error) and isinstance(outcome.error, KeyboardInterrupt):
         raise outcome.error

@@ -11,7 +11,7 @@ from chaosctl.backends.launch import is_serving, load_server
 from chaosctl.backends.launch import server as make_server
 from chaosctl.linux import programs
 from chaosctl.linux.process_tree import signal_tree
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.waiting import wait_until
 
 
@@ -45,4 +45,4 @@ def server(request, tmp_path_factory):
         yield f"{kind}:{address}"
     finally:
         signal_tree(process.pid, signal.SIGKILL)
-        process.wait(HANGS)
+        process.wait(HANG_TIMEOUT_S)

@@ -16,7 +16,7 @@ from chaosctl.node.points import Points
 from chaosctl.node.role import LockTimeout
 from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import Composer
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
@@ -72,7 +72,7 @@ async def incarnation(server, disk, role, number=0, lock_timeout=0.2):
     async with trio.open_nursery() as nursery:
         nursery.start_soon(store.commit_forever, die)
         database = SqlDatabase(shared, role, lock_timeout, server, link)
-        with trio.fail_after(HANGS):
+        with trio.fail_after(HANG_TIMEOUT_S):
             await database.open()
         yield SimpleNamespace(
             database=database,
@@ -204,7 +204,7 @@ async def test_one_prepared_transaction_too_many_is_refused(server, role):
         pytest.skip("MariaDB has no such limit")
     async with incarnation(server, Disk(), role) as node:
         gids = [f"g{number}-{role}" for number in range(MAX_PREPARED_TRANSACTIONS + 1)]
-        with trio.fail_after(HANGS):
+        with trio.fail_after(HANG_TIMEOUT_S):
             for number, gid in enumerate(gids[:-1]):
                 await prepare(node.database, f"row{number}", 1, gid)
             with pytest.raises(RpcError, match="maximum number of prepared transactions"):
@@ -219,7 +219,7 @@ async def test_a_lock_wait_can_be_cancelled(server, role):
     async with incarnation(server, Disk(), role, lock_timeout=30.0) as node:
         async with node.database.transaction() as holder:
             await holder.put("c", 1)
-            with trio.move_on_after(0.1) as timeout, trio.fail_after(HANGS):
+            with trio.move_on_after(0.1) as timeout, trio.fail_after(HANG_TIMEOUT_S):
                 await read(node.database, "c")
             assert timeout.cancelled_caught
         assert await read(node.database, "c") == 1
@@ -232,12 +232,12 @@ async def test_a_disconnect_fails_new_transactions_and_delays_decisions(server, 
         await prepare(node.database, "w1", 1, gid)
         await write(node.database, "w2", 1)
         node.link.cut(heal=False)
-        with trio.fail_after(HANGS), pytest.raises(RpcError, match="the database is gone"):
+        with trio.fail_after(HANG_TIMEOUT_S), pytest.raises(RpcError, match="the database is gone"):
             await write(node.database, "w2", 2)
         nursery.start_soon(node.database.commit_prepared, gid)
         await trio.sleep(0.1)
         node.link.cut(heal=True)
-        with trio.fail_after(HANGS):
+        with trio.fail_after(HANG_TIMEOUT_S):
             while node.database._busy:
                 await node.database._busy[gid].wait()
         assert (await read(node.database, "w1"), await read(node.database, "w2")) == (1, 1)

@@ -14,7 +14,7 @@ from chaosctl.node.store import NodeStore
 from chaosctl.node.wire import Composer
 from tests.backends.test_redis import running_redis
 from tests.backends.test_sql import Disk, host_with
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough, pytest.mark.trio]
 
@@ -39,7 +39,7 @@ async def incarnation(server, number=0):
     async with trio.open_nursery() as nursery:
         nursery.start_soon(node_store.commit_forever, die)
         store = StreamStore(str(server.folder), shared, "broker")
-        with trio.fail_after(HANGS):
+        with trio.fail_after(HANG_TIMEOUT_S):
             await store.open()
         yield SimpleNamespace(
             store=store,
@@ -105,7 +105,7 @@ async def test_a_sync_waits_for_redis_to_restart(redis):
             await node.store.sync()
         assert timeout.cancelled_caught
         redis.start()
-        with trio.fail_after(HANGS):
+        with trio.fail_after(HANG_TIMEOUT_S):
             await node.store.sync()
     async with incarnation(redis, 1) as node:
         assert node.store.scan("message/", int) == {"message/g": 1, "message/h": 2}
@@ -132,6 +132,6 @@ async def test_a_running_node_loses_what_redis_has_lost(tmp_path):
             server.kill()
             server.start()
             node.store.put("message/h", 2)
-            with trio.fail_after(HANGS):
+            with trio.fail_after(HANG_TIMEOUT_S):
                 await node.store.sync()
             assert node.store.scan("message/", int) == {"message/h": 2}

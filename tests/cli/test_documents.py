@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.cli.help import COMMANDS
-from tests.conftest import ASK
+from tests.conftest import SHORT_PAXOS
 
 SCHEMA = json.loads((Path(__file__).parents[2] / "docs" / "commands.schema.json").read_text(encoding="utf-8"))
 REPORTS = {"run", "report", "test"}
@@ -23,7 +23,7 @@ WITHOUT_JSON = {"node"}
 def run_json(tmp_path, monkeypatch):
     """Return a function that runs a command on a small experiment and returns the last object it printed."""
     monkeypatch.chdir(tmp_path)
-    Path("ask.toml").write_text(ASK)
+    Path("ask.toml").write_text(SHORT_PAXOS)
 
     def invoke(*words):
         result = CliRunner().invoke(app, list(words))

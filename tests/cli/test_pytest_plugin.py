@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
 
@@ -31,7 +31,9 @@ def run_pytest(tmp_path):
         for name, text in files.items():
             (tmp_path / name).write_text(text)
         command = [sys.executable, "-m", "pytest", "-p", "chaosctl.pytest_plugin", "-p", "no:cacheprovider", *options]
-        return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=HANGS, check=False)
+        return subprocess.run(
+            command, cwd=tmp_path, capture_output=True, text=True, timeout=HANG_TIMEOUT_S, check=False
+        )
 
     return run
 

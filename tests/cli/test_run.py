@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from chaosctl.history.folder import LAST_COMMAND
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.runs.whole_program import Program, experiment
 
 pytestmark = pytest.mark.processes
@@ -114,7 +114,7 @@ def test_closed_pipe_keeps_the_exit_code(program, option):
     process.stdout.close()
     stderr = process.stderr.read()
     process.stderr.close()
-    assert (process.wait(timeout=HANGS), stderr) == (0, "")
+    assert (process.wait(timeout=HANG_TIMEOUT_S), stderr) == (0, "")
 
 
 @pytest.mark.thorough
@@ -163,7 +163,7 @@ def on_terminal(program, *arguments, **environment):
     except OSError:  # Linux: the other end is closed.
         pass
     os.close(controller)
-    process.wait(timeout=HANGS)
+    process.wait(timeout=HANG_TIMEOUT_S)
     return shown.decode("utf-8", "replace")
 
 

@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
-from tests.conftest import EXPERIMENTS, HANGS
+from tests.conftest import EXPERIMENTS, HANG_TIMEOUT_S
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.thorough]
@@ -21,7 +21,9 @@ COMMAND = [sys.executable, "-m", "chaosctl", "sweep", str(EXPERIMENTS["paxos/los
 
 
 def run(*arguments, **options):
-    return subprocess.run([*COMMAND, *arguments], capture_output=True, text=True, timeout=HANGS, check=False, **options)
+    return subprocess.run(
+        [*COMMAND, *arguments], capture_output=True, text=True, timeout=HANG_TIMEOUT_S, check=False, **options
+    )
 
 
 def test_interrupted_sweep_reports_cleans_up_and_resumes(tmp_path):
@@ -36,7 +38,7 @@ def test_interrupted_sweep_reports_cleans_up_and_resumes(tmp_path):
     log = tmp_path / "results" / "paxos-lossy" / "sweep" / "seeds.jsonl"
     wait_until(lambda: log.exists() and log.read_bytes().count(b"\n") >= 5)
     os.killpg(process.pid, signal.SIGINT)
-    out, err = process.communicate(timeout=HANGS)
+    out, err = process.communicate(timeout=HANG_TIMEOUT_S)
     first = json.loads(out)
     assert (process.returncode, err) == (130, "")
     assert first["is_interrupted"]
@@ -60,7 +62,12 @@ def test_output_starts_with_the_verdict(tmp_path):
 def test_progress_needs_a_terminal(tmp_path):
     controller, terminal = pty.openpty()
     subprocess.run(
-        [*COMMAND, "--seeds", "12"], cwd=tmp_path, stderr=terminal, capture_output=False, timeout=HANGS, check=True
+        [*COMMAND, "--seeds", "12"],
+        cwd=tmp_path,
+        stderr=terminal,
+        capture_output=False,
+        timeout=HANG_TIMEOUT_S,
+        check=True,
     )
     os.close(terminal)
     assert b"seeds/s" in os.read(controller, 10_000)

@@ -16,7 +16,7 @@ from chaosctl import __main__ as entry_point
 from chaosctl import cli
 from chaosctl.errors import BadInput, RunError, explained
 from chaosctl.node.messages import RUNNER
-from tests.conftest import ASK
+from tests.conftest import SHORT_PAXOS
 
 PLANT_EXCEPTION = """from chaosctl.patterns.split_brain import Account
 
@@ -118,7 +118,7 @@ def test_bug_during_a_run_keeps_the_recording(chaosctl, tmp_path, monkeypatch):
         raise KeyError("x")
 
     monkeypatch.setattr("chaosctl.runner.run.measure_all", measure_all)
-    (tmp_path / "ask.toml").write_text(ASK)
+    (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
     code, _, stderr = chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)
     (run,) = tmp_path.glob("ask/*Z-*")
     assert code == 3
@@ -130,7 +130,7 @@ def test_bug_during_a_run_keeps_the_recording(chaosctl, tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("file", ["run.json", "metrics.json", "verdict.json", "history.jsonl", "experiment.toml"])
 def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
-    (tmp_path / "ask.toml").write_text(ASK)
+    (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
     assert chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)[0] == 0
     (run,) = tmp_path.glob("ask/*Z-*")
     too_deep = "[" * 2000 + "]" * 2000 + "\n"
@@ -145,7 +145,7 @@ def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
 
 @pytest.mark.parametrize(("event", "fields"), [("exited", {"bug": 1}), ("machine_busy", {})])
 def test_malformed_runner_event_is_an_input_error(event, fields, chaosctl, tmp_path):
-    (tmp_path / "ask.toml").write_text(ASK)
+    (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
     chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)
     (file,) = tmp_path.glob("ask/*Z-*/events.jsonl")
     lines = file.read_text().splitlines()
@@ -161,7 +161,7 @@ def test_malformed_runner_event_is_an_input_error(event, fields, chaosctl, tmp_p
 @pytest.mark.processes
 @pytest.mark.parametrize(("files", "nodes"), [(6, 3), (20, 3), (64, 20)])
 def test_open_file_limit_is_reported(files, nodes, tmp_path):
-    (tmp_path / "ask.toml").write_text(ASK)
+    (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
 
     def limit() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
@@ -173,7 +173,7 @@ def test_open_file_limit_is_reported(files, nodes, tmp_path):
 
 
 def test_closed_pipe_keeps_the_exit_code(tmp_path):
-    (tmp_path / "ask.toml").write_text(ASK.replace('"pass"', '"fail"'))
+    (tmp_path / "ask.toml").write_text(SHORT_PAXOS.replace('"pass"', '"fail"'))
     reader, writer = os.pipe()
     os.close(reader)
     command = [sys.executable, "-m", "chaosctl", "run", "--simulate", "ask.toml"]

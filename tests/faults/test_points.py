@@ -62,7 +62,11 @@ def test_crash_at_a_point_is_armed_on_each_node_that_the_target_names() -> None:
 
 def test_crash_of_the_first_node_at_a_point_happens_once() -> None:
     run = FakeRun(crash("acceptor.promise:pre"))
-    assert [(point.node, point.action) for point in armed(run)] == [("n3", "tell"), ("n4", "tell"), ("n5", "tell")]
+    assert [(point.node, point.action) for point in armed(run)] == [
+        ("n3", "report"),
+        ("n4", "report"),
+        ("n5", "report"),
+    ]
     run.schedule.saw_point("n4", "acceptor.promise:pre", 1)
     run.schedule.saw_point("n3", "acceptor.promise:pre", 1)
     assert run.control.down == {"n4"}
@@ -70,7 +74,7 @@ def test_crash_of_the_first_node_at_a_point_happens_once() -> None:
 
 def test_point_only_reports_if_another_node_is_to_crash() -> None:
     run = FakeRun(crash("n2/voter.vote:pre", target="n1"))
-    assert armed(run) == [("n2", POINT, 1, "tell", 0.0)]
+    assert armed(run) == [("n2", POINT, 1, "report", 0.0)]
     run.schedule.saw_point("n2", POINT, 1)
     assert run.control.down == {"n1"}
 

@@ -51,7 +51,7 @@ async def test_disarmed_point_does_not_trigger(node):
 
 
 async def test_every_call_is_a_point_before_and_after_it(node):
-    await node.start(armed=armed("*", 0, "tell"))
+    await node.start(armed=armed("*", 0, "report"))
     await vote(node)
     assert [body["point"] for body in node.sent("point_reached")] == [
         "voter.decision:pre",
@@ -64,7 +64,7 @@ async def test_every_call_is_a_point_before_and_after_it(node):
 
 
 async def test_rpc_and_the_calls_of_the_database_are_points_too(node, nursery):
-    await node.start(armed=armed("*", 0, "tell"))
+    await node.start(armed=armed("*", 0, "report"))
     database = node.probe.database
     async with database.transaction("transfer", "g1") as tx:
         await tx.put("a", 1)
@@ -164,6 +164,6 @@ async def test_point_is_armed_while_the_node_runs_and_earlier_times_count(node):
 
 
 async def test_point_is_reported_if_no_events_are_wanted(node):
-    await node.start(armed=armed("voter.decision:pre", action="tell"), events=False)
+    await node.start(armed=armed("voter.decision:pre", action="report"), events=False)
     await vote(node)
     assert node.sent("point_reached")

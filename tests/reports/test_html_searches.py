@@ -7,11 +7,11 @@ from selenium.webdriver.common.by import By
 from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
-from tests.conftest import ASK
+from tests.conftest import SHORT_PAXOS
 
 pytestmark = [pytest.mark.thorough, pytest.mark.xdist_group("browser")]
 
-MISSES_THRESHOLD = f"""{ASK}[[expect.thresholds]]
+MISSES_THRESHOLD = f"""{SHORT_PAXOS}[[expect.thresholds]]
 metric = "latency-p99"
 max = 0.000001
 """

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.runs.whole_program import experiment
 from tests.runtimes.leftovers import left_after
 from tests.waiting import wait_until
@@ -27,7 +27,7 @@ def test_the_end_command_runs_however_the_run_ends(program, signal_number):
     if signal_number:
         wait_until(marker.exists)
         process.send_signal(signal_number)
-    process.communicate(timeout=HANGS)
+    process.communicate(timeout=HANG_TIMEOUT_S)
     assert left_after(program.mark) == []
     assert not marker.exists()
     rows = (program.newest() / "faults.jsonl").read_text()

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from chaosctl.errors import ExitCode
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.runs.whole_program import experiment
 from tests.runtimes.leftovers import left_after, marked
 from tests.waiting import wait_until
@@ -41,7 +41,7 @@ def test_an_interrupted_run_is_saved_as_incomplete(program, signal_number):
     folder = wait_for_fault(program)
     assert len(marked(program.mark)) >= 4  # chaosctl, its supervisor, two nodes.
     process.send_signal(signal_number)
-    output, stderr = process.communicate(timeout=HANGS)
+    output, stderr = process.communicate(timeout=HANG_TIMEOUT_S)
     assert left_after(program.mark, timeout_s=0) == []
 
     assert (process.returncode, stderr) == (130, "")
@@ -61,7 +61,7 @@ def test_a_killed_run_stays_readable(program):
     process = program.start("run", program.write(experiment("", duration="10m", more=PAUSE)))
     folder = wait_for_fault(program)
     process.kill()
-    process.communicate(timeout=HANGS)
+    process.communicate(timeout=HANG_TIMEOUT_S)
     assert left_after(program.mark) == []
     report = program.run("report", str(folder))
     assert (report.returncode, report.stderr) == (0, "")
@@ -74,7 +74,7 @@ def test_an_interrupt_skips_the_remaining_experiments(program):
     process = program.start("run", first, second)
     wait_for_fault(program)
     process.send_signal(signal.SIGINT)
-    process.communicate(timeout=HANGS)
+    process.communicate(timeout=HANG_TIMEOUT_S)
     assert process.returncode == 130
     assert not (program.folder / "results" / "second").exists()
 
@@ -85,7 +85,7 @@ def test_repeated_ctrl_c_does_not_disturb_the_cleanup(program):
     for _ in range(5):
         process.send_signal(signal.SIGINT)
         time.sleep(0.005)
-    _, stderr = process.communicate(timeout=HANGS)
+    _, stderr = process.communicate(timeout=HANG_TIMEOUT_S)
     assert (process.returncode, stderr) in {(130, ""), (-signal.SIGINT, "")}  # To a shell both are 130.
     assert left_after(program.mark) == []
     assert [row["phase"] for row in rows(folder / "faults.jsonl")][-1] == "healed"
@@ -98,7 +98,7 @@ def test_a_simulation_can_be_interrupted(program):
     time.sleep(0.2)  # Aims at the simulation loop. An earlier signal must work too.
     process.send_signal(signal.SIGINT)
     try:
-        _, stderr = process.communicate(timeout=HANGS)
+        _, stderr = process.communicate(timeout=HANG_TIMEOUT_S)
     except subprocess.TimeoutExpired:
         process.kill()
         raise

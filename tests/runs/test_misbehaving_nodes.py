@@ -10,7 +10,7 @@ from chaosctl.history.folder import read_run
 from chaosctl.reports import summary
 from chaosctl.runner import members
 from chaosctl.runtimes.processes import Processes
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.runs.misbehaving import BURST_LINES, MALFORMED_LINES
 from tests.runs.whole_program import experiment
 from tests.runtimes.leftovers import MARK, left_after
@@ -125,12 +125,12 @@ def test_a_node_that_hangs_without_any_fault_is_named(run_nodes):
 
 
 def test_verbose_streams_the_stderr_of_nodes(program):
-    file = program.write(experiment("log", duration=f"{HANGS}s"))
+    file = program.write(experiment("log", duration=f"{HANG_TIMEOUT_S}s"))
     process = program.start("run", "--verbose", file)
     shown = [process.stderr.readline() for _ in range(2)]
     assert process.poll() is None
     process.send_signal(signal.SIGINT)
-    process.communicate(timeout=HANGS)
+    process.communicate(timeout=HANG_TIMEOUT_S)
     assert sorted(shown) == ["n1: one echo \\x1b[5mseen\n", "n2: one echo \\x1b[5mseen\n"]
 
 
@@ -193,7 +193,7 @@ def test_a_run_continues_if_one_node_times_out_at_init(run_nodes, monkeypatch):
 
 def test_waiting_for_a_cpu_extends_the_init_timeout(run_nodes, monkeypatch):
     monkeypatch.setattr(members, "INIT_TIMEOUT_NS", 1_000_000)  # No Python starts so fast.
-    monkeypatch.setattr(Processes, "kept_waiting_ns", lambda _self, _node: HANGS * 10**9)
+    monkeypatch.setattr(Processes, "kept_waiting_ns", lambda _self, _node: HANG_TIMEOUT_S * 10**9)
     assert run_nodes("").verdict == "pass"
 
 

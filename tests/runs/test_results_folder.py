@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from chaosctl.errors import ExitCode
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.runs.misbehaving import FLOOD_LINE, FLOOD_LINES
 from tests.runs.whole_program import experiment
 from tests.runtimes.leftovers import MARK, left_after
@@ -30,7 +30,13 @@ def run_with_tmpfs(program):
         environment = os.environ | {MARK: program.mark}
         command = [*UNSHARED_SHELL, f"{mount} && {{ {script}\n}}"]
         result = subprocess.run(
-            command, cwd=program.folder, env=environment, capture_output=True, text=True, timeout=HANGS, check=False
+            command,
+            cwd=program.folder,
+            env=environment,
+            capture_output=True,
+            text=True,
+            timeout=HANG_TIMEOUT_S,
+            check=False,
         )
         assert left_after(program.mark, timeout_s=0) == []
         return result

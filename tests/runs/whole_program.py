@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from chaosctl.errors import ExitCode
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.runtimes.leftovers import MARK
 
 NODE = Path(__file__).with_name("misbehaving.py")
@@ -91,7 +91,7 @@ class Program:
         """Run `chaosctl ARGUMENTS` to completion, and kill it if it hangs."""
         process = self.start(*arguments, **environment)
         try:
-            output, stderr = process.communicate(timeout=HANGS)
+            output, stderr = process.communicate(timeout=HANG_TIMEOUT_S)
         finally:
             process.kill()
         return subprocess.CompletedProcess(arguments, process.returncode, output, stderr)

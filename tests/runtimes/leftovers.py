@@ -4,7 +4,7 @@ import os
 import time
 from pathlib import Path
 
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 
 MARK = "CHAOSCTL_TEST_MARK"
 
@@ -22,7 +22,7 @@ def marked(mark: str) -> list[str]:
     return found
 
 
-def left_after(mark: str, timeout_s: float = HANGS) -> list[str]:
+def left_after(mark: str, timeout_s: float = HANG_TIMEOUT_S) -> list[str]:
     """Wait for the marked processes to end, and return those that outlast the timeout."""
     deadline = time.monotonic() + timeout_s
     while (left := marked(mark)) and time.monotonic() < deadline:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import HANGS, every_third
+from tests.conftest import HANG_TIMEOUT_S, every_third
 from tests.runtimes.leftovers import MARK, left_after, marked
 
 pytestmark = pytest.mark.processes
@@ -56,7 +56,7 @@ def test_a_signal_at_a_random_time_leaves_no_process(victim, number, delay):
     process, mark = victim()
     time.sleep(delay)
     os.killpg(process.pid, number)  # The whole foreground group, as a terminal does.
-    process.wait(timeout=HANGS)
+    process.wait(timeout=HANG_TIMEOUT_S)
     assert left_after(mark) == []
 
 
@@ -65,7 +65,7 @@ def test_ctrl_c_cleans_up_before_the_runner_exits(victim):
     assert process.stdout.readline() == b"up\n"
     assert len(marked(mark)) > 5
     process.send_signal(signal.SIGINT)
-    process.wait(timeout=HANGS)
+    process.wait(timeout=HANG_TIMEOUT_S)
     assert left_after(mark, timeout_s=0) == []  # The runner must wait for its supervisor before it exits.
 
 

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 
 pytestmark = pytest.mark.processes
 
@@ -39,7 +39,7 @@ class NodeProcess:
 
     def wait_for(self, kind):
         """Read until a body of this type comes, and return it."""
-        deadline = time.monotonic() + HANGS
+        deadline = time.monotonic() + HANG_TIMEOUT_S
         while (left := deadline - time.monotonic()) > 0:
             for body in self.lines:
                 if body["type"] == kind:
@@ -54,7 +54,7 @@ class NodeProcess:
 
     def close(self):
         """Close its stdin and return (exit status, the rest of stdout, stderr)."""
-        out, err = self.popen.communicate(timeout=HANGS)
+        out, err = self.popen.communicate(timeout=HANG_TIMEOUT_S)
         return self.popen.returncode, out.decode(), err.decode()
 
 

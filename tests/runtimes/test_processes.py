@@ -19,7 +19,7 @@ from chaosctl.runtimes.delays import MANY_NODES
 from chaosctl.runtimes.processes import Processes
 from chaosctl.runtimes.runtime import Launch
 from chaosctl.runtimes.supervisor import Supervisor
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.runtimes.leftovers import MARK, children_of, left_after, marked, open_pipes_and_sockets
 
 pytestmark = pytest.mark.processes
@@ -62,7 +62,7 @@ class Cluster:
         await self.until(lambda: (node, 0) in self.exits)
 
     async def until(self, condition):
-        with trio.fail_after(HANGS):
+        with trio.fail_after(HANG_TIMEOUT_S):
             while not condition():  # noqa: ASYNC110 - conditions look at other processes too.
                 await trio.sleep(0.001)
 
@@ -347,7 +347,7 @@ def test_a_killed_supervisor_is_a_run_error_and_leaves_no_process(tmp_path, monk
             cluster.start("n1", "sh", "-c", "sleep 1000 & echo up; wait")
             await cluster.until(lambda: cluster.lines["n1"])
             supervisor.process.kill()
-            await trio.sleep(HANGS)
+            await trio.sleep(HANG_TIMEOUT_S)
 
     with Supervisor() as supervisor, pytest.raises(RunError, match="process that starts the nodes ended"):
         trio.run(scenario, supervisor)

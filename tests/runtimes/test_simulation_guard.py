@@ -19,7 +19,7 @@ from chaosctl.runtimes import guard
 from chaosctl.runtimes.simulated_node import SimulatedHost
 from chaosctl.runtimes.simulation import Simulation
 from chaosctl.runtimes.virtual_clock import LimitReached
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.runtimes.simulated import MS, Output, launch, program_of, simulate
 
 # Lambdas delay each lookup until the guard has patched the name.
@@ -178,5 +178,7 @@ try:
 except KeyboardInterrupt:
     print("interrupted")
 """
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=HANGS, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, timeout=HANG_TIMEOUT_S, check=False
+    )
     assert done.stdout.split("\n")[:2] == ["cleaned up", "interrupted"], done.stderr

@@ -17,7 +17,7 @@ from chaosctl.reports.baseline_text import render
 from chaosctl.reports.symbols import symbols_for
 from chaosctl.search.baseline import Baseline, SeedVerdict, changes, compared, path_of, read
 from chaosctl.search.pool import cores
-from tests.conftest import ASK, EXPERIMENTS
+from tests.conftest import EXPERIMENTS, SHORT_PAXOS
 
 WITH_BASELINE = [name for name, path in EXPERIMENTS.items() if path_of(path).is_file()]
 
@@ -109,7 +109,7 @@ def test_one_failed_check_is_worse_but_one_missed_threshold_is_not(violated, wor
 def chaosctl(tmp_path):
     """Return a function that runs a command on a small experiment."""
     file = tmp_path / "ask.toml"
-    file.write_text(ASK)
+    file.write_text(SHORT_PAXOS)
 
     def invoke(command, *options):
         arguments = [command, str(file), *options]

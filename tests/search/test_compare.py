@@ -16,11 +16,11 @@ from chaosctl.search.compare import Column, Comparison, Job, Outcome, compare, o
 from chaosctl.search.compare_document import as_document
 from chaosctl.search.pool import Died
 from chaosctl.search.variants import variants
-from tests.conftest import ASK, plan_of
+from tests.conftest import SHORT_PAXOS, plan_of
 
 
 def experiment():
-    return plan_of(ASK, 0).experiment
+    return plan_of(SHORT_PAXOS, 0).experiment
 
 
 def outcome(seed, verdict="pass", expected="pass", **metrics):
@@ -50,7 +50,7 @@ def chaosctl(*arguments):
 @pytest.fixture
 def arguments(tmp_path):
     """Return an experiment file, and options that put results beside it."""
-    (tmp_path / "ask.toml").write_text(ASK)
+    (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
     return [tmp_path / "ask.toml", "--results", tmp_path / "results"]
 
 
@@ -267,7 +267,7 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
 
     monkeypatch.setattr("chaosctl.search.compare.run_on_processes", refuse)
     comparison = Comparison([Column(("a",), (), experiment())], range(2), "processes")
-    jobs = [Job(0, ASK, seed) for seed in comparison.seeds]
+    jobs = [Job(0, SHORT_PAXOS, seed) for seed in comparison.seeds]
     found = [outcome for _, outcome in on_processes(comparison, tmp_path)(jobs)]
     assert [(each.verdict, each.why) for each in found] == [
         ("broken", f"node n1 of seed {seed} would not start") for seed in range(2)
@@ -280,7 +280,7 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
     ids=["the largest", "a busy machine repeats all, once", "a failure is kept"],
 )
 def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tmp_path):
-    used, chosen, finished = [], iter([1, 4]), run_in_simulation(plan_of(ASK, 0), None)
+    used, chosen, finished = [], iter([1, 4]), run_in_simulation(plan_of(SHORT_PAXOS, 0), None)
 
     def run(_plan, _results, slowdown):
         word = verdicts[len(used)]

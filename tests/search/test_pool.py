@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from chaosctl.search.pool import Died, Pool
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.search import jobs
 
 
@@ -60,7 +60,7 @@ def test_jobs_are_taken_lazily_and_close_ends_workers():
     assert not [worker for worker in workers if is_alive(worker)]
 
 
-@pytest.mark.timeout(HANGS)
+@pytest.mark.timeout(HANG_TIMEOUT_S)
 def test_close_does_not_wait_for_running_jobs():
     outcomes = Pool(jobs.square_or_hang, workers=2).run([0, jobs.HANGING_JOB, jobs.HANGING_JOB])
     assert next(outcomes) == (0, 0)
@@ -88,7 +88,7 @@ def is_alive(process: int) -> bool:
     return True
 
 
-@pytest.mark.timeout(HANGS)
+@pytest.mark.timeout(HANG_TIMEOUT_S)
 def test_time_limit_stops_a_hanging_job():
     done = dict(Pool(jobs.square_or_hang, workers=2).run(count(), seconds=5))
     assert done

@@ -17,7 +17,7 @@ from chaosctl.experiment.load import load
 from chaosctl.experiment.service import mechanism
 from chaosctl.linux.namespaces import why_not
 from chaosctl.systems.system import load_system
-from tests.conftest import HANGS, Run
+from tests.conftest import HANG_TIMEOUT_S, Run
 from tests.runtimes.leftovers import MARK, left_after
 
 STANDALONE_REDIS = Path(__file__).parents[2] / "examples" / "redis" / "alone.toml"
@@ -42,7 +42,7 @@ def run_file(tmp_path, monkeypatch):
     monkeypatch.setenv(MARK, mark)
 
     def run(path, *overrides):
-        overrides = (f"system.service.start_timeout={HANGS}s", *overrides)
+        overrides = (f"system.service.start_timeout={HANG_TIMEOUT_S}s", *overrides)
         try:
             plan = load_plan(path, seed=1, overrides=overrides, simulate=False)
         except BadInput as missing:

@@ -19,7 +19,7 @@ from chaosctl.experiment.model import Network
 from chaosctl.linux.namespaces import why_not
 from chaosctl.linux.packets import Packets
 from chaosctl.network.network import Effect
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.runtimes.leftovers import MARK, left_after, marked
 from tests.waiting import wait_until
 
@@ -146,7 +146,7 @@ def test_a_power_cut_drops_unsent_data(loses_power, arrives):
             network.cut_power("n2")
         sender.stdin.write("go\n")
         sender.stdin.flush()
-        assert receiver.communicate(timeout=HANGS)[0] == f"{arrives}\n"
+        assert receiver.communicate(timeout=HANG_TIMEOUT_S)[0] == f"{arrives}\n"
 
 
 @contextmanager
@@ -167,8 +167,8 @@ def test_a_reset_breaks_a_connection_on_both_sides_and_refuses_new_ones():
         with run_in_namespace(network, "n2", CLIENT) as client:
             assert server.stdout.readline() == "b'a'\n"
             network.add_effect(Effect(lambda source, *_: source == "n2", reset=True))
-            assert client.communicate("go\n", timeout=HANGS)[0].split() == ["reset", "refused"]
-        assert server.communicate(timeout=HANGS)[0].split() == ["reset"]
+            assert client.communicate("go\n", timeout=HANG_TIMEOUT_S)[0].split() == ["reset", "refused"]
+        assert server.communicate(timeout=HANG_TIMEOUT_S)[0].split() == ["reset"]
 
 
 def _listens(pid):

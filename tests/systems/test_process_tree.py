@@ -4,7 +4,7 @@ import signal
 import subprocess
 
 from chaosctl.linux.process_tree import descendants, is_waiting, signal_tree
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 from tests.waiting import wait_until
 
 SHORT_LIVED_CHILDREN = "for round in $(seq 300); do (/bin/true & /bin/true & wait) & /bin/true; wait; done"
@@ -22,5 +22,5 @@ def test_a_signal_reaches_every_descendant():
     with subprocess.Popen(["sh", "-c", script], stdout=subprocess.PIPE) as shell:
         wait_until(lambda: len(descendants(shell.pid)) >= 3)
         signal_tree(shell.pid, signal.SIGKILL)
-        shell.communicate(timeout=HANGS)  # A surviving descendant would keep stdout open.
+        shell.communicate(timeout=HANG_TIMEOUT_S)  # A surviving descendant would keep stdout open.
         assert shell.returncode == -signal.SIGKILL

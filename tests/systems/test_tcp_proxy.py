@@ -14,7 +14,7 @@ from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.linux.namespaces import why_not
 from chaosctl.linux.tcp_proxy import HOST, MAX_GUESSES, TcpProxy
 from chaosctl.network.network import Effect, Network
-from tests.conftest import HANGS
+from tests.conftest import HANG_TIMEOUT_S
 
 pytestmark = pytest.mark.trio
 
@@ -40,7 +40,7 @@ async def until(condition):
 async def cluster():
     """Yield three nodes. This process connects as n1, and listens as n2."""
     network, clock, reports = Network(NetworkModel(), {}, Random(1)), Clock(), []
-    with TcpProxy(["n1", "n2", "n3"], [80]) as proxy, trio.fail_after(HANGS):
+    with TcpProxy(["n1", "n2", "n3"], [80]) as proxy, trio.fail_after(HANG_TIMEOUT_S):
         place = proxy.places["n2", 80]
         (listener,) = await trio.open_tcp_listeners(place.number, host=HOST)
         async with listener, trio.open_nursery() as nursery:

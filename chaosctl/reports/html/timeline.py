@@ -15,7 +15,7 @@ from chaosctl.history.phases import Occurrence, Phases
 from chaosctl.history.records import NOT_SENT, Operation
 from chaosctl.reports.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.words import number, time_text
-from chaosctl.text import printable, value_text
+from chaosctl.text import printable, printable_json
 
 LABEL_WIDTH, WIDTH = 110, 1000
 """In SVG units. The axis starts to the right of the labels."""
@@ -129,13 +129,13 @@ def outcome_of(completed: Operation | None) -> str:
 
 def operation_text(invoked: Operation, completed: Operation | None) -> str:
     """Return an operation's tooltip: client, request, node, result and times."""
-    argument = "" if invoked.value is None else f" {value_text(invoked.value)}"
+    argument = "" if invoked.value is None else f" {printable_json(invoked.value)}"
     if completed is None:
         return printable(f"{invoked.client} sent {invoked.f}{argument} to {invoked.node}: no answer")
     if completed.error and completed.error[0] == NOT_SENT:
         return printable(f"{invoked.f}{argument} for {invoked.node} was not sent, {time_text(invoked.time)}")
     answer = completed.error if completed.error else completed.value
-    result = "" if answer is None else f" {value_text(answer)}"
+    result = "" if answer is None else f" {printable_json(answer)}"
     took = f"{time_text(invoked.time)} to {time_text(completed.time)}"
     return printable(f"{invoked.client} sent {invoked.f}{argument} to {invoked.node}: {completed.type}{result}, {took}")
 
