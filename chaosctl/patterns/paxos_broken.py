@@ -53,8 +53,8 @@ class SeesOneAsChosen(Proposer):
         return 1
 
 
-class TakesItsOwnForTheChoice(Acceptor):
-    """Every role considers a value chosen after a single acceptance, as some lecture notes say."""
+class ReportsAcceptedAsChosen(Acceptor):
+    """Every role considers a value chosen after a single acceptance, instead of a majority."""
 
     violates = "learned-is-chosen"
     also = (SeesOneAsChosen, LearnsFromAny)
@@ -70,5 +70,5 @@ BROKEN: dict[str, type[Role]] = {
     "own-value": ProposesOwnValue,
     "accept-any": AcceptsAny,
     "learner-any": LearnsFromAny,
-    "as-the-notes-say": TakesItsOwnForTheChoice,
+    "one-accepts": ReportsAcceptedAsChosen,
 }

@@ -55,8 +55,8 @@ def test_output_matches_the_schema(name, words, run_json):
 
 
 def test_replay_shrink_and_check_match_the_schema(run_json):
-    run_json("run", "--simulate", "paxos/as-the-notes-say", "--json")
-    run = "paxos-as-the-notes-say"
+    run_json("run", "--simulate", "paxos/one-accepts", "--json")
+    run = "paxos-one-accepts"
     assert schema_errors("replay", run_json("replay", run, "--json")) == []
     assert schema_errors("shrink", run_json("shrink", run, "--json")) == []
     Path("h.edn").write_text(

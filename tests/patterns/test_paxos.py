@@ -236,6 +236,6 @@ def test_invalid_quorums_are_rejected(phase_1, phase_2, simulate):
 
 
 def test_choice_by_fewer_than_the_files_quorum_is_premature(simulate):
-    run = simulate("paxos/as-the-notes-say")
+    run = simulate("paxos/one-accepts")
     assert run.violated >= {"learned-is-chosen", "agreement"}
     assert run.metric("premature-beliefs") > 0
