@@ -18,7 +18,7 @@ BULLY = (
     ),
     Mutant(
         "bully",
-        "proud-rejoin",
+        "resumes-old-term",
         (
             Edit(
                 "Member.start",
@@ -28,7 +28,7 @@ BULLY = (
             Edit("Member.start", "self.serving = False", "self.serving = bool(self.coordinator)"),
         ),
         "one-effective-leader",
-        "bully/comes-back-proud",
+        "bully/old-coordinator-restarts",
     ),
     Mutant(
         "bully",
@@ -72,6 +72,6 @@ BULLY = (
         "term-in-memory",
         (Edit("Member.start", 'self.term = self.store.get("term", int, 0)', "self.term = 0"),),
         "terms-grow",
-        "bully/back-to-the-deposed",
+        "bully/rejoins-deposed-leader",
     ),
 )

@@ -58,7 +58,7 @@ EVENTUAL = (
     ),
     Mutant(
         "eventual",
-        "actor-of-a-former-life",
+        "actor-reused-after-restart",
         (
             Edit(
                 "Replica.start",
@@ -104,7 +104,7 @@ EVENTUAL = (
     ),
     Mutant(
         "eventual",
-        "repairs-with-what-is-older",
+        "repairs-with-stale-value",
         (
             Edit(
                 "Replica.on_newer",

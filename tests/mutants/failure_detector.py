@@ -44,7 +44,7 @@ FAILURE_DETECTOR = (
     ),
     Mutant(
         "failure-detector",
-        "sure-of-an-even-rhythm",
+        "no-minimum-deviation",
         (
             Edit(
                 "PhiAccrual.timeout",
@@ -53,7 +53,7 @@ FAILURE_DETECTOR = (
             ),
         ),
         "mistake-rate",
-        "failure-detector/even-rhythm",
+        "failure-detector/regular-heartbeats",
     ),
     Mutant(
         "failure-detector",

@@ -96,7 +96,7 @@ LEADER_WORKERS = (
     ),
     Mutant(
         "leader-workers",
-        "reassigns-what-is-done",
+        "reassigns-finished-tasks",
         (
             Edit(
                 "LeaderTerm.assign",

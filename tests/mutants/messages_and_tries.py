@@ -75,7 +75,7 @@ TCC = (
         "late-and-double",
     ),
     _tcc(
-        "audits-what-is-to-be-had",
+        "audits-available-balance",
         "ResourceManager.on_audit",
         "await self.reply(audit, AuditOk(balances=await accounts.balances(self.database)))",
         """
@@ -98,7 +98,7 @@ OUTBOX = (
         "late-and-double",
     ),
     _outbox(
-        "pays-the-wrong-one-back",
+        "refunds-wrong-account",
         "ResourceManager.compensate",
         'await self.keep(transaction, OutboxMessage(f"{message.gid}/back", message.undo))',
         'await self.keep(transaction, OutboxMessage(f"{message.gid}/back", message.steps))',
@@ -114,7 +114,7 @@ OUTBOX = (
         "order-undone",
     ),
     _outbox(
-        "forgets-the-way-back",
+        "forgets-compensation",
         "OutboxMessage.onward",
         "undo = [negated(self.steps[0]), *self.undo] if self.undo else []",
         "undo = [negated(self.steps[0])] if self.undo else []",
@@ -152,7 +152,7 @@ OUTBOX = (
     ),
     Mutant(
         "outbox",
-        "takes-what-is-on-its-way-for-lost",
+        "treats-in-flight-as-lost",
         (
             Edit(
                 "Reconciler.known",

@@ -105,7 +105,7 @@ MULTI_PAXOS = (
         "early-gc",
         (Edit("LogAcceptor.on_prepare_log", "snapshot_slot = self.snapshot_slot", "snapshot_slot = 0"),),
         "agreement",
-        "multi-paxos/away-and-first",
+        "multi-paxos/isolated-during-compaction",
     ),
     Mutant(
         "multi-paxos",

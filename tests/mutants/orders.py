@@ -46,7 +46,7 @@ ORDERS = (
         "await self.sleep(self.options.request_timeout)",
         "return",
         "orders-settled",
-        "till-away",
+        "till-unreachable",
     ),
     _mutant(
         "young-when-heard",
@@ -57,11 +57,11 @@ ORDERS = (
         "late-levels",
     ),
     _mutant(
-        "believes-old-news",
+        "accepts-stale-messages",
         "Storefront.on_share",
         "if number not in self.orders or order.step > self.orders[number].step:",
         "if number not in self.orders or order.step != self.orders[number].step:",
         "orders-settled",
-        "old-news",
+        "stale-messages",
     ),
 )

@@ -264,7 +264,7 @@ PAXOS = (
             ),
         ),
         "agreement",
-        "paxos/old-news",
+        "paxos/stale-messages",
     ),
 )
 

@@ -31,14 +31,14 @@ QUORUM_REGISTER = (
     ),
     Mutant(
         "quorum-register",
-        "stamp-of-a-former-life",
+        "stamp-reused-after-restart",
         (Edit("Replica.start", 'self.starts = self.store.get("boot", int, 0) + 1', "self.starts = 1"),),
         "linearizable",
         "quorum-register/writer-forgets",
     ),
     Mutant(
         "quorum-register",
-        "round-of-a-former-life",
+        "round-reused-after-restart",
         (
             Edit(
                 "Replica.begin",
@@ -47,7 +47,7 @@ QUORUM_REGISTER = (
             ),
         ),
         "linearizable",
-        "quorum-register/answer-to-a-former-life",
+        "quorum-register/reply-from-before-restart",
     ),
     Mutant(
         "quorum-register",
@@ -80,7 +80,7 @@ QUORUM_REGISTER = (
             ),
         ),
         "linearizable",
-        "quorum-register/write-stays-home",
+        "quorum-register/write-stays-local",
     ),
     Mutant(
         "quorum-register",
@@ -100,7 +100,7 @@ QUORUM_REGISTER = (
         "surely-failed",
         (Edit("Replica.repeat", "surely_not = round_.update is None", "surely_not = True"),),
         "linearizable",
-        "quorum-register/write-stays-home",
+        "quorum-register/write-stays-local",
     ),
     Mutant(
         "quorum-register",

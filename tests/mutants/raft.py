@@ -8,7 +8,7 @@ RAFT = (
         "no-log-check",
         (Edit("Voter.is_up_to_date", "return last_log >= self.last_log", "return True"),),
         "leader-completeness",
-        "raft/behind-and-first",
+        "raft/lagging-node-campaigns",
     ),
     Mutant(
         "raft",
@@ -50,7 +50,7 @@ RAFT = (
             ),
         ),
         "log-matching",
-        "raft/tail-of-a-dead-term",
+        "raft/old-term-suffix",
     ),
     Mutant(
         "raft",

@@ -269,7 +269,7 @@ RAFT_ELECTION = (
         "no-log-check",
         (Edit("Voter.is_up_to_date", "return last_log >= self.last_log", "return True"),),
         "leader-completeness",
-        "raft-election/behind-and-first",
+        "raft-election/lagging-node-campaigns",
     ),
     Mutant(
         "raft-election",
@@ -285,6 +285,6 @@ RAFT_ELECTION = (
             ),
         ),
         "availability",
-        "raft-election/behind-and-first",
+        "raft-election/lagging-node-campaigns",
     ),
 )

@@ -41,7 +41,7 @@ RING = (
             ),
         ),
         "availability",
-        "ring/lost-with-its-bearer",
+        "ring/token-holder-crashes",
     ),
     Mutant(
         "ring",
@@ -68,6 +68,6 @@ RING = (
         "term-in-memory",
         (Edit("RingMember.start", 'self.term = self.store.get("term", int, 0)', "self.term = 0"),),
         "terms-grow",
-        "ring/back-to-the-deposed",
+        "ring/rejoins-deposed-leader",
     ),
 )

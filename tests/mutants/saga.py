@@ -25,7 +25,7 @@ SAGA = (
         "late-and-double",
     ),
     _saga(
-        "takes-silence-for-yes",
+        "timeout-counts-as-yes",
         "Orchestrator.execute",
         "await self.sleep(self.options.retry)",
         "return None",
@@ -51,7 +51,7 @@ SAGA = (
     ),
     Mutant(
         "saga",
-        "steps-by-halves",
+        "non-atomic-step",
         (
             Edit(
                 "ResourceManager.carry_out",

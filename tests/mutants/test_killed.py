@@ -26,7 +26,7 @@ def test_every_edit_applies():
 
 
 def test_hunt_begins_with_the_seed_that_the_aimed_schedule_names(monkeypatch):
-    (subject,) = (each for each in subjects() if str(each.mutant) == "two-phase-commit.audits-by-halves")
+    (subject,) = (each for each in subjects() if str(each.mutant) == "two-phase-commit.non-atomic-audit")
     subject = replace(subject, mutant=replace(subject.mutant, overrides=("seed=6", "duration='100ms'")))
     trials = Mock(wraps=run_trial)
     monkeypatch.setattr("tests.mutants.hunt.run_trial", trials)

@@ -122,7 +122,7 @@ TWO_PHASE_COMMIT = (
             ),
         ),
         "no-overdraft",
-        "two-phase-commit/no-cover",
+        "two-phase-commit/insufficient-balance",
     ),
     Mutant(
         "two-phase-commit",
@@ -202,7 +202,7 @@ TWO_PHASE_COMMIT = (
     ),
     Mutant(
         "two-phase-commit",
-        "audits-by-halves",
+        "non-atomic-audit",
         (
             Edit(
                 "ResourceManager.on_audit",
