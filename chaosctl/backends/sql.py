@@ -205,15 +205,16 @@ class SqlDatabase:
         """Finish a prepared transaction and send its events, unless another client has already finished it."""
         step: Step = "committed" if commits else "aborted"
         held = await self._intents.record(step, gid, then)
-        is_unsure = gid in self._maybe_prepared
-        if is_unsure:
+        may_be_unprepared = gid in self._maybe_prepared
+        if may_be_unprepared:
             await self._finishers.call_until_answered(self.dialect.open)  # Its PREPARE may still be running.
         was_prepared, was_lost = await self._finishers.call_until_answered(
             partial(self.dialect.finish, commits=commits), gid
         )
         self._prepared.pop(gid, None)
         self._maybe_prepared.discard(gid)
-        if was_prepared or (was_lost and not is_unsure):
+        # After a lost connection, our own earlier attempt may have finished it, if it was ever prepared.
+        if was_prepared or (was_lost and not may_be_unprepared):
             self._events.send_held(held)
         self._intents.forget(step, gid)
         await self._store.sync()

@@ -27,6 +27,7 @@ MAX_EXPECTED_ANSWERS = 3
 """Valid answers that a report lists, each with its write."""
 
 MAX_SUSPECT_READS = 6
+"""Earlier reads that are tried as the wrong operation. Each costs one more search."""
 
 MAX_CONFIGURATIONS_PER_SUSPECT = 30_000
 
@@ -89,6 +90,7 @@ def _wrong_operation(steps: list[Step], involved: Iterable[Step], model: Model, 
 
 
 def _furthest(steps: list[Step], model: Model, without: Step) -> int:
+    """Return how far the search gets if one step is left out."""
     result = search([step for step in steps if step.number != without.number], model, MAX_CONFIGURATIONS_PER_SUSPECT)
     return len(steps) if result.is_linearizable else result.furthest
 

@@ -212,7 +212,8 @@ def _count_testable(calls: list[Call], steps: Sequence[Step], model: Model, *, b
             continue
         session = calls[number].invoked.process if by_session else 0
         observes_update = model.observes_update(f, value)
-        if observes_update or (observes_update is False and min(first_update[session], first_refusal) < invoked):
+        follows_update = min(first_update[session], first_refusal) < invoked
+        if observes_update or (observes_update is False and follows_update):
             count += 1
         if model.is_update(f, value):
             first_update[session] = min(returned, first_update[session])
@@ -226,20 +227,19 @@ def _count_contended(calls: list[Call]) -> int:
     waiting: set[int] = set()
     count = 0
     for row in rows:
-        if row.f != "acquire":
-            if row.type == "invoke":
-                holders.discard(row.process)
-        elif row.type == "invoke":
-            if holders - {row.process}:
+        match row.f, row.type:
+            case "acquire", "invoke" if holders - {row.process}:
                 count += 1
-            else:
+            case "acquire", "invoke":
                 waiting.add(row.process)
-        else:
-            waiting.discard(row.process)
-            if row.type == "ok":
+            case "acquire", "ok":  # The requests that still wait have become contended.
                 holders.add(row.process)
-                count += len(waiting)
+                count += len(waiting - {row.process})
                 waiting.clear()
+            case "acquire", _:
+                waiting.discard(row.process)
+            case _, "invoke":  # A release may take effect as soon as it is sent.
+                holders.discard(row.process)
     return count
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -58,13 +58,21 @@ EXPECTED_VALUES = {
 }
 """The values that a model requires, for error messages."""
 
-LOG_VALUES: dict[str, tuple[Any, Any]] = {
-    "send": (tuple[str, Any], int),
-    "poll": (dict[str, int], dict[str, list[tuple[int, Any]]]),
-    "commit_offsets": (dict[str, int], Any),
-    "list_committed_offsets": (list[str], dict[str, int]),
+
+class Signature(NamedTuple):
+    """The types of an operation's argument and result, for `msgspec.convert`."""
+
+    argument: type
+    result: type = object
+
+
+KAFKA_SIGNATURES = {
+    "send": Signature(tuple[str, Any], int),
+    "poll": Signature(dict[str, int], dict[str, list[tuple[int, Any]]]),
+    "commit_offsets": Signature(dict[str, int]),
+    "list_committed_offsets": Signature(list[str], dict[str, int]),
 }
-"""The argument and result types of operations on a Kafka-style log."""
+"""The operations on a Kafka-style log."""
 
 
 def _always(_calls: list[Call]) -> bool:
@@ -164,10 +172,10 @@ def _is_kafka(calls: list[Call]) -> bool:
     """Return whether the values are keys, offsets and messages."""
     try:
         for call in calls:
-            argument_type, result_type = LOG_VALUES[call.invoked.f]
-            msgspec.convert(call.invoked.value, argument_type)
+            signature = KAFKA_SIGNATURES[call.invoked.f]
+            msgspec.convert(call.invoked.value, signature.argument)
             if call.outcome == "ok":
-                msgspec.convert(call.result, result_type)
+                msgspec.convert(call.result, signature.result)
     except msgspec.ValidationError:
         return False
     return True
@@ -208,7 +216,7 @@ KINDS = {
     "broadcast": HistoryKind(frozenset({"broadcast", "read"}), _are_lists, ("set-full",), ("set-full",)),
     "unique-ids": HistoryKind(frozenset({"generate"}), _always, ("unique-ids",), ("unique-ids",)),
     "echo": HistoryKind(frozenset({"echo"}), _always, ("echo",), ("echo",)),
-    "kafka": HistoryKind(frozenset(LOG_VALUES), _is_kafka, ("kafka",), ("kafka",)),
+    "kafka": HistoryKind(frozenset(KAFKA_SIGNATURES), _is_kafka, ("kafka",), ("kafka",)),
     "bank": HistoryKind(frozenset({"transfer", "read"}), _is_bank, BANK_CHECKS, ("conservation", "no-overdraft")),
 }
 """The choices of --model. Order matters: detection picks the first that fits."""

@@ -110,10 +110,9 @@ class Timeouts:
 
     @property
     def _derived(self) -> dict[str, float]:
-        lengths = self.lengths.items()
-        return {
-            name: length for name, length in lengths if name not in self._given and length != self._local_defaults[name]
-        }
+        """The options that the file leaves out and that the network has scaled."""
+        defaults = {name: length for name, length in self.lengths.items() if name not in self._given}
+        return {name: length for name, length in defaults.items() if length != self._local_defaults[name]}
 
     @property
     def _round_trip_text(self) -> str:
@@ -127,11 +126,14 @@ class Timeouts:
             factor = self._factor
         elif self._types[name] in (Interval, Pause):
             # Heartbeats must not outgrow a timeout that the file sets.
-            limits = (
-                int(round(self._given[timeout] / self._local_defaults[timeout], 6)) for timeout in self._given_timeouts
-            )
+            limits = map(self._given_factor, self._given_timeouts)
             factor = max(1, min([self._factor, *limits]))
         return round(factor * self._local_defaults[name], 9)
+
+    def _given_factor(self, name: str) -> int:
+        """Return how many whole times an option's local default fits into the value that the file sets."""
+        ratio = self._given[name] / self._local_defaults[name]
+        return int(round(ratio, 6))  # In floating point, 0.3 / 0.1 is just below 3.
 
     def _is_short(self, given: float, default: float) -> bool:
         """Return whether a timeout may expire although nothing has failed.

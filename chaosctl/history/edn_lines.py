@@ -2,6 +2,9 @@
 
 One regular expression splits the text into pieces, a table translates each distinct piece to JSON, and msgspec parses
 the result. So no Python code runs per value. A line that does not become valid JSON goes to the parser in `edn`.
+
+    EDN     {:f     :cas    , :value     [   1       nil    ]   }
+    JSON    {"f":   "cas"   ,"value":    [   1   ,   null   ]   }
 """
 
 import math
@@ -35,13 +38,14 @@ INVALID_JSON = "#"
 """Replaces a piece that has no translation, so that the JSON parser rejects the line."""
 
 NO_VALUE: Any = object()
+"""Marks a line without exactly one value. None cannot, because it stands for `nil`."""
 
 
 def entries_by_line(lines: Sequence[str]) -> list[tuple[int, Any]] | None:
     """Return the number and value of each line, or None unless every line holds exactly one value."""
     numbered = [(number, line.strip(" ,\r")) for number, line in enumerate(lines, 1) if not line.startswith(";")]
     numbered = [(number, line) for number, line in numbered if line]
-    translations = {'"': INVALID_JSON}
+    translations = {'"': INVALID_JSON}  # A lone quote starts a string that never ends.
     parsed: list[tuple[int, Any]] = []
     for start in range(0, len(numbered), LINES_PER_BATCH):
         numbers, texts = zip(*numbered[start : start + LINES_PER_BATCH], strict=True)
@@ -65,6 +69,7 @@ def _parse_line(line: str, translations: dict[str, str]) -> Any:
 
 
 def _may_be_deep(line: str) -> bool:
+    """Return whether a line may exceed `MAX_DEPTH`, which only the full parser enforces."""
     return line.count("[") + line.count("{") + line.count("(") > MAX_DEPTH
 
 

@@ -39,6 +39,8 @@ PROGRAM = "import sys; sys.path[:] = sys.argv[3:]; from chaosctl.linux.fuse_disk
 
 POLL_S = 0.01
 
+MAX_STDERR_CHARS = 300
+
 
 @contextmanager
 def disks(folders: Iterable[Path]) -> Iterator[None]:
@@ -57,8 +59,10 @@ def sync_disk(folder: Path) -> None:
     for path in (*folder.rglob("*"), folder):
         with suppress(OSError):  # The path may be a socket, or the running node may have deleted it.
             descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
-            os.fsync(descriptor)
-            os.close(descriptor)
+            try:
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)
 
 
 def cut_power(folder: Path) -> None:
@@ -125,7 +129,7 @@ def _unmount(folder: Path, timeout: float) -> None:
 def _run(*command: str) -> None:
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     if result.returncode:
-        raise OSError(result.stderr.strip()[-300:])
+        raise OSError(result.stderr.strip()[-MAX_STDERR_CHARS:])
 
 
 def _is_shut_down(folder: Path) -> bool:
@@ -156,6 +160,8 @@ def _fuse_disk(folder: Path) -> Iterator[None]:
         while not folder.is_mount():
             if process.poll() is not None:
                 stderr = process.stderr.read().decode(errors="replace").strip() if process.stderr else ""
-                raise Missing(f"a power cut needs root, or FUSE, which does not work here: {stderr[-300:]}")
+                raise Missing(
+                    f"a power cut needs root, or FUSE, which does not work here: {stderr[-MAX_STDERR_CHARS:]}"
+                )
             time.sleep(POLL_S)
         yield

@@ -25,6 +25,9 @@ from chaosctl.history.recording import Recording, cached_per_recording
 SLOW_FACTOR = 4
 """An answer is slow if it takes this many times the median latency of its kind of operation without faults."""
 
+WAITED_FACTOR = 2
+"""An answer after a fault may have waited for its end if it took this many times the slowest answer during it."""
+
 MAX_START_SHARE = 0.5
 """A system that gives no answer in this share of the duration is not starting. It is unavailable."""
 
@@ -116,7 +119,7 @@ class Demand:
         """Return whether an answer came after a fault, and took far longer than any from that node during it."""
         if not call.in_time or call.ended_ns < fault_end_ns:
             return False
-        return call.latency_ns > 2 * self._slowest_in_fault[call.invoked.node, fault_end_ns]
+        return call.latency_ns > WAITED_FACTOR * self._slowest_in_fault[call.invoked.node, fault_end_ns]
 
     def _fault_end_after(self, time_ns: int) -> int | None:
         """Return when the next fault ends, if one is active at this time."""
@@ -133,14 +136,16 @@ class Demand:
 
     def _sliced(self) -> dict[Slice, list[Sample]]:
         """Return the samples of every slice that has some."""
-        # Samples that agree in phases, side, operation and node lie in the same slices, so group them first.
-        groups: defaultdict[tuple[tuple[str, ...], str, str, str], list[Sample]] = defaultdict(list)
+        # Samples with the same narrowest slice lie in the same wider ones, so group them first.
+        groups: defaultdict[tuple[Slice, bool], list[Sample]] = defaultdict(list)
         for sample in self.samples:
-            counted_in = (ALL, sample.phase) if sample.time_ns < self.phases.duration_ns else (sample.phase,)
-            groups[counted_in, sample.side, sample.call.invoked.f, sample.call.invoked.node].append(sample)
+            narrowest = Slice(sample.phase, sample.side, sample.call.invoked.f, sample.call.invoked.node)
+            is_in_grace = sample.time_ns >= self.phases.duration_ns
+            groups[narrowest, is_in_grace].append(sample)
         slices: defaultdict[Slice, list[Sample]] = defaultdict(list)
-        for (phases, side, f, node), samples in groups.items():
-            for part in slices_of(phases, side, f, node):
+        for (narrowest, is_in_grace), samples in groups.items():
+            phases = [narrowest.phase] if is_in_grace else [ALL, narrowest.phase]
+            for part in slices_of(phases, narrowest.side, narrowest.f, narrowest.node):
                 slices[part] += samples
         return dict(slices)
 

@@ -70,7 +70,8 @@ class RecoveryTime:
             for (_, end_ns), next_ns in zip(faults, next_starts, strict=True)
             for calls in groups
         ]
-        is_unobserved = demand.calls[-1].due_ns < faults[-1][1]
+        _, last_fault_end_ns = faults[-1]
+        is_unobserved = demand.calls[-1].due_ns < last_fault_end_ns
         extra = {"at_least": True} if is_unobserved or not all(recovery.is_over for recovery in recoveries) else {}
         return [MeasuredValue(max(recovery.length_ns for recovery in recoveries) / 1e9, len(faults), extra=extra)]
 
@@ -96,18 +97,21 @@ def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Span]]:
 
 
 def _outages(demand: Demand, calls: Sequence[Call]) -> list[Span]:
-    """Return the outages of one group, whose operations are in the order in which they were due."""
+    """Return the outages of one group, whose operations are in the order in which they were due.
+
+    The answers cut the run into gaps. Each gap has at most one outage: from its first affected operation to its end.
+    """
     answers_ns = sorted(call.ended_ns for call in calls if call.is_answered)
     gave_up_ns = min(max((call.ended_ns for call in calls), default=0), demand.phases.end_ns)
     ends_ns = [*answers_ns, gave_up_ns]
     starts_by_end: dict[int, int] = {}
     for call in filter(demand.is_affected, calls):
         due_ns = max(demand.charged_at(call), demand.started_ns)
-        following = bisect_right(answers_ns, due_ns)
+        next_answer = bisect_right(answers_ns, due_ns)
         if due_ns < call.ended_ns or not call.is_answered:
-            starts_by_end.setdefault(ends_ns[following], due_ns)
+            starts_by_end.setdefault(ends_ns[next_answer], due_ns)
         if demand.is_weighted:  # Without a rate, no later operation marks the outage if all clients are blocked.
-            for index in range(following, bisect_left(answers_ns, call.ended_ns)):
+            for index in range(next_answer, bisect_left(answers_ns, call.ended_ns)):
                 starts_by_end[ends_ns[index + 1]] = answers_ns[index]
     return [(start_ns, end_ns) for end_ns, start_ns in starts_by_end.items() if start_ns < end_ns]
 

@@ -10,7 +10,6 @@ import sys
 from collections.abc import Iterator
 from functools import lru_cache
 from types import CodeType, FunctionType, ModuleType
-from typing import Any
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, Message
@@ -41,9 +40,11 @@ def event_names(roles: tuple[type[Role], ...]) -> tuple[str, ...]:
     kinds = {item for item in _reachable(roles) if isinstance(item, type) and issubclass(item, Event)}
     events = {tag_of(kind) for kind in kinds - {Event}}
     for call in _calls(roles):
-        names = [getattr(item, "attr", "") for item in (call.func, *call.args[:1])]
-        if "emit" in names:  # `self.emit("voted")` or `partial(self.emit, "voted")`.
-            events |= set(_strings(call.args[names.index("emit")]))
+        match call:
+            case ast.Call(func=ast.Attribute(attr="emit"), args=[event, *_]):  # self.emit("voted")
+                events.update(_strings(event))
+            case ast.Call(args=[ast.Attribute(attr="emit"), event, *_]):  # partial(self.emit, "voted")
+                events.update(_strings(event))
     return tuple(sorted(events))
 
 
@@ -54,9 +55,10 @@ def disk_points(*roles: type[Role]) -> tuple[str, ...]:
         match call.func:
             case ast.Attribute(value=ast.Name(id="self")):
                 continue  # The role's own method, such as a proposer's `prepare`.
-            case ast.Attribute(attr=attr) if attr in POINT_CALLS:
-                is_named = attr in {"sync", "transaction"} and call.args
-                points |= set(_strings(call.args[0])) if is_named else {POINT_CALLS[attr]}
+            case ast.Attribute(attr="sync" | "transaction") if call.args:
+                points.update(_strings(call.args[0]))
+            case ast.Attribute(attr=method) if method in POINT_CALLS:
+                points.add(POINT_CALLS[method])
     return tuple(sorted(points))
 
 
@@ -86,11 +88,11 @@ def _strings(value: ast.expr) -> Iterator[str]:
             yield branch.value
 
 
-def _reachable(roles: tuple[type[Role], ...]) -> list[Any]:
+def _reachable(roles: tuple[type[Role], ...]) -> list[object]:
     """Return the roles and all objects of their package that they refer to, transitively, except `chaosctl.node`."""
     packages = {role.__module__.partition(".")[0] for role in roles}
-    seen: dict[int, Any] = {}
-    stack: list[Any] = list(roles)
+    seen: dict[int, object] = {}
+    stack: list[object] = list(roles)
     while stack:
         item = stack.pop()
         module = str(getattr(item, "__module__", ""))
@@ -101,7 +103,7 @@ def _reachable(roles: tuple[type[Role], ...]) -> list[Any]:
     return list(seen.values())
 
 
-def _references(item: Any) -> Iterator[Any]:
+def _references(item: object) -> Iterator[object]:
     """Yield the bases and members of a class, or the globals and annotations of a function."""
     if isinstance(item, type):
         yield from item.__mro__[1:]

@@ -502,10 +502,8 @@ TWO_PHASE_COMMIT = Pattern(
         "decided abort": (),
         "ended": ("ended",),
         "prepared": ("committed", "aborted", "prepared"),
-        "aborted": (
-            "prepared",
-            "aborted",
-        ),  # Nothing is written about an abort: after a late `Prepare` it is in doubt again.
+        # Nothing is written about an abort: after a late `Prepare` it is in doubt again.
+        "aborted": ("prepared", "aborted"),
         "committed": (),
     },
     sometimes=("asked", "voted_no", "committed", "aborted"),

@@ -1,6 +1,7 @@
 """Hints at why a user's program got its verdict, such as a broadcast storm or an error on stderr."""
 
 import json
+import math
 import re
 from collections.abc import Iterator
 
@@ -68,9 +69,7 @@ def _weaker_promises(run: StoredRun, verdict: Findings) -> Iterator[str]:
     """Suggest weaker `promise` values that would allow the behaviour which the checks rejected."""
     info = run.recording.info
     failed = {name for name, check in verdict.checks.items() if check.valid == "fail"}
-    times = [evidence.time_ns for name in failed for evidence in verdict.checks[name].evidence if evidence.time_ns]
-    earlier = [row for row in run.recording.faults if not times or row.time <= max(times)]
-    disks = {row.details.get("disk") for row in earlier if row.kind == "crash" and info.is_stepwise}
+    disks = _crashed_disks(run, verdict)
     may_be_loss = bool(disks and failed - {"progress", "answers"})
     may_help = {
         "eventual": bool(failed & {"linearizable", "cache-reads", "counter-current"}),
@@ -85,6 +84,16 @@ def _weaker_promises(run: StoredRun, verdict: Findings) -> Iterator[str]:
             yield f"If {PROMISES[name].allows}, write promise = {value} in [expect]."
     if "mutual-exclusion" in failed and not info.workload_options.get("lease"):
         yield 'If the lock expires, write its time in [workload.options], such as lease = "2s".'
+
+
+def _crashed_disks(run: StoredRun, verdict: Findings) -> set[str | None]:
+    """Return the `disk` setting of each crash up to the last violation. Only stepwise runs can blame a crash."""
+    if not run.recording.info.is_stepwise:
+        return set()
+    failed = [check for check in verdict.checks.values() if check.valid == "fail"]
+    times_ns = [evidence.time_ns for check in failed for evidence in check.evidence if evidence.time_ns]
+    last_ns = max(times_ns, default=math.inf)
+    return {row.details.get("disk") for row in run.recording.faults if row.kind == "crash" and row.time <= last_ns}
 
 
 def _stale_final_reads(run: StoredRun, calls: list[Call]) -> Iterator[str]:

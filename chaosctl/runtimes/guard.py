@@ -69,7 +69,7 @@ def guarded() -> Iterator[None]:
     with _LOCK:
         _ACTIVE_GUARDS.add(token)
     try:
-        _install(_REFUSING)
+        _install(_GUARDED)
         yield
     finally:
         with _LOCK:
@@ -111,6 +111,7 @@ def watched(clock: VirtualClock, is_interrupted: Callable[[], bool]) -> Iterator
 
 
 def _wrap(owner: Any, name: str, instead: str) -> Callable[..., Any]:
+    """Return a version of `owner.name` that raises in simulated code, and suggests `instead`."""
     original = getattr(owner, name)
     title = f"{owner.__name__}.{name}".removeprefix("builtins.").removesuffix(".__init__")
 
@@ -149,6 +150,7 @@ def _forbidden_calls() -> list[tuple[Any, str, str]]:
 
 
 _Functions = list[tuple[Any, dict[str, Callable[..., Any]]]]
+"""Modules and classes, each with the functions to set on it by name."""
 
 
 def _install(patches: _Functions) -> None:
@@ -170,7 +172,7 @@ def _build_patches() -> tuple[_Functions, _Functions]:
     return list(originals.items()), list(refusing.items())
 
 
-_ORIGINALS, _REFUSING = _build_patches()
+_ORIGINALS, _GUARDED = _build_patches()
 
 _LOCK = threading.Lock()
 

@@ -116,9 +116,9 @@ class _Shrinker:
     def __init__(self, experiment: Experiment, budget: Budget, progress: Callable[[Shrunk], None]) -> None:
         self._started = time.perf_counter()
         self._budget, self._progress = budget, progress
-        self._is_real = experiment.system.is_yours
-        self._run_plan = _run_on_processes if self._is_real else _simulate
-        self._attempts = ATTEMPTS if self._is_real else 1
+        self._is_real_system = experiment.system.is_yours
+        self._run_plan = _run_on_processes if self._is_real_system else _simulate
+        self._attempts = ATTEMPTS if self._is_real_system else 1
         self._shrunk = self._reproduce(experiment)
 
     def run(self) -> Shrunk:
@@ -126,7 +126,8 @@ class _Shrinker:
         reduction = Reduction(shrunk.experiment, self._still_fails)
         try:
             while reduction.once():
-                if not self._is_real and not reduction.best.workload.script:
+                if not self._is_real_system and not reduction.best.workload.script:
+                    # As a script, the random workload can shrink operation by operation.
                     reduction.script(_simulate(_plan(reduction.best)).steps)
         except (_BudgetSpentError, KeyboardInterrupt):
             shrunk.is_cut_short = True
@@ -136,13 +137,13 @@ class _Shrinker:
 
     def _reproduce(self, experiment: Experiment) -> Shrunk:
         plan = _plan(experiment)
-        if not self._is_real:
+        if not self._is_real_system:
             plan = simulate_to_verdict(plan, None).plan  # A verdict may need more time than the file allows.
         for _ in range(self._attempts):
             outcome = self._run_plan(plan)
             if outcome.violated:
                 return Shrunk(_starting_point(plan, outcome.violated), outcome.violated, outcome.why)
-        where = f"in {self._attempts} runs" if self._is_real else "in simulation"
+        where = f"in {self._attempts} runs" if self._is_real_system else "in simulation"
         raise BadInput(f"{experiment.name}: no check fails {where} with seed {experiment.seed}: {outcome.why}")
 
     def _still_fails(self, proposal: Experiment) -> bool:
@@ -172,11 +173,13 @@ class _Shrinker:
     def _confirm(self) -> None:
         """Run the final experiment again, to record why and how often it fails."""
         shrunk = self._shrunk
-        outcomes = [self._run_plan(_plan(shrunk.experiment)) for _ in range(CONFIRMATIONS if self._is_real else 1)]
+        outcomes = [
+            self._run_plan(_plan(shrunk.experiment)) for _ in range(CONFIRMATIONS if self._is_real_system else 1)
+        ]
         failures = [outcome for outcome in outcomes if shrunk.violated <= outcome.violated]
         if failures:
             shrunk.why = failures[0].why
-        shrunk.confirmed = len(failures) if self._is_real else None
+        shrunk.confirmed = len(failures) if self._is_real_system else None
 
 
 def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:

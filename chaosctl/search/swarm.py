@@ -73,16 +73,16 @@ def swarmed(experiment: Experiment, seed: int) -> Experiment:
     types = _message_types(experiment)
     drawn = []
     for fault in kept:
-        changes = _strength(fault, random)
+        changes = _draw_strength(fault, random)
         if fault.target == "random":
             changes["target"] = node
         if isinstance(fault, LinkFault) and not _is_active_from_start(fault) and random.random() < P_NARROW:
-            changes |= _narrowed(fault, node, types, random)
+            changes |= _draw_scope(fault, node, types, random)
         if fault.after is not None and fault.after not in names:  # Its predecessor was dropped.
             changes |= {"after": None, "at": fault.at or Range(0.0, 0.0)}
-            changes |= _start(fault, experiment, times, random)
+            changes |= _draw_start(fault, experiment, times, random)
         elif fault.after is None and fault.at:
-            changes |= _start(fault, experiment, times, random)
+            changes |= _draw_start(fault, experiment, times, random)
         drawn.append(fault.model_copy(update=changes))
     expect = experiment.expect.model_copy(update={"thresholds": []})
     return experiment.model_copy(update={"faults": drawn, "expect": expect, "stepwise": False})
@@ -145,7 +145,7 @@ class _StartTimes:
         return Range(at, at)
 
 
-def _start(fault: FaultTable, experiment: Experiment, times: _StartTimes, random: Random) -> FieldChanges:
+def _draw_start(fault: FaultTable, experiment: Experiment, times: _StartTimes, random: Random) -> FieldChanges:
     """Return the field changes for a random start. A fault with a specific trigger keeps its start."""
     if fault.when is not None and fault.when.point != EVERY_POINT:
         return {}
@@ -156,7 +156,7 @@ def _start(fault: FaultTable, experiment: Experiment, times: _StartTimes, random
     return changes
 
 
-def _strength(fault: FaultTable, random: Random) -> FieldChanges:
+def _draw_strength(fault: FaultTable, random: Random) -> FieldChanges:
     """Return random new values for a fault's durations and other numbers, by field name."""
     changes: FieldChanges = {}
     for name in type(fault).model_fields:
@@ -173,7 +173,7 @@ def _strength(fault: FaultTable, random: Random) -> FieldChanges:
     return changes
 
 
-def _narrowed(fault: LinkFault, node: str, types: Sequence[str], random: Random) -> FieldChanges:
+def _draw_scope(fault: LinkFault, node: str, types: Sequence[str], random: Random) -> FieldChanges:
     """Return the field changes that aim a fault at one message type, one node, or both."""
     if fault.match is not None or fault.message is not None or fault.target is not None:
         return {}
