@@ -6,7 +6,7 @@
 from typing import TYPE_CHECKING, cast
 
 from chaosctl import registry
-from chaosctl.history.measurements import Measured, MeasuredValue, RunMetrics
+from chaosctl.history.measurements import Measured, RunMetrics
 
 if TYPE_CHECKING:
     from chaosctl.history.recording import Recording

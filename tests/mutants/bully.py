@@ -5,7 +5,7 @@ from tests.mutants.mutant import Edit, Mutant
 BULLY = (
     Mutant(
         "bully",
-        "trusting",
+        "no-announcement-timeout",
         (
             Edit(
                 "Member.start_election",

@@ -14,7 +14,7 @@ EVENTUAL = (
     ),
     Mutant(
         "eventual",
-        "stamps-of-its-own",
+        "stamp-ignores-base",
         (
             Edit(
                 "Replica.stamp",
@@ -182,7 +182,7 @@ EVENTUAL = (
     ),
     Mutant(
         "eventual",
-        "takes-what-it-is-sent",
+        "overwrites-without-merge",
         (
             Edit(
                 "Replica.merge_in",

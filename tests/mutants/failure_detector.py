@@ -12,7 +12,7 @@ FAILURE_DETECTOR = (
     ),
     Mutant(
         "failure-detector",
-        "one-speaks-for-all",
+        "heartbeat-counts-for-all",
         (
             Edit(
                 "Monitor.on_heartbeat",
@@ -28,7 +28,7 @@ FAILURE_DETECTOR = (
     ),
     Mutant(
         "failure-detector",
-        "numbers-anew",
+        "heartbeat-numbers-restart",
         (
             Edit("Watched.beat", "period = self.options.heartbeat", "period, number = self.options.heartbeat, 0"),
             Edit("Watched.beat", "number = round(self.now() / period) + 1", "number += 1"),

@@ -161,7 +161,7 @@ LEADER_WORKERS = (
     ),
     Mutant(
         "leader-workers",
-        "believes-itself-alone",
+        "claims-without-quorum",
         (
             Edit(
                 "Candidacy.may_claim",
@@ -174,7 +174,7 @@ LEADER_WORKERS = (
     ),
     Mutant(
         "leader-workers",
-        "believes-its-clock",
+        "clock-runs-backwards",
         (
             Edit(
                 "ForwardClock.now",

@@ -77,7 +77,7 @@ LEASE = (
     ),
     Mutant(
         "lease",
-        "holds-on",
+        "ignores-expiry",
         (
             Edit("Holder.stop_after", "if self.leading and self.token == token:", "if False:"),
             Edit("Holder.on_who_leads", "if self.leading and self.now() < self.expires:", "if self.leading:"),

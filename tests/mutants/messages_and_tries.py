@@ -165,7 +165,7 @@ OUTBOX = (
         "outbox/late-acks",
     ),
     _outbox(
-        "takes-a-refusal-for-another-sum",
+        "refusal-counts-as-mismatch",
         "Reconciler.compare",
         "elif receipt.outcome == CREDITED and receipt.effects != message.steps[0]:",
         "elif receipt.effects != message.steps[0]:",
@@ -174,7 +174,7 @@ OUTBOX = (
     ),
     Mutant(
         "outbox",
-        "theirs-first",
+        "reads-peer-first",
         (
             Edit(
                 "Reconciler.compare",
@@ -232,7 +232,7 @@ MESSAGE_TRANSACTION = (
         "late-and-double",
     ),
     _message(
-        "drops-what-nobody-takes",
+        "drops-dead-letters",
         "Broker.process_message",
         "await self.park(gid, stored)",
         "await self.forget(gid)",
@@ -248,7 +248,7 @@ MESSAGE_TRANSACTION = (
         "poison",
     ),
     _message(
-        "done-with-the-first",
+        "ends-after-first-consumer",
         "Broker.on_consumed",
         "if stored.payloads:",
         "if False:",
@@ -265,7 +265,7 @@ MESSAGE_TRANSACTION = (
     ),
     Mutant(
         "message-transaction",
-        "brings-back-what-is-over",
+        "revives-finished-message",
         (
             Edit("Broker.process_message", "if stored.is_half or gid in self.committing:", "if stored.is_half:"),
             Edit("Broker.on_end", 'stored = self.store.get(f"message/{end.gid}", StoredMessage)', "pass"),

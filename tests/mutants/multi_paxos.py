@@ -122,7 +122,7 @@ MULTI_PAXOS = (
     ),
     Mutant(
         "multi-paxos",
-        "comes-back-unbound",
+        "forgets-lease",
         (
             Edit(
                 "LogAcceptor.start",
@@ -167,7 +167,7 @@ MULTI_PAXOS = (
     ),
     Mutant(
         "multi-paxos",
-        "tells-what-it-chose-itself",
+        "reads-before-catching-up",
         (
             Edit(
                 "LogProposer.become_leader",

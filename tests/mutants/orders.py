@@ -49,7 +49,7 @@ ORDERS = (
         "till-unreachable",
     ),
     _mutant(
-        "young-when-heard",
+        "age-from-reply",
         "Storefront.ask_levels",
         "self.levels[stock] = CachedLevels(*asked, answer.left)",
         "self.levels[stock] = CachedLevels(self.now(), self.round, answer.left)",

@@ -11,7 +11,7 @@ def _saga(
 
 SAGA = (
     _saga(
-        "spares-the-first",
+        "skips-first-compensation",
         "Orchestrator.compensate_steps",
         "for step in reversed(saga.steps[: saga.undo]):",
         "for step in reversed(saga.steps[1 : saga.undo]):",
