@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from chaosctl.history.search_documents import label_text
 from chaosctl.reports.words import amount
 
 ROOT = Path(__file__).parents[1]
@@ -83,7 +84,7 @@ def _output(command: str) -> str:
 
 def _table(document: dict[str, Any], rows: Sequence[tuple[str, str]]) -> list[str]:
     columns = document["columns"]
-    lines = [["", *(", ".join(column["label"]) for column in columns)], ["---", *["---:"] * len(columns)]]
+    lines = [["", *(label_text(column["label"], ", ") for column in columns)], ["---", *["---:"] * len(columns)]]
     lines.append(["verdict", *map(_verdict, columns)])
     metrics = {"/".join((entry["metric"], entry["phase"], *entry["slice"])): entry for entry in document["metrics"]}
     for label, place in rows:

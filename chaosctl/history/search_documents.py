@@ -10,6 +10,7 @@ These fields mean the same in every document:
 - `wall_s`: the real time that the command took.
 """
 
+from collections.abc import Iterable
 from typing import Any, NotRequired, TypedDict
 
 # sweep: one experiment with many seeds.
@@ -126,10 +127,22 @@ class ExploreDocument(TypedDict):
 # compare: variants side by side, one column each.
 
 
+class LabelPart(TypedDict):
+    """A variant's value in one dimension of a comparison. `key` is empty unless it comes from `--vary`."""
+
+    key: str
+    value: str
+
+
+def label_text(label: Iterable[LabelPart], separator: str = " ") -> str:
+    """Format a label as "lossy clients=4"."""
+    return separator.join(f"{part['key']}={part['value']}" if part["key"] else part["value"] for part in label)
+
+
 class ColumnSummary(TypedDict):
     """The verdicts of one variant. `verdicts`, `violated` and `disturbed` count seeds."""
 
-    label: list[str]
+    label: list[LabelPart]
     experiment: str
     set: list[str]
     """The overrides that make this variant, as for `--set`."""

@@ -10,7 +10,13 @@ from dataclasses import dataclass, replace
 from textwrap import wrap
 
 from chaosctl.errors import ExitCode
-from chaosctl.history.search_documents import ColumnSummary, ColumnValue, ComparedMetric, CompareDocument
+from chaosctl.history.search_documents import (
+    ColumnSummary,
+    ColumnValue,
+    ComparedMetric,
+    CompareDocument,
+    label_text,
+)
 from chaosctl.reports.markdown import escape
 from chaosctl.reports.symbols import UNICODE, Symbols
 from chaosctl.reports.words import PHASES, SLICES, Headline, amount, with_deadline
@@ -119,7 +125,7 @@ def render(
 
 def render_markdown(document: CompareDocument, metrics: Collection[str] = (), *, details: bool = False) -> str:
     """Return the comparison as one Markdown table. The arguments are those of `render`."""
-    heads = [escape(" ".join(map(printable, column["label"]))) for column in document["columns"]]
+    heads = [escape(printable(label_text(column["label"]))) for column in document["columns"]]
     table = list(rows(document, UNICODE, metrics) if details else short_rows(document, metrics))
     lines = [f"**{escape(str(headline(document, UNICODE)))}**", ""]
     lines += [f"| | {' | '.join(heads)} |", "|---|" + "---:|" * len(heads)]
@@ -192,7 +198,7 @@ def headline(document: CompareDocument, symbols: Symbols) -> Headline:
 def column_notes(document: CompareDocument) -> Iterator[str]:
     """Yield notes for each column: an example of every verdict other than pass, disturbed runs, and worker crashes."""
     for column in document["columns"]:
-        label = printable(" ".join(column["label"]))
+        label = printable(label_text(column["label"]))
         for word, example in column["why"].items():
             if word != "pass":
                 yield f"{label}: {word}, seed {example['seed']}: {printable(example['why'])}"
@@ -355,17 +361,10 @@ def _short(value: float, unit: str) -> str:
 def _heads(columns: Sequence[ColumnSummary]) -> tuple[list[str], list[list[str]]]:
     """Return the key of each header line, and each column's header cells.
 
-    If all labels in a line are `key=value` with the same key, the key is shown only once, on the left.
+    All columns vary the same keys, so each key is shown only once, on the left.
     """
-    heads = [[printable(part) for part in column["label"]] for column in columns]
-    keys = []
-    for line in range(max(map(len, heads))):
-        prefixes = {head[line].partition("=")[0] if line < len(head) and "=" in head[line] else "" for head in heads}
-        keys.append(prefixes.pop() if len(prefixes) == 1 else "")
-        if keys[line]:
-            for head in heads:
-                head[line] = head[line].partition("=")[2]
-    return keys, heads
+    keys = [printable(part["key"]) for part in columns[0]["label"]]
+    return keys, [[printable(part["value"]) for part in column["label"]] for column in columns]
 
 
 def _blocks(

@@ -15,6 +15,7 @@ from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.folder import create, safe_name
 from chaosctl.history.measurements import Measured
+from chaosctl.history.search_documents import LabelPart, label_text
 from chaosctl.metrics.demand import Window, availability_windows
 from chaosctl.runner.run import RunResult, run_on_processes, simulate_to_verdict
 from chaosctl.runtimes.delays import MAX_AUTO_SLOWDOWN, choose_slowdown
@@ -55,7 +56,7 @@ Outcomes = Generator[tuple[Job, Outcome | Died]]
 class Column:
     """One variant of a comparison, with its outcomes and worker failures by seed."""
 
-    def __init__(self, label: tuple[str, ...], overrides: tuple[str, ...], experiment: Experiment) -> None:
+    def __init__(self, label: tuple[LabelPart, ...], overrides: tuple[str, ...], experiment: Experiment) -> None:
         self.label = label
         self.overrides = overrides
         self.experiment = experiment
@@ -189,7 +190,7 @@ def keep_examples(comparison: Comparison, folder: Path) -> dict[int, Path]:
 
 
 def _column_folder(comparison: Comparison, number: int, folder: Path) -> Path:
-    return folder / f"{number + 1}-{safe_name('-'.join(comparison.columns[number].label))}"
+    return folder / f"{number + 1}-{safe_name(label_text(comparison.columns[number].label, '-'))}"
 
 
 def _slowdown_for_verdict(result: RunResult) -> float:

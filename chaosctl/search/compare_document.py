@@ -20,6 +20,7 @@ from chaosctl.history.search_documents import (
     ColumnValue,
     ComparedMetric,
     CompareDocument,
+    label_text,
 )
 from chaosctl.metrics import METRICS, load
 from chaosctl.search.compare import WINDOWS, Column, Comparison, Outcome
@@ -51,7 +52,7 @@ def what_got_worse(document: CompareDocument) -> list[str]:
     old, *new = document["columns"]
     regressions = []
     for number, column in enumerate(new, start=1):
-        name = " ".join(column["label"])
+        name = label_text(column["label"])
         for check, times in column["violated"].items():
             if check not in old["violated"]:
                 regressions.append(f"{name}: {check} failed in {times} of {document['seeds']} seeds, and never before")

@@ -15,6 +15,7 @@ import tomli
 
 from chaosctl.errors import BadInput
 from chaosctl.experiment.values import toml_text
+from chaosctl.history.search_documents import LabelPart
 
 EXPECT_FAILURE = ('expect.verdict="fail"', "expect.violates=[]", "expect.thresholds=[]")
 """A broken variant is expected to fail some check, whatever the file expects of the correct system."""
@@ -28,7 +29,7 @@ class Variant:
 
     experiment: str
     overrides: tuple[str, ...] = ()
-    label: tuple[str, ...] = ()
+    label: tuple[LabelPart, ...] = ()
 
 
 def variants(
@@ -58,7 +59,9 @@ def _experiments(names: Sequence[str]) -> list[Variant]:
     """Return one variant per experiment, labelled with its stem, or with its path if the stem is ambiguous."""
     stems = Counter(Path(name).stem for name in names)
     labels = [Path(name).stem if stems[Path(name).stem] == 1 else name.removesuffix(".toml") for name in names]
-    return [Variant(name, (), (label,) if len(names) > 1 else ()) for name, label in zip(names, labels, strict=True)]
+    return [
+        Variant(name, (), _label(label) if len(names) > 1 else ()) for name, label in zip(names, labels, strict=True)
+    ]
 
 
 def _commands(commands: Sequence[str], key: str) -> list[Variant]:
@@ -77,13 +80,17 @@ def _varied_keys(varied: Sequence[str]) -> list[list[Variant]]:
     dimensions = []
     for text, key, suffix in zip(varied, keys, suffixes, strict=True):
         label = key if suffixes.count(suffix) > 1 else suffix
-        dimensions.append([_choice(f"{label}={value}", f"{key}={value}") for value in _values(text)])
+        dimensions.append([_choice(value, f"{key}={value}", key=label) for value in _values(text)])
     return dimensions
 
 
-def _choice(label: str, *overrides: str) -> Variant:
+def _choice(value: str, *overrides: str, key: str = "") -> Variant:
     """Return one value of a dimension. `_combine` supplies the experiment."""
-    return Variant(experiment="", overrides=overrides, label=(label,))
+    return Variant(experiment="", overrides=overrides, label=_label(value, key))
+
+
+def _label(value: str, key: str = "") -> tuple[LabelPart]:
+    return (LabelPart(key=key, value=value),)
 
 
 def _values(text: str) -> list[str]:
@@ -111,5 +118,5 @@ def _argv(command: str) -> str:
 
 def _combine(parts: Sequence[Variant]) -> Variant:
     overrides = [text for part in parts for text in part.overrides]
-    label = [text for part in parts for text in part.label]
-    return Variant(parts[0].experiment, tuple(overrides), tuple(label) or (Path(parts[0].experiment).stem,))
+    label = [item for part in parts for item in part.label]
+    return Variant(parts[0].experiment, tuple(overrides), tuple(label) or _label(Path(parts[0].experiment).stem))

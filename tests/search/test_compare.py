@@ -8,6 +8,7 @@ from typer.testing import CliRunner
 
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput, ExitCode, RunError
+from chaosctl.history.search_documents import LabelPart, label_text
 from chaosctl.metrics.demand import Window
 from chaosctl.reports.compare_text import render, render_markdown
 from chaosctl.reports.symbols import ASCII, UNICODE
@@ -29,9 +30,13 @@ def outcome(seed, verdict="pass", expected="pass", **metrics):
     return Outcome(seed=seed, verdict=verdict, as_expected=verdict == expected, why=f"said {verdict}", metrics=named)
 
 
+def label(value, key=""):
+    return (LabelPart(key=key, value=value),)
+
+
 def comparison_of(*columns, runtime="simulation", **options):
     """Return a comparison of columns, each a list of outcomes."""
-    made = [Column((f"column-{number}",), (), experiment()) for number in range(len(columns))]
+    made = [Column(label(f"column-{number}"), (), experiment()) for number in range(len(columns))]
     for column, outcomes in zip(made, columns, strict=True):
         column.outcomes = {each.seed: each for each in outcomes}
     return Comparison(made, range(max(map(len, columns))), runtime, **options)
@@ -57,15 +62,15 @@ def arguments(tmp_path):
 def test_experiments_variants_and_values_multiply():
     found = variants(["a/one.toml", "two"], ["bad"], ["workload.clients=1,4", "duration=50ms,1s"])
     assert len(found) == 2 * 2 * 2 * 2
-    assert found[0].label == ("one", "correct", "clients=1", "duration=50ms")
-    assert found[-1].label == ("two", "bad", "clients=4", "duration=1s")
+    assert label_text(found[0].label) == "one correct clients=1 duration=50ms"
+    assert label_text(found[-1].label) == "two bad clients=4 duration=1s"
     assert found[-1].overrides[-2:] == ("workload.clients=4", "duration=1s")
 
 
 def test_equal_stems_get_distinct_labels():
     assert [each.label for each in variants(["paxos/lossy", "two-phase-commit/lossy"], [], [])] == [
-        ("paxos/lossy",),
-        ("two-phase-commit/lossy",),
+        label("paxos/lossy"),
+        label("two-phase-commit/lossy"),
     ]
 
 
@@ -81,7 +86,7 @@ def test_a_key_without_values_is_refused(text):
 
 
 def test_columns_take_turns_with_the_same_seeds():
-    comparison = Comparison([Column((name,), (), experiment()) for name in "ab"], range(3, 6), "processes")
+    comparison = Comparison([Column(label(name), (), experiment()) for name in "ab"], range(3, 6), "processes")
     ran = []
 
     def run(jobs):
@@ -95,7 +100,7 @@ def test_columns_take_turns_with_the_same_seeds():
 
 
 def test_interrupt_keeps_results():
-    comparison = Comparison([Column(("a",), (), experiment())], range(3), "simulation")
+    comparison = Comparison([Column(label("a"), (), experiment())], range(3), "simulation")
 
     def run(jobs):
         yield next(jobs), outcome(0)
@@ -159,7 +164,7 @@ def test_short_table_layout():
     slow[0].metrics["lost-writes/all"] = 0
     document = as_document(comparison_of(fast, slow))
     for column, pattern in zip(document["columns"], ("raft", "bully"), strict=True):
-        column["label"] = [f"pattern={pattern}"]
+        column["label"] = label(pattern, key="pattern")
     table = [line.split() for line in render(document, ASCII, 80).split("\n\n")[1].splitlines()]
     assert table == [
         ["pattern", "raft", "bully"],
@@ -192,7 +197,7 @@ def test_the_worst_column_decides_the_exit_code(outcomes, code):
 
 
 def test_worker_crash_is_reported():
-    comparison = Comparison([Column(("a",), (), experiment())], range(1), "simulation")
+    comparison = Comparison([Column(label("a"), (), experiment())], range(1), "simulation")
     compare(comparison, lambda jobs: ((job, Died("no memory left")) for job in jobs), lambda _: None)
     assert comparison.exit_code is ExitCode.RUN_ERROR
     assert "no memory left" in render(as_document(comparison), ASCII, 80)
@@ -200,7 +205,7 @@ def test_worker_crash_is_reported():
 
 def test_markdown_is_one_escaped_table():
     document = as_document(comparison_of([outcome(0, availability__all=0.5)], [outcome(0, availability__all=1.0)]))
-    document["columns"][1]["label"] = ["a|b*"]
+    document["columns"][1]["label"] = label("a|b*")
     shown = render_markdown(document)
     assert r"| | column-0 | a\|b\* |" in shown
     assert "| whole run, availability in 1 s | 50 % | 100 % |" in shown
@@ -211,7 +216,7 @@ def test_vary_runs_each_value_and_saves_the_comparison(arguments, tmp_path):
     ran = chaosctl(*arguments, "--vary", "system.nodes=3,4", "--seeds", 2, "--json")
     document = json.loads(ran.stdout)
     assert ran.exit_code == ExitCode.PASSED
-    assert [column["label"] for column in document["columns"]] == [["nodes=3"], ["nodes=4"]]
+    assert [label_text(column["label"]) for column in document["columns"]] == ["nodes=3", "nodes=4"]
     assert [column["verdicts"] for column in document["columns"]] == [{"pass": 2}] * 2
     [folder] = [path for path in (tmp_path / "results" / "compare").iterdir() if not path.is_symlink()]
     assert json.loads((folder / "compare.json").read_text()) == document
@@ -266,7 +271,7 @@ def test_run_error_does_not_stop_other_runs(monkeypatch, tmp_path):
         raise RunError(f"node n1 of seed {plan.seed} would not start")
 
     monkeypatch.setattr("chaosctl.search.compare.run_on_processes", refuse)
-    comparison = Comparison([Column(("a",), (), experiment())], range(2), "processes")
+    comparison = Comparison([Column(label("a"), (), experiment())], range(2), "processes")
     jobs = [Job(0, SHORT_PAXOS, seed) for seed in comparison.seeds]
     found = [outcome for _, outcome in on_processes(comparison, tmp_path)(jobs)]
     assert [(each.verdict, each.why) for each in found] == [
@@ -292,7 +297,7 @@ def test_all_variants_run_with_one_slowdown(verdicts, slowdowns, monkeypatch, tm
     monkeypatch.setattr("chaosctl.search.compare.run_on_processes", run)
     monkeypatch.setattr("chaosctl.search.compare.choose_slowdown", lambda *_: next(chosen))
     monkeypatch.setattr("chaosctl.search.compare.slowdown_needed", lambda _: used[-1] + 1)
-    comparison = Comparison([Column((name,), (), experiment()) for name in "ab"], range(1), "processes")
+    comparison = Comparison([Column(label(name), (), experiment()) for name in "ab"], range(1), "processes")
     compare(comparison, on_processes(comparison, tmp_path), lambda _: None)
     assert used == slowdowns
     assert f"all {slowdowns[-1]} times slower" in render(as_document(comparison), ASCII, 80)

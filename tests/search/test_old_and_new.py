@@ -20,7 +20,12 @@ FAILS = (("set-full",), {"fail": 4})
 def document(*columns, rating=""):
     """Return a comparison document. A column is (failed checks, verdict counts). `rating` rates the new program."""
     made = [
-        {"label": [f"./{number}"], "violated": dict.fromkeys(violated, 1), "verdicts": verdicts, "died": {}}
+        {
+            "label": [{"key": "", "value": f"./{number}"}],
+            "violated": dict.fromkeys(violated, 1),
+            "verdicts": verdicts,
+            "died": {},
+        }
         for number, (violated, verdicts) in enumerate(columns)
     ]
     values = [{"median": 1.0}, *({"median": 0.5, "difference": -0.5, "rating": rating} for _ in columns[1:])]

@@ -20,6 +20,7 @@ from chaosctl.history.search_documents import (
     CompareDocument,
     ExploreDocument,
     SweepDocument,
+    label_text,
 )
 from chaosctl.reports import compare_text, explore_text, sweep_text
 from chaosctl.reports.html.page import fill, render
@@ -255,7 +256,7 @@ def _has_failed(column: ColumnSummary) -> bool:
 
 def _variant_label(column: ColumnSummary) -> str:
     """Return a variant's name, marked unless it passed: a system that loses data often has the best numbers."""
-    label = printable(" ".join(column["label"]))
+    label = printable(label_text(column["label"]))
     if _has_failed(column):
         return f"{label} {UNICODE.verdicts['fail']}\N{NO-BREAK SPACE}failed"
     return f"{label} (unknown)" if "unknown" in column["verdicts"] else label
