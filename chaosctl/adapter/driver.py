@@ -82,6 +82,8 @@ class SystemDriver:
             if type(self.system).setup is not System.setup:
                 self._call(self._probe_clients, self.system.setup)
         except (Refused, Indeterminate) as error:
+            if isinstance(error, Refused) and error.code == ErrorCode.NOT_SUPPORTED:
+                self._abort(str(error))  # The file is wrong, so another try cannot help.
             return f"setup failed: {error}"
         return ""
 

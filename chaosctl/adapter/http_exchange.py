@@ -106,9 +106,7 @@ class Exchange(msgspec.Struct, frozen=True):
 
     def token(self) -> str:
         """Return the token in the response to a login. Raises Refused or Indeterminate."""
-        if self.status not in (HTTPStatus.FOUND, HTTPStatus.SEE_OTHER):  # A login form sets its cookie and redirects.
-            self.raise_for_status()
-        self.raise_for_body()
+        self.raise_unless_accepted()
         path = self.request.answer
         token = find(self.document, path)
         if token is ABSENT:
@@ -117,6 +115,12 @@ class Exchange(msgspec.Struct, frozen=True):
         if path and not as_text(token).isprintable():
             raise Mismatch(self.name, f"{self.summary}: the token has control characters")
         return " ".join(as_text(token or "").split())
+
+    def raise_unless_accepted(self) -> None:
+        """Raise Refused or Indeterminate unless a login or a setup request has succeeded."""
+        if self.status not in (HTTPStatus.FOUND, HTTPStatus.SEE_OTHER):  # A form sets its cookie and redirects.
+            self.raise_for_status()
+        self.raise_for_body()
 
     def raise_for_status(self) -> None:
         """Raise Refused or Indeterminate unless the status is 2xx."""
@@ -171,16 +175,16 @@ class Mismatch(Refused):
         self._status = status
         self._has_hint = has_hint
 
-    def explain(self, after: str) -> str:
-        """Return the error with the key to correct. `after` is the operation that wrote the expected value, if any."""
+    def explain(self, table: str, after: str) -> str:
+        """Return the error with its key in `table`. `after` is the operation that wrote the expected value, if any."""
         error = as_sentence(str(self))
         if self._name == "login":
-            return f"system.service.{error}"  # These errors start with "login:".
+            return f"{table}.{error}"  # These errors start with "login:".
         if after and not self._has_hint:
             error += f" Correct the path of `{self._name}` or `{after}`."
         elif self._status == HTTPStatus.NOT_FOUND and self._name in ("read", "dequeue"):
             error += " If nothing is there yet, set missing = 404."
-        return f"system.service.operations.{self._name}: {error}"
+        return f"{table}.operations.{self._name}: {error}"
 
 
 def _matches(actual: object, wanted: object) -> bool:

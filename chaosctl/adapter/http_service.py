@@ -24,6 +24,8 @@ from chaosctl.systems.system import Indeterminate, Node, Options, Refused, Syste
 Operation = dict[str, Any]
 """The body of a client's message: its `type`, and arguments such as `key` and `value`."""
 
+NEEDS_LOGIN = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+
 MAX_REDIRECTS = 5
 MAX_SHOWN_CHARACTERS = 300
 
@@ -39,11 +41,14 @@ class HttpOptions(Options, frozen=True):
 
     ready: str
     operations: dict[str, Request]
+    table: str = "system.service"
+    """Where the file describes the service, for errors."""
     start: list[str] = []
     folder: str | None = None
     environment: dict[str, str] = {}
     member: str = "{address}"
     headers: dict[str, str] = {}
+    setup: list[Request] = []
     login: Request | None = None
     leader: Request | None = None
     ca_file: str | None = None
@@ -70,6 +75,7 @@ class HttpService(System):
         ready = urlsplit(self._ready_url)
         self._origin = f"{ready.scheme}://{ready.netloc}"
         self._client = HttpClient(timeout, options.ca_file, options.tls_name)
+        self._setup_done = 0
         self._login_lock = threading.Lock()
         self._token: str | None = None
         self._all_tokens: frozenset[str] = frozenset()  # Expired tokens must be masked too.
@@ -88,10 +94,21 @@ class HttpService(System):
         """Return the client that all threads share, with its cookies."""
         return self._client
 
+    def setup(self, client: HttpClient) -> None:
+        """Send the `setup` requests that have not succeeded yet. Raises Refused or Indeterminate."""
+        if not self.options.setup:
+            return
+        response = client.send("GET", self._ready_url, self._headers({}, self._values))
+        if not response.is_2xx and response.status not in NEEDS_LOGIN:  # The user may not exist before the setup.
+            raise Refused(f"GET {self._ready_url}: {self._describe(response)}")
+        for request in self.options.setup[self._setup_done :]:
+            self._send_setup(client, request, f"{self.options.table}.setup[{self._setup_done}]")
+            self._setup_done += 1
+
     def is_ready(self, client: HttpClient) -> bool:
         """Return True if `ready` answers 2xx. Raises Refused with any other answer."""
         response = client.send("GET", self._ready_url, self._headers({}, self._values))
-        if response.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN) and self.options.login:
+        if response.status in NEEDS_LOGIN and self.options.login:
             response = client.send("GET", self._ready_url, self._headers({}, self._values | self._log_in(client)))
         client.close()  # A single-threaded server must be free for its peers, which may still be starting.
         if not response.is_2xx:
@@ -122,21 +139,26 @@ class HttpService(System):
         if preflight is not None:
             return self._preflight(client, operation, msgspec.convert(preflight, Expectation) if preflight else None)
         exchange = self._send_operation(client, operation)
+        self._raise_if_logged_out(exchange)
+        return exchange.result(expected=None)
+
+    def _raise_if_logged_out(self, exchange: Exchange) -> None:
         if self.options.login and exchange.status == HTTPStatus.UNAUTHORIZED and not exchange.has_missing_status:
             raise Refused(exchange.summary)  # The token has expired. The next operation logs in again.
-        return exchange.result(expected=None)
 
     def _preflight(self, client: HttpClient, operation: Operation, expected: Expectation | None) -> object:
         """Try an operation before the run. An error says what to correct in the experiment file."""
         try:
             return self._send_operation(client, operation).result(expected)
         except Mismatch as mismatch:
-            raise Refused(mismatch.explain(expected.after if expected else ""), mismatch.code) from mismatch
+            raise Refused(
+                mismatch.explain(self.options.table, expected.after if expected else ""), mismatch.code
+            ) from mismatch
 
     def _send_operation(self, client: HttpClient, operation: Operation) -> Exchange:
         name = operation["type"]
         if name not in self.options.operations:
-            raise Mismatch(name, f"[system.service.operations] has no {name}")
+            raise Mismatch(name, f"[{self.options.table}.operations] has no {name}")
         request = self.options.operations[name]
         values = self._operation_values(client, operation)
         response = self._send(client, request, values)
@@ -151,7 +173,15 @@ class HttpService(System):
             values["key"] = prefix * KEYS_PER_PREFIX + key if isinstance(key, int) else f"{key}-{prefix}"
         return values
 
-    # Login
+    # Setup and login
+
+    def _send_setup(self, client: HttpClient, request: Request, key: str) -> None:
+        """Send one request, after a login if it needs one. No error shows the body, which may hold a secret."""
+        response = self._send(client, request, self._values)
+        if response.status in NEEDS_LOGIN and self.options.login:
+            response = self._send(client, request, self._values | self._log_in(client))
+        summary = f"{key}: {request.method} {request.path}: status {response.status}"
+        Exchange("setup", request, self._values, response.status, parse(response.body), summary).raise_unless_accepted()
 
     def _log_in(self, client: HttpClient) -> dict[str, str]:
         """Return the value of `{token}`, after a login if there is no valid one. Raises Refused."""

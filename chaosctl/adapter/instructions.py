@@ -1,11 +1,13 @@
-"""Turns `[system.service]` into the instructions for the adapter of each node."""
+"""Turns the services of an experiment into the instructions for the adapter of each node."""
 
 import secrets
 from pathlib import Path
 
 from chaosctl.adapter.driver import Instructions
-from chaosctl.experiment.model import Request, Service
-from chaosctl.experiment.placeholders import placeholders
+from chaosctl.adapter.program import Command, Program
+from chaosctl.adapter.servers import SERVERS
+from chaosctl.experiment.application import ports_of
+from chaosctl.experiment.model import Experiment, Request, System
 from chaosctl.linux.packets import Packets
 from chaosctl.linux.tcp_proxy import TcpProxy
 from chaosctl.masking import store
@@ -17,49 +19,83 @@ MAX_KEY_PREFIX = 10**9
 SERVER_PASSWORD = secrets.token_hex(16)
 
 
-def port_numbers(service: Service) -> list[int]:
-    """Return the numbers of a node's ports: those that the placeholders name, or the system's description."""
-    if service.kind:
-        return sorted(load_system(service.kind).ports)
-    return sorted({int(match["port"]) for match in placeholders(service.model_dump()) if match["port"]})
+def port_numbers(system: System) -> list[int]:
+    """Return the numbers of the ports of all nodes."""
+    return sorted({port for name in system.replicas() for port in _ports(system, name)})
 
 
-def write_instructions(service: Service, timeout: float, network: TcpProxy | Packets, data: dict[str, Path]) -> None:
-    """Write the instructions for each node; `data` are the nodes' folders, `timeout` is that of a client."""
-    key_prefix = secrets.randbelow(MAX_KEY_PREFIX) + 1 if service.endpoints else 0
-    password = store("server", SERVER_PASSWORD) if service.kind else ""
-    addresses: dict[str, dict[int, str]] = {name: {} for name in data}
-    for (name, port), place in network.places.items():
-        addresses[name][port] = place.outside
-    for name, folder in data.items():
-        listening = {port: network.places[name, port].inside for port in addresses[name]}
-        node = Node(name, list(data), str(folder.absolute()), listening, addresses, password)
-        instructions = Instructions(
-            kind=service.kind,
-            options=service.options if service.kind else _http_options(service, node, network, key_prefix),
-            node=node,
-            namespaces=network.namespaces[name],
-            start_timeout=service.start_timeout,
-            timeout=timeout,
-            has_leader=load_system(service.kind).has_leader() if service.kind else service.leader is not None,
-        )
-        instructions.write(folder)
+def write_instructions(experiment: Experiment, network: TcpProxy | Packets, data: dict[str, Path]) -> None:
+    """Write the instructions for each node; `data` are the nodes' folders."""
+    system = experiment.system
+    kind = system.service.kind if system.service else None
+    password = store("server", SERVER_PASSWORD) if kind else ""
+    for name, replicas in system.replicas().items():
+        service, ports = system.all_services()[name], _ports(system, name)
+        system_class = SERVERS[system.servers()[name]] if name in system.servers() else Program
+        options = service.options if service.kind else _program_options(experiment, name)
+        addresses = {node: {port: network.places[node, port].outside for port in ports} for node in replicas}
+        for node in replicas:
+            listening = {port: network.places[node, port].inside for port in ports}
+            instructions = Instructions(
+                kind=kind,
+                system_class=f"{system_class.__module__}:{system_class.__name__}",
+                options=options if service.kind else options | _replica_options(system, name, node, network),
+                node=Node(node, replicas, str(data[node].absolute()), listening, addresses, password),
+                namespaces=network.namespaces[node],
+                start_timeout=service.start_timeout,
+                timeout=experiment.workload.timeout,
+                has_leader=load_system(kind).has_leader() if kind else service.leader is not None,
+            )
+            instructions.write(data[node])
 
 
-def _http_options(service: Service, node: Node, network: TcpProxy | Packets, key_prefix: int) -> dict[str, object]:
-    """Return the fields of `HttpOptions`."""
-    unchanged = {"start", "folder", "environment", "member", "headers", "ca_file", "tls_name"}
+def _ports(system: System, name: str) -> tuple[int, ...]:
+    """Return the ports of a service: those that its placeholders name, or those of its `kind`."""
+    service = system.all_services()[name]
+    if service.kind is None:
+        return ports_of(service, system)
+    return SERVERS[service.kind].ports if name in system.servers() else load_system(service.kind).ports
+
+
+def _program_options(experiment: Experiment, name: str) -> dict[str, object]:
+    """Return the fields of `ProgramOptions` that all replicas share."""
+    system = experiment.system
+    service = system.all_services()[name]
+    unchanged = {"start", "folder", "member", "headers", "ca_file", "tls_name"}
     return service.model_dump(include=unchanged, exclude_none=True) | {
-        "ready": service.endpoints[node.names.index(node.name)] if service.endpoints else service.ready,
-        "operations": {name: request_options(request) for name, request in service.operations.given().items()},
-        "login": service.login and request_options(service.login),
-        "leader": service.leader and request_options(service.leader),
-        "proxies": {place.inside: place.outside for (name, _), place in network.places.items() if name != node.name},
-        "key_prefix": key_prefix,
+        "table": ".".join(system.path_of(name)),
+        "environment": system.environment | service.environment,
+        "operations": {operation: _request_options(request) for operation, request in service.operations.items()},
+        "login": service.login and _request_options(service.login),
+        "leader": service.leader and _request_options(service.leader),
+        "key_prefix": secrets.randbelow(MAX_KEY_PREFIX) + 1 if service.endpoints else 0,
+        "has_effects": bool(experiment.expect.effects),
+        "once": [
+            Command(other, once.start or [], once.folder, system.environment | once.environment, once.start_timeout)
+            for other, once in system.services.items()
+            if once.once
+        ],
+        "once_node": system.start_order()[-1][0],
     }
 
 
-def request_options(request: Request) -> dict[str, object]:
+def _replica_options(system: System, name: str, node: str, network: TcpProxy | Packets) -> dict[str, object]:
+    """Return the other fields of `ProgramOptions`. The nth replica of a program uses the nth replica of another."""
+    services, replicas = system.all_services(), system.replicas()
+    service, number = services[name], replicas[name].index(node)
+    return {
+        "ready": service.endpoints[number] if service.endpoints else service.ready or "",
+        "setup": [_request_options(request) for request in service.setup] if number == 0 else [],
+        "proxies": {place.inside: place.outside for (other, _), place in network.places.items() if other != node},
+        "addresses": {
+            f"{other}:{port}": network.places[nodes[number % len(nodes)], port].outside
+            for other, nodes in replicas.items()
+            for port in ports_of(services[other], system)
+        },
+    }
+
+
+def _request_options(request: Request) -> dict[str, object]:
     """Return the fields of `http_exchange.Request`."""
     ((method, path),) = request.methods().items()
     return {"method": method.upper(), "path": path} | request.model_dump(exclude={method}, exclude_defaults=True)

@@ -1,4 +1,4 @@
-"""One replica of a program in `[system.services]`: an HTTP service, or a worker without a port."""
+"""One replica of the user's program: an HTTP service, or a worker without a port."""
 
 import os
 import subprocess
@@ -43,8 +43,10 @@ class Command(msgspec.Struct, frozen=True):
 
 
 class ProgramOptions(HttpOptions, frozen=True):
-    """The keys of `experiment.model.Component` for one replica. `ready` is empty for a worker."""
+    """The keys of `experiment.model.Service` for one replica. `ready` is empty for a worker."""
 
+    has_effects: bool = False
+    """Whether operations have any name and return their ID. Otherwise they are those of a standard workload."""
     addresses: dict[str, str] = msgspec.field(default_factory=dict)
     """The values of placeholders such as `{db:5432}`."""
     once: list[Command] = msgspec.field(default_factory=list)
@@ -76,8 +78,8 @@ class Program(HttpService):
             return super().is_ready(client)
         return _has_tcp_socket() or time.monotonic() - self._started_s > MAX_SILENT_START_S
 
-    def value_field(self, operation: str) -> str:  # noqa: ARG002 - all operations return their ID.
-        return "id"
+    def value_field(self, operation: str) -> str | None:
+        return "id" if self.options.has_effects else super().value_field(operation)
 
     def query(self, client: HttpClient, source: str | list[str], answer: str) -> list[object]:
         """Return the lines that a command prints, or the values in the answer to a GET request."""
@@ -101,10 +103,14 @@ class Program(HttpService):
             raise Refused(f'{summary} has no IDs or number at "{answer}". Set `answer`, such as "orders.*.id".')
         return values
 
-    def _perform(self, client: HttpClient, operation: Operation) -> str:
-        """Send an operation, and return the ID under which its effects must appear."""
+    def _perform(self, client: HttpClient, operation: Operation) -> object:
+        """Send an operation. Return its value, or with effects the ID under which they must appear."""
+        if not self.options.has_effects:
+            return super()._perform(client, operation)
         # The user chooses the names, so an operation called "transfer" must not get the rules of the bank workload.
         exchange = msgspec.structs.replace(self._send_operation(client, operation), name="")
+        if "preflight" not in operation:
+            self._raise_if_logged_out(exchange)
         exchange.raise_for_status()
         exchange.raise_for_body()
         path = exchange.request.answer

@@ -32,7 +32,7 @@ class Effects:
         final = final_reading(recording)
         traces = final_traces(recording)
         if final is None:
-            return untested("No effects were read. Use this check with [system.services] and [expect.effects].")
+            return untested("No effects were read. Use this check with [expect.effects].")
         if final.reading.error:
             return untested(f"The effects could not be read at the end. Check {final.reading.error}")
         attempts = attempts_of(recording)

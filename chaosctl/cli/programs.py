@@ -14,7 +14,7 @@ import typer
 from chaosctl.errors import BadInput
 from chaosctl.experiment.credentials import tables_with_secrets
 from chaosctl.experiment.dump import as_written
-from chaosctl.experiment.model import Component, Experiment, FaultTable, Service
+from chaosctl.experiment.model import Experiment, FaultTable, Service
 from chaosctl.experiment.service import mechanism, packet_settings
 from chaosctl.experiment.suggestions import nearest
 from chaosctl.experiment.toml_positions import path_text
@@ -44,11 +44,15 @@ def resolve_programs(experiment: Experiment, path: Path, *, simulate: bool) -> E
     if system.command:
         system = system.model_copy(update={"command": _resolve_command(system.command, path, "system.command")})
     if system.services:
-        services = {name: _resolve_component(service, path, name) for name, service in system.services.items()}
+        services = {
+            name: _resolve_service(service, path, f"system.services.{name}")
+            for name, service in system.services.items()
+        }
         system = system.model_copy(update={"services": services})
     if system.service:
-        system = system.model_copy(update={"service": _resolve_service(system.service, path)})
+        system = system.model_copy(update={"service": _resolve_service(system.service, path, "system.service")})
     _require_system(experiment, path)
+    _require_servers(experiment, path)
     _require_namespaces(experiment, path)
     faults = [_resolve_fault(fault, path, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
     return experiment.model_copy(update={"system": system, "faults": faults})
@@ -65,13 +69,22 @@ def _require_system(experiment: Experiment, path: Path) -> None:
             raise BadInput(f"{path}: system.service.options.{too_old} Put the folder of a newer one first in PATH.")
 
 
+def _require_servers(experiment: Experiment, path: Path) -> None:
+    """Raise BadInput if a server of an application, or the driver with which chaosctl asks it, is not installed."""
+    for name, kind in experiment.system.servers().items():
+        from chaosctl.adapter.servers import SERVERS  # noqa: PLC0415 - only applications need it.
+
+        if missing := SERVERS[kind].missing():
+            raise BadInput(f"{path}: system.services.{name}.kind: needs {kind} and its Python driver. Run: {missing}")
+
+
 def _require_namespaces(experiment: Experiment, path: Path) -> None:
     """Raise BadInput if the run needs network namespaces and has none. Warn if they would only shield a server."""
     system = experiment.system
     if mechanism(experiment) == "packets" and (reason := why_not()):
         place = next(packet_settings(experiment), ("system", "service", "network"))
         raise BadInput(f"{path}: {path_text(place)}: needs a network for each node, but {reason}")
-    has_servers = any(service and service.kind for service in (system.service, *system.services.values()))
+    has_servers = any(service.kind for service in system.all_services().values())
     if has_servers and mechanism(experiment) == "streams" and (reason := why_not()):
         typer.echo(f"Other users of this machine can connect to {system.subject} during the run: {reason}", err=True)
 
@@ -94,24 +107,16 @@ def _location_of(variable: str, path: Path) -> str:
     return str(path)
 
 
-def _resolve_service(service: Service, path: Path) -> Service:
+def _resolve_service(service: Service, path: Path, key: str) -> Service:
     resolved: dict[str, object] = {}
     if service.ca_file:
         resolved["ca_file"] = ca_file = str((path.parent / service.ca_file).absolute())
         if not os.path.isfile(ca_file):
-            raise BadInput(f"{path}: system.service.ca_file: no such file: {ca_file}.")
-    return service.model_copy(update=resolved | _resolve_start(service, path, "system.service"))
+            raise BadInput(f"{path}: {key}.ca_file: no such file: {ca_file}.")
+    return service.model_copy(update=resolved | _resolve_start(service, path, key))
 
 
-def _resolve_component(service: Component, path: Path, name: str) -> Component:
-    from chaosctl.adapter.servers import SERVERS  # noqa: PLC0415 - only applications need it.
-
-    if service.kind and (missing := SERVERS[service.kind].missing()):
-        raise BadInput(f"{path}: system.services.{name}.kind: {service.kind} is not installed. Run: {missing}")
-    return service.model_copy(update=_resolve_start(service, path, f"system.services.{name}"))
-
-
-def _resolve_start(service: Service | Component, path: Path, key: str) -> dict[str, object]:
+def _resolve_start(service: Service, path: Path, key: str) -> dict[str, object]:
     """Return `start` and `folder` with absolute paths. `key` names the service's table in errors."""
     resolved: dict[str, object] = {}
     if service.start and service.folder == "{data}":

@@ -5,7 +5,7 @@ link at a time while the others work. Then single messages get lost or come late
 client believes to have failed. Crashes come last, because a restart also repairs a stuck program.
 """
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from chaosctl.experiment.default_plan import (
     FAILOVER_S,
@@ -16,7 +16,7 @@ from chaosctl.experiment.default_plan import (
     delay_beyond,
     fit_steps,
 )
-from chaosctl.experiment.model import Component, Query, System
+from chaosctl.experiment.model import Query, Service, System
 from chaosctl.experiment.placeholders import WITH_PORT, placeholders
 from chaosctl.experiment.values import TomlTable, duration_text
 
@@ -37,12 +37,18 @@ FLAKY_SHARE = 0.15
 """A flaky link resets at this share of its messages. On a broken one, no transaction gets as far as its COMMIT."""
 
 
-def ports_of(service: Component, system: System) -> tuple[int, ...]:
+def ports_of(service: Service, system: System) -> tuple[int, ...]:
     """Return the numbers of the ports at which other services can reach this one."""
     if service.kind:
-        return (SERVER_PORTS[service.kind],)
+        return (SERVER_PORTS[service.kind],) if service.kind in SERVER_PORTS else ()
     found = placeholders([service.model_dump(warnings=False), system.environment])
     return tuple(sorted({int(match["port"]) for match in found if match["port"] and match["word"] in WITH_PORT}))
+
+
+def address_fields(system: System) -> tuple[str, ...]:
+    """Return the placeholders for the addresses of named services, such as "db:5432"."""
+    running = {name: service for name, service in system.services.items() if not service.once}
+    return tuple(f"{name}:{port}" for name, service in running.items() for port in ports_of(service, system))
 
 
 def services_for(query: Query, system: System) -> list[str]:
@@ -51,28 +57,39 @@ def services_for(query: Query, system: System) -> list[str]:
     kinds = SERVERS_BY_QUERY.get(source, (None,))
     return [
         name
-        for name, service in system.services.items()
-        if service.kind in kinds and not service.once and (service.ready or source != "get")
+        for name, service in system.all_services().items()
+        if service.kind in kinds and not service.once and (service.ready or service.endpoints or source != "get")
     ]
 
 
-def application_plan(system: TomlTable, timeout_s: float, duration_s: float | None) -> DefaultPlan:
+def application_plan(
+    system: TomlTable, timeout_s: float, promises: Collection[str], duration_s: float | None
+) -> DefaultPlan:
     """Return the default faults for a `[system]` table as the file has it, which may not be valid yet."""
-    return fit_steps(list(_steps(system, delay_beyond(timeout_s))), {}, duration_s)
+    left_out = {"crash": 'the file says promise = "no-durability"'} if "no-durability" in promises else {}
+    steps = [step for step in _steps(system, delay_beyond(timeout_s)) if step.keys["kind"] not in left_out]
+    return fit_steps(steps, left_out, duration_s)
 
 
 def _steps(system: TomlTable, late_s: float) -> Iterator[Step]:
     tables = system["services"].items()
     services = {name: table for name, table in tables if isinstance(table, dict) and not table.get("once")}
-    programs = [name for name, table in services.items() if "kind" not in table]
-    servers = [name for name in services if name not in programs]
+    stubs = [name for name, table in services.items() if table.get("stub")]
+    servers = [name for name, table in services.items() if "kind" in table]
+    programs = [name for name in services if name not in (*servers, *stubs)]
     for callee in services:
         callers = [name for name in programs if name != callee and _knows_address(system, name, callee)]
         if callers:
             yield from _link_faults(callers, callee, late_s)
+            # A service in both groups keeps all its links, so a stub still reaches its database.
+            near = [name for name in services if name not in callers]
+            far = [name for name in services if name != callee]
+            groups = [near, far] if stubs else [[callee], ["rest"]]
+            yield Step(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, priority=5)
     for name in (*servers, *programs):
         yield Step(f"crash-{name}", {"kind": "crash", "target": name}, RESTART_S, priority=2)
-    yield Step("crash-all", {"kind": "crash", "target": "all"}, RESTART_S, priority=0)
+    everything = [*servers, *programs] if stubs else "all"
+    yield Step("crash-all", {"kind": "crash", "target": everything}, RESTART_S, priority=0)
 
 
 def _knows_address(system: TomlTable, caller: str, callee: str) -> bool:
@@ -93,4 +110,3 @@ def _link_faults(callers: list[str], callee: str, late_s: float) -> Iterator[Ste
     yield Step(f"flaky-to-{callee}", flaky | requests, FLAKY_S, priority=1)
     yield Step(f"flaky-from-{callee}", flaky | answers, FLAKY_S, priority=1)
     yield Step(f"delay-from-{callee}", delay | answers, late_s, priority=4)
-    yield Step(f"isolate-{callee}", {"kind": "partition", "groups": [[callee], ["rest"]]}, FAILOVER_S, priority=5)

@@ -1,98 +1,58 @@
-"""Semantic checks of an application: `[system.services]`, and its effects, outcomes and pending work in `[expect]`."""
+"""Semantic checks of the effects, outcomes and pending work in `[expect]`."""
 
-import re
-
-from chaosctl.experiment.application import WORKLOAD, ports_of, services_for
-from chaosctl.experiment.model import QUERY_SOURCES, Component, Query, is_client
-from chaosctl.experiment.placeholders import WITH_PORT, WITHOUT_PORT
-from chaosctl.experiment.request_validation import check_placeholders, check_ready, check_request
-from chaosctl.experiment.scope import RESERVED, Scope
-from chaosctl.experiment.service import packet_settings
-from chaosctl.experiment.service_validation import check_client_links
+from chaosctl.experiment.application import WORKLOAD, address_fields, services_for
+from chaosctl.experiment.model import QUERY_SOURCES, Query
+from chaosctl.experiment.request_validation import check_placeholders
+from chaosctl.experiment.scope import Scope
 from chaosctl.experiment.suggestions import listing, unknown
 from chaosctl.experiment.toml_positions import KeyPath
 
-SERVER_KEYS = ("kind", "start_timeout")
-ONCE_KEYS = ("once", "start", "folder", "environment", "start_timeout")
-
-RESERVED_NAMES = (*RESERVED, *WITH_PORT, *WITHOUT_PORT, "id", "token")
-"""A service's name is both a target and a placeholder."""
-
 
 def check_application(scope: Scope) -> None:
-    """Report all errors that concern the application, including keys that need one if there is none."""
+    """Report all errors that concern effects, including keys that need effects if there are none."""
     experiment, system, diagnostics = scope.experiment, scope.experiment.system, scope.diagnostics
-    if diagnostics.has_error_at("system", "services"):
+    if diagnostics.has_error_at("expect") or any(
+        diagnostics.has_error_at("system", key) for key in ("service", "services")
+    ):
         return
-    if not system.services:
-        _reject_application_keys(scope)
-        return
-    if experiment.workload.kind != WORKLOAD:
-        diagnostics.add(("workload", "kind"), "cannot be chosen: clients send the `operations` of your services.")
-    if not system.operations():
+    if not experiment.expect.effects:
+        _reject_keys_without_effects(scope)
+    elif not system.operations():
         example = 'operations.order = { post = "/orders/{id}" }'
-        diagnostics.add(("system", "services"), f"no service has operations. Add one, such as {example}.", at_key=True)
-    check_placeholders(scope, system.environment, _addresses(scope), ("system", "environment"))
-    for name, service in system.services.items():
-        _check_service(scope, name, service)
-        _check_operations(scope, name, service)
-    for setting in packet_settings(experiment):
-        diagnostics.add(setting, "cannot affect the TCP streams between services. Use a reset with `probability`.")
-    check_client_links(scope)
-    if not diagnostics.has_error_at("expect"):
+        diagnostics.add(("expect", "effects"), f"needs a service with operations, such as {example}.", at_key=True)
+    elif experiment.workload.kind != WORKLOAD:
+        diagnostics.add(("workload", "kind"), "cannot be chosen: with effects, clients send your `operations`.")
+    else:
+        for name in system.serving():
+            _check_operations(scope, name)
         _check_effects(scope)
         _check_outcomes(scope)
 
 
-def _reject_application_keys(scope: Scope) -> None:
-    experiment = scope.experiment
-    given = {("expect", key): getattr(experiment.expect, key) for key in ("effects", "outcomes", "pending", "deadline")}
-    given["system", "environment"] = experiment.system.environment
-    given["workload", "kind"] = experiment.workload.kind == WORKLOAD
-    for path, value in given.items():
-        if value:
-            scope.diagnostics.add(path, "needs [system.services].", at_key=True)
+def _reject_keys_without_effects(scope: Scope) -> None:
+    experiment, system = scope.experiment, scope.experiment.system
+    paths: list[KeyPath] = [
+        ("expect", key) for key in ("outcomes", "pending", "deadline") if getattr(experiment.expect, key)
+    ]
+    if experiment.workload.kind == WORKLOAD:
+        paths.append(("workload", "kind"))
+    for name, service in system.all_services().items():
+        repeated = [operation for operation, request in service.operations.items() if request.retries]
+        paths += [(*system.path_of(name), "operations", operation, "retries") for operation in repeated]
+    for path in paths:
+        scope.diagnostics.add(path, "needs [expect.effects].", at_key=True)
 
 
-def _addresses(scope: Scope) -> tuple[str, ...]:
-    """Return the placeholders for the addresses of all services, such as "db:5432"."""
-    system = scope.experiment.system
-    return tuple(f"{name}:{port}" for name in system.replicas() for port in ports_of(system.services[name], system))
-
-
-def _check_service(scope: Scope, name: str, service: Component) -> None:
-    diagnostics, path = scope.diagnostics, ("system", "services", name)
-    if name in RESERVED_NAMES or is_client(name):
-        diagnostics.add(path, f'"{name}" is a reserved name. Use another one.', at_key=True)
-    elif not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]{0,39}", name):
-        diagnostics.add(path, 'is not a valid name. Use letters, digits and "_", such as "mail_worker".', at_key=True)
-    if not service.kind and not service.start:
-        diagnostics.add(path, 'needs `start`, or the `kind` of a server, such as "postgresql".', at_key=True)
-    if service.kind or service.once:
-        allowed = SERVER_KEYS if service.kind else ONCE_KEYS
-        for key in sorted(service.model_fields_set - set(allowed)):
-            diagnostics.add((*path, key), f"cannot stand beside `{allowed[0]}`.", at_key=True)
-    for key in ("start", "folder", "environment"):
-        check_placeholders(scope, getattr(service, key), _addresses(scope), (*path, key))
-    check_ready(scope, service.ready, (*path, "ready"))
-
-
-def _check_operations(scope: Scope, name: str, service: Component) -> None:
-    diagnostics, path = scope.diagnostics, ("system", "services", name)
-    fields = ("id", *(["token"] if service.login else []), *_addresses(scope))
-    check_placeholders(scope, service.headers, fields, (*path, "headers"))
-    if service.login:
-        check_request(scope, service.login, (), (*path, "login"))
-    if service.operations and not service.ready:
-        diagnostics.add(path, 'needs `ready` for its operations, such as "http://{listen:8080}/health".', at_key=True)
-    effects = scope.experiment.expect.effects.values()
+def _check_operations(scope: Scope, name: str) -> None:
+    """Check that the effects of each operation of a service can be told from those of others."""
+    system, diagnostics = scope.experiment.system, scope.diagnostics
+    service, effects = system.all_services()[name], scope.experiment.expect.effects.values()
     for operation, request in service.operations.items():
-        place = (*path, "operations", operation)
-        check_request(scope, request, fields, place)
-        if scope.experiment.system.operations()[operation] is not request:
+        place = (*system.path_of(name), "operations", operation)
+        if system.operations()[operation] is not request:
             diagnostics.add(place, "another service has an operation of this name. Rename one.", at_key=True)
         if request.missing is not None:
-            diagnostics.add((*place, "missing"), "has no meaning in an application. Remove it.", at_key=True)
+            diagnostics.add((*place, "missing"), "has no meaning beside effects. Remove it.", at_key=True)
         has_id = request.answer or "{id" in str([request.methods(), request.body, request.headers, service.headers])
         if not has_id and any(effect.operation in (None, operation) for effect in effects):
             advice = "Send {id}, or set `answer` to the place of the ID. If it has no effects, set their `operation`."
@@ -101,9 +61,6 @@ def _check_operations(scope: Scope, name: str, service: Component) -> None:
 
 def _check_effects(scope: Scope) -> None:
     expect = scope.experiment.expect
-    if not expect.effects:
-        problem = 'is missing. Say what an operation must cause, such as order = { sql = "SELECT key FROM orders" }.'
-        scope.diagnostics.add(("expect", "effects"), problem, at_key=True)
     for name, effect in expect.effects.items():
         path = ("expect", "effects", name)
         _check_query(scope, effect, path)
@@ -144,4 +101,4 @@ def _check_query(scope: Scope, query: Query, path: KeyPath) -> None:
         diagnostics.add((*path, "get"), 'must be a path, such as "/payments".')
     if query.answer and query.get is None:
         diagnostics.add((*path, "answer"), "needs `get`.", at_key=True)
-    check_placeholders(scope, query.command or query.get, _addresses(scope), (*path, source))
+    check_placeholders(scope, query.command or query.get, address_fields(scope.experiment.system), (*path, source))

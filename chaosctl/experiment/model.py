@@ -164,45 +164,35 @@ class Request(Table):
 METHODS = ("get", "put", "post", "delete", "patch")
 
 
-class Operations(Table):
-    """The operations of a service. They decide what clients do, unless `workload.kind` does.
+class Action(Request):
+    """An operation that clients send: one request, under its name in `operations`.
 
-    `read` and `write`: key-value. `add` and `read`: g-counter. `transfer` and `audit`: bank.
-    `enqueue` and `dequeue`: queue. `acquire` and `release`: lock. `txn`: txn-list-append.
+    With `[expect.effects]`, it may have any name. Its effects appear under `{id}`, a new UUID. If the application
+    chooses the ID, `answer` says where that is. Without effects, the names decide the workload and its checks:
+
+    - key-value: `read` a `{key}`, and `write` a `{value}` to it.
+      The optional `cas` changes it from the value `{from}` to `{to}`, or gets status 409 or 412.
+    - g-counter: `add` a `{delta}` to the counter, and `read` it.
+    - bank: `transfer` an `{amount}` from the account `{from}` to `{to}`. Accounts are called a0 to a9.
+      `audit` reads all balances: `{"a0": 100, "a1": 100, ...}`.
+    - queue: `enqueue` the message `{value}`, and `dequeue` one. `missing` is the status of an empty queue.
+    - lock: `acquire` it for `{owner}`, who is new each time, and `release` it. `answer` is the fencing token.
+    - txn-list-append: `txn` does `{txn}`, such as `[["r", 1, null], ["append", 1, 7]]`. `answer` is what it returns.
     """
 
-    read: Request | None = None
-    """Reads a `{key}`, or the counter."""
-    write: Request | None = None
-    """Writes `{value}` to `{key}`."""
-    cas: Request | None = None
-    """Changes `{key}` from the value `{from}` to `{to}`. Otherwise status 409 or 412."""
-    add: Request | None = None
-    """Adds `{delta}` to the counter."""
-    transfer: Request | None = None
-    """Moves `{amount}` from the account `{from}` to `{to}`. Accounts are called a0 to a9."""
-    audit: Request | None = None
-    """Reads all balances: `{"a0": 100, "a1": 100, ...}`."""
-    enqueue: Request | None = None
-    """Puts the message `{value}` into the queue."""
-    dequeue: Request | None = None
-    """Takes a message out of the queue. `missing` is the status of an empty queue."""
+    retries: int = Field(0, ge=0, le=10)
+    """With effects: how often a client repeats a failed request, with the same `{id}`, at the next replica."""
 
-    acquire: Request | None = None
-    """Gives the lock to `{owner}`, who is new each time. `answer` is the place of the fencing token."""
-    release: Request | None = None
-    """Takes the lock back from `{owner}`."""
 
-    txn: Request | None = None
-    """Does the transaction `{txn}`: `[["r", 1, null], ["append", 1, 7]]`. `answer` is the place of what it returns."""
-
-    def given(self) -> dict[str, Request]:
-        """Return the operations that the file names."""
-        return {name: getattr(self, name) for name in type(self).model_fields if getattr(self, name) is not None}
+LONE_SERVICE = "service"
+"""The name of the service in `[system.service]`."""
 
 
 class Service(Table):
-    """Your own HTTP service: how a node starts, and how clients use it.
+    """Your program, or a server: how its nodes start, and how clients use them.
+
+    `[system.service]` is the short form for a single one. In `[system.services]`, each name is a target for faults.
+    Servers start first, then the `once` programs in order, then all others.
 
     In `start`, `ready`, `environment` and requests, chaosctl fills in these words. A program with several ports
     gives each one a number, such as `{listen:8080}` and `{listen:9090}`. The real ports are free ones.
@@ -213,6 +203,7 @@ class Service(Table):
     - `{peers:8080}`: the addresses of all other nodes, separated by commas.
     - `{peer:8080}`: one other node. `"--join {peer:8080}"` in `start` becomes two arguments for each of them.
     - `{members:8080}`: the addresses of all nodes, in the same order everywhere.
+    - `{db:5432}`: the address of the service `db`. `{db:5432|port}` is the port alone.
     - `{data}`: a folder that survives crashes.
     - `{name}`, `{number}`: `n1` and `1`.
     - `{{word}}`: the text `{word}`.
@@ -223,21 +214,31 @@ class Service(Table):
     folder: str | None = None
     """Where the program starts, such as `"../app"` or `"{data}"`. Default: the folder of the experiment file."""
     ready: str | None = None
-    """Address that answers 2xx when the node can serve. Requests go to the same host and port."""
+    """Address that answers 2xx when the node can serve. Requests go to the same host and port.
+    A worker needs none: it is ready at its first connection."""
+    replicas: int | None = Field(None, ge=1, le=20)
+    """Number of nodes: `api-1`, `api-2` and so on. Default: one, called `api`. In the short form: `system.nodes`."""
+    once: bool = False
+    """The program runs to its end before the others start, as a migration does."""
+    stub: bool = False
+    """The program stands in for an outside API. chaosctl chooses faults for the calls to it, and none inside it."""
     endpoints: list[str] | None = Field(None, min_length=1)
     """In place of `start` and `ready`: the addresses of nodes that already run, such as `["http://10.0.0.1:8080"]`."""
     kind: str | None = None
-    """In place of all these: a system that chaosctl knows (`chaosctl list systems`), or your own `mine.py`."""
+    """In place of all these: a system that chaosctl knows (`chaosctl list systems`), or your own `mine.py`.
+    Beside other services, a server for them: `postgresql`, `mariadb`, `redis` or `rabbitmq`."""
     options: dict[str, Any] = {}
     """With `kind`: its options."""
-    operations: Operations = Operations.model_construct()
-    """The requests that clients send."""
+    operations: dict[str, Action] = {}
+    """The requests that clients send, by name."""
     environment: dict[str, str] = {}
     """More environment variables of the program."""
     member: str = "{address}"
     """Form of each address in `{peers:8080}` and `{members:8080}`, such as `"{name}=http://{address}"`."""
     headers: dict[str, str] = {}
     """Headers of every request. One with a field, such as `{value}`, is sent with the operations that have it."""
+    setup: list[Request] = []
+    """Sent in order to the first node when it first starts, such as a sign-up. Status 401 or 403 causes a `login`."""
     login: Request | None = None
     """Sent to each node before its first operation, and after a status 401. Its `answer` becomes `{token}`."""
     leader: Request | None = None
@@ -247,7 +248,7 @@ class Service(Table):
     tls_name: str | None = None
     """For HTTPS: the name in the service's certificate, such as `"localhost"`. Default: the host of the address."""
     start_timeout: Duration = 30.0
-    """Longest time from the start of the program until it is ready."""
+    """Longest time from the start of the program until it is ready, or with `once` until it ends."""
     network: Literal["streams", "packets"] | None = None
     """How chaosctl carries what nodes send to each other: as TCP `streams`, or as IP `packets`."""
     capture: bool = False
@@ -259,47 +260,6 @@ class Service(Table):
         return service_text(self.start, self.endpoints, self.kind)
 
 
-class Action(Request):
-    """An operation of an application: a request with any name.
-
-    Its effects appear under `{id}`, a new UUID. If the application chooses the ID, `answer` says where that is.
-    """
-
-    retries: int = Field(0, ge=0, le=10)
-    """How often a client repeats the request after an error or a timeout: with the same `{id}`, at the next replica."""
-
-
-class Component(Table):
-    """One service of an application: your program, or a server. Its name is a target for faults.
-
-    It has the placeholders of `[system.service]`. Also, `{db:5432}` is the address of the service `db`, and
-    `{db:5432|port}` is the port alone. Servers start first, then the `once` programs in order, then all others.
-    """
-
-    kind: Literal["postgresql", "mariadb", "redis", "rabbitmq"] | None = None
-    """In place of `start`: `postgresql`, `mariadb`, `redis` or `rabbitmq`."""
-    start: list[str] | None = Field(None, min_length=1)
-    """Program and arguments, without a shell. The program must stay in the foreground."""
-    once: bool = False
-    """The program runs to its end before the others start, as a migration does."""
-    replicas: int = Field(1, ge=1, le=20)
-    """Number of nodes. Those of `api` are called `api-1`, `api-2` and so on. A single one is called `api`."""
-    folder: str | None = None
-    """Where the program starts. Default: the folder of the experiment file."""
-    environment: dict[str, str] = {}
-    """More environment variables of this program."""
-    ready: str | None = None
-    """Address that answers 2xx when the program can serve. Without it, a program is ready at its first connection."""
-    operations: dict[str, Action] = {}
-    """The requests that clients send, by name. They go to the host and port of `ready`."""
-    headers: dict[str, str] = {}
-    """Headers of every request."""
-    login: Request | None = None
-    """Sent to each replica before its first operation, and after a status 401. Its `answer` becomes `{token}`."""
-    start_timeout: Duration = 60.0
-    """Longest time until it is ready, or with `once` until it ends."""
-
-
 class System(Configured):
     """What is tested: a built-in pattern, your own node or your own service."""
 
@@ -309,10 +269,10 @@ class System(Configured):
     """Your own node: program and arguments, without a shell."""
     service: Service | None = None
     """Your own service, in `[system.service]`."""
-    services: dict[str, Component] = {}
+    services: dict[str, Service] = {}
     """Your own application: its programs, databases and brokers, by name."""
     environment: dict[str, str] = {}
-    """With `services`: environment variables of all programs."""
+    """Environment variables of the programs of all services."""
     nodes: int | list[str] = 3
     """How many nodes, or a list of their names."""
     broken: str | None = None
@@ -347,28 +307,49 @@ class System(Configured):
         return self.service is not None or bool(self.services)
 
     @property
+    def has_leader_request(self) -> bool:
+        """Whether a service can be asked which of its nodes leads."""
+        return any(service.leader for service in self.all_services().values())
+
+    @property
     def start_timeout(self) -> float:
         """Seconds that a node may need to become ready, including the `once` programs that it waits for."""
-        if self.service is not None:
-            return self.service.start_timeout
-        once_s = sum(service.start_timeout for service in self.services.values() if service.once)
-        return once_s + max((service.start_timeout for service in self.services.values()), default=0)
+        services = self.all_services().values()
+        once_s = sum(service.start_timeout for service in services if service.once)
+        return once_s + max((service.start_timeout for service in services), default=0)
+
+    def all_services(self) -> dict[str, Service]:
+        """Return the services by name, whichever form the file uses."""
+        return self.services or ({LONE_SERVICE: self.service} if self.service else {})
+
+    def path_of(self, service: str) -> tuple[str, ...]:
+        """Return where the file has the table of a service."""
+        return ("system", "services", service) if self.services else ("system", "service")
+
+    def servers(self) -> dict[str, str]:
+        """Return the kind of each server that the programs use. A lone `kind` is itself under test instead."""
+        return {name: service.kind for name, service in self.services.items() if service.kind}
+
+    def serving(self) -> list[str]:
+        """Return the services that clients talk to."""
+        return [name for name, service in self.all_services().items() if service.operations or service is self.service]
 
     def replicas(self) -> dict[str, list[str]]:
-        """Return the nodes of each service of an application. A `once` program is no node."""
+        """Return the nodes of each service. A `once` program is no node."""
+        if not self.services:
+            return {name: self.node_names() for name in self.all_services()}
+        counts = {name: service.replicas or 1 for name, service in self.services.items() if not service.once}
         return {
-            name: [f"{name}-{i + 1}" for i in range(service.replicas)] if service.replicas > 1 else [name]
-            for name, service in self.services.items()
-            if not service.once
+            name: [f"{name}-{i + 1}" for i in range(count)] if count > 1 else [name] for name, count in counts.items()
         }
 
     def operations(self) -> dict[str, Action]:
-        """Return the operations of all services of an application."""
-        return {name: action for service in self.services.values() for name, action in service.operations.items()}
+        """Return the operations of all services."""
+        return {name: action for service in self.all_services().values() for name, action in service.operations.items()}
 
     def start_order(self) -> list[list[str]]:
         """Return the nodes in groups that start one after the other: an application's servers, then all others."""
-        servers = [name for name, service in self.services.items() if service.kind]
+        servers = list(self.servers())
         return [servers, [node for node in self.node_names() if node not in servers]]
 
     def node_names(self) -> list[str]:
@@ -719,3 +700,8 @@ class Experiment(Table):
     """The expected result."""
     swarm: dict[str, Annotated[list[Any], Field(min_length=1)]] = {}
     """Keys with lists of values, such as `"system.nodes" = [3, 5]`. Each seed of `sweep --swarm` picks one of each."""
+
+    @property
+    def is_application(self) -> bool:
+        """Whether there are named services or effects. Then each service is a role."""
+        return bool(self.system.services or self.expect.effects)

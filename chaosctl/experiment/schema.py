@@ -13,7 +13,6 @@ from chaosctl.experiment.docstrings import key_docstrings
 from chaosctl.experiment.model import (
     DISTRIBUTIONS,
     Action,
-    Component,
     Disk,
     EffectQuery,
     Expect,
@@ -23,7 +22,6 @@ from chaosctl.experiment.model import (
     LinkRule,
     Match,
     Network,
-    Operations,
     Query,
     Request,
     Service,
@@ -37,8 +35,8 @@ from chaosctl.experiment.values import Duration
 
 REFERENCE = "#/$defs/{model}"
 
-TABLES = (System, Service, Operations, Request, Network, LinkRule, Disk, Workload, Step, When, Match, Expect, Threshold)
-APPLICATION_TABLES = (Component, Action, Query, EffectQuery)
+TABLES = (System, Service, Request, Network, LinkRule, Disk, Workload, Step, When, Match, Expect, Threshold)
+APPLICATION_TABLES = (Action, Query, EffectQuery)
 
 
 def schema(catalogue: Catalogue) -> dict[str, Any]:

@@ -90,7 +90,7 @@ class Scope(msgspec.Struct, frozen=True):
             messages=_messages(pattern, system),
             workload=kind,
             operations=tuple(system.operations()) or (catalogue.workload_operations(kind) if kind else None),
-            has_leader=system_class.has_leader() if system_class else bool(system.service and system.service.leader),
+            has_leader=system_class.has_leader() if system_class else system.has_leader_request,
         )
 
     def servers(self) -> tuple[str, ...]:
@@ -241,15 +241,16 @@ def _roles(pattern: Pattern | None, experiment: Experiment) -> tuple[str, ...] |
     """Return the roles of a pattern or the services of an application, if any. None if the system is invalid."""
     if pattern is not None:
         return tuple(pattern.roles)
-    return tuple(experiment.system.replicas()) if experiment.system.is_yours else None
+    if experiment.is_application:
+        return tuple(experiment.system.replicas())
+    return () if experiment.system.is_yours else None
 
 
 def _messages(pattern: Pattern | None, system: System) -> tuple[str, ...] | None:
     """Return the message types that a trigger can wait for, or None if they are unknown."""
     if pattern is not None:
         return message_types(tuple(pattern.roles.values()))
-    service = system.service
-    operations = service.operations.given() if service and service.operations else system.operations()
+    operations = system.operations()
     if not operations:
         return None
     return (*operations, *(f"{name}_ok" for name in operations), "error")

@@ -28,6 +28,7 @@ DEQUEUE_SHARE = 0.3
 
 DEFAULT_DURATION = "30s"
 DEFAULT_NODE_COUNT = 3
+SERVER_START_TIMEOUT = "2m"
 
 EVENTUAL_SETTLE_TIME = "10s"
 """How long the replicas of an eventually consistent service get to converge before the final reads."""
@@ -38,44 +39,35 @@ def add_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics
     system = data.get("system")
     if not isinstance(system, dict):
         return
-    is_application = "services" in system
-    is_service = isinstance(system.get("service"), dict)
-    if not (is_application or is_service or "command" in system):
+    has_services = "services" in system or isinstance(system.get("service"), dict)
+    if not (has_services or "command" in system):
         return  # A built-in pattern declares its own defaults.
 
     workload = data.setdefault("workload", {})
     expect = data.setdefault("expect", {})
     if not isinstance(workload, dict) or not isinstance(expect, dict) or isinstance(workload.get("kind"), list | dict):
         return
-    if is_application:
-        _add_application_defaults(data, diagnostics)
-    elif is_service:
+    if has_services:
         _add_service_defaults(data, catalogue, diagnostics)
     else:
         checks = CHECKS.get(str(workload.get("kind")), ())
         expect.setdefault("checks", list(checks))
 
 
-def _add_application_defaults(data: TomlTable, diagnostics: Diagnostics) -> None:
-    system, workload = data["system"], data["workload"]
-    if "nodes" in system:
-        diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
-    system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection, and rely on a restart.
-    workload.setdefault("kind", application.WORKLOAD)
-    workload.setdefault("hang_up", True)
-    workload.setdefault("rate", application.DEFAULT_RATE)
-    if _omits_faults(data) and isinstance(system["services"], dict):
-        plan = application.application_plan(system, _client_timeout_s(data), _seconds_or_none(data.get("duration")))
-        _use_plan(data, plan, diagnostics)
-    data.setdefault("duration", DEFAULT_DURATION)
-
-
 def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics) -> None:
     """Add the nodes, then the workload with its checks, and last the faults and times, which depend on both."""
     system = data["system"]
-    _locate_system_file(system["service"], Path(diagnostics.file).parent)
-    system_class = find_system(system["service"].get("kind"), catalogue)
-    _add_system_defaults(data, system_class)
+    system_class = None
+    if "services" in system:
+        _add_server_defaults(system)
+        if "nodes" in system:
+            diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
+    else:
+        _locate_system_file(system["service"], Path(diagnostics.file).parent)
+        system_class = find_system(system["service"].get("kind"), catalogue)
+        _add_system_defaults(data, system_class)
+    if "services" in system or data["expect"].get("effects"):
+        system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
 
     is_ambiguous = "command" in system or "pattern" in system  # Validation rejects these beside a service.
     needs_plan = _omits_faults(data) and not is_ambiguous
@@ -86,6 +78,19 @@ def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Di
     if needs_plan:
         _add_default_plan(data, diagnostics)
     data.setdefault("duration", DEFAULT_DURATION)
+
+
+def _service_tables(system: TomlTable) -> list[TomlTable]:
+    """Return the tables of all services, whichever form the file uses."""
+    services = system.get("services")
+    tables = list(services.values()) if isinstance(services, dict) else [system.get("service")]
+    return [table for table in tables if isinstance(table, dict)]
+
+
+def _add_server_defaults(system: TomlTable) -> None:
+    for table in _service_tables(system):
+        if "kind" in table:
+            table.setdefault("start_timeout", SERVER_START_TIMEOUT)
 
 
 def _locate_system_file(service: TomlTable, folder: Path) -> None:
@@ -100,6 +105,8 @@ def _add_system_defaults(data: TomlTable, system_class: SystemClass | None) -> N
     """Add the keys that follow from the service's `endpoints`, or from the class that its `kind` names."""
     system = data["system"]
     service = system["service"]
+    if isinstance(service.get("replicas"), int):
+        system.setdefault("nodes", service["replicas"])
     endpoints = service.get("endpoints")
     if isinstance(endpoints, list) and endpoints:
         system.setdefault("nodes", len(endpoints))
@@ -113,9 +120,12 @@ def _add_system_defaults(data: TomlTable, system_class: SystemClass | None) -> N
 
 def _add_workload_defaults(data: TomlTable, system_class: SystemClass | None, *, needs_plan: bool) -> None:
     """Add the kind of the workload, its mix of operations, and its checks."""
-    service, workload = data["system"]["service"], data["workload"]
-    operations = service.get("operations")
+    system, workload = data["system"], data["workload"]
+    operations = next((table["operations"] for table in _service_tables(system) if table.get("operations")), None)
     workload.setdefault("hang_up", True)
+    if data["expect"].get("effects"):
+        workload.setdefault("kind", application.WORKLOAD)
+        workload.setdefault("rate", application.DEFAULT_RATE)
     kind = workload.get("kind") or (system_class.workloads[0] if system_class else _infer_workload(operations))
     if kind is None or kind not in INTERFACES:
         return
@@ -129,7 +139,7 @@ def _add_workload_defaults(data: TomlTable, system_class: SystemClass | None, *,
     if promises or (needs_plan and system_class is None):
         checks = promised_checks(kind, promises) or checks
     if system_class and kind.startswith("txn-"):
-        checks += _isolation_checks(service, system_class)
+        checks += _isolation_checks(system["service"], system_class)
     data["expect"].setdefault("checks", list(checks))
 
 
@@ -161,9 +171,14 @@ def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[st
 
 def _add_default_plan(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Add the default faults of a service, with the times and the rate that they need."""
-    nodes = _node_names(data["system"])
+    system, timeout_s, promises = data["system"], _client_timeout_s(data), _promises(data)
+    nodes = _node_names(system)
     duration_s = _seconds_or_none(data.get("duration"))
-    _use_plan(data, default_plan(nodes or ["n1"], _client_timeout_s(data), _promises(data), duration_s), diagnostics)
+    if isinstance(system.get("services"), dict):
+        plan = application.application_plan(system, timeout_s, promises, duration_s)
+    else:
+        plan = default_plan(nodes or ["n1"], timeout_s, promises, duration_s)
+    _use_plan(data, plan, diagnostics)
     if not nodes:
         data["faults"] = []  # Their targets would only add follow-up errors to the one in `nodes`.
 

@@ -1,19 +1,21 @@
-"""Semantic checks of `[system.service]`, and of the faults and network settings that a service cannot support.
+"""Semantic checks of services in both forms, and of the faults and network settings that a service cannot support.
 
 A service is defined in one of three ways: by the `kind` of a supported system, by a `start` command, or by the
 `endpoints` of running nodes. Each way allows different keys.
 """
 
 import re
+from collections.abc import Iterable
 
-from chaosctl.experiment.model import FaultTable, Match, Service
+from chaosctl.experiment.application import SERVER_PORTS, WORKLOAD, address_fields
+from chaosctl.experiment.model import FaultTable, Match, Service, is_client
 from chaosctl.experiment.options import check_options
-from chaosctl.experiment.placeholders import placeholders
+from chaosctl.experiment.placeholders import WITH_PORT, WITHOUT_PORT, placeholders
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.experiment.request_validation import check_placeholders, check_ready, check_request
-from chaosctl.experiment.scope import Scope, find_system, is_own_file
+from chaosctl.experiment.scope import RESERVED, Scope, find_system, is_own_file
 from chaosctl.experiment.service import INTERFACES, affects_clients, packet_settings
-from chaosctl.experiment.suggestions import listing, suggestion, unknown
+from chaosctl.experiment.suggestions import listing, nearest, suggestion, unknown
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.masking import expand, references
 
@@ -24,8 +26,17 @@ SERVICE: KeyPath = ("system", "service")
 START_KEYS = ("start", "folder", "ready", "environment")
 """The keys that say how chaosctl starts a node."""
 
-HTTP_KEYS = ("endpoints", "headers", "operations", "login", "leader", "ca_file", "tls_name")
+HTTP_KEYS = ("endpoints", "headers", "operations", "setup", "login", "leader", "ca_file", "tls_name")
 """The keys that say how clients use a node."""
+
+LONE_KEYS = ("endpoints", "options", "network", "capture")
+"""The keys that concern a whole system, and so cannot differ between its services."""
+
+SERVER_KEYS = ("kind", "start_timeout")
+ONCE_KEYS = ("once", "start", "folder", "environment", "start_timeout")
+
+RESERVED_NAMES = (*RESERVED, *WITH_PORT, *WITHOUT_PORT, "id", "token")
+"""A service's name is both a target and a placeholder."""
 
 MEMBER_FIELDS = ("address", "name", "number")
 
@@ -37,20 +48,26 @@ def check_service(scope: Scope) -> None:
     """Report all errors that concern the service, including keys that need a service if there is none."""
     _check_promises(scope)
     _check_stepwise(scope)
-    service = scope.experiment.system.service
-    if service is None:
+    system = scope.experiment.system
+    if system.environment and not any(service.start for service in system.all_services().values()):
+        scope.diagnostics.add(("system", "environment"), "needs a service with `start`.", at_key=True)
+    if not system.has_services or (system.services and scope.diagnostics.has_error_at("system", "services")):
         return
-    if service.kind is not None:
-        _check_kind(scope, service, service.kind)
+    for name, service in system.services.items():
+        _check_named_service(scope, name, service)
+    if system.service is not None:
+        _check_lone_service(scope, system.service)
+    if system.service is not None and system.service.kind is not None:
+        _check_kind(scope, system.service, system.service.kind)
     else:
-        _check_http_service(scope, service)
-    _check_packet_settings(scope, service)
-    check_client_links(scope)
+        _check_programs(scope)
+    _check_packet_settings(scope)
+    _check_client_links(scope)
     for number, fault in enumerate(scope.experiment.faults):
-        _check_fault(scope, service, fault, ("faults", number))
+        _check_fault(scope, fault, ("faults", number))
 
 
-def check_client_links(scope: Scope) -> None:
+def _check_client_links(scope: Scope) -> None:
     """Report link rules that would duplicate the requests of clients."""
     for number, rule in enumerate(scope.experiment.network.links):
         if rule.duplicate and rule.is_of_clients:
@@ -61,17 +78,17 @@ def _check_promises(scope: Scope) -> None:
     """Check that only a service makes promises, and that they fit its workload."""
     experiment = scope.experiment
     path = ("expect", "promise")
-    if experiment.system.services or not experiment.system.has_services:
+    if not experiment.system.has_services:
         if experiment.expect.promise:
-            advice = " Set `times` of an effect." if experiment.system.services else ""
-            scope.diagnostics.add(path, f"needs [system.service].{advice}", at_key=True)
+            scope.diagnostics.add(path, "needs [system.service].", at_key=True)
         return
     valid = promises_for(experiment.workload.kind or "")
     for name in experiment.expect.promises:
         if name not in PROMISES:
             scope.diagnostics.add(path, unknown("promise", name, valid))
         elif name not in valid:
-            scope.diagnostics.add(path, f'"{name}" does not fit these operations. Valid: {listing(valid)}.')
+            advice = " Or set `times` of an effect." if experiment.expect.effects else ""
+            scope.diagnostics.add(path, f'"{name}" does not fit these operations. Valid: {listing(valid)}.{advice}')
 
 
 def _check_stepwise(scope: Scope) -> None:
@@ -87,7 +104,40 @@ def _check_stepwise(scope: Scope) -> None:
             scope.diagnostics.add(("faults", number), problem, at_key=True)
 
 
-# A service with a `kind`
+# What differs between the two forms
+
+
+def _check_lone_service(scope: Scope, service: Service) -> None:
+    _reject_keys(scope, service, ("once", "stub"), SERVICE, "needs other services, in [system.services].")
+    if service.replicas and scope.nodes and service.replicas != len(scope.nodes):
+        scope.diagnostics.add((*SERVICE, "replicas"), "differs from `system.nodes`. Remove one of them.")
+    if service.kind is None:
+        _reject_keys(scope, service, ("options",), SERVICE, "needs `kind`, the system that has them.")
+
+
+def _check_named_service(scope: Scope, name: str, service: Service) -> None:
+    diagnostics, path = scope.diagnostics, ("system", "services", name)
+    if name in RESERVED_NAMES or is_client(name):
+        diagnostics.add(path, f'"{name}" is a reserved name. Use another one.', at_key=True)
+    elif not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]{0,39}", name):
+        diagnostics.add(path, 'is not a valid name. Use letters, digits and "_", such as "mail_worker".', at_key=True)
+    if service.kind is not None and service.kind not in SERVER_PORTS:
+        diagnostics.add((*path, "kind"), unknown("server", service.kind, tuple(SERVER_PORTS)))
+    if service.kind or service.once:
+        allowed = SERVER_KEYS if service.kind else ONCE_KEYS
+        others = [key for key in Service.model_fields if key not in allowed]
+        _reject_keys(scope, service, others, path, f"cannot stand beside `{allowed[0]}`.")
+    else:
+        _reject_keys(scope, service, LONE_KEYS, path, "is only for a system of one service, in [system.service].")
+
+
+def _reject_keys(scope: Scope, service: Service, keys: Iterable[str], path: KeyPath, problem: str) -> None:
+    for key in keys:
+        if getattr(service, key) != Service.model_fields[key].get_default():
+            scope.diagnostics.add((*path, key), problem, at_key=True)
+
+
+# A lone service with a `kind`
 
 
 def _check_kind(scope: Scope, service: Service, kind: str) -> None:
@@ -98,10 +148,8 @@ def _check_kind(scope: Scope, service: Service, kind: str) -> None:
         problem = f"no such file: {kind}." if is_own_file(kind) else unknown("system", kind, scope.catalogue.systems)
         diagnostics.add((*SERVICE, "kind"), problem)
         return
-    for key in (*START_KEYS, *HTTP_KEYS):
-        if getattr(service, key) != Service.model_fields[key].get_default():
-            problem = "cannot stand beside `kind`, which already describes the system."
-            diagnostics.add((*SERVICE, key), problem, at_key=True)
+    problem = "cannot stand beside `kind`, which already describes the system."
+    _reject_keys(scope, service, (*START_KEYS, *HTTP_KEYS), SERVICE, problem)
     network = system.defaults.get("network", service.network)
     if service.network != network:
         diagnostics.add((*SERVICE, "network"), f'must be "{network}" for this system.')
@@ -122,46 +170,60 @@ def _check_supported_workloads(scope: Scope, class_name: str, supported: tuple[s
         scope.diagnostics.add(("workload", "kind"), problem)
 
 
-# An HTTP service, with `start` or `endpoints`
+# Programs, with `start` or `endpoints`
 
 
-def _check_http_service(scope: Scope, service: Service) -> None:
-    if service.options:
-        scope.diagnostics.add((*SERVICE, "options"), "needs `kind`, the system that has them.", at_key=True)
+def _check_programs(scope: Scope) -> None:
+    system = scope.experiment.system
+    check_placeholders(scope, system.environment, address_fields(system), ("system", "environment"))
+    for name, service in system.all_services().items():
+        if service.kind is None:
+            _check_program(scope, service, system.path_of(name))
+    if not system.serving():
+        example = 'operations.order = { post = "/orders/{id}" }'
+        problem = f"no service has operations. Add one, such as {example}."
+        scope.diagnostics.add(("system", "services"), problem, at_key=True)
+    for name in system.serving():
+        path = (*system.path_of(name), "operations")
+        if not scope.diagnostics.has_error_at(*path):
+            _check_workload(scope, system.all_services()[name], path)
+
+
+def _check_program(scope: Scope, service: Service, path: KeyPath) -> None:
     for key in START_KEYS:
-        check_placeholders(scope, getattr(service, key), (), (*SERVICE, key))
-    check_ready(scope, service.ready, (*SERVICE, "ready"))
-    _check_headers(scope, service)
-    _check_login_and_leader(scope, service)
-    _check_member(scope, service.member)
-    if not scope.diagnostics.has_error_at(*SERVICE):  # An invalid key would also count as missing.
+        check_placeholders(scope, getattr(service, key), address_fields(scope.experiment.system), (*path, key))
+    check_ready(scope, service.ready, (*path, "ready"))
+    _check_headers(scope, service, (*path, "headers"))
+    _check_other_requests(scope, service, path)
+    _check_member(scope, service.member, (*path, "member"))
+    if not scope.diagnostics.has_error_at(*path):  # An invalid key would also count as missing.
         if service.endpoints is None:
-            _require_start(scope, service)
+            _require_start(scope, service, path)
         else:
             _check_endpoints(scope, service, service.endpoints)
-    if not scope.diagnostics.has_error_at(*SERVICE, "operations"):
-        _check_workload(scope, service)
 
 
-def _check_headers(scope: Scope, service: Service) -> None:
+def _check_headers(scope: Scope, service: Service, path: KeyPath) -> None:
     """Check the headers that all requests share. They may use the placeholders of any operation."""
-    interface = INTERFACES.get(scope.experiment.workload.kind or "")
-    if interface is not None:
-        arguments = {field for name in service.operations.given() for field in interface.fields.get(name, ())}
-        fields = (*sorted(arguments), "id", *_login_fields(service))
-        check_placeholders(scope, service.headers, fields, (*SERVICE, "headers"))
+    if scope.experiment.workload.kind in (WORKLOAD, *INTERFACES):
+        arguments = {field for name in service.operations for field in _arguments(scope, name)}
+        check_placeholders(scope, service.headers, (*sorted(arguments), *_shared_fields(scope, service)), path)
 
 
-def _check_login_and_leader(scope: Scope, service: Service) -> None:
-    if service.login and not scope.diagnostics.has_error_at(*SERVICE, "login"):
-        check_request(scope, service.login, (), (*SERVICE, "login"))
-    if service.leader and not scope.diagnostics.has_error_at(*SERVICE, "leader"):
-        check_request(scope, service.leader, _login_fields(service), (*SERVICE, "leader"))
+def _check_other_requests(scope: Scope, service: Service, path: KeyPath) -> None:
+    """Check the requests that are no operations."""
+    has_error, fields = scope.diagnostics.has_error_at, _shared_fields(scope, service)
+    if service.login and not has_error(*path, "login"):
+        check_request(scope, service.login, (), (*path, "login"))
+    if service.leader and not has_error(*path, "leader"):
+        check_request(scope, service.leader, fields, (*path, "leader"))
+    if not has_error(*path, "setup"):
+        for number, request in enumerate(service.setup):
+            check_request(scope, request, fields, (*path, "setup", number))
 
 
-def _check_member(scope: Scope, template: str) -> None:
+def _check_member(scope: Scope, template: str, path: KeyPath) -> None:
     """Check the template for one node in a list such as `{members:7000}`."""
-    path = (*SERVICE, "member")
     for match in placeholders(template):
         if match["name"] not in MEMBER_FIELDS:
             scope.diagnostics.add(path, f"unknown placeholder {match[0]}.{suggestion(match['word'], MEMBER_FIELDS)}")
@@ -169,16 +231,18 @@ def _check_member(scope: Scope, template: str) -> None:
         scope.diagnostics.add(path, 'must contain {address}, such as "{name}=http://{address}".')
 
 
-def _require_start(scope: Scope, service: Service) -> None:
-    for key in ("start", "ready"):
-        if getattr(service, key) is None:
-            problem = "is missing. Or name the `endpoints` of a running service."
-            scope.diagnostics.add((*SERVICE, key), problem, at_key=True)
+def _require_start(scope: Scope, service: Service, path: KeyPath) -> None:
+    if service.start is None:
+        other = "`endpoints` of a running service" if path == SERVICE else '`kind` of a server, such as "postgresql"'
+        scope.diagnostics.add((*path, "start"), f"is missing. Or name the {other}.", at_key=True)
+    if service.ready is None and (service.operations or service.setup or service.leader):
+        problem = 'is missing. A service with requests needs `ready`, such as "http://{listen:8080}/health".'
+        scope.diagnostics.add((*path, "ready"), problem, at_key=True)
 
 
 def _check_endpoints(scope: Scope, service: Service, endpoints: list[str]) -> None:
     """Require one valid endpoint per node, and no key that is about starting nodes."""
-    if conflicting := [key for key in (*START_KEYS, "network") if getattr(service, key)]:
+    if conflicting := [key for key in (*START_KEYS, "setup", "network") if getattr(service, key)]:
         problem = "cannot stand beside `endpoints`: chaosctl does not start these nodes."
         scope.diagnostics.add((*SERVICE, conflicting[0]), problem, at_key=True)
     for number, endpoint in enumerate(endpoints):
@@ -191,30 +255,41 @@ def _check_endpoints(scope: Scope, service: Service, endpoints: list[str]) -> No
         scope.diagnostics.add(("system", "nodes"), f"must be {len(endpoints)}, one for each endpoint.")
 
 
-def _check_workload(scope: Scope, service: Service) -> None:
-    """Check that the file names or implies a workload for services, and has its operations."""
+def _check_workload(scope: Scope, service: Service, path: KeyPath) -> None:
+    """Check that the file names or implies a workload for services, and has valid requests for it."""
     kind = scope.experiment.workload.kind
     if kind is None:
-        choices = "; ".join(f"{listing(tuple(interface.fields))} ({name})" for name, interface in INTERFACES.items())
-        problem = "do not fit together" if service.operations.given() else "are missing"
-        advice = f"Choose those of one workload: {choices}."
-        scope.diagnostics.add((*SERVICE, "operations"), f"{problem}. {advice}", at_key=True)
-    elif kind in INTERFACES:
-        _check_operations(scope, service, kind)
+        _report_unknown_operations(scope, service, path)
+    elif kind in (WORKLOAD, *INTERFACES):
+        if kind in INTERFACES:
+            _check_interface(scope, service, kind, path)
+        for name, request in service.operations.items():
+            if kind == WORKLOAD or name in INTERFACES[kind].fields:
+                fields = (*_arguments(scope, name), *_shared_fields(scope, service))
+                check_request(scope, request, fields, (*path, name))
     elif kind in scope.catalogue.workloads:  # validation.py reports an unknown one.
         problem = f'a service cannot have the workload "{kind}". Valid: {listing(tuple(INTERFACES))}.'
         scope.diagnostics.add(("workload", "kind"), problem)
 
 
-def _check_operations(scope: Scope, service: Service, workload: str) -> None:
-    """Check that the operations are exactly those that the workload sends, and that each request is valid."""
-    path = (*SERVICE, "operations")
-    interface = INTERFACES[workload]
-    requests = service.operations.given()
-    for name, request in requests.items():
-        if name in interface.fields:
-            check_request(scope, request, (*interface.fields[name], "id", *_login_fields(service)), (*path, name))
-        else:
+def _report_unknown_operations(scope: Scope, service: Service, path: KeyPath) -> None:
+    """Report operations that nothing could judge: they have no effects, and fit no workload."""
+    effects = 'Or say in [expect.effects] what they must cause, such as order = { sql = "SELECT key FROM orders" }.'
+    standard = sorted({name for interface in INTERFACES.values() for name in interface.fields})
+    misspelt = [name for name in service.operations if name not in standard and nearest(name, standard)]
+    for name in misspelt:
+        scope.diagnostics.add((*path, name), f"{unknown('operation', name, standard)} {effects}", at_key=True)
+    if not misspelt:
+        choices = "; ".join(f"{listing(tuple(interface.fields))} ({name})" for name, interface in INTERFACES.items())
+        problem = "do not fit together" if service.operations else "are missing"
+        scope.diagnostics.add(path, f"{problem}. Choose those of one workload: {choices}. {effects}", at_key=True)
+
+
+def _check_interface(scope: Scope, service: Service, workload: str, path: KeyPath) -> None:
+    """Check that the operations are exactly those that the workload sends."""
+    interface, requests = INTERFACES[workload], service.operations
+    for name in requests:
+        if name not in interface.fields:
             scope.diagnostics.add((*path, name), f"{workload} has no such operation. Remove it.", at_key=True)
     for name in interface.fields:
         is_sent = name not in interface.optional or scope.experiment.workload.options.get(name)
@@ -222,25 +297,38 @@ def _check_operations(scope: Scope, service: Service, workload: str) -> None:
             scope.diagnostics.add(path, f"{name} is missing: clients of {workload} use it.", at_key=True)
 
 
-def _login_fields(service: Service) -> tuple[str, ...]:
-    return ("token",) if service.login else ()
+def _arguments(scope: Scope, operation: str) -> tuple[str, ...]:
+    """Return the placeholders that the workload fills in for an operation."""
+    interface = INTERFACES.get(scope.experiment.workload.kind or "")
+    return (*interface.fields.get(operation, ()), "id") if interface else ("id",)
+
+
+def _shared_fields(scope: Scope, service: Service) -> tuple[str, ...]:
+    """Return the placeholders that every request after the login may have."""
+    addresses = address_fields(scope.experiment.system)
+    return ("token", *addresses) if service.login else addresses
 
 
 # Network and faults
 
 
-def _check_packet_settings(scope: Scope, service: Service) -> None:
+def _check_packet_settings(scope: Scope) -> None:
     """Report settings such as `loss` if chaosctl does not carry the packets between the nodes."""
+    service = scope.experiment.system.service
     for setting in packet_settings(scope.experiment):
-        if service.endpoints and setting[0] != "faults":  # `_check_fault` has better advice for faults.
+        if service is None:
+            problem = "cannot affect the TCP streams between services. Use a reset with `probability`."
+            scope.diagnostics.add(setting, problem)
+        elif service.endpoints and setting[0] != "faults":  # `_check_fault` has better advice for faults.
             scope.diagnostics.add(setting, _NEEDS_START, at_key=True)
         elif service.network == "streams":
             scope.diagnostics.add(setting, 'needs network = "packets" in [system.service].', at_key=True)
 
 
-def _check_fault(scope: Scope, service: Service, fault: FaultTable, path: KeyPath) -> None:
+def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     """Report a fault that cannot affect a service. chaosctl cannot see single messages between its nodes."""
-    if service.endpoints and fault.kind != "command":
+    service = scope.experiment.system.service
+    if service and service.endpoints and fault.kind != "command":
         scope.diagnostics.add((*path, "kind"), f"{_NEEDS_START} Use a command fault.")
         return
     if fault.kind == "reset" and affects_clients(fault):

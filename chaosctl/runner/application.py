@@ -1,4 +1,4 @@
-"""Watches the effects of an application (`[system.services]`): before the run, after each fault, and at the end.
+"""Watches the effects of an application: before the run, after each fault, and at the end.
 
 Late is not lost. A job queue may bring work back after minutes, and then sometimes twice. So the final wait ends early
 only if the `pending` queries show that no work is left. The check `effects` judges the last reading.
@@ -15,7 +15,6 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.history.effects import Attempt, Contract, EffectsRead, Ending, FinalReading, Reading, Trace, trace_ids
 from chaosctl.history.event_types.runner import Died
 from chaosctl.history.records import Operation, Unserved
-from chaosctl.network.network import Network
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.journal import Journal
@@ -34,7 +33,6 @@ class Application:
     plan: Plan
     queries: Queries
     clients: Clients
-    network: Network
     journal: Journal
     clock: RunClock
     finish_operations: Callable[[], Awaitable[None]]
@@ -42,7 +40,6 @@ class Application:
 
     def __post_init__(self) -> None:
         self._contracts = contracts_of(self.plan.experiment)
-        self._services = self.plan.experiment.system.services
         self._timeout_ns = round(self.plan.recovery_timeout * 1e9)
         self._deadline_ns = round((self.plan.experiment.expect.deadline or 0) * 1e9)
 
@@ -52,9 +49,10 @@ class Application:
     async def preflight(self) -> None:
         """Try each query and operation without faults. Raises RunError, so that a wrong file never gets a verdict."""
         await self.queries.ignore_existing_ids()
-        for name, service in self._services.items():
+        system = self.plan.experiment.system
+        for name, service in system.all_services().items():
             for operation in service.operations:
-                await self._succeed_once(operation, f"system.services.{name}.operations.{operation}")
+                await self._succeed_once(operation, ".".join((*system.path_of(name), "operations", operation)))
         timeout_ns = max(self._timeout_ns, self._deadline_ns)
         if problem := await self._wait_for_outcomes(0, timeout_ns):
             exited = [node for node in self.plan.nodes if self.journal.problems[node, Died.event_name()]]
@@ -83,10 +81,6 @@ class Application:
             await self.clock.sleep(READ_INTERVAL_NS)
         final = FinalReading(self._contracts, reading, ending, since_ns, asked_ns)
         self.journal.event(EffectsRead, final=final)
-        for name, service in self._services.items():
-            if service.kind and name not in self.network.connected:
-                why = f"No program connected to {name}, so its faults tested nothing. Pass its address, or remove it."
-                self.journal.reached_past_network(name, why)
 
     async def _succeed_once(self, operation: str, key: str) -> None:
         deadline_ns = self.clock.now_ns() + self._timeout_ns

@@ -72,20 +72,20 @@ def assemble(
 
 def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no_power_cut: str) -> Conductor:
     """Add the clients and the faults to a system."""
-    experiment, service = plan.experiment, plan.experiment.system.service
+    experiment = plan.experiment
     clock, members = control.clock, control.members
 
     wire = _ClientWire(clock, control.router, journal)
     clients = Clients(experiment.workload, plan.workload, plan.served, wire, plan.seed)
     script = Script(experiment.workload.script, plan.workload, control, clients)
     finish_operations = partial(_finish_operations, clock, clients)
-    if service is not None:
-        wire.preflight = Preflight(service, plan.workload, clients, finish_operations)
     application = None
-    if experiment.system.services:
+    if experiment.expect.effects:
         queries = Queries(plan, members, clock)
-        application = Application(plan, queries, clients, control.router.network, journal, clock, finish_operations)
+        application = Application(plan, queries, clients, journal, clock, finish_operations)
         clients.on_outcome.append(application.saw_outcome)
+    elif experiment.system.has_services:
+        wire.preflight = Preflight(experiment.system, plan.workload, clients, finish_operations)
 
     health = Health(plan.workload, all_serve=plan.pattern is not None or application is not None)
     recovery = Recovery(health, clients, plan.workload, stream(plan.seed, "recovery"), clock.now_ns, finish_operations)
@@ -137,7 +137,7 @@ def _handle_exit(conductor: Conductor, name: str, incarnation: int, status: int)
 
 def _record_fault(plan: Plan, journal: Journal, health: Health, row: FaultRow) -> None:
     journal.fault(row)
-    if (row.kind, row.phase) == ("crash", "applied") and plan.experiment.system.service:
+    if (row.kind, row.phase) == ("crash", "applied") and plan.experiment.system.has_services:
         plan.workload.preserve()
     if row.phase in ("applied", "healed"):
         health.saw_fault(row.time)

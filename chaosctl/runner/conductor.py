@@ -63,7 +63,7 @@ class Conductor:
     preflight: Preflight | None
     """Only for a service."""
     application: Application | None
-    """Only for `[system.services]`."""
+    """Only with `[expect.effects]`."""
     steps: Steps | None
     """Only for a stepwise run."""
 
@@ -133,6 +133,7 @@ class Conductor:
         else:
             await self.clock.sleep(self._settle_ns())
             await self.recovery_timer.run(self.recovery.read_finally)
+        self._report_unused_servers()
         self.journal.close_history()
 
     async def wait_for_writes(self) -> None:
@@ -155,6 +156,12 @@ class Conductor:
             self.journal.begin()  # Writes the buffered rows of a system that did not start.
         self._is_closed = True
         self.journal.recorder.flush()
+
+    def _report_unused_servers(self) -> None:
+        for name in self.plan.experiment.system.servers():
+            if name not in self.router.network.connected:
+                why = f"No program connected to {name}, so its faults tested nothing. Pass its address, or remove it."
+                self.journal.reached_past_network(name, why)
 
     def _end_faults(self) -> None:
         self.members.disarm()  # First, so that a node that restarts now does not crash at an armed point.

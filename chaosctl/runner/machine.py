@@ -35,31 +35,24 @@ def connect_service(plan: Plan, folder: RunFolder) -> Iterator["TcpProxy | Packe
     The ports are known only now, so this also writes the instructions for each node's adapter.
     """
     system, service = plan.experiment.system, plan.experiment.system.service
-    if system.services:
-        from chaosctl.adapter import application  # noqa: PLC0415 - only applications need it.
-
-        with application.make_proxy(system) as proxy:
-            data = {node: Path(folder.data_directory(node)) for node in plan.nodes}
-            application.write_instructions(system, plan.experiment.workload.timeout, proxy, data)
-            yield proxy
-        return
-    if service is None:
+    if not system.has_services:
         yield None
         return
     from chaosctl.adapter.instructions import port_numbers, write_instructions  # noqa: PLC0415 - only services need these.
     from chaosctl.linux.packets import Packets  # noqa: PLC0415
     from chaosctl.linux.tcp_proxy import TcpProxy  # noqa: PLC0415
 
-    numbers = port_numbers(service)
+    numbers = port_numbers(system)
     if mechanism(plan.experiment) == "packets":
-        capture = str((folder.path / "packets.pcapng").absolute()) if service.capture else ""
+        capture = str((folder.path / "packets.pcapng").absolute()) if service and service.capture else ""
         carrier: TcpProxy | Packets = Packets(plan.nodes, numbers, plan.experiment.network, plan.seed, capture)
     else:
-        is_private = plan.system_class is not None and plan.system_class.is_private
+        # In a private network, a forgotten `localhost:5432` cannot reach this machine's own database.
+        is_private = plan.system_class.is_private if plan.system_class else bool(system.servers())
         carrier = TcpProxy(plan.nodes, numbers, is_private=is_private)
     with carrier:
         data = {node: Path(folder.data_directory(node)) for node in plan.nodes}
-        write_instructions(service, plan.experiment.workload.timeout, carrier, data)
+        write_instructions(plan.experiment, carrier, data)
         yield carrier
 
 

@@ -96,8 +96,8 @@ class Plan:
         """The names of the events that start and end a leader's term. Both are None if leaders are unknown."""
         if self.pattern is not None:
             return self.pattern.leader_event, self.pattern.stepped_down_event
-        service = self.experiment.system.service
-        has_leader = self.system_class.has_leader() if self.system_class else service and service.leader
+        system = self.experiment.system
+        has_leader = self.system_class.has_leader() if self.system_class else system.has_leader_request
         return LEADER_EVENTS if has_leader else (None, None)
 
     @property
@@ -360,7 +360,8 @@ def make_plan(
     Raises BadInput if the workload rejects a scripted value, which the loader cannot check.
     """
     system = experiment.system
-    hosts = pattern.place(system.node_names(), system.roles) if pattern else system.replicas()
+    services = system.replicas() if experiment.is_application else {}
+    hosts = pattern.place(system.node_names(), system.roles) if pattern else services
     placement = {role: tuple(names) for role, names in hosts.items()}
     served = _serving_nodes(experiment, pattern, placement)
 
@@ -368,16 +369,15 @@ def make_plan(
     options = _inherited_options(experiment, pattern, workload_class) | experiment.workload.options
     instance = workload_class(workload_class.Options(**options), served, placement)
     if isinstance(instance, ApplicationWorkload):
-        instance.declare(system.services)
+        instance.declare(system.all_services())
     _check_script(experiment, instance)
     return Plan(experiment, seed, pattern, placement, served, instance)
 
 
 def _serving_nodes(experiment: Experiment, pattern: Pattern | None, placement: Placement) -> tuple[str, ...]:
     """Return the nodes that clients talk to."""
-    if services := experiment.system.services:
-        with_operations = [name for name in placement if services[name].operations]
-        return tuple(node for name in with_operations for node in placement[name])
+    if experiment.is_application:
+        return tuple(node for name in experiment.system.serving() for node in placement[name])
     if pattern is not None and pattern.serving_role:
         return placement[pattern.serving_role]
     return tuple(experiment.system.node_names())

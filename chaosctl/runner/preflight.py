@@ -13,7 +13,7 @@ import trio
 
 from chaosctl.adapter.expectation import Expectation, Shape
 from chaosctl.errors import RunError
-from chaosctl.experiment.model import Service
+from chaosctl.experiment.model import System
 from chaosctl.history.records import ORDINARY_REFUSALS, Operation
 from chaosctl.node.messages import ErrorCode, error_name
 from chaosctl.text import as_sentence
@@ -34,8 +34,6 @@ RETRY_S = 1.0
 MAX_READS, READ_RETRY_S = 20, 0.2
 """Attempts to read a written value, and the pause between them: replicas may need a moment."""
 
-OPERATIONS = "system.service.operations"
-
 WRITTEN_FIELDS = {"write": "value", "enqueue": "value", "cas": "to"}
 """Operations that store a value, with the field of the request that holds it."""
 
@@ -44,13 +42,15 @@ class Preflight:
     """Sends operations one at a time. `finish` waits for the outcome, which must be passed to `saw_outcome`."""
 
     def __init__(
-        self, service: Service, workload: Workload, clients: Clients, finish: Callable[[], Awaitable[None]]
+        self, system: System, workload: Workload, clients: Clients, finish: Callable[[], Awaitable[None]]
     ) -> None:
-        self._service = service
+        name = system.serving()[0]  # All of them have the operations of the same workload.
+        self._service = system.all_services()[name]
+        self._table = ".".join(system.path_of(name))
         self._workload = workload
         self._clients = clients
         self._finish = finish
-        self._http_requests = service.operations.given()  # Empty if `service.kind` names a driver.
+        self._http_requests = self._service.operations  # Empty if `service.kind` names a driver.
         self._written_values: list[Any] = []
         self._deadline = 0.0
         self._last_outcome: Operation | None = None
@@ -140,14 +140,16 @@ class Preflight:
         if row is None or row.type != "fail" or not row.error:
             return
         if self._http_requests["cas"].success is not None and await self._wait_for_value(key, new):
-            raise RunError(f"{OPERATIONS}.cas: {row.error[-1]}, but the value has changed. Correct `success`.")
+            raise RunError(
+                f"{self._table}.operations.cas: {row.error[-1]}, but the value has changed. Correct `success`."
+            )
 
     async def _try_mismatching_cas(self, key: int, old: int, new: int) -> None:
         """Raise RunError if the `cas` changes nothing, but its answer is read as a success."""
         row = await self._send(self._follow_up("cas", [key, [old, new]]))
         if _is_ok(row) and not await self._wait_for_value(key, new):
             raise RunError(
-                f"{OPERATIONS}.cas: a cas from a wrong value changed nothing, but got a status 2xx. "
+                f"{self._table}.operations.cas: a cas from a wrong value changed nothing, but got a status 2xx. "
                 "Say which body means success, such as success = true or success = { succeeded = true }."
             )
 

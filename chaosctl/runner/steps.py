@@ -85,7 +85,7 @@ class Steps(msgspec.Struct):
             length = fault.length()
             assert length is not None, "the loader requires an end of each stepwise fault"
             gap_ns = max(0, round(fault.at.draw(random) * 1e9) - planned_ns) if fault.at else 0
-            is_late = self.application is None and self.clock.now_ns() - planned_ns > MAX_OVERTIME_NS
+            is_late = not experiment.is_application and self.clock.now_ns() - planned_ns > MAX_OVERTIME_NS
             planned_ns += gap_ns + round(length.high * 1e9)
             if is_default and is_late and fault.target != "all":
                 self._skip(name, "earlier recoveries took too long")
@@ -110,8 +110,10 @@ class Steps(msgspec.Struct):
 
     def _default_plan(self) -> DefaultPlan:
         experiment, timeout_s = self.plan.experiment, self.plan.experiment.workload.timeout
-        if self.application is not None:
-            return application_plan(as_written(experiment.system), timeout_s, experiment.duration)
+        if experiment.system.services:
+            return application_plan(
+                as_written(experiment.system), timeout_s, experiment.expect.promises, experiment.duration
+            )
         return default_plan(self.plan.nodes, timeout_s, experiment.expect.promises, experiment.duration)
 
     async def _step(self, fault: FaultTable) -> bool:

@@ -8,7 +8,7 @@ from uuid import uuid4
 
 from msgspec.structs import replace
 
-from chaosctl.experiment.model import Component
+from chaosctl.experiment.model import Service
 from chaosctl.workloads.workload import CONDITION_FAILED, Invocation, Outcome, Workload
 
 HOLDING_SHARE = 0.2
@@ -24,7 +24,7 @@ class ApplicationWorkload(Workload):
     operations = ()
     settle = 5.0
 
-    def declare(self, services: Mapping[str, Component]) -> None:
+    def declare(self, services: Mapping[str, Service]) -> None:
         """Take the operations from the file. Must be called before any other method."""
         self._requests = {f: request for service in services.values() for f, request in service.operations.items()}
         self._replicas = {f: self.placement[name] for name, service in services.items() for f in service.operations}

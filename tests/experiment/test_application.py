@@ -13,6 +13,7 @@ from chaosctl.errors import BadInput
 from chaosctl.experiment.application import SERVER_PORTS
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load, load_file
+from chaosctl.runner.plan import check_names
 
 ROOT = Path(__file__).parents[2]
 SHOP = ROOT / "examples/shop/outbox.toml"
@@ -35,6 +36,37 @@ def test_default_faults_reach_each_link_and_each_running_service():
     assert "migrate" not in str(names)
 
 
+def test_a_stub_gets_faults_only_on_the_calls_to_it():
+    stub = 'system.services.bank={ start = ["bank", "{port:80}"], stub = true }'
+    faults = load_file(SHOP, catalogue(), [stub, 'system.environment.BANK="{bank:80}"']).faults
+    names = {fault.name for fault in faults}
+    assert {"reset-worker-to-bank", "flaky-from-bank"} <= names
+    assert "reset-bank-to-db" not in names
+    assert not any(word in fault.target for fault in faults if fault.kind == "crash" for word in ("bank", "all"))
+
+
+@pytest.mark.parametrize("table", ["system.service", "system.services.api"])
+@pytest.mark.parametrize(
+    ("operations", "checks"),
+    [
+        ('{ read.get = "/{key}", write.put = "/{key}/{value}" }', "linearizable"),
+        ('{ enqueue.post = "/{value}", dequeue.post = "/" }', "single-delivery"),
+        ('{ pay = { post = "/{id}", retries = 2 } }\n[expect.effects]\npaid.get = "/paid"', "effects"),
+    ],
+)
+def test_both_forms_have_both_kinds_of_operations(table, operations, checks):
+    keys = 'start = ["api"]\nready = "http://{listen:80}"\nreplicas = 2\nsetup = [{ post = "/users" }]'
+    experiment = load(f'name = "mine"\n[{table}]\n{keys}\noperations = {operations}', catalogue())
+    assert checks in check_names(experiment, None)
+    assert len(experiment.system.node_names()) == 2
+    assert load(dump(experiment), catalogue()) == experiment
+
+
+def test_operations_that_nothing_judges_are_an_error():
+    with pytest.raises(BadInput, match=re.escape("[expect.effects]")):
+        load(SHOP.read_text().partition("[expect")[0], catalogue())
+
+
 def test_placeholders_name_the_ports_of_the_servers():
     assert {kind: server.ports[0] for kind, server in SERVERS.items()} == SERVER_PORTS
 
@@ -53,6 +85,8 @@ def test_placeholders_name_the_ports_of_the_servers():
         ("[expect.pending]", '[expect.outcomes]\ndone = ["paymnt"]\n[expect.pending]', 'Did you mean "payment"'),
         ("description", 'faults = [{ kind = "crash", target = "workr" }]\ndescription', 'Did you mean "worker"'),
         ("description", 'faults = [{ kind = "loss", target = "db" }]\ndescription', "Use a reset"),
+        ("description", 'faults = [{ kind = "delay", target = "db" }]\ndescription', "needs `amount`"),
+        ("description", 'faults = [{ kind = "duplicate", from = "clients" }]\ndescription', "do them twice"),
     ],
 )
 def test_an_error_says_what_to_write(old, new, message):

@@ -59,6 +59,35 @@ effects.payment.sql = "SELECT id FROM payments"
 pending.queued.queue = "payments"
 """.replace("PROGRAM", f'"python3", "{HERE / "planted_consumer.py"}"')
 
+WITH_LOGIN = """name = "login"
+duration = "4s"
+stepwise = true
+grace = "0s"
+settle = "1s"
+faults = [{ kind = "crash", target = "all", at = "2s", duration = "200ms" }]
+workload = { rate = 20, timeout = "10s" }
+[system.service]
+start = [PROGRAM, "{port:80}"]
+ready = "http://{listen:80}/"
+replicas = 2
+setup = [{ post = "/users" }]
+login.post = "/login"
+headers.Token = "{token}"
+""".replace("PROGRAM", f'"python3", "{HERE / "planted_cache.py"}"')
+
+LONE_API = f"""{WITH_LOGIN}operations.pay.post = "/pay/{{id}}"
+[expect]
+effects.payment.get = "/paid"
+deadline = "1s"
+"""
+
+CACHE_API = f"""{WITH_LOGIN.replace("system.service", "system.services.api")}environment.STORE = "{{store:6379|port}}"
+operations.read = {{ get = "/keys/{{key}}", missing = 404 }}
+operations.write.post = "/keys/{{key}}/{{value}}"
+[system.services.store]
+kind = "redis"
+"""
+
 LOST_REQUESTS = '{ kind = "reset", from = "worker", to = "bank", at = "1s", duration = "1s" }'
 
 
@@ -83,6 +112,28 @@ def run(tmp_path, monkeypatch):
 def test_lost_answers_show_whether_a_payment_is_idempotent(run, bug, valid):
     check = run(SHOP, f"system.environment.BUG={bug}").verdict.checks["effects"]
     assert check.valid == valid, check.why
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("file", "bug", "valid"),
+    [
+        (LONE_API, "none", "pass"),
+        (LONE_API, "twice", "fail"),
+        (CACHE_API, "none", "pass"),
+        (CACHE_API, "stale", "fail"),
+    ],
+    ids=["lone", "lone-twice", "cache", "cache-stale"],
+)
+def test_both_forms_sign_up_log_in_and_judge_either_kind_of_operation(run, file, bug, valid):
+    verdict = run(file, f"system.environment.BUG={bug}", servers=["redis"]).verdict
+    assert verdict.verdict == valid, verdict.why
+
+
+@pytest.mark.conformance
+def test_a_wrong_setup_request_is_named(run):
+    with pytest.raises(RunError, match=r"setup\[1\]: POST /cart: status 404"):
+        run(LONE_API, 'system.service.setup=[{ post = "/users" }, { post = "/cart" }]', servers=["redis"])
 
 
 @pytest.mark.conformance

@@ -140,7 +140,7 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
     ("text", "message"),
     [
         (service(READ), "operations: do not fit together"),
-        (service(f"{READ}\n{WRITE}\nred = 1"), 'unknown key "red". Did you mean "read"?'),
+        (service(f"{READ}\n{WRITE}\nred.get = '/'"), 'unknown operation "red". Did you mean "read"?'),
         (service(f'{READ}\nwrite = {{ put = "/kv/{{kee}}" }}'), 'unknown placeholder {kee}. Did you mean "key"?'),
         (service(f'{READ}\nwrite = {{ put = "kv" }}'), "must be a path"),
         (service(f'{READ}\nwrite = {{ body = "{{value}}" }}'), "needs exactly one of get, put"),
