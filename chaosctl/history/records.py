@@ -100,6 +100,12 @@ class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):  #
     type: str = ""
     msg_id: int | None = None
     in_reply_to: int | None = None
+    ids: tuple[str, ...] = ()
+    """Only an application has this and the next four fields. See `network.labelled.LabelledMessage`."""
+    connection: int = 0
+    exchange: int = 0
+    is_answer: bool = False
+    commits: bool = False
     body: msgspec.Raw = msgspec.Raw(b"")
     why: str = ""
     """Why it was dropped, such as loss, cut, dest-dead or inbox-full."""

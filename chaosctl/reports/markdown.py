@@ -5,8 +5,10 @@ from collections.abc import Iterable
 
 from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.folder import StoredRun
+from chaosctl.history.request_flow import failed_request
 from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.evidence import evidence
+from chaosctl.reports.request_text import request_lines
 from chaosctl.reports.story import story_of
 from chaosctl.reports.summary import Statement
 from chaosctl.reports.symbols import UNICODE
@@ -53,6 +55,8 @@ def _report(run: StoredRun) -> str:
     story = story_of(run)
     blocks = [f"## {UNICODE.verdicts.get(story.word, '!')} {story.label}: {escape(story.name)} ({story.expectation})"]
     blocks.append("  \n".join(map(escape, [*story.reasons, f"Tested: {story.tested}"])))
+    if flow := failed_request(run):
+        blocks.append(_code_block(request_lines(flow, UNICODE)))
     blocks += [escape(text) for text in (story.description, story.happened) if text]
     if story.steps:
         headings, *steps = map(_table_row, story.steps)
@@ -83,8 +87,12 @@ def _statements(title: str, statements: list[Statement]) -> list[str]:
 def _timeline(run: StoredRun) -> str:
     rows = [f"{row.label}  {row.signs}".rstrip() for row in timeline(run, TIMELINE_COLUMNS, UNICODE)]
     has_leader = run.recording.info.leader_event is not None
-    shown = "\n".join([*rows, legend(UNICODE, has_leader=has_leader)])
-    return f"### Timeline\n\n```text\n{shown.replace('```', '` ` `')}\n```"
+    return "### Timeline\n\n" + _code_block([*rows, legend(UNICODE, has_leader=has_leader)])
+
+
+def _code_block(lines: Iterable[str]) -> str:
+    text = "\n".join(lines).replace("```", "` ` `")
+    return f"```text\n{text}\n```"
 
 
 def _metrics(run: StoredRun) -> list[str]:

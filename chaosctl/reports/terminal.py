@@ -16,8 +16,10 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from chaosctl.history.folder import StoredRun
+from chaosctl.history.request_flow import failed_request
 from chaosctl.reports import summary
-from chaosctl.reports.evidence import Explanation, evidence
+from chaosctl.reports.evidence import Explanation, Step, evidence
+from chaosctl.reports.request_text import request_lines
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import Story, run_argument, story_of
 from chaosctl.reports.symbols import Symbols, symbols_for
@@ -99,6 +101,9 @@ def _opening(run: StoredRun, symbols: Symbols, width: int, *, is_column: bool = 
     story = story_of(run)
     parts: list[RenderableType] = [_headline(story, symbols)]
     parts += [_indented(line, width) for line in (*story.reasons, f"Tested: {story.tested}")]
+    if flow := failed_request(run):
+        parts += ["", _indented(f"Request {printable(flow.id)}:", width)]
+        parts += [Text(f"  {line}") for line in request_lines(flow, symbols)]
     parts += [Group("", _indented(text, width)) for text in (story.description, story.happened) if text]
     if story.steps:
         parts += ["", _steps_table(story)]
@@ -183,15 +188,9 @@ def _evidence_table(explanation: Explanation, *, is_whole: bool) -> RenderableTy
     table = Table.grid(padding=(0, 3, 0, 0))
     table.add_column(style="dim", no_wrap=True)
     table.add_column(overflow="fold")
-    steps = Table.grid(padding=(0, 2, 0, 0))
-    steps.add_column(no_wrap=True)
-    steps.add_column(overflow="fold")
-    for step in explanation.steps:
-        rows = [Text(row, style="dim", overflow="fold") for row in step.rows if is_whole]
-        steps.add_row(step.time, Group(Text(step.text, overflow="fold"), *rows))
     parts = {
         "expected": explanation.expected,
-        "evidence": steps if explanation.steps else "",
+        "evidence": _findings_table(explanation.steps, is_whole=is_whole) if explanation.steps else "",
         "lost": explanation.lost,
         "fault": explanation.fault,
     }
@@ -202,6 +201,14 @@ def _evidence_table(explanation: Explanation, *, is_whole: bool) -> RenderableTy
     if explanation.next:
         lines.append(_unbroken(f"  {'next':11}{explanation.next}"))
     return Group(*lines)
+
+
+def _findings_table(steps: Sequence[Step], *, is_whole: bool) -> RenderableType:
+    table = Table.grid(Column(no_wrap=True), Column(overflow="fold"), padding=(0, 2, 0, 0))
+    for step in steps:
+        log_rows = [Text(row, style="dim", overflow="fold") for row in step.rows] if is_whole else []
+        table.add_row(step.time, Group(Text(step.text, overflow="fold"), *log_rows))
+    return table
 
 
 def _timeline(run: StoredRun, width: int, symbols: Symbols) -> RenderableType:

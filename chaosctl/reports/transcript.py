@@ -168,7 +168,10 @@ def _event(row: Event) -> _Entry:
 
 
 def _body(row: MessageRow) -> str:
-    body = msgspec.json.decode(row.body) if bytes(row.body) else {}
+    """Return the fields of a message. Of the traffic between services, only the IDs of requests are known."""
+    if not bytes(row.body):
+        return printable(", ".join(row.ids), MAX_VALUE_CHARS)
+    body = msgspec.json.decode(row.body)
     return _fields({key: value for key, value in body.items() if key not in _HEADER})
 
 

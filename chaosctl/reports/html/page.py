@@ -9,11 +9,13 @@ from markupsafe import Markup
 
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Phases
+from chaosctl.history.request_flow import failed_request
 from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.drawing import drawing_of
 from chaosctl.reports.evidence import Explanation, evidence
 from chaosctl.reports.html import plots, timeline
 from chaosctl.reports.html.messages import Lamport, lamports
+from chaosctl.reports.html.sequence import sequence_diagram
 from chaosctl.reports.html.timeline import MAX_BANDS, Scale, bands
 from chaosctl.reports.story import story_of
 from chaosctl.reports.symbols import UNICODE
@@ -33,12 +35,14 @@ def render(run: StoredRun) -> str:
     title = f"{story.word}: {story.name}"
     if run.baseline is not None and run.is_worse:
         title = f"fail: {baseline_text.title(run.baseline)}"
+    flow = failed_request(run)
     return fill(
         "run.html.j2",
         title=title,
         baseline_text=baseline_text,
         run=run,
         story=story,
+        request=sequence_diagram(flow) if flow else None,
         summary=summary,
         symbols=UNICODE,
         scale=scale,
@@ -90,9 +94,11 @@ class _CheckSection(NamedTuple):
 def _check_section(run: StoredRun, phases: Phases, check: Explanation) -> _CheckSection:
     preview = drawing_of(run.recording, check.result, MAX_PREVIEW_OPERATIONS)
     whole = drawing_of(run.recording, check.result)
+    # The messages around one moment mostly belong to other requests. `effects` has the sequence diagram instead.
+    has_lamports = check.valid == "fail" and check.name != "effects"
     return _CheckSection(
         explanation=check,
         drawing=_markup(preview),
         whole=_markup(whole) if whole != preview else None,
-        lamports=lamports(run, check.result, phases, check.decisive_ns) if check.valid == "fail" else [],
+        lamports=lamports(run, check.result, phases, check.decisive_ns) if has_lamports else [],
     )

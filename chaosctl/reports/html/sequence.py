@@ -1,0 +1,90 @@
+"""The layout of one request as a UML sequence diagram: a lifeline per service, and a row per message.
+
+Rows show order, not duration. Coordinates are SVG units. templates/sequence.html.j2 draws the result.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from chaosctl.history.request_flow import Hop, RequestFlow
+from chaosctl.reports.request_text import Note, mark, rows_of
+from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.words import time_text
+from chaosctl.text import printable
+
+MAX_STEPS = 40
+MAX_LABEL_CHARS = 64
+"""The tooltip has the full text."""
+
+LEFT, RIGHT = 50, 850
+"""The lifelines share this range. Times are to the left of it, and marks to the right."""
+
+CHAR_WIDTH = 7
+
+LOST_SHARE = 0.8
+"""The arrow of a lost message ends after this share of its way."""
+
+
+@dataclass(frozen=True)
+class Arrow:
+    """One message. All texts are printable, but not escaped."""
+
+    hop: Hop
+    from_x: int
+    to_x: int
+    label_x: int
+    """The middle of the label."""
+    label: str
+    time: str
+    mark: str
+    tooltip: str
+
+
+@dataclass(frozen=True)
+class Lifeline:
+    """One service, with all its replicas."""
+
+    name: str
+    x: int
+
+
+@dataclass(frozen=True)
+class SequenceDiagram:
+    """Lifelines in order of first appearance, and rows from top to bottom."""
+
+    request_id: str
+    lifelines: list[Lifeline]
+    rows: list[Arrow | Note]
+
+
+def sequence_diagram(flow: RequestFlow) -> SequenceDiagram | None:
+    """Return the diagram of a request, or None if none of its messages was recorded."""
+    rows = rows_of(flow, MAX_STEPS, UNICODE)
+    hops = [row for row in rows if isinstance(row, Hop)]
+    if not hops:
+        return None
+    services = dict.fromkeys(service for hop in hops for service in (hop.sender, hop.receiver))
+    spacing = (RIGHT - LEFT) // len(services)
+    xs = {service: LEFT + spacing * number + spacing // 2 for number, service in enumerate(services)}
+    name_chars = max(4, spacing // CHAR_WIDTH - 1)
+    return SequenceDiagram(
+        request_id=printable(flow.id),
+        lifelines=[Lifeline(printable(service, name_chars), x) for service, x in xs.items()],
+        rows=[_arrow(row, xs) if isinstance(row, Hop) else row for row in rows],
+    )
+
+
+def _arrow(hop: Hop, xs: Mapping[str, int]) -> Arrow:
+    from_x, to_x = xs[hop.sender], xs[hop.receiver]
+    label = printable(hop.label, MAX_LABEL_CHARS)
+    half_label = CHAR_WIDTH * len(label) // 2
+    return Arrow(
+        hop=hop,
+        from_x=from_x,
+        to_x=round(from_x + LOST_SHARE * (to_x - from_x)) if hop.is_lost else to_x,
+        label_x=min(max((from_x + to_x) // 2, LEFT + half_label), RIGHT - half_label),
+        label=label,
+        time=time_text(hop.start_ns),
+        mark=mark(hop, UNICODE),
+        tooltip=printable(f"{hop.sender} to {hop.receiver}: {hop.label}"),
+    )

@@ -1,0 +1,98 @@
+"""The failing request of an application, as text and as a sequence diagram."""
+
+import io
+
+import pytest
+from rich.console import Console
+
+from chaosctl.history.request_flow import request_flow
+from chaosctl.reports import markdown, terminal
+from chaosctl.reports.html import page
+from chaosctl.reports.request_text import request_lines
+from chaosctl.reports.symbols import ASCII
+from tests.metrics.written import Written
+from tests.reports.samples import HOSTILE_TEXT
+
+FAILED = {
+    "verdict": "fail",
+    "checks": {"effects": {"valid": "fail", "evidence": [{"text": "paid twice", "operations": [1]}]}},
+}
+
+
+def shop():
+    run = Written(placement={"api": ("api",), "db": ("db",), "worker": ("worker-1", "worker-2")})
+    return run.call(100, 5, f="order", value="A").message(100, "c0", "api", type="order", ids=("A",))
+
+
+def pay(run, at_ms, request="A", worker="worker-1", insert="INSERT payments"):
+    """Add a transaction in which only the INSERT has the ID."""
+    exchange = {"connection": 1, "exchange": at_ms}
+    for label in ("BEGIN", "UPDATE accounts", insert, "COMMIT"):
+        ids = (request,) if label == insert else ()
+        run.message(at_ms, worker, "db", type=label, ids=ids, commits=label == "COMMIT", **exchange)
+        run.message(at_ms, "db", worker, type=f"answer to {label}", is_answer=True, **exchange)
+
+
+def paid_twice(insert="INSERT payments"):
+    run = shop()
+    pay(run, 110, insert=insert)
+    run.fault(111, 111, "reset").message(111, "", "", "dropped", id=run.messages[-1].id, faults=[0])
+    pay(run, 120, request="B", insert="INSERT others")
+    pay(run, 130, worker="worker-2", insert=insert)
+    return run
+
+
+def lines_of(run, request="A"):
+    return request_lines(request_flow(run.recording, request), ASCII)
+
+
+def test_text_shows_the_transactions_of_one_request_with_the_fault_and_what_was_repeated():
+    assert lines_of(paid_twice()) == [
+        "client -> api   order",
+        "worker -> db    UPDATE accounts",
+        "worker -> db    INSERT payments",
+        "worker -> db    COMMIT",
+        "db -> worker    answer to COMMIT   x connection reset",
+        "worker -> db    UPDATE accounts    again",
+        "worker -> db    INSERT payments    again",
+        "worker -> db    COMMIT             again",
+    ]
+
+
+def test_crash_between_two_messages_has_its_own_line():
+    run = shop().fault(10, 20, "pause", targets=["db"]).fault(115, 118, targets=["worker-1"])
+    pay(run, 110)
+    pay(run, 130)
+    assert lines_of(run)[4] == "x worker-1 was killed at 0.115 s"
+
+
+@pytest.mark.parametrize("request_id", ["A", "chosen"])
+def test_id_from_the_answer_belongs_to_the_same_request(request_id):
+    run = shop()
+    run.recording.operations[1].value = "chosen"
+    pay(run, 110, request="chosen")
+    assert len(lines_of(run, request_id)) == 4
+
+
+def test_unknown_request_has_no_lines():
+    assert lines_of(paid_twice(), "C") == []
+
+
+def test_endless_retries_with_hostile_labels_stay_short_and_escaped(store):
+    run = paid_twice(insert=HOSTILE_TEXT * 20)
+    for at_ms in range(200, 400):
+        pay(run, at_ms)
+    lines, html = lines_of(run), page.render(store(run, FAILED))
+    assert len(lines) <= 16
+    assert all(len(line) <= 78 and line.isprintable() for line in lines)
+    assert any("connection reset" in line for line in lines)
+    assert html.count('class="shaft"') == 40
+    assert html.count("<script>") == 1  # The page's own.
+
+
+def test_every_report_of_a_failed_run_shows_the_request(store):
+    run, screen = store(paid_twice(), FAILED), io.StringIO()
+    terminal.render(run, Console(file=screen, width=80))
+    for report in (screen.getvalue(), markdown.render(run), page.render(run)):
+        assert "✗ connection reset" in report
+        assert "INSERT others" not in report
