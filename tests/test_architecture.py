@@ -40,6 +40,7 @@ ALLOWED_IMPORTS = {
     "adapter": {"systems", "linux", "experiment", "node"},
     "runtimes": {"linux", "backends", "systems", "node"},
     "runner": {
+        "traffic",
         "runtimes",
         "backends",
         "adapter",

@@ -61,6 +61,8 @@ def check_when(scope: Scope, when: When, path: KeyPath) -> None:
         for key, word in (("from", when.source), ("to", when.dest)):
             if word is not None:
                 scope.diagnostics.add((*path, key), f"needs `message`, not `{given[0]}`.", at_key=True)
+    if when.with_id and not (when.message and scope.experiment.system.services):
+        scope.diagnostics.add((*path, "with_id"), "needs `message` and [system.services].", at_key=True)
     if when.event is not None and scope.experiment.system.is_yours and not scope.has_leader:
         scope.diagnostics.add((*path, "event"), "your own nodes report no events. Wait for a message instead.")
     elif when.event is not None:
@@ -70,6 +72,11 @@ def check_when(scope: Scope, when: When, path: KeyPath) -> None:
         scope.check_target(when.node, (*path, "node"))
     if when.point is not None:
         _check_point(scope, when, path)
+
+
+def has_end(scope: Scope, fault: FaultTable) -> bool:
+    """Return whether a fault ends by itself, and not only with the workload."""
+    return fault.lasts() is not None or (bool(scope.experiment.system.services) and fault.selects_only_its_trigger())
 
 
 def start_times(faults: list[FaultTable]) -> list[Range | None]:
@@ -119,6 +126,9 @@ def _check_supported(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         diagnostics.add((*path, "disk"), f'"{POWER_CUT}" needs a service or a pattern.')
     if getattr(fault, "signal", None) == "TERM" and not system.has_services:
         diagnostics.add((*path, "signal"), '"TERM" needs a service.')
+    lacks_amount = fault.kind == "delay" and all(getattr(fault, key, None) is None for key in ("amount", "latency"))
+    if lacks_amount and system.has_services and not diagnostics.has_error_at(*path):
+        diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
     if fault.kind == "reset" and not system.has_services:
         diagnostics.add((*path, "kind"), "needs a service: these nodes have no connections. Use a loss.")
 
@@ -243,12 +253,13 @@ def _check_order(scope: Scope) -> None:
     for number, fault in enumerate(faults):
         if fault.name is not None and any(other.name == fault.name for other in faults[:number]):
             diagnostics.add(("faults", number, "name"), f'two faults have the name "{fault.name}".')
-        if problem := _after_error(faults, number):
+        if problem := _after_error(scope, number):
             diagnostics.add(("faults", number, "after"), problem)
 
 
-def _after_error(faults: list[FaultTable], number: int) -> str:
+def _after_error(scope: Scope, number: int) -> str:
     """Return why this fault's `after` would keep it from starting, or "" if it is valid."""
+    faults = scope.experiment.faults
     name, after = faults[number].name, faults[number].after
     if after is None:
         return ""
@@ -259,7 +270,7 @@ def _after_error(faults: list[FaultTable], number: int) -> str:
         return f'unknown fault "{after}". `after` needs the `name` of another fault, and no other fault has one.'
     if cycle := _find_cycle(faults, number):
         return f"these faults wait for each other and never start: {' after '.join(cycle)}."
-    if predecessor.lasts() is None:
+    if not has_end(scope, predecessor):
         return f'"{after}" never ends, so this fault would never start. Set the duration of "{after}".'
     return ""
 

@@ -419,7 +419,7 @@ class When(Table):
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
 
     message: str | None = None
-    """Message type that a node or client sends."""
+    """Message type that a node or client sends. In an application: a label, such as `INSERT payments`."""
     event: str | None = None
     """Event that a node reports, such as `became_leader`."""
     point: str | None = None
@@ -432,6 +432,8 @@ class When(Table):
     """Only events or points of this node."""
     nth: int = Field(1, ge=1)
     """Which occurrence counts. The first is 1. With the point `*`, it counts from the start time of the fault."""
+    with_id: bool = False
+    """In an application: only messages whose transaction has carried the `{id}` of a new request, counted for each."""
     probability: float = Field(1.0, gt=0, le=1)
     """Chance of each match to count, above 0, at most 1."""
 
@@ -503,7 +505,7 @@ class Match(Table):
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
 
     message: str | None = None
-    """Message type."""
+    """Message type, or a label in an application."""
     source: str | None = Field(None, alias="from")
     """Sender."""
     dest: str | None = Field(None, alias="to")
@@ -549,6 +551,10 @@ class FaultTable(Table):
     def needs_pattern(self) -> str:
         """Return the key whose value works only with built-in patterns, or "" if there is none."""
         return ""
+
+    def selects_only_its_trigger(self) -> bool:
+        """Return whether, in an application, it affects only the message in `when`, and ends with that."""
+        return False
 
     def ends_after(self) -> Range | None:
         """Return the maximum length, counted from the actual start. `duration` counts from the scheduled start."""

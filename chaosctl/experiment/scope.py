@@ -144,8 +144,7 @@ class Scope(msgspec.Struct, frozen=True):
 
     def check_endpoint(self, word: str, path: KeyPath, *, may_be_leader: bool = True) -> None:
         """Accept a sender or receiver of messages: a node, client, role or service, and optionally the leader."""
-        wildcard = "all" if may_be_leader else "clients"
-        if word in SERVICES or word == wildcard:
+        if word in (*SERVICES, "clients") or (may_be_leader and word == "all"):
             return
         if may_be_leader and self._means_leader(word):
             self._check_leader(word, path)

@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable
 
 from chaosctl.experiment.application import SERVER_PORTS, WORKLOAD, address_fields
+from chaosctl.experiment.fault_validation import has_end
 from chaosctl.experiment.model import FaultTable, Match, Service, is_client
 from chaosctl.experiment.options import check_options
 from chaosctl.experiment.placeholders import WITH_PORT, WITHOUT_PORT, placeholders
@@ -99,8 +100,8 @@ def _check_stepwise(scope: Scope) -> None:
         scope.diagnostics.add(("stepwise",), "needs [system.service].", at_key=True)
         return
     for number, fault in enumerate(scope.experiment.faults):
-        if fault.when or fault.every or fault.after or not (fault.at and fault.duration):
-            problem = "with `stepwise`, a fault needs `at` and `duration`, and cannot have `when`, `every` or `after`."
+        if fault.every or fault.after or fault.count or not (fault.at or fault.when) or not has_end(scope, fault):
+            problem = "with `stepwise`, a fault needs `at` or `when`, a `duration`, and no `every`, `count` or `after`."
             scope.diagnostics.add(("faults", number), problem, at_key=True)
 
 
@@ -335,9 +336,6 @@ def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         scope.diagnostics.add(path, "affects connections between nodes only. Use a loss for clients.", at_key=True)
     if fault.kind == "duplicate" and affects_clients(fault):
         scope.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
-    lacks_amount = all(getattr(fault, key, None) is None for key in ("amount", "latency"))
-    if fault.kind == "delay" and lacks_amount and not scope.diagnostics.has_error_at(*path):
-        scope.diagnostics.add(path, "needs `amount` or `latency` for a service. Or use a partition.", at_key=True)
     match = getattr(fault, "match", None)
     if isinstance(match, Match) and match.message is None:
         problem = (

@@ -20,6 +20,8 @@ class Control(Protocol):
     """Databases and brokers that the nodes use, such as "n1-db"."""
     placement: dict[str, tuple[str, ...]]
     """The nodes that host each role."""
+    has_labels: bool
+    """Whether the system is an application, whose messages have labels."""
     random: Random
     """The generator for all random choices of faults."""
 

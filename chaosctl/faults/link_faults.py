@@ -3,12 +3,12 @@
 `LinkFault` selects the messages. Each kind then describes what happens to them by setting fields of an `Effect`.
 """
 
-from typing import Any, Literal, Self
+from typing import Any, ClassVar, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
 from chaosctl.experiment.dump import as_written
-from chaosctl.experiment.latency import sampler
+from chaosctl.experiment.latency import Fixed, sampler
 from chaosctl.experiment.model import Latency, Match, When
 from chaosctl.experiment.values import Duration, Moment, Range
 from chaosctl.faults.control import Control
@@ -25,6 +25,7 @@ from chaosctl.faults.targets import (
     resolve_ends,
     words_of,
 )
+from chaosctl.network.labelled import LabelledMessage
 from chaosctl.network.network import OPAQUE, Effect, MessageFilter
 
 
@@ -35,6 +36,9 @@ class LinkFault(Fault):
     """
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
+
+    can_aim: ClassVar[bool] = False
+    """Whether it can affect a single message inside a TCP stream."""
 
     source: str | list[str] | None = Field(None, alias="from")
     """Sender or senders: nodes, `clients`, or one client, such as `c1`."""
@@ -71,7 +75,14 @@ class LinkFault(Fault):
     def ends_at(self) -> When | None:
         return self.until
 
+    def selects_only_its_trigger(self) -> bool:
+        wider = (self.target, self.source, self.dest, self.message, self.match, self.duration, self.until, self.every)
+        return self.can_aim and bool(self.when and self.when.message) and all(key is None for key in wider)
+
     def aim(self, occurrence: Occurrence, control: Control) -> str:
+        if occurrence.message is not None and self.selects_only_its_trigger():
+            self._aim_at_message(occurrence.message, occurrence, control)
+            return ""
         if any(is_leader_missing(end, control) for end in (self.target, self.source, self.dest)):
             return "no node was leader"
         occurrence.details = self.details()
@@ -85,10 +96,14 @@ class LinkFault(Fault):
         if concerns is None:
             return "its target was empty"
         occurrence.effect = effect = Effect(concerns)
+        if control.has_labels and self.can_aim:
+            occurrence.label = (self.match or self).message
+            effect.is_aimed = occurrence.label is not None
         if self.match is not None:
             effect.skip, effect.limit = self.match.nth - 1, self.match.count
             ends = (self.match.source, self.match.dest)
-            effect.per_link = None not in ends and not all(is_single_name(end or "", control) for end in ends)
+            has_many_links = None not in ends and not all(is_single_name(end or "", control) for end in ends)
+            effect.per_link = has_many_links and not control.has_labels
         self.impose(effect)
         return ""
 
@@ -100,6 +115,17 @@ class LinkFault(Fault):
         """Return the fault's own keys as the experiment wrote them, for faults.jsonl."""
         common_keys = {*Fault.model_fields, "until"}
         return {key: value for key, value in as_written(self).items() if key not in common_keys}
+
+    def _aim_at_message(self, message: LabelledMessage, occurrence: Occurrence, control: Control) -> None:
+        """Affect one message, and last as long as it is delayed."""
+        occurrence.targets = in_order((message.source, message.dest), control)
+        occurrence.details = self.details() | {"from": [message.source], "to": [message.dest], "message": message.label}
+        occurrence.effect = effect = Effect.on_message(message.id)
+        self.impose(effect)
+        occurrence.length_ns = 0
+        if effect.delay is not None:
+            delay_s = effect.delay(control.random)
+            effect.delay, occurrence.length_ns = Fixed(delay_s), round(delay_s * 1e9)
 
     def _select_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> MessageFilter | None:
         occurrence.targets = resolve(target, control)
@@ -142,6 +168,8 @@ class Delay(LinkFault):
 
     Without `amount` and `latency`, it holds messages back `until` something happens.
     """
+
+    can_aim = True
 
     kind: Literal["delay"] = "delay"
     amount: Moment | None = None
@@ -205,14 +233,17 @@ class Reorder(LinkFault):
 class Reset(LinkFault):
     """Resets TCP connections between nodes of a service: each one that is used, and each new one."""
 
+    can_aim = True
+
     kind: Literal["reset"] = "reset"
     probability: float = Field(1.0, gt=0, le=1)
     """Chance of a reset each time that a connection carries data. Below 1, it can hit the middle of a transaction."""
 
     def impose(self, effect: Effect) -> None:
-        """Affect only TCP traffic. Client requests pass the network as single messages, without a connection."""
+        """Affect only the TCP traffic between nodes, unless the fault aims at a label."""
         concerns = effect.concerns
-        effect.concerns = lambda source, dest, message_type: message_type == OPAQUE and concerns(source, dest, OPAQUE)
+        if not effect.is_aimed:
+            effect.concerns = lambda source, dest, kind: kind == OPAQUE and concerns(source, dest, OPAQUE)
         effect.reset = self.probability
 
 

@@ -14,6 +14,7 @@ from chaosctl.faults.fault import Fault
 from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.targets import is_leader_missing, resolve
+from chaosctl.network.network import Effect
 from chaosctl.node import messages
 from chaosctl.node.host import MAX_LOST_SYNCS
 from chaosctl.node.pattern import node_of
@@ -35,6 +36,8 @@ class NodeFault(Fault):
         if is_leader_missing(self.target, control):
             return "no node was leader"
         occurrence.targets = resolve(self.target or by or "", control)
+        if isinstance(self.target, str) and self.target in control.placement:
+            occurrence.targets = _involved(occurrence)[:1] or occurrence.targets  # Other replicas keep running.
         occurrence.details = self.details()
         return "" if occurrence.targets else "its target matched no node"
 
@@ -83,6 +86,13 @@ class Crash(NodeFault):
 
     def ends_after(self) -> Range | None:
         return self.restart_after
+
+    def aim(self, occurrence: Occurrence, control: Control) -> str:
+        """Also lose the message that fired the trigger, if its sender or receiver is killed."""
+        why_not = super().aim(occurrence, control)
+        if occurrence.message and self.signal == "KILL" and set(_involved(occurrence)) & set(control.live()):
+            occurrence.effect = Effect.on_message(occurrence.message.id, reset=1.0)
+        return why_not
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         grace_s = self.kill_after if self.signal == "TERM" else 0.0
@@ -299,3 +309,9 @@ class Operator(NodeFault):
 
     def details(self) -> dict[str, Any]:
         return {"command": self.command, "arguments": self.arguments}
+
+
+def _involved(occurrence: Occurrence) -> list[str]:
+    """Return the targets that send or receive the labelled message which fired the trigger, the sender first."""
+    message = occurrence.message
+    return [node for node in (message.source, message.dest) if node in occurrence.targets] if message else []

@@ -4,6 +4,7 @@ from typing import Any
 
 import msgspec
 
+from chaosctl.network.labelled import LabelledMessage
 from chaosctl.network.network import Effect
 
 
@@ -12,6 +13,8 @@ class Occurrence(msgspec.Struct, eq=False):
 
     by: str | None = None
     """The node or client that fired the trigger, if any."""
+    message: LabelledMessage | None = None
+    """The message of an application that fired the trigger. It has not been routed yet."""
     number: int = -1
     """Identifies it in faults.jsonl. Assigned from 0 when it is armed or applied."""
     targets: list[str] = msgspec.field(default_factory=list)
@@ -21,6 +24,10 @@ class Occurrence(msgspec.Struct, eq=False):
     """The links that a partition blocks, as [sender, receiver]."""
     details: dict[str, Any] = msgspec.field(default_factory=dict)
     """Parameters of the fault, for faults.jsonl."""
+    label: str | None = None
+    """The label of the messages that it selects in an application."""
+    length_ns: int | None = None
+    """Set if it ends by itself after this time."""
     effect: Effect | None = None
 
     affected: set[str] = msgspec.field(default_factory=set)

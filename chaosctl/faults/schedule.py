@@ -18,8 +18,9 @@ from chaosctl.faults.nodes import Nodes
 from chaosctl.faults.occurrence import Occurrence
 from chaosctl.faults.plan import PlannedFault, Window, plan
 from chaosctl.faults.targets import LEADER_WORDS, resolve, words_of
-from chaosctl.faults.triggers import Point, Trigger
+from chaosctl.faults.triggers import Point, SeenLabels, Trigger
 from chaosctl.history.records import Event, FaultRow
+from chaosctl.network.labelled import LabelledMessage
 from chaosctl.node.host import ArmedPoint
 from chaosctl.node.points import EVERY_POINT
 
@@ -38,8 +39,7 @@ class Schedule:
         self, faults: Sequence[FaultTable], control: Control, record: Callable[[FaultRow], None], load_ns: int
     ) -> None:
         self._faults = cast("Sequence[Fault]", faults)  # The loader has built them from `FAULTS`.
-        triggers = [when for fault in self._faults for when in (fault.when, fault.ends_at()) if when is not None]
-        self.wanted_types = {when.message for when in triggers if when.message is not None}
+        self.wanted_types = _awaited_messages(self._faults)
         self._control = control
         self._record = record
         self._load_ns = load_ns
@@ -49,6 +49,7 @@ class Schedule:
         self._at_points: dict[tuple[str, str, int], _Scheduled] = {}  # By (node, point, nth).
         self._without_target: list[_Scheduled] = []  # Due, but waiting for a target.
         self._active: dict[int, _Scheduled] = {}
+        self._labels = SeenLabels()
         self._next_number = 0
         self._is_over = False
 
@@ -62,10 +63,20 @@ class Schedule:
             if planned.fault.after is None:
                 self._schedule(planned, 0)
 
-    def add(self, fault: FaultTable) -> None:
+    def add(self, fault: FaultTable) -> PlannedFault:
         """Schedule another fault during the run. Its times count from now."""
-        self._planned += plan([cast("Fault", fault)], self._control.random, self._load_ns)
-        self._schedule(self._planned[-1], self._control.now_ns())
+        (planned,) = plan([cast("Fault", fault)], self._control.random, self._load_ns)
+        self._planned.append(planned)
+        self.wanted_types |= _awaited_messages([planned.fault])
+        self._schedule(planned, self._control.now_ns())
+        return planned
+
+    def withdraw(self, planned: PlannedFault) -> None:
+        """Stop waiting for a fault's trigger or target. If it has not happened, `planned.why` gives the reason."""
+        self._without_target = [waiting for waiting in self._without_target if waiting.planned is not planned]
+        if planned in self._armed:
+            self._armed.remove(planned)
+            planned.why = str(planned.trigger)
 
     def is_busy(self) -> bool:
         """Return whether a fault is active or waits for its target."""
@@ -75,6 +86,11 @@ class Schedule:
         """Report a message before it is routed, so that a fault that it triggers can affect it."""
         if message_type in self.wanted_types:
             self._notify_triggers(lambda trigger: trigger.saw_message(process, dest, message_type), process)
+
+    def saw_labelled(self, message: LabelledMessage) -> None:
+        """Report any message of an application before it is routed, in place of `saw_message`."""
+        self._labels.add(message.label)
+        self._notify_triggers(lambda trigger: trigger.saw_labelled(message), message.source, message)
 
     def saw_event(self, event: Event) -> None:
         """Report a node's event. `control.leaders` must already reflect it."""
@@ -148,7 +164,9 @@ class Schedule:
         if point is None or not self._arm_point(planned, point):
             self._armed.append(planned)
 
-    def _notify_triggers(self, fires: Callable[[Trigger], bool], by: str) -> None:
+    def _notify_triggers(
+        self, fires: Callable[[Trigger], bool], by: str, message: LabelledMessage | None = None
+    ) -> None:
         """Evaluate all triggers before acting on any, so that one event cannot both start and end a fault."""
         ended = [
             occurrence
@@ -159,9 +177,9 @@ class Schedule:
         for occurrence in ended:
             self._end(occurrence)
         for planned in fired:
-            self._fire(planned, by)
+            self._fire(planned, by, message)
 
-    def _fire(self, planned: PlannedFault, by: str) -> None:
+    def _fire(self, planned: PlannedFault, by: str, message: LabelledMessage | None) -> None:
         """Open the trigger's next window, unless the occurrence of the last one is still active."""
         if planned.active or self._waits_for_target(planned):
             return
@@ -171,11 +189,15 @@ class Schedule:
             self._armed.remove(planned)
         if repeats:
             self._schedule_window(planned, self._control.now_ns())
-        self._open_window(planned, window, by)
+        self._open_window(planned, window, by, message)
 
-    def _open_window(self, planned: PlannedFault, window: Window, by: str | None = None) -> None:
+    def _open_window(
+        self, planned: PlannedFault, window: Window, by: str | None = None, message: LabelledMessage | None = None
+    ) -> None:
         """Apply the fault now, or let it wait for a target until the window closes."""
-        occurrence = _Scheduled(planned=planned, window=window, closes_ns=self._closes_ns(window), by=by)
+        occurrence = _Scheduled(
+            planned=planned, window=window, closes_ns=self._closes_ns(window), by=by, message=message
+        )
         self._apply_or_wait(occurrence)
         if occurrence in self._without_target and occurrence.closes_ns is not None:
             self._call_during_load(occurrence.closes_ns, lambda: self._close_window(occurrence))
@@ -246,7 +268,12 @@ class Schedule:
             self._control.remove_effect(occurrence.effect)
         occurrence.planned.active -= 1
         self._log(
-            occurrence.planned, occurrence.number, "healed", targets=occurrence.targets, touched=occurrence.touched
+            occurrence.planned,
+            occurrence.number,
+            "healed",
+            targets=occurrence.targets,
+            touched=occurrence.touched,
+            why=self._labels.hint(occurrence.label),
         )
 
     def _schedule_followers(self, ended: PlannedFault) -> None:
@@ -266,7 +293,7 @@ class Schedule:
 
     def _ends_ns(self, occurrence: _Scheduled) -> int | None:
         """Return when an occurrence that starts now ends by time, at the latest when its window closes."""
-        after_ns = occurrence.window.ends_after_ns
+        after_ns = occurrence.window.ends_after_ns if occurrence.length_ns is None else occurrence.length_ns
         ends = [occurrence.closes_ns, None if after_ns is None else self._control.now_ns() + after_ns]
         return min((end for end in ends if end is not None), default=None)
 
@@ -348,3 +375,8 @@ class _Scheduled(Occurrence, kw_only=True):
     closes_ns: int | None = None
     """Run time at which the window closes. None: when the workload ends."""
     until: Trigger | None = None
+
+
+def _awaited_messages(faults: Sequence[Fault]) -> set[str]:
+    triggers = [when for fault in faults for when in (fault.when, fault.ends_at()) if when is not None]
+    return {when.message for when in triggers if when.message is not None}

@@ -74,10 +74,13 @@ def in_order(nodes: Collection[str], control: Control) -> list[str]:
 def matcher(name: str | None, control: Control) -> Callable[[str], bool]:
     """Return a predicate for the senders or receivers that `name` stands for. None matches all.
 
-    `name` is a node, client, service or role, or "all", "leader" or "leaders". Leaders are looked up on every call.
+    `name` is a node, client, service or role, or "clients", "all", "leader" or "leaders". Leaders are looked up on
+    every call.
     """
     if name is None:
         return lambda _other: True
+    if name == "clients":
+        return is_client
     if is_single_name(name, control):
         return lambda other: other == name
     if name in LEADER_WORDS:

@@ -2,13 +2,22 @@
 
 Each match counts with the trigger's `probability`. If both `from` and `to` are given, each link has its own count. A
 message or event trigger fires at the `nth` match and at every later one; the schedule limits the repetitions.
+
+In an application, all replicas and connections share one count: which of them gets a request is a matter of chance.
 """
+
+import difflib
+from collections import Counter
 
 from chaosctl.experiment.fault_validation import POINT
 from chaosctl.experiment.model import When
 from chaosctl.faults.control import Control
 from chaosctl.faults.targets import LEADER_WORDS, in_order, matcher, resolve
 from chaosctl.history.records import Event
+from chaosctl.network.labelled import LabelledMessage
+
+MAX_REMEMBERED_LABELS = 1000
+MAX_SUGGESTED_LABELS = 3
 
 
 class Trigger:
@@ -25,6 +34,9 @@ class Trigger:
         self._is_node = matcher(self.point.node if self.point else when.node, control)
         self._is_per_link = when.source is not None and when.dest is not None
         self._seen_per_link: dict[tuple[str, str], int] = {}
+        self._armed_ns = control.now_ns()
+        self._seen_per_request: Counter[int | None] = Counter()
+        self._labels = SeenLabels()  # Of all messages between `from` and `to`.
 
     def saw_message(self, process: str, dest: str, message_type: str) -> bool:
         """Count a sent message if it matches, and return whether the trigger fires."""
@@ -36,6 +48,18 @@ class Trigger:
             return self.seen >= self.when.nth
         count = self._seen_per_link[process, dest] = self._seen_per_link.get((process, dest), 0) + 1
         return count >= self.when.nth
+
+    def saw_labelled(self, message: LabelledMessage) -> bool:
+        """Count a message of an application if it matches, and return whether the trigger fires."""
+        if not self._is_source(message.source) or not self._is_dest(message.dest):
+            return False
+        self._labels.add(message.label)
+        is_of_new_request = message.request_ns is not None and message.request_ns >= self._armed_ns
+        if message.label != self.message or (self.when.with_id and not is_of_new_request) or not self._count_match():
+            return False
+        request = message.request_ns if self.when.with_id else None
+        self._seen_per_request[request] += 1
+        return self._seen_per_request[request] >= self.when.nth
 
     def saw_event(self, event: Event) -> bool:
         """Count an event if it matches, and return whether the trigger fires."""
@@ -64,8 +88,12 @@ class Trigger:
             wanted += f" number {when.nth}"
         places = (("from", when.source), ("to", when.dest), ("on", when.node))
         wanted += "".join(f" {word} {place}" for word, place in places if place)
-        matches = f"only {self.seen}" if self.seen else "none"
-        return f"it waits for {wanted}, but {matches} matched"
+        if when.with_id:
+            wanted += " with the ID of a request"
+        seen = max(self._seen_per_request.values(), default=self.seen)
+        matches = f"only {seen}" if seen else "none"
+        hint = self._labels.hint(when.message)
+        return f"it waits for {wanted}, but {matches} matched" + (f". {hint}" if hint else "")
 
     def _count_match(self) -> bool:
         """Count a match with the trigger's probability, and return whether it was counted."""
@@ -73,6 +101,24 @@ class Trigger:
             return False
         self.seen += 1
         return True
+
+
+class SeenLabels:
+    """The labels of an application's messages. No file declares them, so only a run shows that one is misspelt."""
+
+    def __init__(self) -> None:
+        self._labels: set[str] = set()
+
+    def add(self, label: str) -> None:
+        if len(self._labels) < MAX_REMEMBERED_LABELS:
+            self._labels.add(label)
+
+    def hint(self, wanted: str | None) -> str:
+        """Return a sentence, without a full stop, with the labels nearest to one that was never seen. Otherwise ""."""
+        if not wanted or not self._labels or wanted in self._labels:
+            return ""
+        nearest = difflib.get_close_matches(wanted, self._labels, MAX_SUGGESTED_LABELS, cutoff=0)
+        return "The nearest labels were " + ", ".join(f'"{label}"' for label in nearest)
 
 
 class Point:

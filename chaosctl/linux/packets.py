@@ -19,7 +19,7 @@ from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.linux.namespaces import address_of
 from chaosctl.linux.ports import Place
 from chaosctl.linux.switch import PROGRAM, AddEffect, CutPower, Links, RemoveEffect, Request, Setup
-from chaosctl.linux.tcp_proxy import Clock
+from chaosctl.linux.tcp_proxy import Clock, Labeller
 from chaosctl.network.network import OPAQUE, Effect, Network
 
 SWITCH_TIMEOUT_S = 30.0
@@ -81,6 +81,7 @@ class Packets:
         _clock: Clock,
         _roots: Callable[[], Mapping[str, int]],
         _report: Callable[[str, str], None],
+        _labeller: Labeller | None = None,
     ) -> None:
         """Mirror the effects of `network` to the switch until cancelled. Raises RunError if the switch exits."""
         network.share(self)

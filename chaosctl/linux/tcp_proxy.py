@@ -8,6 +8,8 @@ listens. It finds out which node connects, and forwards each direction in segmen
 Data, half-closes and resets arrive in order, as over a direct connection. A partition loses no bytes: they are sent
 again until it has healed. Only a reset, or a power cut of the sender, loses them.
 
+For an application, a `Labeller` reads along. A segment is split only in front of a message that a fault aims at.
+
 Two things differ from a direct connection. `connect` always succeeds; if nothing listens, a reset follows. And Linux
 does not tell who owned a closed socket. So if a node connects, writes and closes at once, its bytes get the faults of
 every node that may have sent them.
@@ -20,18 +22,19 @@ import socket
 import struct
 import termios
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import partial
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import trio
 
 from chaosctl.linux.loopback import Loopback, private_loopback
 from chaosctl.linux.ports import Place, Ports
 from chaosctl.linux.socket_owners import Owners
+from chaosctl.network.labelled import LabelledMessage
 from chaosctl.network.network import OPAQUE, RESET, Message, Network
 
 HOST = "127.0.0.1"
@@ -72,6 +75,29 @@ class Clock(Protocol):
         """Wait for a time."""
 
 
+class Labeller(Protocol):
+    """Finds the messages in the traffic of an application."""
+
+    def open(self, clients: Sequence[str], server: str) -> "LabelledConnection":
+        """Begin to read a connection. `clients` has the node that opened it, or all that may have."""
+
+    def saw_bypass(self, node: str, address: str) -> None:
+        """Note that a node is connected to an address which the proxy does not know."""
+
+
+class LabelledConnection(Protocol):
+    """The messages of one connection."""
+
+    def read(self, data: bytes, *, from_client: bool) -> Iterator[tuple[int, LabelledMessage]]:
+        """Yield each message that ends in `data` with the offset of its start, just after triggers have seen it."""
+
+    def delivered(self, message: LabelledMessage) -> None:
+        """Note that the receiver has got a message."""
+
+    def close(self) -> None:
+        """Note that all other messages are lost."""
+
+
 class TcpProxy:
     """A context manager that holds the ports of all nodes, by node and by the number that the file gives them.
 
@@ -99,7 +125,12 @@ class TcpProxy:
         self._resources.close()
 
     async def carry(
-        self, network: Network, clock: Clock, roots: Callable[[], Mapping[str, int]], report: Callable[[str, str], None]
+        self,
+        network: Network,
+        clock: Clock,
+        roots: Callable[[], Mapping[str, int]],
+        report: Callable[[str, str], None],
+        labeller: Labeller | None = None,
     ) -> None:
         """Forward connections until cancelled. `roots` returns the process that each node started with.
 
@@ -107,7 +138,7 @@ class TcpProxy:
         """
         if not self._ports:
             return
-        owners, links = Owners(roots, self._loopback), _Links(network, clock, report)
+        owners, links = Owners(roots, self._loopback), _Links(network, clock, report, labeller)
         self._resources.callback(owners.close)
         async with trio.open_nursery() as nursery:
             if len(self.namespaces) > 1:
@@ -137,7 +168,9 @@ class TcpProxy:
             return
         with upstream:
             server = _Endpoint(trio.SocketStream(trio.socket.from_stdlib_socket(upstream)), [port.node])
-            requests, responses = _Pipe(links, client, server), _Pipe(links, server, client)
+            labels = links.labeller.open(client.nodes, port.node) if links.labeller else None
+            requests = _Pipe(links, client, server, labels, from_client=True)
+            responses = _Pipe(links, server, client, labels, from_client=False)
             try:
                 await requests.handshake()
                 await server.stream.socket.connect((HOST, port.upstream))
@@ -145,6 +178,8 @@ class TcpProxy:
             except* OSError:
                 client.reset()
                 server.reset()
+            if labels is not None:
+                labels.close()
 
     async def _nodes_behind(
         self, client: trio.SocketStream, port: "ProxyPort", owners: Owners, links: "_Links"
@@ -203,12 +238,29 @@ _Segment = bytes | _Flag
 
 
 @dataclass
+class _Part:
+    """Received bytes that have one fate, and the messages that end in them."""
+
+    data: bytes
+    messages: list[LabelledMessage] = field(default_factory=list)
+    delay_ns: int | None = 0
+    """None: they are lost, and the connection is reset."""
+
+
+class _InFlight(NamedTuple):
+    segment: _Segment
+    due_ns: int
+    messages: Sequence[LabelledMessage]
+
+
+@dataclass
 class _Links:
     """What all connections share. `turns` is the queue of connections for each link whose bandwidth is limited."""
 
     network: Network
     clock: Clock
     report: Callable[[str, str], None]
+    labeller: Labeller | None
     turns: defaultdict[tuple[str, str], trio.Lock] = field(default_factory=lambda: defaultdict(trio.Lock))
     guesses: int = 0
 
@@ -275,12 +327,21 @@ class _Endpoint:
 class _Pipe:
     """One direction of a connection. Its methods raise ConnectionResetError to reset the whole connection."""
 
-    def __init__(self, links: _Links, sender: _Endpoint, receiver: _Endpoint) -> None:
+    def __init__(
+        self,
+        links: _Links,
+        sender: _Endpoint,
+        receiver: _Endpoint,
+        labels: LabelledConnection | None,
+        *,
+        from_client: bool,
+    ) -> None:
+        self._labels, self._from_client = labels, from_client
         self._links, self._network, self._clock = links, links.network, links.clock
         self._sender, self._receiver = sender, receiver
         self._routes = [(source, dest) for source in sender.nodes for dest in receiver.nodes]
         self._power_cuts = {node: links.network.power_cuts[node] for node in sender.nodes}
-        self._enqueue, self._in_flight = trio.open_memory_channel[tuple[_Segment, int]](math.inf)
+        self._enqueue, self._in_flight = trio.open_memory_channel[_InFlight](math.inf)
         self._in_flight_bytes = 0
         self._full_window = trio.lowlevel.ParkingLot()
         self._is_uncounted_guess = len(sender.nodes) > 1
@@ -303,10 +364,11 @@ class _Pipe:
     async def read(self) -> None:
         """Transmit the sender's data, followed by its close, its reset, or both."""
         while data := await self._sender.receive():
-            while data:
-                size = await self._take_turn()
-                await self._transmit(data[:size])
-                data = data[size:]
+            for part in self._split(data):
+                if part.delay_ns is None:
+                    await self._transmit(_Flag.RST)  # Behind the earlier messages, which still arrive.
+                    return
+                await self._transmit_data(part.data, part.messages, part.delay_ns)
         if not self._sender.was_reset:
             await self._transmit(_Flag.FIN)
         await self._sender.gone.wait()  # A closed socket answers further data with a reset.
@@ -314,16 +376,42 @@ class _Pipe:
 
     async def deliver(self) -> None:
         """Hand each segment to the receiver when it arrives, in order."""
-        async for segment, due_ns in self._in_flight:
+        async for segment, due_ns, messages in self._in_flight:
             await self._arrive(segment, due_ns)
             if segment is _Flag.RST:
                 await self._receiver.flush()
                 raise ConnectionResetError
             await self._receiver.send(segment)
+            if self._labels is not None and not self._receiver.gone.is_set():
+                for message in messages:
+                    self._labels.delivered(message)
             if segment is _Flag.FIN:
                 self.closed.set()
             self._in_flight_bytes -= _size(segment) + SEGMENT_OVERHEAD_BYTES
             self._full_window.unpark()
+
+    def _split(self, data: bytes) -> list[_Part]:
+        """Begin a new part at each message that a fault hits. It must not wait: such a fault may end at once."""
+        parts, part_start = [_Part(data)], 0
+        if self._labels is None:
+            return parts
+        for start, message in self._labels.read(data, from_client=self._from_client):
+            delay_ns = self._network.intercept(message)
+            if delay_ns != 0:
+                start = max(start, part_start)  # noqa: PLW2901 - messages of different channels may overlap.
+                parts[-1].data = data[part_start:start]
+                parts.append(_Part(data[start:], delay_ns=delay_ns))
+                part_start = start
+            parts[-1].messages.append(message)
+            if delay_ns is None:
+                break
+        return parts
+
+    async def _transmit_data(self, data: bytes, messages: Sequence[LabelledMessage], delay_ns: int) -> None:
+        while data:
+            size = await self._take_turn()
+            segment, data = data[:size], data[size:]
+            await self._transmit(segment, () if data else messages, delay_ns)
 
     async def _take_turn(self) -> int:
         """Wait until the window and the link have room, and return how many bytes the next segment may have."""
@@ -338,15 +426,18 @@ class _Pipe:
                         await self._links.sleep(TURN_NS // 4)
         return size
 
-    async def _transmit(self, segment: _Segment) -> None:
+    async def _transmit(self, segment: _Segment, messages: Sequence[LabelledMessage] = (), delay_ns: int = 0) -> None:
         self._in_flight_bytes += _size(segment) + SEGMENT_OVERHEAD_BYTES
-        self._enqueue.send_nowait((segment, await self._route(segment)))
+        due_ns = await self._route(segment, messages) + delay_ns
+        self._enqueue.send_nowait(_InFlight(segment, due_ns, messages))
 
-    async def _route(self, segment: _Segment) -> int:
+    async def _route(self, segment: _Segment, carried: Sequence[LabelledMessage] = ()) -> int:
         """Return when a segment arrives that is sent now; waits while a partition stops it."""
         messages = [Message(0, *route, OPAQUE, _size(segment)) for route in self._routes]
         while True:
             deliveries = [self._network.route(message, self._clock.now_ns()) for message in messages]
+            for labelled in carried:
+                labelled.faults.update(*(delivery.faults for delivery in deliveries))
             if self._is_uncounted_guess and len({delivery.faults for delivery in deliveries}) > 1:
                 self._is_uncounted_guess = False
                 self._links.count_guess(self._receiver.nodes[0])

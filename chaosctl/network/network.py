@@ -18,6 +18,7 @@ import msgspec
 from chaosctl.experiment.latency import Fixed, Sampler, mean_ns, sampler
 from chaosctl.experiment.model import LinkRule, is_client
 from chaosctl.experiment.model import Network as NetworkModel
+from chaosctl.network.labelled import LabelledMessage
 
 OPAQUE = "tcp"
 """Message type of TCP data and packets, whose content chaosctl does not parse."""
@@ -80,6 +81,25 @@ class Network:
             return Delivery((now_ns + link.fixed_ns,))
         times = deliveries(now_ns, link, self._random)
         return Delivery(tuple(times)) if times else Delivery((), "loss")
+
+    def intercept(self, labelled: LabelledMessage) -> int | None:
+        """Apply the effects that aim at a message inside a TCP stream. Return its delay in ns, or None for a reset.
+
+        Its bytes then pass `route` like all others, so labels change nothing about latency or the faults of a link.
+        """
+        message = Message(labelled.id, labelled.source, labelled.dest, labelled.label, 0)
+        delay_ns, is_reset = 0, False
+        for effect in self._effects:
+            if not effect.is_aimed or not effect.selects(message):
+                continue
+            if effect.delay is not None:
+                delay_ns += round(effect.delay(self._random) * 1e9)
+                labelled.faults.add(self._count_affected(effect))
+            elif self._random.random() < effect.reset:
+                is_reset = True
+                labelled.faults.add(self._count_affected(effect))
+            self._notify_if_spent(effect)
+        return None if is_reset else delay_ns
 
     def rank(self, message: Message, due_ns: int) -> int:
         """Return a pseudo-random sort key for messages that arrive in the same nanosecond.
@@ -257,6 +277,10 @@ class Effect:
 
     concerns: MessageFilter
     occurrence: int = 0
+    is_aimed: bool = False
+    """Its `reset` or `delay` applies to labelled messages inside TCP streams, in place of the streams' segments."""
+    message_id: int | None = None
+    """Select only this message."""
     cut: bool = False
     """Drop all messages, including those in transit."""
     reset: float = 0.0
@@ -293,6 +317,11 @@ class Effect:
         self.busy_until_ns: dict[tuple[str, str], int] = {}
         self.waiting: list[tuple[Message, list[Effect]]] = []  # Held messages, and the effects that selected each.
 
+    @classmethod
+    def on_message(cls, message_id: int, *, reset: float = 0.0) -> Effect:
+        """Return an effect on one labelled message."""
+        return cls(lambda _source, _dest, _type: True, is_aimed=True, message_id=message_id, reset=reset)
+
     @property
     def is_packet_level(self) -> bool:
         """Whether it loses, duplicates or reorders. TCP turns all three into mere delays."""
@@ -300,6 +329,8 @@ class Effect:
 
     def selects(self, message: Message) -> bool:
         """Return whether the effect applies to a message, and count the message for `skip` and `limit`."""
+        if self.message_id is not None:
+            return message.id == self.message_id
         if not self.concerns(message.process, message.dest, message.type):
             return False
         if not self.skip and self.limit is None:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.downtimes import NEVER
-from chaosctl.history.event_types.runner import NotRecovered, NotTried, StepEnded
+from chaosctl.history.event_types.runner import NotRecovered, NotTried, StepEnded, UnlabelledTraffic
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
 from chaosctl.metrics.demand import demand_of
@@ -51,7 +51,7 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
 
 
 def not_tried(recording: Recording) -> Iterator[str]:
-    """Yield a sentence for each reason why faults or operations were left out."""
+    """Yield a sentence for each reason why faults, operations or traffic were left out."""
     faults_by_reason: defaultdict[str, list[str]] = defaultdict(list)
     for event in events_of(recording, NotTried):
         faults_by_reason[event.why].append(event.fault)
@@ -59,6 +59,8 @@ def not_tried(recording: Recording) -> Iterator[str]:
         faults_by_reason["chaosctl saw no traffic between these nodes"].append(name)
     for why, faults in faults_by_reason.items():
         yield printable(f"Not tried: {', '.join(faults)} ({why.removesuffix('.')}).")
+    for traffic in events_of(recording, UnlabelledTraffic):
+        yield printable(f"Not seen: {traffic.why}")
     if steps := events_of(recording, StepEnded):
         for f in steps[0].held_back:
             yield printable(f"Not tried: {f} during faults. Availability there is that of the other operations.")

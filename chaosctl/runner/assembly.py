@@ -64,6 +64,10 @@ def assemble(
     members = Members(plan.nodes, launch, runtime, journal)
     network = Network(plan.experiment.network, plan.placement, stream(plan.seed, "network"))
     router = Router(runtime, network, members, journal)
+    if plan.experiment.system.services:
+        from chaosctl.runner.traffic import Traffic  # noqa: PLC0415 - only applications need the decoders.
+
+        router.traffic = Traffic(plan.experiment.system, journal, router.next_id)
     control = SystemControl(plan, clock, members, servers, router, Commands(journal))
     conductor = _make_conductor(plan, control, journal, why_no_power_cut)
     _connect(conductor, runtime)
@@ -121,6 +125,8 @@ def _connect(conductor: Conductor, runtime: Runtime) -> None:
     router.clients = conductor.clients
     router.services = services(LazyRandom(conductor.plan.seed, "services"))
     router.listener = conductor.listener
+    if router.traffic is not None:
+        router.traffic.observers.append(conductor.listener.saw_labelled)
     conductor.clients.on_outcome.append(conductor.recovery.health.saw_outcome)
     conductor.members.on_start = conductor.schedule.saw_start
     runtime.on_line = router.node_wrote

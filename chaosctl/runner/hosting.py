@@ -47,7 +47,7 @@ def host_on_processes(
                 )
                 if carrier is not None:
                     network, report = conductor.router.network, conductor.journal.reached_past_network
-                    nursery.start_soon(carrier.carry, network, runtime, runtime.roots, report)
+                    nursery.start_soon(carrier.carry, network, runtime, runtime.roots, report, conductor.router.traffic)
                 await _track_ending(main, conductor, ending)
                 nursery.cancel_scope.cancel()
 

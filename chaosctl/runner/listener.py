@@ -10,6 +10,7 @@ import msgspec
 from chaosctl.faults.schedule import Schedule
 from chaosctl.history.event_types.runner import MalformedLine, NodeProblem, PointReached, Synced
 from chaosctl.history.records import Event
+from chaosctl.network.labelled import LabelledMessage
 from chaosctl.node.points import EVERY_POINT
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.lateness import Lateness
@@ -70,11 +71,16 @@ class NodeListener:
 
     def begin(self) -> None:
         """Subscribe to the message types that triggers wait for. The script must have begun."""
-        self.wanted_types = self._schedule.wanted_types | self._script.wanted_types
+        self.wanted_types = self._schedule.wanted_types  # Not a copy: a stepwise run adds faults later.
+        self.wanted_types |= self._script.wanted_types
 
     def saw_message(self, process: str, dest: str, message_type: str) -> None:
         self._schedule.saw_message(process, dest, message_type)
         self._script.saw_message(process, dest, message_type)
+
+    def saw_labelled(self, message: LabelledMessage) -> None:
+        self._schedule.saw_labelled(message)
+        self._script.saw_labelled(message)
 
     def saw_report(self, node: str, body: msgspec.Raw) -> None:
         if self._journal.is_history_closed:

@@ -10,7 +10,7 @@ This is the hot path: bodies stay encoded, and the clock is normally read once p
 
 import re
 from functools import partial
-from typing import Any, Literal, Protocol
+from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 import msgspec
 
@@ -27,13 +27,16 @@ from chaosctl.history.event_types.runner import (
     UnknownSource,
 )
 from chaosctl.history.records import MessageRow
-from chaosctl.network.network import Delivery, Effect, Message, Network
+from chaosctl.network.network import RESET, Delivery, Effect, Message, Network
 from chaosctl.node.messages import RUNNER
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.maelstrom_services import Service
 from chaosctl.runner.members import INIT_CLIENT, Members
 from chaosctl.runtimes.runtime import OutputProblem, Runtime
 from chaosctl.workloads.clients import Clients
+
+if TYPE_CHECKING:
+    from chaosctl.runner.traffic import Traffic
 
 DropReason = Literal["dest-dead", "inbox-full", "late", "never-asked", "nobody-asked", "malformed"]
 """Why a message that crossed the network was not delivered, as written in the message log."""
@@ -93,6 +96,8 @@ class Router:
         self.clients: Clients | None = None
         self.services: dict[str, Service] = {}
         self.listener: Listener | None = None
+        self.traffic: Traffic | None = None
+        """Only for an application. It then logs sent messages, and shows them to the triggers."""
         self.count = 0
         """Messages sent so far, which is also the id of the latest."""
         self._runtime = runtime
@@ -145,6 +150,11 @@ class Router:
         for message, delivery in self.network.remove_effect(effect, self._runtime.now_ns()):
             self._dispatch(message, delivery, self._held.pop(message.id), self._runtime.now_ns())
 
+    def next_id(self) -> int:
+        """Count a message that the TCP proxy carries, and return its id."""
+        self.count += 1
+        return self.count
+
     def home(self, name: str) -> str | None:
         """Return the node itself, or the node that a client is attached to. None for an unknown name."""
         if name in self._nodes:
@@ -187,12 +197,26 @@ class Router:
         self.count += 1
         now_ns = self._runtime.now_ns()
         message = Message(self.count, process, envelope.dest, header.type, len(line))
+        if self.traffic is not None:
+            self.traffic.saw_client_message(message, envelope.body)
+            self._route_labelled(message, header, line)
+            return
         if self._is_logged:
             self._log_sent(message, envelope, header, now_ns)
         if self.listener is not None and header.type in self.listener.wanted_types:
             self.listener.saw_message(process, envelope.dest, header.type)
             now_ns = self._runtime.now_ns()  # Log the delivery after the faults that this message triggered.
         self._dispatch(message, self.network.route(message, now_ns), line, now_ns)
+
+    def _route_labelled(self, message: Message, header: Header, line: bytes) -> None:
+        """Route a request to an application, or its answer. The client notices a reset without a timeout."""
+        now_ns = self._runtime.now_ns()
+        delivery = self.network.route(message, now_ns)
+        self._dispatch(message, delivery, line, now_ns)
+        if delivery.dropped == RESET and self.clients is not None:
+            is_answer = self._is_client(message.dest)
+            client, msg_id = (message.dest, header.in_reply_to) if is_answer else (message.process, header.msg_id)
+            self._runtime.call_at(now_ns, partial(self.clients.connection_broke, client, msg_id))
 
     def _dispatch(self, message: Message, delivery: Delivery, line: bytes, now_ns: int) -> None:
         """Carry out the network's decision: hold the message, drop it, or schedule the arrival of each copy."""

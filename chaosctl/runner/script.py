@@ -9,6 +9,7 @@ from chaosctl.experiment.model import Step
 from chaosctl.faults.control import Control
 from chaosctl.faults.triggers import Trigger
 from chaosctl.history.records import Event
+from chaosctl.network.labelled import LabelledMessage
 from chaosctl.workloads.clients import Clients
 from chaosctl.workloads.workload import Workload
 
@@ -37,6 +38,9 @@ class Script:
     def saw_message(self, process: str, dest: str, message_type: str) -> None:
         """Send the steps that waited for this message, before the message itself is routed."""
         self._fire(lambda trigger: trigger.saw_message(process, dest, message_type))
+
+    def saw_labelled(self, message: LabelledMessage) -> None:
+        self._fire(lambda trigger: trigger.saw_labelled(message))
 
     def saw_event(self, event: Event) -> None:
         self._fire(lambda trigger: trigger.saw_event(event))

@@ -83,10 +83,9 @@ class Steps(msgspec.Struct):
         planned_ns = 0  # Run time without the recoveries, which is what `at` refers to.
         for number, (name, fault) in enumerate(zip(names, experiment.faults, strict=True)):
             length = fault.length()
-            assert length is not None, "the loader requires an end of each stepwise fault"
             gap_ns = max(0, round(fault.at.draw(random) * 1e9) - planned_ns) if fault.at else 0
             is_late = not experiment.is_application and self.clock.now_ns() - planned_ns > MAX_OVERTIME_NS
-            planned_ns += gap_ns + round(length.high * 1e9)
+            planned_ns += gap_ns + (round(length.high * 1e9) if length else 0)
             if is_default and is_late and fault.target != "all":
                 self._skip(name, "earlier recoveries took too long")
                 continue
@@ -132,10 +131,15 @@ class Steps(msgspec.Struct):
             workload.is_holding = True
             await self._finish_earlier_operations()
             await self._finish_probes(HOLD_NS)
-        if fault.kind == "crash":  # It comes just after some writes were acknowledged, and in the middle of others.
+        if fault.kind == "crash" and fault.when is None:
+            # It comes just after some writes were acknowledged, and in the middle of others.
             self._send(workload.last_writes(RACERS, self.recovery.random), workload.nodes)
             await self.clock.wait_while(lambda: clients.probes > RACERS // 2, poll_ns=POLL_NS // 10)
-        self.schedule.add(fault)
+        planned = self.schedule.add(fault)
+        if fault.when is not None:
+            timeout_ns = round(self.plan.recovery_timeout * 1e9)
+            await self.clock.wait_while(lambda: not planned.happened, timeout_ns=timeout_ns)
+            self.schedule.withdraw(planned)
         await self.clock.wait_while(self.schedule.is_busy)
         workload.preserve()
 

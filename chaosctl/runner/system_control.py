@@ -25,6 +25,7 @@ class SystemControl:
         self.nodes = members.names
         self.servers = servers.names
         self.placement = plan.placement
+        self.has_labels = router.traffic is not None
         self.random = stream(plan.seed, "faults")
 
         # Methods of `Control` that a collaborator implements unchanged.

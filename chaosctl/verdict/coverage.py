@@ -127,7 +127,8 @@ def _ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
             text = f'Fault "{name}" did not start: {why}. Change its time or target.'
             yield CoverageGap(f"not-started/{name}", text)
         elif not any(row.touched for row in rows if row.phase == "healed") and not _may_have_no_effect(recording, rows):
-            text = f'Fault "{name}" had no effect: it affected no node and no message. Check its target and time.'
+            advice = rows[-1].why or "Check its target and time"
+            text = f'Fault "{name}" had no effect: it affected no node and no message. {advice}.'
             yield CoverageGap(f"no-effect/{name}", text)
 
 
@@ -140,7 +141,8 @@ def _may_have_no_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     if recording.info.pattern:
         return False
     if recording.info.is_stepwise and rows[-1].met_no_traffic:
-        return True  # The report lists it as not tried.
+        # The report lists it as not tried. But whoever names a message expects it to be sent.
+        return rows[0].details.keys().isdisjoint(("message", "match"))
     applied = [row for row in rows if row.phase == "applied"]
     if rows[0].kind == "crash":
         return any(down_at(recording, row.time) for row in applied)

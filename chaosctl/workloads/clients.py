@@ -171,6 +171,11 @@ class Clients:
             if not pending.found_node_down:
                 self._give_up(pending, "connection-broken")
 
+    def connection_broke(self, client_id: str, msg_id: int | None) -> None:
+        """End the operation whose request or answer a reset has lost."""
+        if pending := self._find_pending(client_id, msg_id):
+            self._give_up(pending, "connection-broken")
+
     def node_was_dead(self, client_id: str, msg_id: int | None) -> None:
         """With `hang_up`, note that the only copy of a request reached a node that was down."""
         pending = self._find_pending(client_id, msg_id)

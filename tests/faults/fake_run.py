@@ -30,6 +30,7 @@ class FakeControl:
         self.nodes = tuple(f"n{number + 1}" for number in range(nodes))
         self.servers: tuple[str, ...] = ()
         self.placement = {"voter": self.nodes, "manager": ("n1",), "acceptor": self.nodes[-3:]}
+        self.has_labels = False
         self.random = Random(seed)
         self.leading: list[str] = []
         self.down: set[str] = set()

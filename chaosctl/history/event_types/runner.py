@@ -87,6 +87,13 @@ class PointReached(RunnerEvent):
     nth: int
 
 
+class UnlabelledTraffic(RunnerEvent):
+    """A program's traffic cannot be read, or goes past chaosctl. `dest` is a node or an address, `why` a sentence."""
+
+    dest: str
+    why: str
+
+
 # Recovery.
 
 
