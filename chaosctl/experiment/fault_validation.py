@@ -40,7 +40,7 @@ def check_faults(scope: Scope) -> None:
             if isinstance(table, When):
                 check_when(scope, table, key_path)
             elif isinstance(table, Match):
-                _check_ends(scope, table, key_path)
+                _check_ends(scope, table, key_path, may_be_label=fault.can_aim)
         groups = getattr(fault, "groups", None)
         if groups:
             _check_groups(scope, groups, (*path, "groups"))
@@ -67,7 +67,7 @@ def check_when(scope: Scope, when: When, path: KeyPath) -> None:
         scope.diagnostics.add((*path, "event"), "your own nodes report no events. Wait for a message instead.")
     elif when.event is not None:
         scope.check_event(when.event, (*path, "event"))
-    _check_ends(scope, when, path)
+    _check_ends(scope, when, path, may_be_label=True)
     if when.node is not None and when.node not in LEADERS:
         scope.check_target(when.node, (*path, "node"))
     if when.point is not None:
@@ -166,7 +166,7 @@ def _check_direction(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
             else:
                 scope.check_target(word, word_path, may_be_rest=True, may_be_service=True)
     if getattr(fault, "message", None) is not None:
-        scope.check_message(getattr(fault, "message", ""), (*path, "message"))
+        scope.check_message(getattr(fault, "message", ""), (*path, "message"), may_be_label=fault.can_aim)
 
 
 def _check_groups(scope: Scope, groups: list[list[str]], path: KeyPath) -> None:
@@ -196,12 +196,12 @@ def _check_groups(scope: Scope, groups: list[list[str]], path: KeyPath) -> None:
         scope.diagnostics.add(path, "has all nodes in one group, so there is no partition.")
 
 
-def _check_ends(scope: Scope, table: When | Match, path: KeyPath) -> None:
+def _check_ends(scope: Scope, table: When | Match, path: KeyPath, *, may_be_label: bool) -> None:
     for key, word in (("from", table.source), ("to", table.dest)):
         if word is not None:
             scope.check_endpoint(word, (*path, key))
     if table.message is not None:
-        scope.check_message(table.message, (*path, "message"))
+        scope.check_message(table.message, (*path, "message"), may_be_label=may_be_label)
 
 
 def _check_point(scope: Scope, when: When, path: KeyPath) -> None:

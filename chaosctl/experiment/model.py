@@ -522,6 +522,8 @@ class FaultTable(Table):
     Without `at`, `when` and `after`, the fault starts at time 0.
     """
 
+    can_aim: ClassVar[bool] = False
+    """Whether it can affect a single message inside a TCP stream."""
     is_instant: ClassVar[bool] = False
     """Whether it ends as soon as it is applied."""
 

@@ -157,8 +157,10 @@ class Scope(msgspec.Struct, frozen=True):
         if self.nodes is not None and word not in self.nodes:
             self.diagnostics.add(path, unknown("node", word, self.nodes))
 
-    def check_message(self, word: str, path: KeyPath) -> None:
-        """Accept a declared message type. The user's own nodes may send any type."""
+    def check_message(self, word: str, path: KeyPath, *, may_be_label: bool = False) -> None:
+        """Accept a declared message type. The user's own nodes may send any type, and an application any label."""
+        if may_be_label and self.experiment.system.services:
+            return
         self._check_declared(word, path, "message", self.messages or ())
 
     def check_event(self, word: str, path: KeyPath) -> None:

@@ -3,7 +3,7 @@
 `LinkFault` selects the messages. Each kind then describes what happens to them by setting fields of an `Effect`.
 """
 
-from typing import Any, ClassVar, Literal, Self
+from typing import Any, Literal, Self
 
 from pydantic import ConfigDict, Field, field_validator, model_validator
 
@@ -36,9 +36,6 @@ class LinkFault(Fault):
     """
 
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True, populate_by_name=True)
-
-    can_aim: ClassVar[bool] = False
-    """Whether it can affect a single message inside a TCP stream."""
 
     source: str | list[str] | None = Field(None, alias="from")
     """Sender or senders: nodes, `clients`, or one client, such as `c1`."""

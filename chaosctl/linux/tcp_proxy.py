@@ -23,7 +23,7 @@ import struct
 import termios
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import partial
@@ -32,6 +32,7 @@ from typing import NamedTuple, Protocol
 import trio
 
 from chaosctl.linux.loopback import Loopback, private_loopback
+from chaosctl.linux.outside_connections import OutsideConnections
 from chaosctl.linux.ports import Place, Ports
 from chaosctl.linux.socket_owners import Owners
 from chaosctl.network.labelled import LabelledMessage
@@ -146,6 +147,8 @@ class TcpProxy:
                 watcher = Owners(roots, self._loopback)
                 self._resources.callback(watcher.close)
                 nursery.start_soon(self._watch_for_bypass, watcher, report)
+            if labeller is not None:
+                nursery.start_soon(self._watch_for_outside_connections, roots, labeller)
             for port in self._ports:
                 listener = trio.SocketListener(trio.socket.from_stdlib_socket(port.listener))
                 nursery.start_soon(partial(trio.serve_listeners, partial(self._serve, port, owners, links), [listener]))
@@ -197,6 +200,17 @@ class TcpProxy:
             advice = "Do not start the service through a daemon, such as Docker's."
             links.report(port.node, f"A process outside `start` reached {port.node} past all faults. {advice}")
         return [node or port.node]
+
+    async def _watch_for_outside_connections(self, roots: Callable[[], Mapping[str, int]], labeller: Labeller) -> None:
+        known_ports = {number for port in self._ports for number in (port.upstream, port.listener.getsockname()[1])}
+        with (
+            closing(Owners(roots, self._loopback)) as owners,
+            closing(OutsideConnections(self._loopback, owners, known_ports)) as connections,
+        ):
+            while True:
+                await trio.sleep(BYPASS_POLL_S)
+                for node, address in await trio.to_thread.run_sync(connections.find_new):
+                    labeller.saw_bypass(node, address)
 
     async def _watch_for_bypass(self, owners: Owners, report: Callable[[str, str], None]) -> None:
         """Report connections between two nodes that go to the address where the program itself listens."""

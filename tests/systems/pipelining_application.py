@@ -1,0 +1,72 @@
+"""An API that sends four requests to a bank in one write, and ignores errors. Usage: api PORT | bank PORT.
+
+The first request lacks the ID of the order, as a poll would. With OUTSIDER=PORT, the API also keeps connections that
+chaosctl cannot label.
+"""
+
+import os
+import socket
+import sys
+import threading
+from contextlib import suppress
+from functools import cache
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+ROLE, BANK = sys.argv[1], ("127.0.0.1", int(os.environ["BANK_PORT"]))
+
+
+def insert(table, row):
+    with Path(table).open("a") as file:
+        file.write(f"{row}\n")
+
+
+def post(path, body):
+    return f"POST {path} HTTP/1.1\r\nHost: bank\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()
+
+
+def connect_to_unix_socket():
+    connection = socket.socket(socket.AF_UNIX)
+    connection.connect("bank.socket")
+    return connection
+
+
+@cache
+def keep_unlabelled_connections(port):
+    encrypted = socket.create_connection(BANK)
+    encrypted.sendall(b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03")
+    return encrypted, socket.create_connection(("127.0.0.1", port)), connect_to_unix_socket()
+
+
+def order(key):
+    insert("orders", key)
+    if "OUTSIDER" in os.environ:
+        keep_unlabelled_connections(int(os.environ["OUTSIDER"]))
+    requests = [post("/pay", "poll"), post("/reserve", f"{key} 1"), post("/pay", f"{key} 2"), post("/pay", f"{key} 3")]
+    with suppress(OSError), socket.create_connection(BANK) as bank:
+        bank.sendall(b"".join(requests))
+        bank.shutdown(socket.SHUT_WR)
+        bank.makefile().read()
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        with suppress(OSError):  # After a reset, go on with the requests that have arrived.
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+
+    def do_POST(self):
+        if ROLE == "api":
+            order(self.path[1:])
+        else:
+            insert("received", self.rfile.read(int(self.headers["Content-Length"])).decode())
+        self.do_GET()
+
+
+Path("orders").touch()
+if ROLE == "bank":
+    listener = socket.create_server("bank.socket", family=socket.AF_UNIX)
+    threading.Thread(target=lambda: list(iter(listener.accept, None)), daemon=True).start()
+    own_connection = connect_to_unix_socket()
+ThreadingHTTPServer(("127.0.0.1", int(sys.argv[2])), Handler).serve_forever()
