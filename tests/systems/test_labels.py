@@ -32,7 +32,7 @@ operations.order = { post = "/{id}", retries = 5 }
 AIMED = """stepwise = true
 faults = [
     { name = "request", kind = "reset", when = { from = "clients", message = "order" } },
-    { name = "answer", kind = "reset", when = { to = "clients", message = "order_ok" } },
+    { name = "answer", kind = "reset", when = { to = "clients", message = "order_ok", with_id = true } },
     { kind = "reset", when = { from = "api", to = "bank", message = "POST /pay", with_id = true, nth = 2 } },
     { kind = "delay", amount = "500ms", when = { message = "POST /pay", with_id = true } },
     { kind = "crash", target = "api", restart_after = "10ms", when = { message = "POST /pay", with_id = true } },
@@ -93,7 +93,7 @@ def test_a_reset_loses_its_message_but_not_the_earlier_ones_of_the_same_write(ai
     assert [aimed.count("received", f"{sent.ids[0]} {number}") for number in (1, 2, 3)] == [1, 1, 0]
 
 
-def test_a_delay_holds_one_message_and_not_the_one_before_it(aimed):
+def test_a_delayed_message_arrives_late(aimed):
     _, sent, end = aimed.hit_by("delay")
     assert end.status == "delivered"
     assert end.time - sent.time >= 500_000_000
@@ -123,7 +123,7 @@ def test_replicas_and_connections_share_one_count(misspelt, fault, nth):
 @pytest.mark.parametrize("cause", ["not-started/when", "no-effect/match"])
 def test_a_label_that_never_occurs_proves_nothing(misspelt, cause):
     run, _ = misspelt
-    assert run.verdict.valid == "unknown"
+    assert run.verdict.verdict == "unknown"
     assert 'The nearest labels were "POST /pay"' in dict(coverage_gaps(run.recording))[cause]
 
 
