@@ -61,7 +61,7 @@ def check_when(scope: Scope, when: When, path: KeyPath) -> None:
         for key, word in (("from", when.source), ("to", when.dest)):
             if word is not None:
                 scope.diagnostics.add((*path, key), f"needs `message`, not `{given[0]}`.", at_key=True)
-    if when.with_id and not (when.message and scope.experiment.system.services):
+    if when.with_id and not (when.message and scope.experiment.is_application):
         scope.diagnostics.add((*path, "with_id"), "needs `message` and [system.services].", at_key=True)
     if when.event is not None and scope.experiment.system.is_yours and not scope.has_leader:
         scope.diagnostics.add((*path, "event"), "your own nodes report no events. Wait for a message instead.")
@@ -76,7 +76,7 @@ def check_when(scope: Scope, when: When, path: KeyPath) -> None:
 
 def has_end(scope: Scope, fault: FaultTable) -> bool:
     """Return whether a fault ends by itself, and not only with the workload."""
-    return fault.lasts() is not None or (bool(scope.experiment.system.services) and fault.selects_only_its_trigger())
+    return fault.lasts() is not None or (scope.experiment.is_application and fault.selects_only_its_trigger())
 
 
 def start_times(faults: list[FaultTable]) -> list[Range | None]:

@@ -159,7 +159,7 @@ class Scope(msgspec.Struct, frozen=True):
 
     def check_message(self, word: str, path: KeyPath, *, may_be_label: bool = False) -> None:
         """Accept a declared message type. The user's own nodes may send any type, and an application any label."""
-        if may_be_label and self.experiment.system.services:
+        if may_be_label and self.experiment.is_application:
             return
         self._check_declared(word, path, "message", self.messages or ())
 

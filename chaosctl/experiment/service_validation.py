@@ -327,12 +327,13 @@ def _check_packet_settings(scope: Scope) -> None:
 
 
 def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
-    """Report a fault that cannot affect a service. chaosctl cannot see single messages between its nodes."""
+    """Report a fault that cannot affect a service. Only in an application does chaosctl see single messages."""
     service = scope.experiment.system.service
     if service and service.endpoints and fault.kind != "command":
         scope.diagnostics.add((*path, "kind"), f"{_NEEDS_START} Use a command fault.")
         return
-    if fault.kind == "reset" and affects_clients(fault):
+    is_aimed = scope.experiment.is_application and (getattr(fault, "message", None) or getattr(fault, "match", None))
+    if fault.kind == "reset" and affects_clients(fault) and not is_aimed:
         scope.diagnostics.add(path, "affects connections between nodes only. Use a loss for clients.", at_key=True)
     if fault.kind == "duplicate" and affects_clients(fault):
         scope.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
@@ -341,4 +342,6 @@ def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         problem = (
             "needs `message`, a client's operation: chaosctl sees no single messages between the nodes of a service."
         )
+        if scope.experiment.is_application:
+            problem = 'needs `message`, a label such as "INSERT payments".'
         scope.diagnostics.add((*path, "match"), f"{problem} Or use `from` and `to`.", at_key=True)

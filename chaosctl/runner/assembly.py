@@ -64,7 +64,7 @@ def assemble(
     members = Members(plan.nodes, launch, runtime, journal)
     network = Network(plan.experiment.network, plan.placement, stream(plan.seed, "network"))
     router = Router(runtime, network, members, journal)
-    if plan.experiment.system.services:
+    if plan.experiment.is_application:
         from chaosctl.runner.traffic import Traffic  # noqa: PLC0415 - only applications need the decoders.
 
         router.traffic = Traffic(plan.experiment.system, journal, router.next_id)

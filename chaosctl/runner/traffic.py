@@ -37,7 +37,7 @@ class Traffic:
         self.observers: list[Callable[[LabelledMessage], None]] = []
         self.journal = journal
         self.next_id = next_id
-        self._kinds = {node: system.services[name].kind for name, nodes in system.replicas().items() for node in nodes}
+        self._kinds = {node: system.servers().get(name) for name, nodes in system.replicas().items() for node in nodes}
         self._followed = FollowedIds()
         self._first_sent_ns: dict[str, int] = {}
         self._asked: dict[tuple[str, int | None], frozenset[str]] = {}  # By client and msg_id.
