@@ -102,7 +102,9 @@ class Redis:
         request = self._unanswered.popleft()
         if reply.kind in b"-!":
             return request.answer(Outcome.ERROR)
-        return request.answer(Outcome.OK if reply.words else Outcome.EMPTY)
+        # A Lua array cannot hold nil, so the scripts of job queues say "nothing" with zeros.
+        has_only_zeros = is_array and request.label.startswith("script") and set(reply.words) == {b"0"}
+        return request.answer(Outcome.EMPTY if has_only_zeros or not reply.words else Outcome.OK)
 
 
 def _label(verb: str, arguments: list[bytes]) -> str:

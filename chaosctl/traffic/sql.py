@@ -7,6 +7,7 @@ was cut off. Literals and comments are removed first, so that no value can reach
 import re
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
+from itertools import chain
 from typing import NamedTuple
 
 from chaosctl.traffic.labels import MAX_NAME_LENGTH, Meaning, Summary
@@ -38,6 +39,7 @@ _NO_WRITES = frozenset("BEGIN COMMIT ROLLBACK SAVEPOINT RELEASE LOCK UNLOCK LIST
 _HOUSEKEEPING = frozenset("SET RESET SHOW USE DISCARD PREPARE DEALLOCATE CLOSE UNLISTEN DESCRIBE".split())
 _SYNONYMS = {"START": "BEGIN", "END": "COMMIT", "ABORT": "ROLLBACK"}
 _BEFORE_TABLE = frozenset("INTO FROM ONLY TABLE IGNORE LOW_PRIORITY HIGH_PRIORITY DELAYED QUICK LATERAL".split())
+_NO_NAMES = frozenset("( ) , SELECT FROM AS VALUES WHERE AND OR NOT IN ANY".split())
 _READING_FUNCTION = re.compile(
     r"pg_(?!notify).*|current_.*|jsonb?_.*|to_.*|(get|release)_lock|version|database|now|count|cast|coalesce|extract"
     r"|exists|unnest|generate_series|set_config|last_insert_id|convert_tz",
@@ -147,16 +149,20 @@ def _describe_writing_parts(tokens: list[str], words: list[str]) -> Statement | 
 
 
 def _describe_select(tokens: list[str], words: list[str]) -> Statement:
-    """Name a SELECT after its first source, or else the function that it calls. An unknown function may write."""
-    calls = (index for index in range(1, len(words) - 1) if words[index + 1] == "(")
-    for index in (*_sources(words), *calls):
-        if words[index] in ("(", ")", ",", "SELECT", "FROM", "AS", "VALUES"):
+    """Name a SELECT after its first source, or else a function that it calls. An unknown function may write."""
+    # A bracket after AS belongs to a type or an alias.
+    calls = (index for index in range(1, len(words) - 1) if words[index + 1] == "(" and words[index - 1] != "AS")
+    built_in = ""  # The last choice: `unnest(defer_jobs())` is about the jobs.
+    for index in chain(_sources(words), calls):
+        if words[index] in _NO_NAMES:
             continue
         name = _name(tokens[index])
-        if words[index + 1 : index + 2] == ["("]:
-            return Statement(f"SELECT {name}()", may_write=not _READING_FUNCTION.fullmatch(name))
-        return Statement(f"SELECT {name}")
-    return Statement("")
+        if words[index + 1 : index + 2] != ["("]:
+            return Statement(f"SELECT {name}")
+        if not _READING_FUNCTION.fullmatch(name):
+            return Statement(f"SELECT {name}()", may_write=True)
+        built_in = built_in or f"SELECT {name}()"
+    return Statement(built_in)
 
 
 def _sources(words: list[str]) -> Iterator[int]:
