@@ -1,0 +1,246 @@
+"""The decoders, on made-up traffic and on recordings of real clients with real servers (`>` is from the client)."""
+
+import ast
+import base64
+import tracemalloc
+from functools import cache
+from pathlib import Path
+from uuid import UUID
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from chaosctl.traffic.decoder import Decoder
+from chaosctl.traffic.frame import Frame
+from chaosctl.traffic.ids import FollowedIds
+
+ID = "3f2b8c1e-7a4d-4e9b-b6c5-0d1e2f3a4b5c"
+IDS = FollowedIds([ID])
+STARTUP = b"\0\0\0\x09\0\x03\0\0\0"
+AMQP = b"AMQP\0\0\x09\x01"
+
+Traffic = list[tuple[bool, bytes]]
+
+
+@cache
+def recording(name: str) -> Traffic:
+    lines = (Path(__file__).parent / "recordings" / f"{name}.txt").read_text().splitlines()
+    return [(line[0] == ">", ast.literal_eval(line[2:])) for line in lines]
+
+
+def decode(kind: str, traffic: Traffic) -> list[Frame]:
+    decoder = Decoder(kind, IDS)
+    frames = [frame for from_client, data in traffic for frame in decoder.feed(data, from_client=from_client)]
+    assert decoder.unreadable is None
+    return frames
+
+
+def show(frames: list[Frame]) -> list[str]:
+    """Labels, with `!` for a commit and `#` for the ID."""
+    return [frame.label + "!" * frame.commits + "#" * len(frame.ids) for frame in frames]
+
+
+def postgresql(kind: bytes, body: bytes) -> bytes:
+    return kind + (len(body) + 4).to_bytes(4) + body
+
+
+def mariadb(sequence: int, payload: bytes) -> bytes:
+    return len(payload).to_bytes(3, "little") + bytes([sequence]) + payload
+
+
+def amqp(kind: int, channel: int, payload: bytes) -> bytes:
+    return bytes([kind, 0, channel]) + len(payload).to_bytes(4) + payload + b"\xce"
+
+
+PAYMENT = ["INSERT payments#", "COMMIT (INSERT payments)!", "answer to COMMIT (INSERT payments)!"]
+REDIS = [
+    "EXEC (LPUSH jobs, SET order:*)!#",
+    "answer to BRPOP jobs!#",
+    "empty answer to BRPOP jobs!",
+    "error answer to script e0e1f9 lock:*",
+    "answer to script e0e1f9 lock:*!",  # By EVALSHA.
+    "answer to script e0e1f9 lock:*!",  # By EVAL.
+    "empty answer to HGETALL nope",
+    "message news#",
+    "answer to GET order:*",
+]
+STEPS = {
+    "postgresql-psycopg": [
+        *PAYMENT,
+        "notification jobs#",
+        "empty answer to SELECT payments",
+        "error answer to SELECT nope",  # In a pipeline, whose rest gets no answer.
+        "answer to BEGIN",
+        "error answer to COMMIT (DELETE payments)",
+        "answer to COPY payments!",
+        "answer to DELETE payments!#",
+    ],
+    "postgresql-asyncpg": [*PAYMENT, "answer to SELECT payments#", "empty answer to SELECT payments"],
+    "postgresql-pg": [*PAYMENT, "empty answer to BEGIN; DELETE payments; COMMIT (DELETE payments)!"],
+    "mariadb-pymysql": [*PAYMENT, "COMMIT", "ROLLBACK (DELETE payments)", "DELETE payments!"],
+    "mariadb-mysql2": [
+        "INSERT payments!#",
+        "answer to SELECT payments#",
+        "COMMIT (DELETE payments)!",
+        "error answer to SELECT payments; SELECT nope",
+        "empty answer to SELECT payments",
+    ],
+    "redis-resp2": REDIS,
+    "redis-resp3": REDIS,
+    "rabbitmq-pika": [
+        "publish orders!#",
+        "answer to publish orders!#",
+        "answer to get orders#",
+        "ack orders!#",
+        "empty answer to get orders",
+        "return nope#",
+        "publish orders#",
+        "answer to commit (publish orders)!",
+        "deliver orders#",
+        "commit (reject orders)!",
+    ],
+    "http-by-hand": [
+        "POST /orders/*/pay!#",
+        "answer to POST /orders/*/pay!",
+        "HEAD /",
+        "GET /orders",
+        "error answer to HEAD /",
+        "answer to GET /orders",
+    ],
+}
+
+
+@pytest.mark.parametrize("name", STEPS)
+def test_the_steps_of_a_client_are_labelled_in_order(name: str) -> None:
+    labels = iter(show(decode(name.partition("-")[0], recording(name))))
+    assert [step for step in STEPS[name] if step not in labels] == []
+
+
+def decode_in_chunks(kind: str, traffic: Traffic, size: int) -> list[object]:
+    decoder = Decoder(kind, IDS)
+    found: list[object] = []
+    for turn, (from_client, data) in enumerate(traffic):
+        for offset in range(0, len(data), size):
+            chunk, previous_end = data[offset : offset + size], 0
+            for frame in decoder.feed(chunk, from_client=from_client):
+                assert previous_end <= frame.start < frame.end <= len(chunk)
+                assert frame.label.isprintable()
+                previous_end = frame.end
+                found.append((turn, offset + frame.end, frame.exchange, show([frame])))
+    return [*found, decoder.unreadable]
+
+
+@pytest.mark.parametrize("examples", [60, pytest.param(5000, marks=pytest.mark.conformance)])
+def test_damaged_traffic_raises_nothing_and_chunks_do_not_matter(examples: int) -> None:
+    @settings(max_examples=examples, deadline=None)
+    @given(st.sampled_from(list(STEPS)), st.integers(1, 50), st.lists(st.binary(max_size=4), max_size=4), st.data())
+    def check(name: str, size: int, damages: list[bytes], choices: st.DataObject) -> None:
+        kind, traffic = name.partition("-")[0], recording(name).copy()
+        for damage in damages:
+            turn = choices.draw(st.integers(0, len(traffic) - 1))
+            from_client, data = traffic[turn]
+            at = choices.draw(st.integers(0, len(data)))
+            traffic[turn] = from_client, data[:at] + damage + data[at + max(len(damage), 1) :]
+        assert decode_in_chunks(kind, traffic, size) == decode_in_chunks(kind, traffic, 1_000_000)
+
+    check()
+
+
+@pytest.mark.parametrize(
+    ("query", "label"),
+    [
+        ('/* from secret */ INSERT INTO "public"."Order" ("id") VALUES ($1)', "INSERT Order!"),
+        (r"SELECT 'from secret', E'\' from secret', $x$ from secret; $x$ FROM orders", "SELECT orders"),
+        ("SELECT extract(epoch FROM at), a IS DISTINCT FROM b FROM orders FOR UPDATE", "SELECT orders"),
+        ("SELECT count(*) FROM (SELECT 1 FROM orders) AS anon_1", "SELECT orders"),
+        ("WITH next AS (SELECT id FROM job FOR UPDATE) UPDATE ONLY boss.job SET a = 1", "UPDATE job!"),
+        ("WITH a AS (DELETE FROM job RETURNING *) INSERT INTO done TABLE a", "DELETE job, INSERT done!"),
+        ("SELECT id FROM fetch_job_v2($1)", "SELECT fetch_job_v2()!"),
+        ("SELECT unnest(defer_jobs($1::job[])) AS id", "SELECT defer_jobs()!"),
+        ("SELECT * FROM unnest(defer_jobs($1))", "SELECT defer_jobs()!"),
+        ("SELECT pg_advisory_lock(7)", "SELECT pg_advisory_lock()"),
+        ("SELECT CAST('a' AS VARCHAR(60))", "SELECT CAST()"),
+        ('ROLLBACK TO SAVEPOINT "s1403_x1"', "ROLLBACK TO SAVEPOINT"),
+        ("DELETE FROM events_20260101", "DELETE events_*!"),
+        ("ALTER ROLE app PASSWORD 'secret'", "ALTER!"),
+        ("secret", "SQL!"),
+        ("SELECT 1", None),
+    ],
+)
+def test_sql_is_labelled_without_values(query: str, label: str | None) -> None:
+    frames = decode("postgresql", [(True, STARTUP + postgresql(b"Q", query.encode() + b"\0"))])
+    assert show(frames) == ([label] if label else [])
+
+
+def test_mariadb_has_its_own_quotes() -> None:
+    query = b"\x03" + rb"""SELECT "from secret", '\' from secret' FROM `app`.`orders`"""
+    assert show(decode("mariadb", [*recording("mariadb-pymysql")[:3], (True, mariadb(0, query))])) == ["SELECT orders"]
+
+
+@pytest.mark.parametrize("value", [ID, "17", "V1StGXR8_word-myT", "ann@example.org", "deadbeef", "kQzXwPLmnR"])
+def test_values_in_a_path_are_masked(value: str) -> None:
+    request = f"GET /v1/line-items/{value}?token=secret HTTP/1.0\r\n\r\n"
+    assert decode("http", [(True, request.encode())])[0].label == "GET /v1/line-items/*"
+
+
+def test_a_pipelined_commit_ends_at_its_execute_and_shares_the_exchange_of_its_writes() -> None:
+    requests = [
+        postgresql(b"P", b"\0%b\0\0\0" % query) + postgresql(b"B", bytes(8)) + postgresql(b"E", bytes(5))
+        for query in (b"BEGIN", b"DELETE FROM a", b"COMMIT", b"DELETE FROM b")
+    ]
+    data = STARTUP + b"".join(requests) + postgresql(b"S", b"")
+    frames = decode("postgresql", [(True, data)])
+    assert [data[frame.start : frame.end] for frame in frames] == requests
+    assert [frame.exchange for frame in frames] == [1, 1, 1, 2]
+
+
+def test_a_publish_is_one_message_although_other_channels_interrupt_it() -> None:
+    def publish(channel: int, size: int) -> bytes:
+        return amqp(1, channel, b"\0\x3c\0\x28\0\0\0\x04jobs\0") + amqp(2, channel, b"\0\x3c\0\0" + size.to_bytes(8))
+
+    data = AMQP + publish(1, 36) + amqp(3, 1, ID[:20].encode()) + publish(2, 0) + amqp(3, 1, ID[20:].encode())
+    assert show(decode("rabbitmq", [(True, data)])) == ["publish jobs!", "publish jobs!#"]
+
+
+def test_an_id_is_found_in_each_encoding_at_each_offset() -> None:
+    for padding in (b"x" * length for length in range(24)):
+        assert IDS.find(padding + UUID(ID).bytes) == {ID}
+        assert IDS.find(padding + UUID(ID).hex.encode()) == {ID}
+        assert IDS.find(base64.b64encode(padding + ID.encode())) == {ID}
+        assert not IDS.find(padding + ID[:-1].encode())
+    assert FollowedIds(["17", "42"]).find(b"VALUES (170, 42)") == {"42"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "traffic", "reason"),
+    [
+        ("postgresql", [(True, bytes.fromhex("0000000804d2162f")), (False, b"S")], "TLS"),
+        ("mariadb", [recording("mariadb-pymysql")[0], (True, mariadb(1, b"\x20" + bytes(31)))], "compression"),
+        ("redis", [(True, b"\x16\x03\x01")], "TLS"),
+        ("redis", [(True, b"PING\r\n" * 20_001)], "more than 20,000 unanswered requests"),
+        ("http", [(True, b"PRI * HTTP/2.0\r\n")], "HTTP/2"),
+        ("http", [(False, b"INFO {}\r\n")], "unknown protocol"),
+    ],
+)
+def test_unreadable_traffic_says_why(kind: str, traffic: Traffic, reason: str) -> None:
+    assert decode_in_chunks(kind, traffic, 65536) == [reason]
+
+
+@pytest.mark.parametrize(
+    ("kind", "head", "tail", "label"),
+    [
+        ("redis", b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$20000000\r\n", b"\r\n", "SET a!"),
+        ("http", b"PUT /a HTTP/1.0\r\nContent-Length: 20000000\r\n\r\n", b"", "PUT /a!"),
+        ("postgresql", STARTUP + b"Q" + (20_000_014).to_bytes(4) + b"CALL a('", b"'\0", "CALL a!"),
+    ],
+)
+def test_a_huge_message_takes_little_memory(kind: str, head: bytes, tail: bytes, label: str) -> None:
+    tracemalloc.start()
+    try:
+        frames = decode(kind, [(True, head), *[(True, b"x" * 100_000)] * 200, (True, tail)])
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert show(frames) == [label]
+    assert peak < 5_000_000
