@@ -15,6 +15,7 @@ from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load, load_file
+from chaosctl.history.search_documents import label_text
 from chaosctl.search.variants import variants
 from tests.cli.doc_commands import NOT_RUN, commands, fast_version, inline_commands, shell_split, yaml_blocks
 from tests.conftest import IS_FULL
@@ -78,7 +79,7 @@ def test_tables_match_their_commands(table):
     with compare.make_context("compare", write_tables.arguments(table.command)[1:]) as run:
         columns = variants(run.params["experiments"], [], run.params["vary"] or [])
     header, _, _, *rows = ([cell.strip() for cell in line.strip("|").split("|")] for line in table.written)
-    assert header == ["", *(", ".join(column.label) for column in columns)], STALE
+    assert header == ["", *(label_text(column.label, ", ") for column in columns)], STALE
     assert [row[0] for row in rows] == [label for label, _ in table.rows], STALE
     assert [row[0] for row in rows if set(row[1:]) == {"-"}] == [], "no column has a value in this row"
 

@@ -94,7 +94,7 @@ def test_workloads_are_guarded() -> None:
 def test_patches_are_removed_after_the_run() -> None:
     simulate(start_one_node)
     assert not [
-        name for owner, refusing in guard._REFUSING for name in refusing if getattr(owner, name) is refusing[name]
+        name for owner, refusing in guard._GUARDED for name in refusing if getattr(owner, name) is refusing[name]
     ]
 
 
