@@ -41,7 +41,7 @@ PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.adapter.adapter
 SET_CHILD_SUBREAPER = 36
 """The prctl(2) option that keeps the service's daemonized children in our process tree, where faults find them."""
 
-POLL_S = 0.05
+POLL_S = 0.02
 
 TCP_LISTEN = "0A"
 """The state of a listening socket in /proc/net/tcp."""

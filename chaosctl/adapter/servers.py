@@ -1,16 +1,19 @@
 """The databases and brokers of an application: single servers that start empty, and answer its queries.
 
-The application is under test, so each server syncs what it acknowledges, and otherwise keeps its usual behaviour.
+The application is under test, so each server keeps what it acknowledges, and otherwise keeps its usual behaviour.
 None needs a password: they run in a private network.
 """
 
 import json
 import os
+import re
 import subprocess
+from base64 import b64decode
 from pathlib import Path
 from typing import Any, ClassVar
 
 from chaosctl.adapter.query import MAX_QUERY_S
+from chaosctl.linux.power_cut import DISK
 from chaosctl.linux.programs import find_program
 from chaosctl.linux.users import make_data, make_folder, run_as
 from chaosctl.systems import mariadb, postgresql, rabbitmq
@@ -22,6 +25,16 @@ HOST = "127.0.0.1"
 
 APP = "app"
 """The name of the database and of its owner."""
+
+ERLANG_FLAGS = "+S 1:1 +SDio 2 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}"
+"""Few threads and no busy waiting: the server shares its CPUs with the application."""
+
+LIST_QUEUES = """
+Queues = rabbit_amqqueue:info_all(<<"/">>, [name, messages]),
+Lengths = [{Name, Length} || [{name, {resource, _, queue, Name}}, {messages, Length}] <- Queues],
+base64:encode_to_string(iolist_to_binary(rabbit_json:encode(maps:from_list(Lengths)))).
+"""
+"""What `rabbitmqctl list_queues` asks, without the start of a second Erlang VM. Base64 avoids Erlang's escapes."""
 
 
 class Server(System):
@@ -59,7 +72,10 @@ class PostgreSql(SqlServer):
             statements = f"CREATE ROLE {APP} LOGIN CREATEDB\nCREATE DATABASE {APP} OWNER {APP}\n"
             make_data(data.parent, "postgres", single_user, statements)
             (data / "pg_hba.conf").write_text(f"host all {APP} all trust\n")
+        can_lose_power = Path(self.node.folder).with_name(DISK).exists()
         settings = {
+            # Writes survive a killed process without it, and with it each restart syncs the whole file system.
+            "fsync": "on" if can_lose_power else "off",
             "listen_addresses": HOST,
             "port": str(self.port()),
             "unix_socket_directories": "",
@@ -131,21 +147,23 @@ class Redis(Server):
 class RabbitMq(Server):
     """`amqp://{broker:5672}`, with RabbitMQ's default user."""
 
-    programs = rabbitmq.RabbitMq.programs
+    programs = rabbitmq.RabbitMq.programs | {"erl_call": "rabbitmq-server"}
     drivers = rabbitmq.RabbitMq.drivers
     ports = rabbitmq.RabbitMq.ports
 
     def start(self) -> list[list[str]]:
         folder = Path(self.node.folder)
         (folder / "plugins").write_text("[].")
-        (folder / "rabbitmq.conf").write_text(f"listeners.tcp.1 = {HOST}:{self.port()}\nlog.console.level = warning\n")
+        # No rabbitmq.conf: to read one, the server first compiles the schemas of all its plugins.
         self.environment = rabbitmq.folder_variables(folder) | {
             "ERL_EPMD_ADDRESS": HOST,
             "ERL_EPMD_PORT": str(self.port(rabbitmq.EPMD_PORT)),
             "RABBITMQ_DIST_PORT": str(self.port(rabbitmq.PEER_PORT)),
             "RABBITMQ_NODENAME": "rabbit@localhost",
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+S 1:1 -kernel inet_dist_use_interface {127,0,0,1}",
-            "RABBITMQ_CTL_ERL_ARGS": "+S 1:1",
+            "RABBITMQ_NODE_IP_ADDRESS": HOST,
+            "RABBITMQ_NODE_PORT": str(self.port()),
+            "RABBITMQ_LOG": "warning",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS,
         }
         return [[str(rabbitmq.server_program())]]
 
@@ -158,11 +176,19 @@ class RabbitMq(Server):
 
     def query(self, client: Any, source: Any, answer: str) -> list[Any]:
         """Return the length of a queue. AMQP itself would not count messages that a consumer has yet to acknowledge."""
-        program = str(rabbitmq.server_program().with_name("rabbitmqctl"))
-        command = [program, "list_queues", "name", "messages", "--formatter=json"]
-        variables = {**os.environ, **self.environment}
-        output = subprocess.check_output(command, stdin=subprocess.DEVNULL, env=variables, timeout=MAX_QUERY_S)
-        lengths = {queue["name"]: queue["messages"] for queue in json.loads(output)}
+        result = subprocess.run(
+            [find_program("erl_call"), "-address", f"{HOST}:{self.port(rabbitmq.PEER_PORT)}", "-R", "-e"],
+            input=LIST_QUEUES,
+            env={**os.environ, **self.environment},  # The cookie is in HOME.
+            capture_output=True,
+            text=True,
+            timeout=MAX_QUERY_S,
+            check=False,
+        )
+        encoded = re.fullmatch(r'\{ok, "(.*)"\}', result.stdout.strip())
+        if encoded is None:
+            raise Refused(f"cannot list the queues: {(result.stdout + result.stderr).strip()}")
+        lengths = json.loads(b64decode(encoded[1]))
         if source not in lengths:
             raise Refused(f'there is no queue "{source}". Queues: {", ".join(lengths) or "none"}.')
         return [lengths[source]]
