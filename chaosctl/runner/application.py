@@ -25,6 +25,9 @@ from chaosctl.workloads.workload import Invocation
 
 READ_INTERVAL_NS = 250_000_000
 
+MAX_EARLY_EXITS = 3
+"""Before the first fault, a program may fail and restart, such as while another one declares its queue."""
+
 
 @dataclass
 class Application:
@@ -53,11 +56,7 @@ class Application:
         for name, service in system.all_services().items():
             for operation in service.operations:
                 await self._succeed_once(operation, ".".join((*system.path_of(name), "operations", operation)))
-        timeout_ns = max(self._timeout_ns, self._deadline_ns)
-        if problem := await self._wait_for_outcomes(0, timeout_ns):
-            exited = [node for node in self.plan.nodes if self.journal.problems[node, Died.event_name()]]
-            advice = f"{exited[0]} exited: see its stderr.log." if exited else "Check the queries and the logs."
-            raise RunError(f"effects were missing after {timeout_ns / 1e9:g} s without any fault: {problem} {advice}")
+        await self._wait_for_first_effects()
         if error := (await self.queries.read()).error:
             raise RunError(error)
 
@@ -94,6 +93,21 @@ class Application:
                 why = "no answer within workload.timeout" if error[0] == "net-timeout" else error[-1]
                 raise RunError(f"{key}: {why}")
             await self.clock.sleep(READ_INTERVAL_NS)
+
+    async def _wait_for_first_effects(self) -> None:
+        """Raise RunError at the timeout, or earlier if nothing is pending, or a program keeps exiting."""
+        since_ns, settle_ns = self.clock.now_ns(), round(self.plan.settle * 1e9)
+        wait = FinalWait(since_ns, settle_ns, self._timeout_ns, self._deadline_ns)
+        earlier_problems = self.journal.problems.copy()
+        while problem := await self._wait_for_outcomes(0, READ_INTERVAL_NS):
+            problems, now_ns = self.journal.problems - earlier_problems, self.clock.now_ns()
+            exits, node = max((problems[node, Died.event_name()], node) for node in self.plan.nodes)
+            keeps_exiting = exits >= MAX_EARLY_EXITS and now_ns - since_ns >= settle_ns
+            is_idle = wait.ending(await self.queries.read(), incomplete=1, now_ns=now_ns) == "idle"
+            if keeps_exiting or is_idle or now_ns - since_ns >= max(self._timeout_ns, self._deadline_ns):
+                advice = f"{node} exited: see its stderr.log." if exits else "Check the queries and the logs."
+                waited = f"{(now_ns - since_ns) / 1e9:.0f} s" + (" with nothing pending and" if is_idle else "")
+                raise RunError(f"effects were missing after {waited} without any fault: {problem} {advice}")
 
     async def _wait_for_outcomes(self, since_ns: int, timeout_ns: int) -> str:
         """Wait until one operation of each kind, sent since then, has an outcome. Return what is missing, or "".

@@ -381,7 +381,8 @@ class Members:
         why = f"ended{when} ({_status_text(status)}){self._stderr_summary(member.name)}"
         self._journal.event(Died, node=member.name, status=status, why=why)
         if was_starting:
-            self.not_ready[member.name] = f"ended before answering init ({_status_text(status)})"
+            step = "it was ready" if self._config.is_service else "answering init"
+            self.not_ready[member.name] = f"ended before {step} ({_status_text(status)})"
         elif not self._config.restarts_by_itself:
             self.not_ready[member.name] = f"ended before all nodes were ready ({_status_text(status)})"
         if self._config.restarts_by_itself and member.state == "down":

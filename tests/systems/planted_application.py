@@ -1,7 +1,7 @@
 """A shop that chooses its own IDs, with files for tables. Usage: migrate | api PORT | bank PORT | worker.
 
 The worker pays each order at the bank, and repeats that after an error. With BUG=twice, the bank then charges again.
-With BUG=stuck, the worker hangs instead. With BUG=drops, it skips the order.
+With BUG=stuck, the worker hangs instead. With BUG=drops, it skips the order. With BUG=exits, it never pays.
 """
 
 import json
@@ -42,6 +42,8 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def pay(order):
+    if BUG == "exits":
+        sys.exit("cannot pay")
     try:
         with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"]))) as bank:
             bank.sendall(f"POST /{order} HTTP/1.0\r\n\r\n".encode())

@@ -131,6 +131,19 @@ def test_both_forms_sign_up_log_in_and_judge_either_kind_of_operation(run, file,
 
 
 @pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("override", "message"),
+    [
+        ("system.environment.BUG=exits", "worker exited"),
+        ('expect.effects.order.command=["true"]', "with nothing pending"),
+    ],
+)
+def test_a_hopeless_start_does_not_wait_for_the_timeout(run, override, message):
+    with pytest.raises(RunError, match=message):
+        run(SHOP, override, "recovery_timeout=60m")
+
+
+@pytest.mark.conformance
 def test_a_wrong_setup_request_is_named(run):
     with pytest.raises(RunError, match=r"setup\[1\]: POST /cart: status 404"):
         run(LONE_API, 'system.service.setup=[{ post = "/users" }, { post = "/cart" }]', servers=["redis"])
@@ -188,6 +201,7 @@ def test_an_unused_server_prevents_a_pass(run):
     ("override", "message"),
     [
         ('system.services.migrate.start=["python3", "-c", "1/0"]', "migrate failed with status 1: ZeroDivisionError"),
+        ('system.services.worker.start=["false"]', "worker ended before it was ready"),
         ('expect.effects.order.command=["cat", "ordres"]', "expect.effects.order: cat failed"),
         ('expect.effects.order.command=["cut", "-c3-", "orders"]', "expect.effects.order lists only others"),
         ("system.services.api.operations.order.answer=id", 'Did you mean answer = "order"'),
