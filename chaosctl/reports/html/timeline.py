@@ -20,6 +20,8 @@ from chaosctl.text import printable, printable_json
 LABEL_WIDTH, WIDTH = 110, 1000
 """In SVG units. The axis starts to the right of the labels."""
 
+CHAR_WIDTH = 7
+
 MAX_LANES, MAX_TERMS, MAX_BANDS = 40, 1500, 1000
 
 DECISION_EVENTS = frozenset({"decided", "committed", "aborted", "ended"})
@@ -156,4 +158,4 @@ def _band(fault: Occurrence, scale: Scale) -> Band:
 def _mark(scale: Scale, start_ns: int, end_ns: int, kind: str, text: str, label: str = "") -> Mark:
     left, right = scale.x(start_ns), scale.x(end_ns)
     width = round(max(1.5, right - left), 2)
-    return Mark(left, width, kind, printable(text), label if width > 12 else "")
+    return Mark(left, width, kind, printable(text), label if width > CHAR_WIDTH * (len(label) + 1) else "")
