@@ -48,8 +48,9 @@ class Effects:
 
 def _duplicates(final: FinalReading, traces: list[Trace]) -> Iterator[CheckResult]:
     for operation, contract in final.contracts.items():
+        own = [trace for trace in traces if trace.operation == operation]
         for effect in contract.exactly_once:
-            if repeated := [trace for trace in traces if trace.operation == operation and trace.counts[effect] > 1]:
+            if repeated := [trace for trace in own if effect in contract.repeated(trace.counts)]:
                 why = f'The effect "{effect}" happened more than once for {count_text(len(repeated), "operation")}.'
                 yield violated(why, *map(_evidence, repeated[:MAX_SHOWN_OPERATIONS]), duplicated=len(repeated))
 
@@ -77,13 +78,14 @@ def _surplus_ids(final: FinalReading, traces: list[Trace], attempts: list[Attemp
 
 
 def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: list[Trace]) -> CheckResult:
-    incomplete = sorted(incomplete, key=lambda trace: not trace.is_acknowledged)
+    lost = [trace for trace in incomplete if _why_lost(final, trace)]
+    incomplete = sorted(lost or incomplete, key=lambda trace: not trace.is_acknowledged)
     evidence = [_evidence(trace) for trace in incomplete[:MAX_SHOWN_OPERATIONS]]
     why = f"{count_text(len(incomplete), 'operation')} had incomplete effects after {_waited(final)}"
-    if not final.is_conclusive:
+    if not lost:
         return suspected(untested(f"{why}.", *evidence, incomplete=len(incomplete)), _why_inconclusive(final))
     return overdue(
-        f"{why}, and {'nothing was pending' if final.ending == 'idle' else 'the deadline had passed'}.",
+        f"{why}, and {_why_lost(final, incomplete[0])}.",
         *evidence,
         since_ns=final.since_ns,
         until_ns=final.until_ns,
@@ -91,6 +93,16 @@ def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: lis
         waits_for=recording.info.nodes,
         incomplete=len(incomplete),
     )
+
+
+def _why_lost(final: FinalReading, trace: Trace) -> str:
+    """Return the evidence that the missing effects of an ID are not merely late, or "" if there is none."""
+    if final.is_conclusive:
+        return "nothing was pending" if final.ending == "idle" else "the deadline had passed"
+    has_no_sign = not any(trace.counts.values()) and not any(final.reading.pending.values())
+    if has_no_sign and trace.attempt and trace.attempt.key in final.never_stored:
+        return "no commit had reached a server"
+    return ""
 
 
 def _judge_complete(final: FinalReading, traces: list[Trace]) -> CheckResult:
@@ -122,9 +134,8 @@ def _waited(final: FinalReading) -> str:
 
 
 def _evidence(trace: Trace) -> Evidence:
-    found = ", ".join(f"{count} x {effect}" for effect, count in trace.counts.items())
     if trace.attempt is None:
-        return Evidence(f"{trace.operation} {trace.id}, whose ID no client received: found {found}")
+        return Evidence(f"{trace.operation} {trace.id}, whose ID no client received: found {trace.found}")
     row, how = trace.attempt.row, "acknowledged" if trace.is_acknowledged else "not acknowledged"
-    text = f"{trace.operation} {trace.id}, {how} {at(row.time)}: found {found}"
+    text = f"{trace.operation} {trace.id}, {how} {at(row.time)}: found {trace.found}"
     return Evidence(text, operations=(row.index,), time_ns=row.time)

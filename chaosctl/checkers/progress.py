@@ -106,9 +106,10 @@ def _outage(recording: Recording) -> CheckResult | None:
     worst = gaps[0]
     nodes = ", ".join(gap.node for gap in gaps if (gap.kind, gap.is_required) == (worst.kind, worst.is_required))
     what = f"{nodes} did not serve {'the final ' if worst.is_final else ''}{worst.kind}"
-    if recording.info.is_stepwise and recording.faults:
-        what += f" after {recording.faults[-1].name}"
-    why = f"{what}, although chaosctl waited {(outage.time - outage.since_ns) / 1e9:.1f} s with no fault active."
+    until_ns = outage.until_ns or outage.time
+    if recording.info.is_stepwise and (earlier := [row for row in recording.faults if row.time < until_ns]):
+        what += f" after {earlier[-1].name}"
+    why = f"{what}, although chaosctl waited {(until_ns - outage.since_ns) / 1e9:.1f} s with no fault active."
     evidence = [
         Evidence(f"{gap.kind} through {gap.node}: {gap.error[:MAX_ERROR_CHARS]}") for gap in gaps[:MAX_EVIDENCE_LINES]
     ]
@@ -124,7 +125,7 @@ def _outage(recording: Recording) -> CheckResult | None:
         return untested(why, *evidence)
     # The timeout is generous, so a busy machine may take half of it. A node that is still down is itself the finding.
     needs_ns = outage.timeout_ns // 2
-    return overdue(why, *evidence, since_ns=outage.since_ns, waits_for=(), needs_ns=needs_ns, until_ns=outage.time)
+    return overdue(why, *evidence, since_ns=outage.since_ns, waits_for=(), needs_ns=needs_ns, until_ns=until_ns)
 
 
 def _was_never_answered(recording: Recording, kind: str) -> bool:

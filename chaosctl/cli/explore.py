@@ -1,16 +1,23 @@
 """`chaosctl explore`: inject each single fault, or pair of faults, at every point and message of an experiment."""
 
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from chaosctl.catalogue import catalogue
 from chaosctl.cli.options import ExperimentName, Overrides, Results, Workers, seconds_of
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width, write_page
-from chaosctl.cli.plans import load_plans
+from chaosctl.cli.plans import plan_of
 from chaosctl.cli.progress import ProgressLine, interruptible
-from chaosctl.history.folder import below, safe_name
+from chaosctl.cli.report import print_run
+from chaosctl.errors import BadInput
+from chaosctl.experiment.library import find
+from chaosctl.experiment.load import load_file
+from chaosctl.history.folder import HTML, below, read_run, safe_name
 from chaosctl.reports import explore_text
+from chaosctl.search.application.explore import Subject, explore_application
 from chaosctl.search.explore import Breadth, as_document, local_workers, write_files
 from chaosctl.search.explore import explore as explore_all
 from chaosctl.search.pool import cores
@@ -37,7 +44,7 @@ def explore(
     overrides: Overrides = None,
     results: Results = Path("results"),
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
-    as_html: Annotated[bool, typer.Option("--html", help="Also write explore.html.")] = False,
+    as_html: Annotated[bool, typer.Option("--html", help="Also write an HTML page.")] = False,
 ) -> None:
     """Try every single fault at every point and message.
 
@@ -45,11 +52,20 @@ def explore(
     experiment with few operations. chaosctl ignores its thresholds and its faults, except those of kind "operator". It
     writes an experiment file for each failure.
 
+    For your application, it repeats one request with a reset, a crash or a delay at each of its messages.
+
     Example: chaosctl explore two-phase-commit/explore --pairs --time 60s
     """
-    plan = load_plans([experiment], seed=None, overrides=overrides or [], simulate=True)[0]
     limit_s = seconds_of("--time", seconds) if seconds else None
     breadth = Breadth(pairs, limit, limit_s, occurrences)
+    file = find(experiment)
+    loaded = load_file(file, catalogue(), overrides or [])
+    if loaded.is_application:
+        if pairs or workers:
+            raise BadInput("--pairs and --workers need a simulation. An application gets one fault at a time.")
+        subject = Subject(file, overrides or [], loaded, partial(plan_of, seed=None, simulate=False))
+        raise typer.Exit(_explore_application(subject, breadth, results, as_json=as_json, as_html=as_html))
+    plan = plan_of(loaded, file, seed=None, simulate=True)
     pool = local_workers(workers or cores())
     seed = plan.experiment.seed or 0
     with interruptible(), ProgressLine() as line:
@@ -65,3 +81,16 @@ def explore(
 
         write_page(below(results, safe_name(plan.experiment.name), "explore") / "explore.html", explore_page(document))
     raise typer.Exit(result.exit_code)
+
+
+def _explore_application(subject: Subject, breadth: Breadth, results: Path, *, as_json: bool, as_html: bool) -> int:
+    """Explore an application, print the result, and return the exit code."""
+    with interruptible(), ProgressLine() as line:
+        exploration = explore_application(subject, breadth, results, line)
+    folder = Path(exploration.folder)
+    print_run(folder, as_json=as_json)
+    if as_html:
+        from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
+
+        write_page(folder / HTML, page.render(read_run(folder)))
+    return exploration.exit_code

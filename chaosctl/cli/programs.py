@@ -34,8 +34,8 @@ def resolve_programs(experiment: Experiment, path: Path, *, simulate: bool) -> E
     system = experiment.system
     if simulate and system.services:
         raise BadInput(
-            f"{path}: system.services: an application cannot be simulated or explored. "
-            f"To try faults at each of its services and links, use: chaosctl run {path}"
+            f"{path}: system.services: an application cannot be simulated. "
+            f"To try a fault at each of its messages, use: chaosctl explore {path}"
         )
     key, noun = ("service", "service") if system.service else ("command", "node")
     if simulate:

@@ -30,6 +30,11 @@ class ProgressLine:
             self._shown_at = time.monotonic()
             self._write(text[: shutil.get_terminal_size().columns - 1])
 
+    def say(self, text: str) -> None:
+        """Print a line that stays, with or without a terminal."""
+        self._write("")
+        print(text, file=sys.stderr, flush=True)
+
     def _write(self, text: str) -> None:
         if self._is_shown:
             print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)

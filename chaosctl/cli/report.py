@@ -8,8 +8,9 @@ import msgspec
 import typer
 
 from chaosctl.cli.options import Recorded, seconds_of
-from chaosctl.cli.output import print_comparison
+from chaosctl.cli.output import print_comparison, print_json, stdout_symbols, terminal_width
 from chaosctl.errors import BadInput
+from chaosctl.history.exploration import Exploration, read_exploration
 from chaosctl.history.folder import HTML, JUNIT, StoredRun, create, find_runs, last_command, read_run, write_text
 
 
@@ -72,7 +73,9 @@ def print_run(
 ) -> None:
     """Print one run, or with `quiet` only its verdict. Raises BadInput if the folder contains no run."""
     run = read_run(folder)
-    if as_json:
+    if not (as_markdown or show_all) and (exploration := read_exploration(folder)):
+        _print_exploration(exploration, folder, as_json=as_json)
+    elif as_json:
         from chaosctl.reports import document  # noqa: PLC0415 - slow to import.
 
         typer.echo(msgspec.json.encode(document.as_json(run)).decode())
@@ -114,6 +117,15 @@ def print_pair(folders: list[Path]) -> None:
     from chaosctl.reports import terminal  # noqa: PLC0415 - slow to import.
 
     terminal.side_by_side([read_run(folder) for folder in folders], terminal.standard_console())
+
+
+def _print_exploration(exploration: Exploration, folder: Path, *, as_json: bool) -> None:
+    from chaosctl.reports import findings_text  # noqa: PLC0415 - slow to import.
+
+    if as_json:
+        print_json(msgspec.to_builtins(exploration))
+    else:
+        typer.echo(findings_text.render(exploration, folder, stdout_symbols(), terminal_width()))
 
 
 def _print_text(run: StoredRun, *, quiet: bool, show_all: bool) -> None:

@@ -45,6 +45,7 @@ def check_faults(scope: Scope) -> None:
         if groups:
             _check_groups(scope, groups, (*path, "groups"))
         _check_repetition(scope, fault, path)
+        _check_trial(scope, fault, path)
     _check_order(scope)
     for number, begin in enumerate(start_times(scope.experiment.faults)):
         if begin is not None:
@@ -245,6 +246,17 @@ def _check_repetition(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
         scope.diagnostics.add((*path, "every"), "must be more than 0.")
     elif end and min(fault.count or MAX_OCCURRENCES + 1, end / fault.every.low) > MAX_OCCURRENCES:
         scope.diagnostics.add((*path, "every"), f"would start the fault more than {MAX_OCCURRENCES} times.")
+
+
+def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
+    if not scope.experiment.has_trials:
+        if fault.request is not None:
+            scope.diagnostics.add((*path, "request"), 'needs a file with application = "FILE".', at_key=True)
+    elif not (fault.request and fault.when) or fault.at or fault.every or fault.after:
+        problem = "a trial needs `request` and `when`, and cannot have `at`, `every` or `after`."
+        scope.diagnostics.add(path, problem, at_key=True)
+    else:
+        scope.check_operation(fault.request, (*path, "request"))
 
 
 def _check_order(scope: Scope) -> None:

@@ -26,6 +26,7 @@ from chaosctl.experiment.thresholds import convert_thresholds
 from chaosctl.experiment.timeouts import Timeouts
 from chaosctl.experiment.toml import decode, parse, read_file
 from chaosctl.experiment.toml_positions import locate, path_text
+from chaosctl.experiment.trial_file import find_application, with_application
 from chaosctl.experiment.validation import check_expect, check_network, check_system, check_top_level, check_workload
 from chaosctl.experiment.values import TomlTable, duration_text, toml_text
 
@@ -47,10 +48,13 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = "<text>", overr
     text = decode(text, file)
     diagnostics = Diagnostics(file, text)
     data = parse(text, diagnostics)
+    diagnostics.positions = locate(text)
+    if application := find_application(data, diagnostics):
+        load_file(application, catalogue, data.get("set", []))  # Reports its errors with its own lines.
+        data = with_application(data, application)
     diagnostics.overridden, override_errors = apply_overrides(data, overrides)
     if override_errors:
         raise BadInput(override_errors)
-    diagnostics.positions = locate(text)
 
     _check_swarm_keys(data, diagnostics)
     hide_secrets(data)

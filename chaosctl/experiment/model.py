@@ -543,6 +543,8 @@ class FaultTable(Table):
     """Starts after the fault with this name has ended."""
     when: When | None = None
     """Starts at a message, event or point."""
+    request: str | None = None
+    """In a file with `application`: the operation that is sent once for this fault, or `count` times."""
     target: str | list[str] | None = None
     """Affected nodes: names, a role, `leader`, `random`, `minority`, `all`."""
 
@@ -694,6 +696,11 @@ class Experiment(Table):
     """Idle time between the workload and the final reads."""
     seed: int | None = Field(None, ge=0, le=2**63 - 1)
     """Seeds all random choices. Default: a new seed for each run."""
+    application: str | None = None
+    """Takes the services and effects from this file, and sends only the `request` of each fault. A file of that name
+    in the same folder comes first."""
+    overrides: list[str] = Field([], alias="set")
+    """Changes to the file in `application`, as for `--set`."""
     system: System
     """What is tested."""
     network: Network = Network.model_construct()
@@ -713,3 +720,8 @@ class Experiment(Table):
     def is_application(self) -> bool:
         """Whether there are named services or effects. Then each service is a role."""
         return bool(self.system.services or self.expect.effects)
+
+    @property
+    def has_trials(self) -> bool:
+        """Whether each fault hits a single request to an otherwise idle application."""
+        return bool(self.system.services and self.expect.effects) and self.stepwise and self.workload.rate == 0

@@ -94,7 +94,7 @@ def _check_promises(scope: Scope) -> None:
 
 def _check_stepwise(scope: Scope) -> None:
     """Check that `stepwise` faults can run one at a time."""
-    if not scope.experiment.stepwise:
+    if not scope.experiment.stepwise or scope.experiment.has_trials:
         return
     if not scope.experiment.system.has_services:
         scope.diagnostics.add(("stepwise",), "needs [system.service].", at_key=True)

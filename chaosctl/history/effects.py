@@ -29,6 +29,10 @@ class Contract(msgspec.Struct, frozen=True):
     has_id_in_answer: bool
     """Whether the application chooses the ID, so that a client learns it only from the answer."""
 
+    def repeated(self, counts: Mapping[str, int]) -> list[str]:
+        """Return the effects that list an ID more often than they may."""
+        return [effect for effect in self.exactly_once if counts[effect] > 1]
+
     def outcome_with(self, present: set[str]) -> str | None:
         """Return the name of the outcome that has exactly these effects, if any."""
         return next((name for name, effects in self.outcomes.items() if set(effects) == present), None)
@@ -60,6 +64,8 @@ class FinalReading(msgspec.Struct, frozen=True):
     ending: Ending
     since_ns: int
     until_ns: int
+    never_stored: list[str] = []
+    """The keys of requests for which no commit reached a server, so that no queue can have their work."""
 
     @property
     def is_conclusive(self) -> bool:
@@ -95,6 +101,11 @@ class Trace(NamedTuple):
     @property
     def is_acknowledged(self) -> bool:
         return self.attempt is not None and self.attempt.row.type == "ok"
+
+    @property
+    def found(self) -> str:
+        """Such as "1 x order, 2 x payment"."""
+        return ", ".join(f"{count} x {effect}" for effect, count in self.counts.items())
 
     @property
     def is_incomplete(self) -> bool:

@@ -5,6 +5,7 @@ only if the `pending` queries show that no work is left. The check `effects` jud
 """
 
 import math
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
@@ -39,6 +40,10 @@ class Application:
     journal: Journal
     clock: RunClock
     finish_operations: Callable[[], Awaitable[None]]
+    traces: list[Trace] = field(default_factory=list)
+    """What `refresh` has read last."""
+    never_stored: list[str] = field(default_factory=list)
+    """As in `FinalReading`."""
     _attempts: list[Attempt] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -68,6 +73,19 @@ class Application:
         unserved = Unserved("The application", "new operations completely", problem, is_final=False, is_required=False)
         return [unserved] if problem else []
 
+    async def refresh(self) -> bool:
+        """Read the effects into `traces`, and return whether all queries worked."""
+        reading = await self.queries.read(with_pending=False)
+        if not reading.error:
+            self.traces = self._traces(reading)
+        return not reading.error
+
+    def surplus(self) -> dict[str, int]:
+        """Return the number of IDs less that of requests, for each operation whose IDs the application chooses."""
+        ids = Counter(trace.operation for trace in self.traces)
+        sent = Counter({attempt.key: attempt.row.f for attempt in self._attempts}.values())
+        return {f: ids[f] - sent[f] for f, contract in self._contracts.items() if contract.has_id_in_answer}
+
     async def read_finally(self) -> None:
         """Wait until the application has finished its work or the time is up, and record the last reading."""
         since_ns = self.clock.now_ns()
@@ -78,7 +96,7 @@ class Application:
             if ending := wait.ending(reading, incomplete, asked_ns):
                 break
             await self.clock.sleep(READ_INTERVAL_NS)
-        final = FinalReading(self._contracts, reading, ending, since_ns, asked_ns)
+        final = FinalReading(self._contracts, reading, ending, since_ns, asked_ns, self.never_stored)
         self.journal.event(EffectsRead, final=final)
 
     async def _succeed_once(self, operation: str, key: str) -> None:

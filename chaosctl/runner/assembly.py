@@ -27,12 +27,14 @@ from chaosctl.runner.preflight import Preflight
 from chaosctl.runner.queries import Queries
 from chaosctl.runner.recovery import Recovery
 from chaosctl.runner.recovery_timer import RecoveryTimer
+from chaosctl.runner.requests import Requests
 from chaosctl.runner.router import Router
 from chaosctl.runner.run_folder import RunFolder
 from chaosctl.runner.script import Script
 from chaosctl.runner.servers import Servers, plan_servers
 from chaosctl.runner.steps import Steps
 from chaosctl.runner.system_control import SystemControl
+from chaosctl.runner.trials import Trials
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.clients import Clients
 
@@ -117,7 +119,17 @@ def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no
         preflight=wire.preflight,
         application=application,
         steps=steps if experiment.stepwise else None,
+        trials=_make_trials(application, control, schedule) if application and experiment.has_trials else None,
     )
+
+
+def _make_trials(application: Application, control: SystemControl, schedule: Schedule) -> Trials:
+    plan, clients, traffic = application.plan, application.clients, control.router.traffic
+    assert traffic is not None, "the messages of an application have labels"
+    requests = Requests(plan, application, clients, control.members, control.clock)
+    clients.on_outcome.append(requests.saw_outcome)
+    traffic.observers.append(requests.saw_message)
+    return Trials(plan, application, requests, schedule, application.journal, control.clock)
 
 
 def _connect(conductor: Conductor, runtime: Runtime) -> None:

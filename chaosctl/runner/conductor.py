@@ -25,6 +25,7 @@ from chaosctl.runner.router import Router
 from chaosctl.runner.script import Script
 from chaosctl.runner.servers import Servers
 from chaosctl.runner.steps import Steps
+from chaosctl.runner.trials import Search, Trials
 from chaosctl.workloads.clients import Clients
 
 FLUSH_INTERVAL_NS = 100_000_000
@@ -66,6 +67,8 @@ class Conductor:
     """Only with `[expect.effects]`."""
     steps: Steps | None
     """Only for a stepwise run."""
+    trials: Trials | None
+    """Only if each fault hits one request. It replaces `steps`."""
 
     load_end_ns: int = 0
     """When the faults ended; 0 until then."""
@@ -93,13 +96,16 @@ class Conductor:
         self.lateness.begin()
         self._flush_periodically()
 
-    async def run_load_and_faults(self) -> None:
+    async def run_load_and_faults(self, search: Search = Trials.run_file) -> None:
         """Start the workload, and return when all faults have ended. The workload keeps running."""
         self.schedule.begin()
         self.script.begin()
         self.listener.begin()
         self.clients.begin()
-        if self.steps is not None:
+        if self.trials is not None:
+            await self.trials.warm_up()
+            await search(self.trials)
+        elif self.steps is not None:
             await self.steps.run()
         else:
             await self.clock.sleep_until(self.plan.faults_end_ns)

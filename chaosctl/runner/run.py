@@ -22,6 +22,7 @@ from chaosctl.runner.hosting import collect_previous_run, host_in_simulation, ho
 from chaosctl.runner.machine import check_machine
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run_folder import Ending, RunFolder
+from chaosctl.runner.trials import Search, Trials
 from chaosctl.runtimes.delays import MANY_NODES, MAX_AUTO_SLOWDOWN, choose_slowdown
 from chaosctl.verdict.decide import RunVerdict, judge
 from chaosctl.verdict.liveness import time_needed_s
@@ -50,17 +51,19 @@ class RunResult(msgspec.Struct, frozen=True):
         return ExitCode.INTERRUPTED if self.interrupted else ExitCode(self.verdict.exit_code)
 
 
-def run_on_processes(plan: Plan, results: Path, watch: Watcher | None = None, slowdown: float = 1.0) -> RunResult:
+def run_on_processes(
+    plan: Plan, results: Path, watch: Watcher | None = None, slowdown: float = 1.0, search: Search = Trials.run_file
+) -> RunResult:
     """Run a plan on real processes, and write it to a new folder below `results`.
 
     One second of run time takes `slowdown` real seconds. Raises Missing if this machine lacks a program or a
-    permission, and RunError if the run cannot finish.
+    permission, and RunError if the run cannot finish. `search` chooses the trials, if the plan has trials.
     """
     check_machine(plan)
     folder = RunFolder(plan, results, "processes", slowdown)
     recorder, ending = Recorder.to_folder(folder.path), Ending()
     with folder.saving_on_error(recorder, ending):
-        host_on_processes(partial(conduct, watch=watch), plan, folder, recorder, ending, slowdown)
+        host_on_processes(partial(conduct, watch=watch, search=search), plan, folder, recorder, ending, slowdown)
         return _conclude(plan, folder, recorder, ending)
 
 
@@ -84,14 +87,14 @@ def run_in_simulation(
         return _conclude(plan, folder, recorder, ending)
 
 
-async def conduct(conductor: Conductor, watch: Watcher | None = None) -> None:
+async def conduct(conductor: Conductor, watch: Watcher | None = None, search: Search = Trials.run_file) -> None:
     """Take a run through its phases."""
     async with trio.open_nursery() as nursery:
         if watch is not None:
             nursery.start_soon(watch, conductor)
         with closing(conductor):
             await conductor.start()
-            await conductor.run_load_and_faults()
+            await conductor.run_load_and_faults(search)
             await conductor.run_grace_period()
             await conductor.wait_for_reads()
             await conductor.send_final_reads()

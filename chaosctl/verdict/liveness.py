@@ -133,7 +133,8 @@ def _fault_ends_ns(recording: Recording, finding: Overdue, until_ns: int) -> Ite
     """Yield when each fault really ended. A stalled task and a restart outlast the fault that caused them."""
     stalls = {row.occurrence: row.details["stall_ns"] for row in recording.faults if "stall_ns" in row.details}
     for fault in occurrences(recording, recording.info.load_end_ns):
-        yield max(fault.end_ns, fault.start_ns + stalls.get(fault.row.occurrence, 0))
+        if fault.start_ns <= until_ns:  # Trials go on after an outage.
+            yield max(fault.end_ns, fault.start_ns + stalls.get(fault.row.occurrence, 0))
     for node in finding.waits_for:
         yield from (down.ready_ns for down in downtimes_of(recording).get(node, ()) if 0 < down.ready_ns <= until_ns)
     yield from (event.time for event in events_of(recording, ServerStarted) if 0 < event.time <= until_ns)

@@ -110,5 +110,5 @@ def test_a_missing_server_names_its_package(monkeypatch):
 
 
 def test_an_application_cannot_be_explored():
-    with pytest.raises(BadInput, match="cannot be simulated or explored"):
+    with pytest.raises(BadInput, match="cannot be simulated"):
         load_plan(SHOP, seed=1, overrides=[], simulate=True)

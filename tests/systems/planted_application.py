@@ -55,7 +55,7 @@ def pay(order):
 
 if ROLE == "migrate":
     for name in ("orders", "handled", "payments"):
-        Path(name).touch(exist_ok=False)
+        Path(name).write_text("")
 elif ROLE == "worker":
     connection = socket.create_server(("127.0.0.1", 0))  # Shows chaosctl that the worker has started.
     while True:

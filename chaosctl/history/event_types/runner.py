@@ -119,6 +119,8 @@ class NotRecovered(RunnerEvent):
     since_ns: int
     timeout_ns: int
     unserved: list[Unserved]
+    until_ns: int | None = None
+    """When the wait ended, if that was before this event."""
 
 
 class RecoveredLate(RunnerEvent):

@@ -1,0 +1,75 @@
+"""Files of trials: `application = "shop.toml"`, and faults that each hit one request. `explore` writes them.
+
+Such a file refers to the application's own file instead of copying it. So it has no secrets and no absolute paths, and
+still works after a fix that adds a service.
+"""
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from chaosctl.errors import BadInput
+from chaosctl.experiment.diagnostics import Diagnostics
+from chaosctl.experiment.overrides import apply_overrides
+from chaosctl.experiment.toml import decode, parse, read_file
+from chaosctl.experiment.values import TomlTable, toml_text
+
+INHERITED = ("system", "network", "recovery_timeout", "settle")
+INHERITED_EXPECT = ("effects", "outcomes", "pending", "deadline")
+
+CLIENT_TIMEOUT = "3s"
+"""Longer than under load, because a trial often sends the first request to a program that has just started."""
+
+
+def trial_file(name: str, application: str, overrides: Sequence[str], fault: TomlTable | None, about: str = "") -> str:
+    """Return the text of a file with at most one trial. `about` is its description."""
+    keys = {"name": name, "description": about, "application": application, "set": list(overrides)}
+    lines = [f"{key} = {toml_text(value)}" for key, value in keys.items() if value]
+    if fault is not None:
+        lines += ["", "[[faults]]", *(f"{key} = {toml_text(value)}" for key, value in fault.items())]
+    return "\n".join(lines) + "\n"
+
+
+def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path | None:
+    """Return the file that `application` names, if any. One of that name beside this file wins. Raises BadInput."""
+    if "application" not in data:
+        if "set" in data:
+            diagnostics.add(("set",), "needs `application`.", at_key=True)
+        return None
+    given, folder = str(data["application"]), Path(diagnostics.file).parent
+    found = next(filter(Path.is_file, (folder / Path(given).name, folder / given)), None)
+    if found is None:
+        diagnostics.add(("application",), f"no such file: {given}. Write its path, relative to this file.")
+    elif "application" in _read(found):
+        diagnostics.add(("application",), f"{given} is a file of trials too. Name the file with [system.services].")
+    overrides = data.get("set", [])
+    if not isinstance(overrides, list) or not all(isinstance(override, str) for override in overrides):
+        diagnostics.add(("set",), 'must be a list such as ["system.environment.MODE=test"].')
+    diagnostics.raise_if_any()
+    return found
+
+
+def with_application(data: TomlTable, file: Path) -> TomlTable:
+    """Return `data` with the system and the effects of a valid experiment file. Raises BadInput if it has none."""
+    application = _read(file)
+    apply_overrides(application, data.get("set", []))
+    if "services" not in application["system"] or not application.get("expect", {}).get("effects"):
+        raise BadInput(f"{file}: following one request needs [system.services] and [expect.effects]. Use `run`.")
+    for service in application["system"]["services"].values():
+        if "start" in service and service.get("folder") != "{data}":
+            service["folder"] = str((file.parent / service.get("folder", "")).resolve())
+
+    inherited = {key: value for key, value in application.items() if key in INHERITED}
+    inherited["expect"] = {key: value for key, value in application["expect"].items() if key in INHERITED_EXPECT}
+    inherited["workload"] = {"rate": 0, "timeout": application.get("workload", {}).get("timeout", CLIENT_TIMEOUT)}
+    inherited |= {"stepwise": True, "grace": "0s", "faults": []}
+    return _merge(inherited, {key: value for key, value in data.items() if key not in ("application", "set")})
+
+
+def _read(file: Path) -> TomlTable:
+    text = decode(read_file(file), str(file))
+    return parse(text, Diagnostics(str(file), text))
+
+
+def _merge(inherited: TomlTable, own: TomlTable) -> TomlTable:
+    shared = [key for key in own if isinstance(own[key], dict) and isinstance(inherited.get(key), dict)]
+    return inherited | own | {key: _merge(inherited[key], own[key]) for key in shared}

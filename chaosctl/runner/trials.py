@@ -1,0 +1,217 @@
+"""Runs trials: faults that each hit one request to an application. `run` and `explore` share all of this.
+
+    warm up | arm the fault, send the request | the fault ends | each replica serves, new requests have effects | ...
+
+A trial does not wait for work that a queue brings back slowly. The checks judge all IDs after the run's final wait.
+"""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+import trio
+from msgspec.structs import replace
+
+from chaosctl.errors import RunError
+from chaosctl.experiment.model import FaultTable
+from chaosctl.faults.node_faults import Crash
+from chaosctl.faults.plan import PlannedFault, fault_names
+from chaosctl.faults.schedule import Schedule
+from chaosctl.history.event_types.runner import NotRecovered, NotTried
+from chaosctl.history.records import Unserved
+from chaosctl.history.trials import Trial, TrialEnded
+from chaosctl.network.labelled import LabelledMessage
+from chaosctl.runner.application import Application
+from chaosctl.runner.clock import RunClock
+from chaosctl.runner.journal import Journal
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.requests import Requests
+from chaosctl.workloads.clients import BACKOFF_NS
+from chaosctl.workloads.workload import Invocation
+
+SAMPLES = 3
+"""Requests without a fault, per operation."""
+
+IDLE_NS = 2_200_000_000
+"""How long the idle application is watched: two rounds of a poll that runs once a second."""
+
+AFTERMATH_NS = 300_000_000
+"""Messages such as an ack follow a request's last effect. A sample ends after a pause of this length."""
+
+MIN_PATIENCE_NS = 2_000_000_000
+
+RESTART_AFTER = "10ms"
+
+Sample = list[LabelledMessage]
+"""All messages from a request without a fault until its effects. The first one is the request."""
+
+
+@dataclass
+class Trials:
+    """Runs trials one after the other. `samples` has the requests of the warm-up, by operation."""
+
+    plan: Plan
+    application: Application
+    requests: Requests
+    schedule: Schedule
+    journal: Journal
+    clock: RunClock
+
+    def __post_init__(self) -> None:
+        self.samples: dict[str, list[Sample]] = {}
+        self.is_broken = False
+        """Whether even a restart did not repair the application, so that no further trial can run."""
+        self._operations = list(self.plan.experiment.system.operations())
+        deadline_s = self.plan.experiment.expect.deadline or 0
+        self._timeout_ns = round(max(self.plan.recovery_timeout, deadline_s) * 1e9)
+        self._patience_ns = MIN_PATIENCE_NS  # Far more than a healthy request takes.
+        self._has_been_stuck = False
+
+    async def warm_up(self) -> None:
+        """Fill pools and caches, then watch the application idle and at work. Raises RunError if it does not work."""
+        if unserved := await self._probe(self._timeout_ns):
+            raise RunError(
+                f"without any fault, {unserved[0].node} did not serve {unserved[0].kind}: {unserved[0].error}"
+            )
+        await self.clock.sleep(AFTERMATH_NS)
+        since_ns = self.clock.now_ns()
+        await self.clock.sleep(IDLE_NS)
+        self.requests.idle = set(map(self.requests.kind_of, self.requests.messages_since(since_ns)))
+        for operation in self._operations:
+            self.samples[operation] = [await self._sample(operation) for _ in range(SAMPLES)]
+
+    async def run_file(self) -> None:
+        """Run the trials of the experiment file, until the application does not recover from one."""
+        faults = self.plan.experiment.faults
+        for name, fault in zip(fault_names(faults), faults, strict=True):
+            if self._has_been_stuck:
+                self.journal.event(NotTried, fault=name, why="the application did not recover from an earlier fault")
+                continue
+            for _ in range(fault.count or 1):
+                trial = await self.run(fault.model_copy(update={"name": name, "count": None}))
+                if trial.missed or trial.unserved:
+                    break
+
+    async def run(self, fault: FaultTable) -> Trial:
+        """Run a trial. If its message does not come, an earlier fault may be the reason: restart, and try again."""
+        trial = await self._try(fault)
+        if trial.missed and not trial.unserved:
+            await self._restart_programs()
+            trial = await self._try(fault)
+        self.journal.event(TrialEnded, trial=trial)
+        return trial
+
+    async def _sample(self, operation: str) -> Sample:
+        since_ns, request = self.clock.now_ns(), self.requests.new(operation)[0]
+        await self.requests.send(request)
+        await self.requests.read_until(lambda: self.requests.are_complete([request.value]), self._timeout_ns)
+        self._patience_ns = max(self._patience_ns, 3 * (self.clock.now_ns() - since_ns))
+        await self.requests.wait_for_quiet(self._patience_ns, AFTERMATH_NS)
+        return self.requests.messages_since(since_ns)
+
+    async def _try(self, fault: FaultTable) -> Trial:
+        assert fault.request is not None, "the loader requires the request of a trial"
+        known = {trace.id for trace in self.application.traces}
+        surplus_before = self.application.surplus()
+        since_ns, request = self.clock.now_ns(), self.requests.new(fault.request)[0]
+        planned = self.schedule.add(fault)
+        await self._send_into_fault(request, planned)
+        await self.requests.wait_for_restarts()
+        await self.requests.wait_for_quiet(AFTERMATH_NS)
+        if fault.kind != "delay" and self._was_never_stored(request, since_ns):
+            self.application.never_stored.append(request.value)
+        unserved = await self._recover()
+        if not self.requests.are_complete([request.value]):
+            await self.requests.read_until(lambda: self.requests.are_complete([request.value]), self._patience_ns // 4)
+        return Trial(
+            key=request.value,
+            ids=[trace.id for trace in self.application.traces if trace.id not in known],
+            missed="" if planned.happened else planned.why,
+            surplus=[name for name, count in self.application.surplus().items() if count > surplus_before[name]],
+            unserved=unserved,
+        )
+
+    async def _send_into_fault(self, request: Invocation, planned: PlannedFault) -> None:
+        """Send a request, and return when it and the fault have ended. Other requests overtake a delayed message."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.requests.send, request)
+            await self.clock.wait_while(lambda: not planned.happened, timeout_ns=self._patience_ns)
+            if not planned.happened:  # The request may be behind earlier work.
+                await self.requests.read_until(
+                    lambda: bool(planned.happened) or self.requests.are_complete([request.value]), self._timeout_ns
+                )
+            self.schedule.withdraw(planned)
+            if planned.happened and planned.fault.kind == "delay":
+                if retry := self.plan.workload.retry(request):
+                    nursery.start_soon(self.requests.send, replace(retry, retries=1, probe=True))
+                nursery.start_soon(self.requests.send, self.requests.new(request.f)[-1])
+        await self.clock.wait_while(self.schedule.is_busy)
+
+    def _was_never_stored(self, request: Invocation, since_ns: int) -> bool:
+        """Return whether a service that always commits something for this operation has passed nothing on."""
+        (replicas,) = (nodes for nodes in self.plan.placement.values() if request.node in nodes)
+        services = self.plan.experiment.system.services
+
+        def passes_on(message: LabelledMessage) -> bool:
+            if message.source not in replicas or message.is_answer or message.faults:
+                return False
+            return message.commits or not services[self.requests.kind_of(message).dest].kind
+
+        always_does = all(any(map(passes_on, sample)) for sample in self.samples[request.f])
+        return always_does and not any(map(passes_on, self.requests.messages_since(since_ns)))
+
+    async def _recover(self) -> list[Unserved]:
+        """Wait until the application works again. If it does not, restart it, and return what did not work."""
+        # The first outage settles the verdict. Later ones need no proof, and one bug often causes dozens.
+        timeout_ns = min(self._timeout_ns, 2 * self._patience_ns) if self._has_been_stuck else self._timeout_ns
+        since_ns = self.clock.now_ns()
+        if not (unserved := await self._probe(timeout_ns)):
+            return []
+        until_ns = self.clock.now_ns()
+        if await self._restart_programs():  # So the work was not waiting for a timer of its queue.
+            unserved = [replace(gap, is_required=True) for gap in unserved]
+        if not self._has_been_stuck:
+            self.journal.event(
+                NotRecovered, since_ns=since_ns, until_ns=until_ns, timeout_ns=timeout_ns, unserved=unserved
+            )
+        self._has_been_stuck = True
+        return unserved
+
+    async def _restart_programs(self) -> bool:
+        """Restart all but servers and stubs, and return whether the application then worked at once."""
+        services = self.plan.experiment.system.services
+        programs = [name for name in self.plan.placement if not (services[name].kind or services[name].stub)]
+        self.schedule.add(Crash.model_validate({"name": "restart", "target": programs, "restart_after": RESTART_AFTER}))
+        await self.clock.wait_while(self.schedule.is_busy)
+        await self.requests.wait_for_restarts()
+        if not await self._probe(4 * self._patience_ns):
+            return True
+        self.is_broken = bool(await self._probe(self._timeout_ns))
+        return False
+
+    async def _probe(self, timeout_ns: int) -> list[Unserved]:
+        """Send rounds of new requests until one round has succeeded and has its effects. Return what still fails."""
+        deadline_ns, wait_ns = self.clock.now_ns() + timeout_ns, self._patience_ns
+        served: list[list[str]] = []
+        while True:
+            probes = [request for operation in self._operations for request in self.requests.new(operation)]
+            if unserved := [gap for probe in probes if (gap := await self._send_probe(probe))]:
+                await self.clock.sleep(BACKOFF_NS)
+            else:
+                served.append([probe.value for probe in probes])
+                if await self.requests.read_until(lambda: any(map(self.requests.are_complete, served)), wait_ns):
+                    return []
+                unserved = [Unserved("The application", "new requests completely", "their effects stayed away.")]
+                wait_ns = min(2 * wait_ns, deadline_ns - self.clock.now_ns())  # Many rounds would be a backlog.
+            if self.clock.now_ns() >= deadline_ns:
+                return unserved
+
+    async def _send_probe(self, probe: Invocation) -> Unserved | None:
+        """Only the first attempt counts, because a retry at another replica would hide a dead one."""
+        row = await self.requests.send(probe)
+        if row.is_answer:
+            return None
+        return Unserved(probe.node or "", probe.f, ": ".join(map(str, row.error or ())), is_required=True)
+
+
+Search = Callable[[Trials], Awaitable[None]]
+"""Chooses and runs trials after the warm-up."""

@@ -1,0 +1,116 @@
+"""`explore` finds the planted bugs of applications, passes their correct twins, and writes regression tests."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from chaosctl.adapter.servers import SERVERS
+from tests.systems.test_application import EXAMPLES, SHOP
+
+pytestmark = [pytest.mark.processes, pytest.mark.timeout(900)]
+
+COMMAND = [sys.executable, "-m", "chaosctl"]
+
+
+@pytest.fixture(autouse=True)
+def in_own_folder(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def servers():
+    if missing := SERVERS["postgresql"].missing() or SERVERS["redis"].missing():
+        pytest.skip(missing)
+
+
+def chaosctl(*arguments):
+    return subprocess.run([*COMMAND, *arguments], capture_output=True, text=True, check=False)
+
+
+def explore(*arguments):
+    done = chaosctl("explore", "--json", *arguments)
+    assert done.stdout, done.stderr
+    return json.loads(done.stdout)
+
+
+def planted(bug):
+    Path("app.toml").write_text(f'system.environment.BUG = "{bug}"\n{SHOP}')
+    return "app.toml"
+
+
+def test_a_lost_answer_shows_a_double_payment_and_the_written_file_repeats_it():
+    result = explore(planted("twice"), "--limit=4")
+    (finding,) = result["findings"]
+    assert (result["exit_code"], finding["title"]) == (1, '"payment" happened twice.')
+    assert finding["faults"][0].startswith("reset at bank -> worker")
+    assert finding["reproduced"] == finding["repeated"] > 0
+    assert f"chaosctl run {finding['file']}" in chaosctl("report").stdout
+
+
+@pytest.mark.conformance
+def test_a_search_that_was_cut_short_does_not_pass():
+    result = explore(planted("none"), "--limit=1")
+    assert (result["verdict"], result["findings"]) == ("unknown", [])
+    assert "--limit" in result["why"]
+
+
+@pytest.mark.conformance
+def test_a_worker_that_only_a_restart_repairs_fails():
+    (finding,) = explore(planted("stuck"), "--limit=4", "--set=recovery_timeout=5s")["findings"]
+    assert (finding["verdict"], finding["title"]) == ("fail", "The application did not recover.")
+
+
+@pytest.mark.conformance
+def test_a_missing_effect_without_evidence_is_unknown():
+    result = explore(planted("drops"), "--limit=4", "--set=recovery_timeout=5s", "--set=expect.pending={}")
+    assert result["verdict"] == "unknown"
+    assert "[expect.pending]" in result["findings"][0]["why"]
+
+
+@pytest.mark.conformance
+def test_ctrl_c_keeps_a_regression_test_that_passes_after_the_fix():
+    command = [*COMMAND, "explore", "--json", planted("twice")]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        next(line for line in process.stderr if line.startswith("Found"))
+        process.send_signal(signal.SIGINT)
+        result = json.loads(process.communicate()[0])
+    assert (result["is_interrupted"], result["verdict"]) == (True, "fail")
+
+    copy = shutil.copy(result["findings"][0]["file"], ".")
+    assert chaosctl("run", copy).returncode == 1
+    planted("none")
+    assert chaosctl("run", copy).returncode == 0
+    vanished = chaosctl("run", copy, "--json", "--set=faults[0].when.message=GET /gone")
+    assert (vanished.returncode, "none matched" in vanished.stdout) == (4, True)
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("name", "bug", "titles"),
+    [
+        ("outbox", "none", set()),
+        ("outbox", "not-idempotent", {'"payment" happened twice.'}),
+        ("dual-write", "dual-write", {'"order" happened without "payment".'}),
+    ],
+)
+@pytest.mark.usefixtures("servers")
+def test_the_shop(name, bug, titles):
+    result = explore(EXAMPLES / f"shop/{name}.toml", f"--set=system.environment.BUG={bug}")
+    assert result["verdict"] == ("fail" if titles else "pass"), result["why"]
+    assert {finding["title"] for finding in result["findings"]} == titles
+
+
+@pytest.mark.conformance
+@pytest.mark.usefixtures("servers")
+def test_celery_loses_a_task_with_the_answer_to_brpop_despite_late_acks():
+    pytest.importorskip("celery")
+    result = explore(EXAMPLES / "celery/late-ack.toml")
+    assert result["verdict"] == "fail", result["why"]
+    assert "BRPOP" in str(result["findings"])
