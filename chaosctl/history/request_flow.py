@@ -47,6 +47,8 @@ class RequestFlow(NamedTuple):
 
     id: str
     steps: list[Step]
+    faults: list[Occurrence]
+    """All faults in the steps."""
 
 
 def request_flow(recording: Recording, request_id: str) -> RequestFlow:
@@ -56,12 +58,12 @@ def request_flow(recording: Recording, request_id: str) -> RequestFlow:
     """
     messages = _messages(recording, _all_ids(recording, request_id))
     if not messages:
-        return RequestFlow(request_id, [])
+        return RequestFlow(request_id, steps=[], faults=[])
     faults = _faults_met(Phases.of(recording).occurrences, messages)
     hops = list(_hops(recording, messages, faults))
     marked = {hop.fault.occurrence for hop in hops if hop.fault}
     steps: list[Step] = [*hops, *(fault for fault in faults if fault.row.occurrence not in marked)]
-    return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns))
+    return RequestFlow(request_id, sorted(steps, key=lambda step: step.start_ns), faults)
 
 
 def failed_request(run: StoredRun) -> RequestFlow | None:

@@ -16,8 +16,9 @@ from chaosctl.errors import BadInput
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.findings import CheckResult, Evidence
 from chaosctl.history.folder import StoredRun
-from chaosctl.history.phases import Phases
+from chaosctl.history.phases import Phases, end_of
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
+from chaosctl.history.request_flow import failed_request
 from chaosctl.reports.fault_text import affected_nodes, fault_line
 from chaosctl.reports.lost_messages import LostMessage, lost_message, lost_messages
 from chaosctl.reports.story import run_argument
@@ -94,6 +95,12 @@ def _explain(run: StoredRun, name: str, check: CheckResult, index: "_RowIndex") 
     lost = index.lost(findings) if has_failed else None
     last_ns = _decisive_ns(run, findings)
     transcript_end_ns = max(last_ns, lost.sent.time) if lost else last_ns
+    if name == "effects" and (flow := failed_request(run)):  # A request goes on after the client has its answer.
+        fault = fault_line(flow.faults, run.recording.info.nodes, end_of(run.recording))
+        command = _transcript_command(run, flow.steps[0].start_ns, flow.steps[-1].start_ns)
+    else:
+        fault = _active_faults(run, findings, last_ns, lost.occurrence if lost else None)
+        command = _next_command(run, check, index, transcript_end_ns) if has_failed else ""
     return Explanation(
         name=printable(name),
         valid=check.valid,
@@ -101,8 +108,8 @@ def _explain(run: StoredRun, name: str, check: CheckResult, index: "_RowIndex") 
         expected=_expected(name, check) if has_failed else "",
         steps=[index.step(finding) for finding in _abridged(findings)],
         lost=index.lost_text(lost.sent, lost.occurrence) if lost else "",
-        fault=_active_faults(run, findings, last_ns, lost.occurrence if lost else None),
-        next=_next_command(run, check, index, transcript_end_ns) if has_failed else "",
+        fault=fault,
+        next=command,
         decisive_ns=last_ns,
         result=check,
     )
@@ -160,6 +167,10 @@ def _next_command(run: StoredRun, check: CheckResult, index: "_RowIndex", last_n
     decisive = max(timed, key=lambda finding: finding.time_ns or 0).operations
     missed = check.contradiction.missed if check.contradiction else None
     begin_ns = index.begin_ns(decisive if missed is None else [missed], last_ns)
+    return _transcript_command(run, begin_ns, last_ns)
+
+
+def _transcript_command(run: StoredRun, begin_ns: int, last_ns: int) -> str:
     begin_ms = max(0, min(last_ns - 1, begin_ns) // 1_000_000)
     return f"chaosctl report --transcript --from {begin_ms}ms --to {last_ns // 1_000_000 + 1}ms {run_argument(run)}"
 

@@ -45,15 +45,16 @@ def request_lines(flow: RequestFlow, symbols: Symbols) -> list[str]:
     if not hops:
         return []
     route_width = max(len(_route(hop, symbols)) for hop in hops)
-    label_width = max((len(hop.label) for hop in hops if mark(hop, symbols)), default=0)
     room = MAX_COLUMNS - route_width - len(GAP)
-    label_width = min(label_width, room - len(GAP) - max(len(mark(hop, symbols)) for hop in hops))
+    marked = [hop for hop in hops if mark(hop, symbols)]
+    label_room = room - len(GAP) - max((len(mark(hop, symbols)) for hop in marked), default=0)
+    label_width = max((len(_fitted(hop.label, label_room)) for hop in marked), default=0)
 
     def line(hop: Hop) -> str:
         route = _route(hop, symbols).ljust(route_width)
-        if marked := mark(hop, symbols):
-            return GAP.join([route, printable(hop.label, label_width).ljust(label_width), marked])
-        return GAP.join([route, printable(hop.label, room)])
+        if hop in marked:
+            return GAP.join([route, _fitted(hop.label, label_room).ljust(label_width), mark(hop, symbols)])
+        return GAP.join([route, _fitted(hop.label, room)])
 
     return [line(row) if isinstance(row, Hop) else printable(row.text, MAX_COLUMNS) for row in rows]
 
@@ -100,6 +101,11 @@ def _is_telling(step: Step) -> bool:
 
 def _fault_note(fault: Occurrence, symbols: Symbols) -> Note:
     return Note(f"{symbols.verdicts['fail']} {timed_clause(fault, nodes=(), end_ns=NEVER)}", is_fault=True)
+
+
+def _fitted(label: str, columns: int) -> str:
+    """Shorten a label. "COMMIT (INSERT payments)" first loses its writes, which have their own lines."""
+    return printable(label if len(label) <= columns else label.partition(" (")[0], columns)
 
 
 def _route(hop: Hop, symbols: Symbols) -> str:

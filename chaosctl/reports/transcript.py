@@ -5,7 +5,7 @@
 
 A message is named by its type, its link, and its number among messages of that type on that link. Fault triggers use
 the same terms, and traffic on other links does not change them. The delivery of a reply to a client is omitted,
-because the operation's completion already shows it.
+because the operation's completion already shows it. So are undisturbed deliveries between an application's services.
 """
 
 from collections import Counter, defaultdict
@@ -100,6 +100,14 @@ class _Entry(NamedTuple):
     what: str
 
 
+class _Sent(NamedTuple):
+    """What later rows need to know about a message."""
+
+    name: str
+    dest: str = ""
+    is_labelled: bool = False
+
+
 class _Formatter:
     """Formats rows as lines. It numbers the messages, so it must see all of them in order."""
 
@@ -108,7 +116,7 @@ class _Formatter:
         self._clients = {operation.client for operation in recording.operations}
         self._actor_columns = max([MIN_ACTOR_COLUMNS, *map(len, recording.info.nodes)])
         self._sent: Counter[tuple[str, str, str]] = Counter()
-        self._messages: dict[int, tuple[str, str]] = {}
+        self._messages: dict[int, _Sent] = {}
 
     def line(self, row: Row) -> str:
         """Return the line for a row, or "" if it is omitted."""
@@ -133,12 +141,13 @@ class _Formatter:
         link = row.type, row.process, row.dest
         self._sent[link] += 1
         name = f"{row.type} {row.process}>{row.dest}#{self._sent[link]}"
-        self._messages[row.id] = name, row.dest
+        self._messages[row.id] = _Sent(name, row.dest, is_labelled=row.connection > 0)
         return _Entry(row.process, "sent", name + _spaced(_body(row)))
 
     def _arrival(self, row: MessageRow) -> _Entry | None:
-        name, dest = self._messages.get(row.id, (f"message {row.id}", ""))
-        if row.status == "delivered" and dest in self._clients:
+        name, dest, is_labelled = self._messages.get(row.id, _Sent(f"message {row.id}"))
+        is_obvious = dest in self._clients or (is_labelled and not row.faults)
+        if row.status == "delivered" and is_obvious:
             return None
         return _Entry(dest, "lost" if row.status == "dropped" else row.status, name + self._cause(row))
 

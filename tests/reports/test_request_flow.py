@@ -95,4 +95,6 @@ def test_every_report_of_a_failed_run_shows_the_request(store):
     terminal.render(run, Console(file=screen, width=80))
     for report in (screen.getvalue(), markdown.render(run), page.render(run)):
         assert "✗ connection reset" in report
+        assert "--from 100ms --to 131ms" in report
+        assert "none active" not in report
         assert "INSERT others" not in report
