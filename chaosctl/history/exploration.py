@@ -6,7 +6,8 @@ from typing import Literal
 import msgspec
 
 from chaosctl.errors import BadInput, cannot_read
-from chaosctl.history.folder import below
+from chaosctl.history.folder import below, read_run
+from chaosctl.history.request_flow import RequestFlow, request_flow
 
 EXPLORATION = "explore.json"
 
@@ -32,9 +33,9 @@ class Finding(msgspec.Struct, kw_only=True):
     run: list[str] = []
     """The parts of the path from this folder to the run that has the request."""
 
-    def run_in(self, folder: Path) -> Path:
-        """Return the folder of the run that has the request, given the folder of explore.json."""
-        return below(folder, *self.run)
+    def flow_in(self, folder: Path) -> RequestFlow:
+        """Read the messages of the request, given the folder of explore.json. Raises BadInput for a damaged run."""
+        return request_flow(read_run(below(folder, *self.run)).recording, self.request_id)
 
 
 class Exploration(msgspec.Struct, kw_only=True):

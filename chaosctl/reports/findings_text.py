@@ -7,8 +7,6 @@ from textwrap import fill
 
 from chaosctl.checkers.check import count_text
 from chaosctl.history.exploration import Exploration, Finding
-from chaosctl.history.folder import read_run
-from chaosctl.history.request_flow import request_flow
 from chaosctl.reports.request_text import request_lines
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import Headline, search_headline
@@ -21,7 +19,7 @@ def render(exploration: Exploration, folder: Path, symbols: Symbols, width: int)
     """Return the report, wrapped to about `width` columns. `folder` holds explore.json."""
     lines = [str(headline(exploration, symbols)), *_indented(summary(exploration), width)]
     for finding in exploration.findings:
-        flow = request_flow(read_run(finding.run_in(folder)).recording, finding.request_id)
+        flow = finding.flow_in(folder)
         lines += ["", f"{symbols.verdicts[finding.verdict]} {printable(finding.title)}"]
         lines += _indented([f"Fault: {fault}" for fault in finding.faults[:1]], width)
         lines += ["", *(f"  {line}" for line in request_lines(flow, symbols)), ""]

@@ -5,6 +5,8 @@ import io
 import pytest
 from rich.console import Console
 
+from chaosctl.history.exploration import EXPLORATION, Exploration, Finding
+from chaosctl.history.folder import write_json
 from chaosctl.history.request_flow import request_flow
 from chaosctl.reports import markdown, terminal
 from chaosctl.reports.html import page
@@ -98,3 +100,23 @@ def test_every_report_of_a_failed_run_shows_the_request(store):
         assert "--from 100ms --to 131ms" in report
         assert "none active" not in report
         assert "INSERT others" not in report
+
+
+def test_page_of_an_exploration_has_its_own_verdict_and_a_diagram_per_finding(store):
+    run = store(paid_twice(), {"verdict": "pass"})
+    texts = dict.fromkeys(("title", "why", "observed", "file"), HOSTILE_TEXT)
+    exploration = Exploration(
+        **dict.fromkeys(("experiment", "folder", "why"), HOSTILE_TEXT),
+        **dict.fromkeys(("messages", "planned", "tried", "first_finding_s", "search_s", "wall_s"), 2),
+        verdict="fail",
+        expected="pass",
+        exit_code=1,
+        is_interrupted=False,
+        findings=[Finding(verdict="fail", faults=[HOSTILE_TEXT] * 2, request_id=name, **texts) for name in "AB"],
+        gaps=[HOSTILE_TEXT],
+        not_tested=[],
+    )
+    write_json(run.folder / EXPLORATION, exploration)
+    html = page.render(run)
+    assert html.count('class="picture sequence"') == 2
+    assert not any(text in html for text in ("PASS", "<script>", "\x1b"))

@@ -7,10 +7,12 @@ from typing import Any, NamedTuple
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
+from chaosctl.errors import ExitCode
+from chaosctl.history.exploration import Exploration, read_exploration
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Phases
 from chaosctl.history.request_flow import failed_request
-from chaosctl.reports import baseline_text, summary
+from chaosctl.reports import baseline_text, findings_text, summary
 from chaosctl.reports.drawing import drawing_of
 from chaosctl.reports.evidence import Explanation, evidence
 from chaosctl.reports.html import plots, timeline
@@ -28,7 +30,24 @@ MAX_PREVIEW_OPERATIONS = 8
 
 
 def render(run: StoredRun) -> str:
-    """Return the self-contained HTML page of a run."""
+    """Return the self-contained HTML page of a run. If `explore` made the run, the page has its findings."""
+    exploration = read_exploration(run.folder)
+    return _run_page(run) if exploration is None else _findings_page(exploration, run.folder)
+
+
+def fill(template: str, **values: Any) -> str:
+    """Render a template. All values are escaped, unless they are `Markup`."""
+    return _environment().get_template(template).render(**values)
+
+
+def tone_of(verdict: str, exit_code: int) -> str:
+    """Return the CSS class for the verdict of a search. An expected failure is neither green nor red."""
+    if exit_code == ExitCode.PASSED:
+        return "expected" if verdict == "fail" else "pass"
+    return "unknown" if exit_code == ExitCode.UNKNOWN else "fail"
+
+
+def _run_page(run: StoredRun) -> str:
     phases = Phases.of(run.recording)
     scale = Scale(0, max(1, phases.end_ns))
     story = story_of(run, view="--transcript")
@@ -56,9 +75,19 @@ def render(run: StoredRun) -> str:
     )
 
 
-def fill(template: str, **values: Any) -> str:
-    """Render a template. All values are escaped, unless they are `Markup`."""
-    return _environment().get_template(template).render(**values)
+def _findings_page(exploration: Exploration, folder: Path) -> str:
+    headline = findings_text.headline(exploration, UNICODE)
+    return fill(
+        "findings.html.j2",
+        title=f"exploration: {headline}",
+        headline=headline,
+        tone=tone_of(exploration.verdict, exploration.exit_code),
+        exploration=exploration,
+        diagrams=[sequence_diagram(finding.flow_in(folder)) for finding in exploration.findings],
+        text=findings_text,
+        symbols=UNICODE,
+        folder=str(folder),
+    )
 
 
 @cache
@@ -70,6 +99,7 @@ def _environment() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
+    environment.filters["printable"] = printable
     for name, path in (
         ("page_css", "templates/page.css"),
         ("page_js", "templates/page.js"),

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from chaosctl.errors import ExitCode
 from chaosctl.history.folder import HTML, read_run, write_text
 from chaosctl.history.phases import Phases
 from chaosctl.history.search_documents import (
@@ -23,7 +22,7 @@ from chaosctl.history.search_documents import (
     label_text,
 )
 from chaosctl.reports import compare_text, explore_text, sweep_text
-from chaosctl.reports.html.page import fill, render
+from chaosctl.reports.html.page import fill, render, tone_of
 from chaosctl.reports.html.plots import BOTTOM_Y
 from chaosctl.reports.html.timeline import Band, Scale, bands
 from chaosctl.reports.symbols import UNICODE
@@ -304,10 +303,7 @@ class _Header:
 
     @property
     def tone(self) -> str:
-        """The CSS class. An expected failure is neither green nor red."""
-        if self.exit_code == ExitCode.PASSED:
-            return "expected" if self.headline.verdict == "fail" else "pass"
-        return "unknown" if self.exit_code == ExitCode.UNKNOWN else "fail"
+        return tone_of(self.headline.verdict, self.exit_code)
 
 
 def _page(kind: str, header: _Header, parts: list[Picture | Table | Overlay], failed: Sequence[str] = ()) -> str:

@@ -21,8 +21,8 @@ LEFT, RIGHT = 50, 850
 
 CHAR_WIDTH = 7
 
-LOST_SHARE = 0.8
-"""The arrow of a lost message ends after this share of its way."""
+LOST_GAP = 14
+"""The arrow of a lost message ends this far from its receiver."""
 
 
 @dataclass(frozen=True)
@@ -76,12 +76,13 @@ def sequence_diagram(flow: RequestFlow) -> SequenceDiagram | None:
 
 def _arrow(hop: Hop, xs: Mapping[str, int]) -> Arrow:
     from_x, to_x = xs[hop.sender], xs[hop.receiver]
+    gap = LOST_GAP if to_x > from_x else -LOST_GAP
     label = printable(hop.label, MAX_LABEL_CHARS)
     half_label = CHAR_WIDTH * len(label) // 2
     return Arrow(
         hop=hop,
         from_x=from_x,
-        to_x=round(from_x + LOST_SHARE * (to_x - from_x)) if hop.is_lost else to_x,
+        to_x=to_x - gap if hop.is_lost else to_x,
         label_x=min(max((from_x + to_x) // 2, LEFT + half_label), RIGHT - half_label),
         label=label,
         time=time_text(hop.start_ns),
