@@ -13,6 +13,7 @@ import trio
 from chaosctl.experiment.model import Network as NetworkModel
 from chaosctl.linux.namespaces import why_not
 from chaosctl.linux.tcp_proxy import HOST, MAX_GUESSES, TcpProxy
+from chaosctl.network.labelled import LabelledMessage
 from chaosctl.network.network import Effect, Network
 from tests.conftest import HANG_TIMEOUT_S
 
@@ -37,7 +38,7 @@ async def until(condition):
 
 
 @asynccontextmanager
-async def cluster():
+async def cluster(labeller=None):
     """Yield three nodes. This process connects as n1, and listens as n2."""
     network, clock, reports = Network(NetworkModel(), {}, Random(1)), Clock(), []
     with TcpProxy(["n1", "n2", "n3"], [80]) as proxy, trio.fail_after(HANG_TIMEOUT_S):
@@ -45,7 +46,7 @@ async def cluster():
         (listener,) = await trio.open_tcp_listeners(place.number, host=HOST)
         async with listener, trio.open_nursery() as nursery:
             nursery.start_soon(
-                proxy.carry, network, clock, lambda: {"n1": os.getpid()}, lambda _, why: reports.append(why)
+                proxy.carry, network, clock, lambda: {"n1": os.getpid()}, lambda _, why: reports.append(why), labeller
             )
             yield SimpleNamespace(network=network, clock=clock, reports=reports, place=place, accept=listener.accept)
             nursery.cancel_scope.cancel()
@@ -186,3 +187,32 @@ async def test_a_private_network_is_unreachable_from_outside():
         pytest.skip(refused)
     with TcpProxy(["n1"], [80], is_private=True) as proxy, pytest.raises(ConnectionRefusedError):
         connect(proxy.places["n1", 80].outside)
+
+
+class EachByte:
+    """A labeller for which each byte is a message, with its value as its id."""
+
+    def open(self, *_ends):
+        return SimpleNamespace(read=self.read, delivered=lambda _message: None, close=lambda: None)
+
+    def read(self, data, **_direction):
+        for start, byte in enumerate(data):
+            yield start, LabelledMessage(id=byte, time_ns=0, source="n1", dest="n2", label=chr(byte))
+
+    def saw_bypass(self, *_connection):
+        pass
+
+
+async def test_a_delayed_message_holds_back_only_its_own_connection():
+    async with cluster(EachByte()) as nodes:
+        delay = Effect.on_message(ord("b"))
+        delay.delay = lambda _random: 3600
+        nodes.network.add_effect(delay)
+        async with stream_of(connect(nodes.place.outside)) as first, await nodes.accept() as held:
+            await first.send_all(b"abc")
+            assert await held.receive_some() == b"a"
+            async with stream_of(connect(nodes.place.outside)) as second, await nodes.accept() as other:
+                await second.send_all(b"x")
+                assert await other.receive_some() == b"x"
+            nodes.clock.skipped_s = 3600
+            assert await receive(held, 2) == (b"bc", "open")
