@@ -172,7 +172,7 @@ def test_a_running_service_has_a_node_for_each_endpoint_and_no_faults():
         (service().replace("12s", "1s"), "is too short for any default fault"),
         (service(top='expect.promise = "eventaul"'), 'Did you mean "eventual"?'),
         (service(top='expect.promise = "at-least-once"'), "does not fit these operations"),
-        (service(top='stepwise = true\nfaults = [{ kind = "reset" }]'), "needs `at` and `duration`"),
+        (service(top='stepwise = true\nfaults = [{ kind = "reset" }]'), "needs `at` or `when`, a `duration`"),
     ],
 )
 def test_an_invalid_service_gets_one_helpful_error(text, message):
