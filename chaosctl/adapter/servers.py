@@ -154,7 +154,6 @@ class RabbitMq(Server):
     def start(self) -> list[list[str]]:
         folder = Path(self.node.folder)
         (folder / "plugins").write_text("[].")
-        # No rabbitmq.conf: to read one, the server first compiles the schemas of all its plugins.
         self.environment = rabbitmq.folder_variables(folder) | {
             "ERL_EPMD_ADDRESS": HOST,
             "ERL_EPMD_PORT": str(self.port(rabbitmq.EPMD_PORT)),
@@ -165,6 +164,9 @@ class RabbitMq(Server):
             "RABBITMQ_LOG": "warning",
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": ERLANG_FLAGS,
         }
+        installed = rabbitmq.server_program().parent.with_name("plugins")
+        if installed.is_dir():
+            self.environment["RABBITMQ_PLUGINS_DIR"] = str(_link_core_libraries(installed, folder / "libraries"))
         return [[str(rabbitmq.server_program())]]
 
     def connect(self) -> Any:
@@ -195,3 +197,13 @@ class RabbitMq(Server):
 
 
 SERVERS: dict[str, type[Server]] = {"postgresql": PostgreSql, "mariadb": MariaDb, "redis": Redis, "rabbitmq": RabbitMq}
+
+
+def _link_core_libraries(installed: Path, folder: Path) -> Path:
+    """Return `folder` with links to RabbitMQ's libraries, but not its plugins. Even unused ones slow each start."""
+    folder.mkdir(exist_ok=True)
+    for library in installed.iterdir():
+        is_plugin = library.name.startswith("rabbitmq_") and not library.name.startswith("rabbitmq_prelaunch")
+        if not is_plugin and not (folder / library.name).exists():
+            (folder / library.name).symlink_to(library)
+    return folder
