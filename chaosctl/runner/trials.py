@@ -149,7 +149,7 @@ class Trials:
     def _was_never_stored(self, request: Invocation, since_ns: int) -> bool:
         """Return whether a service that always commits something for this operation has passed nothing on."""
         (replicas,) = (nodes for nodes in self.plan.placement.values() if request.node in nodes)
-        services = self.plan.experiment.system.services
+        services = self.plan.experiment.system.all_services()
 
         def passes_on(message: LabelledMessage) -> bool:
             if message.source not in replicas or message.is_answer or message.faults:
@@ -178,7 +178,7 @@ class Trials:
 
     async def _restart_programs(self) -> bool:
         """Restart all but servers and stubs, and return whether the application then worked at once."""
-        services = self.plan.experiment.system.services
+        services = self.plan.experiment.system.all_services()
         programs = [name for name in self.plan.placement if not (services[name].kind or services[name].stub)]
         self.schedule.add(Crash.model_validate({"name": "restart", "target": programs, "restart_after": RESTART_AFTER}))
         await self.clock.wait_while(self.schedule.is_busy)

@@ -102,7 +102,7 @@ def candidates_at(points: Sequence[Point], plan: Plan) -> list[Candidate]:
 
 
 def _candidates(point: Point, plan: Plan) -> Iterator[Candidate]:
-    services, (source, dest, _) = plan.experiment.system.services, point.kind
+    services, (source, dest, _) = plan.experiment.system.all_services(), point.kind
     caller_first = (dest, source) if point.is_answer else (source, dest)
     programs = [end for end in caller_first if end != CLIENTS and not services[end].kind]
     if not programs or services[programs[0]].stub:
