@@ -26,7 +26,7 @@ HOST = "127.0.0.1"
 APP = "app"
 """The name of the database and of its owner."""
 
-ERLANG_FLAGS = "+S 1:1 +SDio 2 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}"
+ERLANG_FLAGS = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}"
 """Few threads and no busy waiting: the server shares its CPUs with the application."""
 
 LIST_QUEUES = """
