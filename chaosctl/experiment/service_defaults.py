@@ -80,7 +80,7 @@ def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Di
     data.setdefault("duration", DEFAULT_DURATION)
 
 
-def _service_tables(system: TomlTable) -> list[TomlTable]:
+def service_tables(system: TomlTable) -> list[TomlTable]:
     """Return the tables of all services, whichever form the file uses."""
     services = system.get("services")
     tables = list(services.values()) if isinstance(services, dict) else [system.get("service")]
@@ -88,7 +88,7 @@ def _service_tables(system: TomlTable) -> list[TomlTable]:
 
 
 def _add_server_defaults(system: TomlTable) -> None:
-    for table in _service_tables(system):
+    for table in service_tables(system):
         if "kind" in table:
             table.setdefault("start_timeout", SERVER_START_TIMEOUT)
 
@@ -121,7 +121,7 @@ def _add_system_defaults(data: TomlTable, system_class: SystemClass | None) -> N
 def _add_workload_defaults(data: TomlTable, system_class: SystemClass | None, *, needs_plan: bool) -> None:
     """Add the kind of the workload, its mix of operations, and its checks."""
     system, workload = data["system"], data["workload"]
-    operations = next((table["operations"] for table in _service_tables(system) if table.get("operations")), None)
+    operations = next((table["operations"] for table in service_tables(system) if table.get("operations")), None)
     workload.setdefault("hang_up", True)
     if data["expect"].get("effects"):
         workload.setdefault("kind", application.WORKLOAD)

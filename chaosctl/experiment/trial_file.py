@@ -10,6 +10,7 @@ from pathlib import Path
 from chaosctl.errors import BadInput
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.overrides import apply_overrides
+from chaosctl.experiment.service_defaults import service_tables
 from chaosctl.experiment.toml import decode, parse, read_file
 from chaosctl.experiment.values import TomlTable, toml_text
 
@@ -52,9 +53,9 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
     """Return `data` with the system and the effects of a valid experiment file. Raises BadInput if it has none."""
     application = _read(file)
     apply_overrides(application, data.get("set", []))
-    if "services" not in application["system"] or not application.get("expect", {}).get("effects"):
-        raise BadInput(f"{file}: following one request needs [system.services] and [expect.effects]. Use `run`.")
-    for service in application["system"]["services"].values():
+    if not application.get("expect", {}).get("effects"):
+        raise BadInput(f"{file}: following one request needs [expect.effects]. Use `run`.")
+    for service in service_tables(application["system"]):
         if "start" in service and service.get("folder") != "{data}":
             service["folder"] = str((file.parent / service.get("folder", "")).resolve())
 
