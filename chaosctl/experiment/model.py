@@ -724,4 +724,4 @@ class Experiment(Table):
     @property
     def has_trials(self) -> bool:
         """Whether each fault hits a single request to an otherwise idle application."""
-        return bool(self.system.services and self.expect.effects) and self.stepwise and self.workload.rate == 0
+        return bool(self.expect.effects) and self.stepwise and self.workload.rate == 0
