@@ -57,6 +57,8 @@ class Phases(msgspec.Struct, frozen=True):
     fault_spans: tuple[Span, ...]
     """When at least one fault was active, in order. A fault that takes no time has an empty span."""
     sides: tuple[Side, ...]
+    are_nodes_peers: bool
+    """False for an application: a majority of its services means nothing."""
 
     @classmethod
     def of(cls, recording: Recording) -> "Phases":
@@ -70,6 +72,7 @@ class Phases(msgspec.Struct, frozen=True):
             occurrences=tuple(faults),
             fault_spans=tuple(merged((fault.start_ns, fault.end_ns) for fault in faults)),
             sides=tuple(_sides(recording.info.nodes, partitions)),
+            are_nodes_peers=recording.info.workload != "application",
         )
 
     @property
@@ -103,7 +106,8 @@ class Phases(msgspec.Struct, frozen=True):
     @property
     def named_sides(self) -> tuple[str, ...]:
         """Majority and minority if the run had both. Otherwise no side differs from the whole."""
-        return (MAJORITY, MINORITY) if {side.name for side in self.sides} == {MAJORITY, MINORITY} else ()
+        has_both = {side.name for side in self.sides} == {MAJORITY, MINORITY}
+        return (MAJORITY, MINORITY) if has_both and self.are_nodes_peers else ()
 
     def side(self, node: str, time_ns: int) -> str | None:
         """Return majority or minority, or None if no partition had sides at that time."""

@@ -106,7 +106,7 @@ def _times(occurrence: Occurrence, end_ns: int) -> str:
     row = occurrence.row
     if (row.details.get("match") or {}).get("count"):
         return ""  # The fault waited for its messages: when they came is in the transcript.
-    if row.kind in ("crash", "command") or occurrence.end_ns <= occurrence.start_ns:
+    if row.kind in ("crash", "command") or time_text(occurrence.end_ns) == time_text(occurrence.start_ns):
         return f" at {time_text(occurrence.start_ns)}"
     until = "the end of the run" if occurrence.end_ns >= end_ns else time_text(occurrence.end_ns)
     return f" from {time_text(occurrence.start_ns)} to {until}"
