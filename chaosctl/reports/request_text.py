@@ -17,7 +17,7 @@ from chaosctl.history.phases import Occurrence
 from chaosctl.history.request_flow import Hop, RequestFlow, Step
 from chaosctl.reports.fault_text import names, timed_clause
 from chaosctl.reports.symbols import Symbols
-from chaosctl.text import plural, printable
+from chaosctl.text import printable
 
 MAX_STEPS = 12
 STEPS_PER_ANCHOR = 4
@@ -60,16 +60,16 @@ def request_lines(flow: RequestFlow, symbols: Symbols) -> list[str]:
 
 
 def rows_of(flow: RequestFlow, limit: int, symbols: Symbols) -> list[Hop | Note]:
-    """Return up to `limit` steps without the routine ones, and a note wherever others are left out."""
+    """Return about `limit` steps without the routine ones, and a note wherever others are left out."""
     steps = [step for step in flow.steps if not (isinstance(step, Hop) and step.is_routine)]
     shown = _most_telling(steps, limit)
     rows: list[Hop | Note] = []
     for is_shown, positions in groupby(range(len(steps)), key=lambda position: position in shown):
         group = [steps[position] for position in positions]
-        if is_shown:
+        if is_shown or len(group) == 1:  # A note would take as much room as one step.
             rows += [step if isinstance(step, Hop) else _fault_note(step, symbols) for step in group]
         else:
-            rows.append(Note(f"... {len(group):,} {plural(len(group), 'step')}"))
+            rows.append(Note(f"... {len(group):,} steps"))
     return rows
 
 
