@@ -64,7 +64,11 @@ class Schedule:
                 self._schedule(planned, 0)
 
     def add(self, fault: FaultTable) -> PlannedFault:
-        """Schedule another fault during the run. Its times count from now."""
+        """Schedule another fault during the run. Its times count from now.
+
+        It replaces an equal fault that was withdrawn: if the second try works, nothing was left out.
+        """
+        self._planned = [earlier for earlier in self._planned if earlier.happened or earlier.fault != fault]
         (planned,) = plan([cast("Fault", fault)], self._control.random, self._load_ns)
         self._planned.append(planned)
         self.wanted_types |= _awaited_messages([planned.fault])

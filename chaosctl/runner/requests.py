@@ -113,6 +113,11 @@ class Requests:
         traces = self.application.traces
         return not any(trace.is_incomplete for trace in traces if trace.attempt and trace.attempt.key in keys)
 
+    def outcome_of(self, key: str) -> str | None:
+        """Return the name of a request's outcome in the latest reading, if it had one."""
+        traces = self.application.traces
+        return next((trace.outcome for trace in traces if trace.attempt and trace.attempt.key == key), None)
+
     async def _attempt(self, request: Invocation) -> Operation:
         self._outcomes.pop(id(request), None)  # Left by an earlier object at the same address.
         self.clients.script(request)

@@ -20,7 +20,7 @@ from chaosctl.history.event_types.runner import NotRecovered, NotTried
 from chaosctl.history.records import Unserved
 from chaosctl.history.trials import Trial, TrialEnded
 from chaosctl.network.labelled import LabelledMessage
-from chaosctl.runner.application import Application
+from chaosctl.runner.application import Application, contracts_of
 from chaosctl.runner.clock import RunClock
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
@@ -29,7 +29,10 @@ from chaosctl.workloads.clients import BACKOFF_NS
 from chaosctl.workloads.workload import Invocation
 
 SAMPLES = 3
-"""Requests without a fault, per operation."""
+"""Requests without a fault, per operation, and per outcome if it has several."""
+
+MAX_DRAWS = 30
+"""Requests that are sent to get a certain outcome. One that a fifth of all have then comes in 999 of 1000 cases."""
 
 IDLE_NS = 2_200_000_000
 """How long the idle application is watched: two rounds of a poll that runs once a second."""
@@ -61,6 +64,8 @@ class Trials:
         self.is_broken = False
         """Whether even a restart did not repair the application, so that no further trial can run."""
         self._operations = list(self.plan.experiment.system.operations())
+        contracts = contracts_of(self.plan.experiment).items()
+        self._alternatives = {name: contract.outcomes for name, contract in contracts if len(contract.outcomes) > 1}
         deadline_s = self.plan.experiment.expect.deadline or 0
         self._timeout_ns = round(max(self.plan.recovery_timeout, deadline_s) * 1e9)
         self._patience_ns = MIN_PATIENCE_NS  # Far more than a healthy request takes.
@@ -77,7 +82,20 @@ class Trials:
         await self.clock.sleep(IDLE_NS)
         self.requests.idle = set(map(self.requests.kind_of, self.requests.messages_since(since_ns)))
         for operation in self._operations:
-            self.samples[operation] = [await self._sample(operation) for _ in range(SAMPLES)]
+            self.samples[operation] = [await self._sample(self.requests.new(operation)[0]) for _ in range(SAMPLES)]
+
+    async def sample_outcomes(self, operation: str) -> dict[str, list[Sample]]:
+        """Return samples by outcome, if the operation has several. A rare outcome gets fewer than `SAMPLES`."""
+        by_outcome: dict[str, list[Sample]] = {outcome: [] for outcome in self._alternatives.get(operation, ())}
+        for _ in range(MAX_DRAWS):
+            if all(len(samples) >= SAMPLES for samples in by_outcome.values()):
+                break
+            request = self.requests.new(operation)[0]
+            sample = await self._sample(request)
+            await self.application.refresh()  # Before its refund, a compensated request may have looked done.
+            if outcome := self.requests.outcome_of(request.value):
+                by_outcome[outcome].append(sample)
+        return by_outcome
 
     async def run_file(self) -> None:
         """Run the trials of the experiment file, until the application does not recover from one."""
@@ -100,8 +118,8 @@ class Trials:
         self.journal.event(TrialEnded, trial=trial)
         return trial
 
-    async def _sample(self, operation: str) -> Sample:
-        since_ns, request = self.clock.now_ns(), self.requests.new(operation)[0]
+    async def _sample(self, request: Invocation) -> Sample:
+        since_ns = self.clock.now_ns()
         await self.requests.send(request)
         await self.requests.read_until(lambda: self.requests.are_complete([request.value]), self._timeout_ns)
         self._patience_ns = max(self._patience_ns, 3 * (self.clock.now_ns() - since_ns))
@@ -112,9 +130,14 @@ class Trials:
         assert fault.request is not None, "the loader requires the request of a trial"
         known = {trace.id for trace in self.application.traces}
         surplus_before = self.application.surplus()
-        since_ns, request = self.clock.now_ns(), self.requests.new(fault.request)[0]
-        planned = self.schedule.add(fault)
-        await self._send_into_fault(request, planned)
+        for _ in range(
+            MAX_DRAWS if fault.request in self._alternatives else 1
+        ):  # Only one outcome may have the message.
+            since_ns, request = self.clock.now_ns(), self.requests.new(fault.request)[0]
+            planned = self.schedule.add(fault)
+            await self._send_into_fault(request, planned)
+            if planned.happened or not self.requests.outcome_of(request.value):
+                break
         await self.requests.wait_for_restarts()
         await self.requests.wait_for_quiet(AFTERMATH_NS)
         if fault.kind != "delay" and self._was_never_stored(request, since_ns):
@@ -133,18 +156,27 @@ class Trials:
     async def _send_into_fault(self, request: Invocation, planned: PlannedFault) -> None:
         """Send a request, and return when it and the fault have ended. Other requests overtake a delayed message."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self.requests.send, request)
-            await self.clock.wait_while(lambda: not planned.happened, timeout_ns=self._patience_ns)
-            if not planned.happened:  # The request may be behind earlier work.
-                await self.requests.read_until(
-                    lambda: bool(planned.happened) or self.requests.are_complete([request.value]), self._timeout_ns
-                )
+            is_over = trio.Event()
+            nursery.start_soon(self._send_and_follow, request, planned, is_over)
+            await self.clock.wait_while(lambda: not planned.happened and not is_over.is_set())
             self.schedule.withdraw(planned)
             if planned.happened and planned.fault.kind == "delay":
                 if retry := self.plan.workload.retry(request):
                     nursery.start_soon(self.requests.send, replace(retry, retries=1, probe=True))
                 nursery.start_soon(self.requests.send, self.requests.new(request.f)[-1])
         await self.clock.wait_while(self.schedule.is_busy)
+
+    async def _send_and_follow(self, request: Invocation, planned: PlannedFault, is_over: trio.Event) -> None:
+        """Send a request, and set `is_over` when the fault has hit it, or no more of its messages are expected."""
+        await self.requests.send(request)
+        if not planned.happened:
+            await self.requests.read_until(
+                lambda: bool(planned.happened) or self.requests.are_complete([request.value]), self._timeout_ns
+            )
+        # With several outcomes, a miss is normal and only costs another request. Otherwise it costs a restart.
+        aftermath_ns = 2 * AFTERMATH_NS if request.f in self._alternatives else self._patience_ns
+        await self.clock.wait_while(lambda: not planned.happened, timeout_ns=aftermath_ns)
+        is_over.set()
 
     def _was_never_stored(self, request: Invocation, since_ns: int) -> bool:
         """Return whether a service that always commits something for this operation has passed nothing on."""

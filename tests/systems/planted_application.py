@@ -2,6 +2,7 @@
 
 The worker pays each order at the bank, and repeats that after an error. With BUG=twice, the bank then charges again.
 With BUG=stuck, the worker hangs instead. With BUG=drops, it skips the order. With BUG=exits, it never pays.
+With REFUNDS=yes, it refunds every fourth order. With BUG=refunds-twice, the bank does that again after an error.
 """
 
 import json
@@ -35,6 +36,11 @@ class Handler(BaseHTTPRequestHandler):
             insert(table, key)
         self.answer({"order": key})
 
+    def do_DELETE(self):
+        if self.path[1:] not in rows("refunds") or BUG == "refunds-twice":
+            insert("refunds", self.path[1:])
+        self.answer({})
+
     def answer(self, body):
         self.send_response(200)
         self.end_headers()
@@ -42,11 +48,16 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def pay(order):
+    is_refunded = "REFUNDS" in os.environ and len(rows("handled")) % 4 == 3
+    return ask_bank("POST", order) and (not is_refunded or ask_bank("DELETE", order))
+
+
+def ask_bank(method, order):
     if BUG == "exits":
         sys.exit("cannot pay")
     try:
         with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"]))) as bank:
-            bank.sendall(f"POST /{order} HTTP/1.0\r\n\r\n".encode())
+            bank.sendall(f"{method} /{order} HTTP/1.0\r\n\r\n".encode())
             return bank.makefile().read()
     except OSError:
         time.sleep(3600 if BUG == "stuck" else 0.1)
@@ -54,7 +65,7 @@ def pay(order):
 
 
 if ROLE == "migrate":
-    for name in ("orders", "handled", "payments"):
+    for name in ("orders", "handled", "payments", "refunds"):
         Path(name).write_text("")
 elif ROLE == "worker":
     connection = socket.create_server(("127.0.0.1", 0))  # Shows chaosctl that the worker has started.

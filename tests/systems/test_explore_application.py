@@ -55,6 +55,23 @@ def test_a_lost_answer_shows_a_double_payment_and_the_written_file_repeats_it():
 
 
 @pytest.mark.conformance
+def test_a_compensation_that_only_some_requests_need_is_explored_and_one_that_none_needs_is_named():
+    result = explore(
+        planted("refunds-twice"),
+        "--limit=6",
+        "--set=system.environment.REFUNDS=yes",
+        '--set=expect.effects.refund={command=["cat", "refunds"]}',
+        '--set=expect.outcomes={done=["order", "payment"], undone=["order", "payment", "refund"], gift=["refund"]}',
+    )
+    (finding,) = result["findings"]
+    assert finding["title"] == '"refund" happened twice.'
+    assert finding["reproduced"] == finding["repeated"] > 0
+    assert 'The outcome "gift"' in str(result["not_tested"])
+    planted("none")
+    assert chaosctl("run", finding["file"]).returncode == 0
+
+
+@pytest.mark.conformance
 def test_a_search_that_was_cut_short_does_not_pass():
     result = explore(planted("none"), "--limit=1")
     assert (result["verdict"], result["findings"]) == ("unknown", [])

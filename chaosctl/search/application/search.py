@@ -9,7 +9,7 @@ from chaosctl.checkers.check import count_text
 from chaosctl.history.effects import Contract, Trace
 from chaosctl.history.trials import Symptom, Trial, symptom_of
 from chaosctl.runner.requests import MessageKind
-from chaosctl.runner.trials import Trials
+from chaosctl.runner.trials import MAX_DRAWS, SAMPLES, Sample, Trials
 from chaosctl.search.application.points import Candidate, Point, candidates_at, points_of
 from chaosctl.search.explore import Breadth
 from chaosctl.text import printable
@@ -72,7 +72,7 @@ class FaultSearch:
 
     async def run(self, trials: Trials) -> None:
         """Plan the faults from the warm-up, and try them."""
-        self._plan(trials)
+        await self._plan(trials)
         self._progress.say(f"Trying {len(self.planned)} faults at {len(self.points)} messages.")
         for number, candidate in enumerate(self.planned, 1):
             if why := self._why_stop(trials):
@@ -110,12 +110,13 @@ class FaultSearch:
             if trial.missed:
                 yield f"The message did not come again, even after a restart: {candidate}."
 
-    def _plan(self, trials: Trials) -> None:
+    async def _plan(self, trials: Trials) -> None:
         requests, found = trials.requests, list[Point]()
         seen: set[MessageKind] = set()
-        for operation, samples in trials.samples.items():
-            found += points_of(operation, samples, requests)
-            seen.update(requests.kind_of(message) for sample in samples for message in sample)
+        for operation in trials.samples:
+            for samples in await self._samples_by_outcome(trials, operation):
+                found += [point for point in points_of(operation, samples, requests) if point not in found]
+                seen.update(requests.kind_of(message) for sample in samples for message in sample)
         self.points = [point for point in found if point.commits or point.nth <= self._breadth.occurrences]
         self.planned = candidates_at(self.points, trials.plan)
 
@@ -126,6 +127,19 @@ class FaultSearch:
         ends = {end for kind in covered for end in (kind.source, kind.dest)}
         if absent := [service for service in trials.plan.placement if service not in ends]:
             self.not_tested.append(f"Services in which no request could be followed: {', '.join(absent)}.")
+
+    async def _samples_by_outcome(self, trials: Trials, operation: str) -> list[list[Sample]]:
+        """Return groups of requests that took the same path. A compensation has messages that a success lacks."""
+        groups = []
+        for outcome, samples in (await trials.sample_outcomes(operation)).items():
+            if len(samples) >= SAMPLES:
+                groups.append(samples[:SAMPLES])
+            else:
+                self.not_tested.append(
+                    f'The outcome "{outcome}" of {operation}, which {len(samples)} of {MAX_DRAWS} requests had '
+                    "without a fault. To test its messages, let an operation cause it."
+                )
+        return groups or [trials.samples[operation]]
 
     def _leave_out(self, what: str, kinds: set[MessageKind]) -> None:
         if names := sorted(map(str, kinds), key=lambda name: (len(name), name)):
