@@ -130,9 +130,8 @@ class Trials:
         assert fault.request is not None, "the loader requires the request of a trial"
         known = {trace.id for trace in self.application.traces}
         surplus_before = self.application.surplus()
-        for _ in range(
-            MAX_DRAWS if fault.request in self._alternatives else 1
-        ):  # Only one outcome may have the message.
+        draws = MAX_DRAWS if fault.request in self._alternatives else 1  # Some outcomes may lack the message.
+        for _ in range(draws):
             since_ns, request = self.clock.now_ns(), self.requests.new(fault.request)[0]
             planned = self.schedule.add(fault)
             await self._send_into_fault(request, planned)
