@@ -142,8 +142,7 @@ class Trials:
         if fault.kind != "delay" and self._was_never_stored(request, since_ns):
             self.application.never_stored.append(request.value)
         unserved = await self._recover()
-        if not self.requests.are_complete([request.value]):
-            await self.requests.read_until(lambda: self.requests.are_complete([request.value]), self._patience_ns // 4)
+        await self._wait_briefly_for_new_ids(known)
         return Trial(
             key=request.value,
             ids=[trace.id for trace in self.application.traces if trace.id not in known],
@@ -176,6 +175,15 @@ class Trials:
         aftermath_ns = 2 * AFTERMATH_NS if request.f in self._alternatives else self._patience_ns
         await self.clock.wait_while(lambda: not planned.happened, timeout_ns=aftermath_ns)
         is_over.set()
+
+    async def _wait_briefly_for_new_ids(self, known: set[str]) -> None:
+        """Let work end that is nearly done, or the next fault would hit it too."""
+
+        def are_complete() -> bool:
+            return not any(trace.is_incomplete for trace in self.application.traces if trace.id not in known)
+
+        if not are_complete():
+            await self.requests.read_until(are_complete, self._patience_ns // 2)
 
     def _was_never_stored(self, request: Invocation, since_ns: int) -> bool:
         """Return whether a service that always commits something for this operation has passed nothing on."""

@@ -156,7 +156,7 @@ def _compare_with_expectation(
     """Return the exit code, and a remark if the expectation was not met."""
     failed = [name for name, result in checks.items() if result.valid is Verdict.FAIL]
     if (expected := Verdict(expect.verdict)) is not Verdict.FAIL:
-        return _exit_code(verdict, expected), _Reason("")
+        return exit_code_for(verdict, expected), _Reason("")
     if not failed:
         exit_code = ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
         return exit_code, _Reason("A failure was expected.")
@@ -169,10 +169,10 @@ def _compare_with_expectation(
     threshold_verdict = Verdict.worst([Verdict(threshold.valid) for threshold in thresholds])
     if threshold_verdict is not Verdict.PASS:
         remark = f"{remark} A threshold was not met.".strip()
-    return _exit_code(threshold_verdict, expected=Verdict.PASS), _Reason(remark)
+    return exit_code_for(threshold_verdict, expected=Verdict.PASS), _Reason(remark)
 
 
-def _exit_code(verdict: Verdict, expected: Verdict) -> ExitCode:
+def exit_code_for(verdict: Verdict, expected: Verdict) -> ExitCode:
     if verdict is expected:
         return ExitCode.PASSED
     return ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED

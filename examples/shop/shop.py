@@ -5,6 +5,7 @@
 Usage: shop.py migrate | api PORT | relay | worker
 
 BUG=dual-write       The API commits the order and then publishes the message itself, without an outbox.
+BUG=hides-errors     The API reports success even if the order was not stored.
 BUG=not-idempotent   The worker does not remember which messages it has handled.
 """
 
@@ -91,7 +92,7 @@ class Api(BaseHTTPRequestHandler):
         try:
             order(self.headers["Idempotency-Key"])
         except ERRORS:
-            self.answer(503)
+            self.answer(201 if BUG == "hides-errors" else 503)
         else:
             self.answer(201)
 

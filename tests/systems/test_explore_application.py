@@ -126,6 +126,14 @@ def test_the_shop(name, bug, titles):
 
 @pytest.mark.conformance
 @pytest.mark.usefixtures("servers")
+def test_a_request_that_reached_no_server_is_lost_even_without_pending_queries():
+    overrides = ["--set=system.environment.BUG=hides-errors", "--set=expect.pending={}", "--set=recovery_timeout=10s"]
+    (finding,) = explore(EXAMPLES / "shop/outbox.toml", "--limit=2", *overrides)["findings"]
+    assert (finding["verdict"], finding["title"]) == ("fail", "An acknowledged order had no effect.")
+
+
+@pytest.mark.conformance
+@pytest.mark.usefixtures("servers")
 def test_celery_loses_a_task_with_the_answer_to_brpop_despite_late_acks():
     pytest.importorskip("celery")
     result = explore(EXAMPLES / "celery/late-ack.toml")

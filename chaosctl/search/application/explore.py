@@ -32,6 +32,8 @@ from chaosctl.runner.run import RunResult, run_on_processes
 from chaosctl.search.application.search import FaultSearch, Progress, Suspect
 from chaosctl.search.explore import Breadth
 from chaosctl.text import printable
+from chaosctl.verdict.decide import exit_code_for
+from chaosctl.verdict.result import Verdict
 
 REPETITIONS = 3
 """How often a written file runs its trial. A race that shows two times in three then fails 26 of 27 runs."""
@@ -70,12 +72,13 @@ def explore_application(subject: Subject, breadth: Breadth, results: Path, progr
     gaps = [*(event.why for event in events_of(run.recording, UnlabelledTraffic)), *search.gaps()]
     verdict, why = _decide(run, findings, gaps)
     expected = subject.experiment.expect.verdict
+    exit_code = exit_code_for(Verdict(verdict), Verdict(expected))
     exploration = Exploration(
         experiment=subject.experiment.name,
         folder=str(run.folder),
         verdict=verdict,
         expected=expected,
-        exit_code=int(ExitCode.INTERRUPTED if confirmation.is_interrupted else _exit_code(verdict, expected)),
+        exit_code=int(ExitCode.INTERRUPTED if confirmation.is_interrupted else exit_code),
         why=f"Interrupted. {why}" if confirmation.is_interrupted else why,
         is_interrupted=confirmation.is_interrupted,
         messages=len(search.points),
@@ -206,12 +209,6 @@ def _decide(run: RunResult, findings: list[Finding], gaps: list[str]) -> tuple[L
     if run.verdict.verdict == "unknown":
         return "unknown", run.verdict.why
     return "pass", run.verdict.checks["effects"].why
-
-
-def _exit_code(verdict: str, expected: str) -> ExitCode:
-    if verdict == expected:
-        return ExitCode.PASSED
-    return ExitCode.UNKNOWN if verdict == "unknown" else ExitCode.REGRESSED
 
 
 def _timer_note(plan: Plan) -> Iterator[str]:

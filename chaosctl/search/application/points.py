@@ -35,6 +35,8 @@ class Point(NamedTuple):
     with_id: bool
     is_answer: bool
     commits: bool
+    is_before_commit: bool
+    """Nothing but the rest of its transaction lies between this message and the commit."""
 
     def __str__(self) -> str:
         return f"{self.kind} #{self.nth}" if self.nth > 1 else str(self.kind)
@@ -88,7 +90,8 @@ def points_of(operation: str, samples: Sequence[Sample], requests: Requests) -> 
             continue
         seen[kind] += 1
         if seen[kind] <= (always_with_id if with_id else always)[kind]:
-            yield Point(operation, kind, seen[kind], with_id, message.is_answer, message.commits)
+            is_before_commit = _is_before_commit(message, samples[-1], requests)
+            yield Point(operation, kind, seen[kind], with_id, message.is_answer, message.commits, is_before_commit)
 
 
 def candidates_at(points: Sequence[Point], plan: Plan) -> list[Candidate]:
@@ -109,14 +112,31 @@ def _candidates(point: Point, plan: Plan) -> Iterator[Candidate]:
         return
     program = programs[0]
     yield Candidate(point, program, "reset")
-    yield Candidate(point, program, "crash", target=program)
+    if not point.is_before_commit:  # The crash at the commit undoes the same transaction, and restarts are slow.
+        yield Candidate(point, program, "crash", target=program)
     confirms_work = point.is_answer and (point.commits or source in programs)
     if confirms_work and source != program and not services[source].stub:
         yield Candidate(point, program, "crash", target=source)
+    if point.is_before_commit and point.is_answer:  # The delay of the next statement has the same effect.
+        return
     # While one worker waits, its lease may expire and another one may get the same job.
     has_rival = len(plan.placement[program]) > 1 and not services[program].operations
     is_long = has_rival and source == program
     yield Candidate(point, program, "delay", delay_s=max(plan.settle, OVERTAKE_S) if is_long else OVERTAKE_S)
+
+
+def _is_before_commit(message: LabelledMessage, sample: Sample, requests: Requests) -> bool:
+    if message.commits or not message.connection:
+        return False
+    caller = message.dest if message.is_answer else message.source
+    for later in sample[sample.index(message) + 1 :]:
+        if later.source != caller or requests.is_background(later):
+            continue
+        if (later.connection, later.exchange) != (message.connection, message.exchange):
+            return False
+        if later.commits:
+            return True
+    return False
 
 
 def _with_own_id(sample: Sample) -> list[LabelledMessage]:
