@@ -219,9 +219,13 @@ class Trials:
         """Restart all but servers and stubs, and return whether the application then worked at once."""
         services = self.plan.experiment.system.all_services()
         programs = [name for name in self.plan.placement if not (services[name].kind or services[name].stub)]
-        self.schedule.add(Crash.model_validate({"name": "restart", "target": programs, "restart_after": RESTART_AFTER}))
-        await self.clock.wait_while(self.schedule.is_busy)
-        await self.requests.wait_for_restarts()
+        # Workers come last. They resume their work at once, and a service that is still down would be a new fault.
+        workers = [name for name in programs if not services[name].ready]
+        for names in filter(None, ([name for name in programs if name not in workers], workers)):
+            restart = {"name": "restart", "target": names, "restart_after": RESTART_AFTER}
+            self.schedule.add(Crash.model_validate(restart))
+            await self.clock.wait_while(self.schedule.is_busy)
+            await self.requests.wait_for_restarts()
         if not await self._probe(4 * self._patience_ns):
             return True
         self.is_broken = bool(await self._probe(self._timeout_ns))
