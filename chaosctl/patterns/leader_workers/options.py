@@ -30,7 +30,7 @@ class LeaderWorkersOptions(DetectorOptions, frozen=True):
     batch: Annotated[int, msgspec.Meta(ge=1)] = 1
     """Maximum number of tasks in one assignment."""
     task_timeout: Timeout = 0.15
-    """Time until an unfinished task goes to another worker."""
+    """Time until an unfinished task goes to another worker. A backlog extends it."""
     retry: Timeout = 0.05
     """Time until an unanswered message is sent again."""
     request_timeout: Timeout = 0.5

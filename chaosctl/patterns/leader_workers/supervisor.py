@@ -496,8 +496,12 @@ class LeaderTerm:
         self.is_handing_out = False
 
     def expect(self, task: int, worker: str) -> None:
-        """Start the timeout of a task."""
-        self.due[task] = (self.supervisor.clock.now() + self.options.task_timeout, worker)
+        """Start the timeout of a task. It is long enough for one worker to do all assigned tasks.
+
+        With a fixed timeout, a backlog never ends: each task is assigned again while it waits, so no result counts.
+        """
+        timeout = max(self.options.task_timeout, len(self.due) * self.options.work)
+        self.due[task] = (self.supervisor.clock.now() + timeout, worker)
 
     def choose_worker(self) -> str:
         """Return the worker with the fewest tasks. Prefer workers that were not late just now."""
