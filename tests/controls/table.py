@@ -3,16 +3,6 @@
 from tests.mutants.mutant import Edit, Mutant
 
 RAFT_ELECTION = (
-    Mutant(  # Heartbeats of the newer term make it step down anyway.
-        "raft-election",
-        "ignores-term-of-acks",
-        (Edit("Voter.on_heartbeat_ack", "await self.adopt_term(ack.term)", "pass"),),
-    ),
-    Mutant(  # Waiting clients time out, or get their answer in the next term.
-        "raft-election",
-        "keeps-waiting-clients",
-        (Edit("Voter.step_down", "self.spawn(self.leadership.refuse_all)", "pass"),),
-    ),
     Mutant(  # A pre-vote promises nothing.
         "raft-election",
         "counts-old-pre-votes",

@@ -287,4 +287,18 @@ RAFT_ELECTION = (
         "availability",
         "raft-election/lagging-node-campaigns",
     ),
+    Mutant(  # With pre-vote and check-quorum, only an ack tells the leader that a node is in a newer term.
+        "raft-election",
+        "ignores-term-of-acks",
+        (Edit("Voter.on_heartbeat_ack", "await self.adopt_term(ack.term)", "pass"),),
+        "progress",
+        "raft-election/follower-a-term-ahead",
+    ),
+    Mutant(  # The next term has a new list of waiting clients, so these never get an answer.
+        "raft-election",
+        "keeps-waiting-clients",
+        (Edit("Voter.step_down", "self.spawn(self.leadership.refuse_all)", "pass"),),
+        "progress",
+        "raft-election/half-quorum",
+    ),
 )
