@@ -125,7 +125,8 @@ def test_counterexample_keeps_operator_commands(tmp_path: Path) -> None:
 @pytest.mark.conformance
 @pytest.mark.parametrize("broken", list(TWO_PHASE_COMMIT.broken))
 def test_broken_variant_fails_its_check(broken: str) -> None:
-    exploration = explore_two_phase_commit(f"system.broken={broken}")
+    # A search extends a run only until some check fails. This grace period is long enough for all checks.
+    exploration = explore_two_phase_commit(f"system.broken={broken}", "grace=3s")
     assert TWO_PHASE_COMMIT.broken[broken].violates in violated_by(exploration)  # type: ignore[attr-defined]
     assert exploration.exit_code == ExitCode.REGRESSED
 
