@@ -7,6 +7,9 @@ SEEDS := 10000
 AT_ONCE := 3
 # The timeout only catches hangs: no test needs that long, even on a machine ten times slower.
 PYTEST := $(BIN)/pytest -n $(AT_ONCE) --dist loadgroup --timeout 300
+# Simulations use every core, so the tests in real time run after them, with a worker for each lane (tests/conftest.py).
+CONFORMANCE := CHAOSCTL_CONFORMANCE=1 $(BIN)/pytest --dist loadgroup --timeout 900
+REAL_TIME_AT_ONCE := 6
 # CI overrides this to include the `thorough` tests.
 TESTS := not thorough and not conformance
 PYTHONS := python3.12 python3.13
@@ -28,7 +31,8 @@ test: $(VENV)/.developer  ## Run before each commit: ruff, mypy, and the tests t
 	$(PYTEST) -m '$(TESTS)'
 
 conformance: $(VENV)/.developer  ## The long tests: more seeds, every experiment on processes, every command in the docs.
-	CHAOSCTL_CONFORMANCE=1 $(PYTEST) -m 'thorough or conformance'
+	$(CONFORMANCE) -n auto -m '(conformance or scaled) and not processes'; simulated=$$?; \
+		$(CONFORMANCE) -n $(REAL_TIME_AT_ONCE) -m '(conformance or scaled) and processes' && exit $$simulated
 
 databases: $(VENV)/.developer servers  ## The transaction experiments on PostgreSQL and MariaDB too: half an hour.
 	$(BIN)/python -m tests.backends.databases

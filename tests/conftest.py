@@ -31,7 +31,7 @@ SHIPPED_PATTERNS = tuple(name for name, place in PATTERNS.items() if place.start
 """The built-in patterns, without those that tests register."""
 
 IS_FULL = bool(os.environ.get("CHAOSCTL_CONFORMANCE"))
-"""True under `make conformance`. Otherwise some tests run a shorter version."""
+"""True under `make conformance`. Otherwise the tests marked `scaled` run a shorter version."""
 
 HANG_TIMEOUT_S = 240
 """Seconds after which a process counts as hung. On a busy machine, starting alone can take a minute."""
@@ -55,16 +55,21 @@ verdict = "pass"
 GROUPS = {"cli": "commands", "search": "commands", "backends": "servers", "systems": "servers"}
 """The xdist group for the process tests of each folder."""
 
+LANES = {"processes": 2, "servers": 4} if IS_FULL else {}
+"""How many tests of a group run at once, if more than one. `make conformance` runs no simulations beside them."""
+
 
 @pytest.hookimpl(tryfirst=True)  # xdist reads the groups in a hook of its own.
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Serialize tests that start processes, so that they do not disturb each other's timing.
+    """Limit how many tests run processes at once, so that they do not disturb each other's timing.
 
     CLI tests ignore timing and server tests mostly wait, so each kind has its own group.
     """
-    for item in items:
+    for number, item in enumerate(items):
         if item.get_closest_marker("processes") and not item.get_closest_marker("xdist_group"):
-            item.add_marker(pytest.mark.xdist_group(GROUPS.get(item.path.parent.name, "processes")))
+            group = GROUPS.get(item.path.parent.name, "processes")
+            lane = number % LANES.get(group, 1)
+            item.add_marker(pytest.mark.xdist_group(f"{group}-{lane}"))
 
 
 HERE = Path(__file__).parent
@@ -78,7 +83,7 @@ EXPERIMENTS = {
 
 
 def every_third(rows: Iterable[Any]) -> list[Any]:
-    """Return rows of a test's parameters: CI runs every third, and `make conformance` all."""
+    """Return rows of a test's parameters: CI runs every third, and `make conformance` the others."""
     return [
         pytest.param(
             *(row if isinstance(row, tuple) else (row,)), marks=[pytest.mark.conformance] if number % 3 else []

@@ -70,6 +70,7 @@ def test_outputs_are_up_to_date(output):
     assert list(output.written) == output.today(), STALE
 
 
+@pytest.mark.scaled
 @pytest.mark.parametrize("table", [each for each in OUTPUTS if each.rows], ids=lambda each: each.command)
 def test_tables_match_their_commands(table):
     """`make conformance` compares the values too, which takes minutes."""
@@ -97,6 +98,7 @@ def scratch(tmp_path, monkeypatch):
     return tmp_path
 
 
+@pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.parametrize("page", ALL_PAGES, ids=lambda page: page.name)
 def test_commands_exit_as_documented(page, scratch):
@@ -157,6 +159,7 @@ def test_gitlab_job_finds_its_junit_file(scratch):
         assert list(scratch.glob(job["artifacts"]["reports"]["junit"]))
 
 
+@pytest.mark.scaled
 @pytest.mark.thorough
 def test_commands_in_descriptions_are_valid():
     """`make conformance` runs them, with one seed; CI sees that their options and files exist."""

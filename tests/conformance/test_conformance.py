@@ -1,7 +1,7 @@
 """Every experiment ends as its file expects, in both runtimes.
 
 `make test` simulates one experiment per pattern. CI adds a third of the others, and a sample on processes. `make
-conformance` runs all of them in both runtimes.
+conformance` simulates the rest, and runs all of them on processes.
 """
 
 import tomllib
@@ -53,6 +53,7 @@ def test_an_experiment_ends_as_it_expects_in_simulation(name, simulate):
     assert run.as_expected, run.why
 
 
+@pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.processes
 @pytest.mark.parametrize("name", EXPERIMENTS if IS_FULL else SAMPLE)

@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.conftest import IS_FULL, SHIPPED_PATTERNS
+from tests.conftest import SHIPPED_PATTERNS
 from tests.mutants.hunt import aimed_texts
 from tests.mutants.mutant import failures
 
-MORE_SEEDS = (1, 2, 3) if IS_FULL else ()
+MORE_SEEDS = {1, 2, 3}
 """Seeds to run in addition to the one in the file."""
 
 
@@ -18,7 +18,7 @@ def test_correct_pattern_passes_aimed_schedules(pattern, simulate):
         run = simulate(text)
         if failures(run.finished.verdict):
             wrong[run.finished.plan.experiment.name] = run.why
-        for seed in MORE_SEEDS:  # A file's thresholds are for its own seed.
+        for seed in sorted(MORE_SEEDS - {run.finished.plan.seed}):  # A file's thresholds are for its own seed.
             run = simulate(text, seed)
             if run.violated:
                 wrong[run.finished.plan.experiment.name, seed] = run.why

@@ -9,7 +9,7 @@ from chaosctl.catalogue import load_pattern
 from chaosctl.checkers import CHECKS
 from chaosctl.node.role import Role
 from chaosctl.patterns import PATTERNS
-from tests.conftest import EXPERIMENTS
+from tests.conftest import EXPERIMENTS, text_of
 
 VARIANTS = [(pattern, name) for pattern in PATTERNS for name in load_pattern(pattern).broken]
 
@@ -35,9 +35,10 @@ def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
 
 @pytest.mark.conformance
 @pytest.mark.parametrize(("pattern", "variant"), sorted(AIMED))
-@pytest.mark.parametrize("seed", [1, 2, 3])
-def test_variant_fails_with_other_seeds(pattern, variant, seed, simulate):
+def test_variant_fails_with_other_seeds(pattern, variant, simulate):
     """tests/conformance covers the seed in the file."""
     experiment, violates = AIMED[pattern, variant]
-    run = simulate(experiment, seed)
-    assert run.violated >= set(violates), run.why
+    own_seed = tomllib.loads(text_of(experiment)).get("seed")
+    for seed in sorted({1, 2, 3} - {own_seed}):
+        run = simulate(experiment, seed)
+        assert run.violated >= set(violates), (seed, run.why)

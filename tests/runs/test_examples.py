@@ -35,6 +35,7 @@ def in_one_language():
     return [files[number % len(files)] for number, files in enumerate(programs)]
 
 
+@pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.processes
 def test_every_example_ends_as_its_file_expects(tmp_path):

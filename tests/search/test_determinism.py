@@ -4,7 +4,7 @@ import pytest
 
 from chaosctl.search.determinism import check_determinism
 from chaosctl.search.trial import Trial
-from tests.conftest import EXPERIMENTS, IS_FULL, text_of
+from tests.conftest import EXPERIMENTS, text_of
 from tests.search.leaky import traced_leaky
 
 LEAKY = """
@@ -19,9 +19,8 @@ clients = 2
 rate = 20
 """
 
-BUILT_IN = sorted(EXPERIMENTS.values())
-SAMPLE = BUILT_IN[::80]
-"""The experiments that are checked outside `make conformance`."""
+SAMPLE = sorted(EXPERIMENTS)[::3]
+"""Every third experiment. Those of one pattern are neighbours, and run mostly the same code."""
 
 pytestmark = pytest.mark.thorough  # Two processes are started for each.
 
@@ -57,8 +56,7 @@ def test_pattern_without_leak_passes():
 @pytest.mark.conformance
 def test_built_in_experiment_is_deterministic():
     """Each trial runs in a fresh process and in a reused one, with different hash seeds."""
-    paths = BUILT_IN if IS_FULL else SAMPLE
-    texts = [path.read_text(encoding="utf-8") for path in paths]
+    texts = [text_of(name) for name in SAMPLE]
     simulated = [text for text in texts if 'runtimes = ["processes"]' not in text]
     trials = [Trial(text, number) for number, text in enumerate(simulated)]
     found = [difference for _, difference in check_determinism(trials, 2) if difference is not None]

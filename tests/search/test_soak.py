@@ -47,6 +47,7 @@ def test_every_pattern_declares_rare_events(name):
     assert load_pattern(name).sometimes
 
 
+@pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.parametrize("path", SOAK_FILES, ids=lambda path: path.stem)
 def test_correct_pattern_survives_a_swarm(path, tmp_path):

@@ -48,6 +48,7 @@ def soak(pattern):
     return load_file(SOAK / f"{pattern}.toml", catalogue())
 
 
+@pytest.mark.scaled
 def test_drawn_experiment_round_trips():
     for seed, path in enumerate([*list(EXPERIMENTS.values())[:: 1 if IS_FULL else 10], *SOAK.glob("*.toml")]):
         drawn = swarmed(load_file(path, catalogue()), seed)

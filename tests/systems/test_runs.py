@@ -59,6 +59,7 @@ def run_example(tmp_path, monkeypatch):
     assert left_after(mark) == []
 
 
+@pytest.mark.scaled
 @pytest.mark.parametrize(
     ("name", "valid"),
     [
@@ -72,6 +73,7 @@ def test_only_majority_writes_survive_a_partition(run_example, name, valid):
     )
 
 
+@pytest.mark.scaled
 @pytest.mark.thorough
 @pytest.mark.parametrize(
     ("name", "failed"),
