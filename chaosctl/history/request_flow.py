@@ -2,7 +2,7 @@
 
 A message belongs to a request if any message of its exchange carries the request's ID. An exchange is a command with
 its answer, a whole transaction, or a delivery with its acknowledgement. Work that refers to the request only by another
-key, such as the number of a row, is not found.
+key, such as the number of a row, is found only where the fault of its trial hit it.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -11,11 +11,14 @@ from typing import NamedTuple
 import msgspec
 
 from chaosctl.errors import BadInput
+from chaosctl.history.downtimes import NEVER
 from chaosctl.history.effects import attempts_of
+from chaosctl.history.events import events_of
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.phases import Occurrence, Phases
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import FaultRow, MessageRow
+from chaosctl.history.trials import TrialEnded
 
 CLIENT = "client"
 
@@ -110,8 +113,9 @@ def _all_ids(recording: Recording, request_id: str) -> set[str]:
 def _messages(recording: Recording, ids: set[str]) -> list[_Message]:
     """Read the log twice, because the ID may appear late in a transaction."""
     first_with_id: dict[_Exchange, MessageRow] = {}
+    aimed_at = _hit_in_trial(recording, ids)
     for row in recording.messages():
-        if ids.intersection(row.ids):
+        if ids.intersection(row.ids) or (row.id == aimed_at and row.status == "sent"):
             first_with_id.setdefault(_exchange(row), row)
     # A worker's blocking read may be far older than the request that it returns.
     start_ns = min((row.time for row in first_with_id.values()), default=0)
@@ -123,6 +127,18 @@ def _messages(recording: Recording, ids: set[str]) -> list[_Message]:
             message.faults.update(row.faults)
             message.is_lost |= row.status == "dropped"
     return list(messages.values())
+
+
+def _hit_in_trial(recording: Recording, ids: set[str]) -> int | None:
+    """Return the number of the first message that the fault of this request's trial hit, if it had a trial."""
+    if not any(event.trial.key in ids and not event.trial.missed for event in events_of(recording, TrialEnded)):
+        return None
+    sent_ns = min((attempt.sent_ns for attempt in attempts_of(recording) if attempt.key in ids), default=NEVER)
+    # Trials do not overlap, so the next fault is its own.
+    fault = next((fault.row for fault in Phases.of(recording).occurrences if fault.start_ns >= sent_ns), None)
+    if fault is None:
+        return None
+    return next((row.id for row in recording.messages() if fault.occurrence in row.faults), None)
 
 
 def _faults_met(faults: Sequence[Occurrence], messages: Sequence[_Message]) -> list[Occurrence]:

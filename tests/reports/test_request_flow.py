@@ -76,6 +76,16 @@ def test_id_from_the_answer_belongs_to_the_same_request(request_id):
     assert len(lines_of(run, request_id)) == 4
 
 
+@pytest.mark.parametrize(("key", "is_shown"), [("A", True), ("B", False)])
+def test_message_without_an_id_belongs_to_the_request_whose_trial_hit_it(key, is_shown):
+    run = shop().message(110, "worker-1", "db", type="UPDATE jobs", connection=1, exchange=1)
+    run.fault(110, 110, "reset")
+    run.message(110, "", "", "dropped", id=run.messages[-1].id, faults=[0])
+    trial = {"key": key, "ids": [key], "missed": "", "surplus": [], "unserved": []}
+    run.event(200, "runner", "trial_ended", role="runner", trial=trial)
+    assert ("worker -> db    UPDATE jobs   x connection reset" in lines_of(run)) == is_shown
+
+
 def test_unknown_request_has_no_lines():
     assert lines_of(paid_twice(), "C") == []
 
