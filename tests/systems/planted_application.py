@@ -3,6 +3,7 @@
 The worker pays each order at the bank, and repeats that after an error. With BUG=twice, the bank then charges again.
 With BUG=stuck, the worker hangs instead. With BUG=drops, it skips the order. With BUG=exits, it never pays.
 With REFUNDS=yes, it refunds every fourth order. With BUG=refunds-twice, the bank does that again after an error.
+With BUG=late, the first order with an error waits for the second error.
 """
 
 import json
@@ -61,11 +62,19 @@ def ask_bank(method, order):
             return bank.makefile().read()
     except OSError:
         time.sleep(3600 if BUG == "stuck" else 0.1)
-        return BUG == "drops"
+        return BUG == "drops" or (BUG == "late" and put_off(order))
+
+
+def put_off(order):
+    insert("errors", order)
+    first, *later = rows("errors")
+    if later:
+        pay(first)
+    return not later
 
 
 if ROLE == "migrate":
-    for name in ("orders", "handled", "payments", "refunds"):
+    for name in ("orders", "handled", "payments", "refunds", "errors"):
         Path(name).write_text("")
 elif ROLE == "worker":
     connection = socket.create_server(("127.0.0.1", 0))  # Shows chaosctl that the worker has started.

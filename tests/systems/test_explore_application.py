@@ -40,6 +40,15 @@ def explore(*arguments):
     return json.loads(done.stdout)
 
 
+def explore_until(progress, *arguments):
+    """Press Ctrl-C at the first line that starts with `progress`."""
+    command = [*COMMAND, "explore", "--json", *arguments]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        next(line for line in process.stderr if line.startswith(progress))
+        process.send_signal(signal.SIGINT)
+        return json.loads(process.communicate()[0])
+
+
 def planted(bug):
     Path("app.toml").write_text(f'system.environment.BUG = "{bug}"\n{SHOP}')
     return "app.toml"
@@ -92,12 +101,15 @@ def test_a_missing_effect_without_evidence_is_unknown():
 
 
 @pytest.mark.conformance
+def test_work_that_came_late_is_not_shown_as_missing_after_ctrl_c():
+    result = explore_until("Waiting for late work", planted("late"), "--limit=4")
+    assert (result["verdict"], result["findings"]) == ("unknown", [])
+    assert "Work came late" in str(result["gaps"])
+
+
+@pytest.mark.conformance
 def test_ctrl_c_keeps_a_regression_test_that_passes_after_the_fix():
-    command = [*COMMAND, "explore", "--json", planted("twice")]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
-        next(line for line in process.stderr if line.startswith("Found"))
-        process.send_signal(signal.SIGINT)
-        result = json.loads(process.communicate()[0])
+    result = explore_until("Found", planted("twice"))
     assert (result["is_interrupted"], result["verdict"]) == (True, "fail")
 
     copy = shutil.copy(result["findings"][0]["file"], ".")

@@ -69,7 +69,7 @@ def explore_application(subject: Subject, breadth: Breadth, results: Path, progr
     confirmation = _Confirmation(subject, run, run.folder, progress, run.interrupted)
     found = [(finding, group[0].first_ns) for group in search.groups() if (finding := confirmation.confirm(group))]
     findings = sorted((finding for finding, _ in found), key=lambda finding: finding.verdict != "fail")
-    gaps = [*(event.why for event in events_of(run.recording, UnlabelledTraffic)), *search.gaps()]
+    gaps = [*(event.why for event in events_of(run.recording, UnlabelledTraffic)), *search.gaps(), *confirmation.gaps]
     verdict, why = _decide(run, findings, gaps)
     expected = subject.experiment.expect.verdict
     exit_code = exit_code_for(Verdict(verdict), Verdict(expected))
@@ -106,10 +106,12 @@ class _Confirmation:
     is_interrupted: bool
 
     def __post_init__(self) -> None:
+        self.gaps: list[str] = []
+        """Late work that may have come only because of a later fault."""
         self._names: set[str] = set()
 
     def confirm(self, group: list[Suspect]) -> Finding | None:
-        """Return the finding of a group and write its file. Return None if its work was merely late."""
+        """Return the finding of a group and write its file. Return None if its work came in the end."""
         first, file = group[0], self._new_file(group[0])
         try:
             for suspect in group[: 1 if first.is_healed else MAX_CONFIRMATIONS]:
@@ -126,6 +128,10 @@ class _Confirmation:
                 file.unlink()
                 return None
             why = f"It did not happen alone, so it needs an earlier fault or a rare order. Alone: {alone.verdict.why}"
+        if first.is_healed:
+            file.unlink(missing_ok=True)
+            self.gaps.append(f"Work came late after this fault, perhaps freed by a later one: {first.candidate}. {why}")
+            return None
         self._write(first, file)
         # A duplicate is a violation whatever happens later.
         verdict = "fail" if first.symptom.kind == "twice" else "unknown"

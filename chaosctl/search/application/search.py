@@ -54,7 +54,9 @@ class Suspect:
     def cause(self) -> Cause:
         # Work is lost where the fault is. But any program can repeat a message, and its consumer is to blame.
         program = "" if self.symptom.kind == "twice" else self.candidate.program
-        return Cause(self.candidate.point.operation, self.symptom.title, program, self.is_healed)
+        # How far late work had come at a reading is chance.
+        title = "" if self.is_healed else self.symptom.title
+        return Cause(self.candidate.point.operation, title, program, self.is_healed)
 
 
 class FaultSearch:
