@@ -1,6 +1,43 @@
 """Chaos experiments for distributed systems, from a TOML file to a verdict with evidence.
 
+The names here are the public API: see docs/extend.md. Each is imported on first use, because every command and every
+node process imports this package. `__init__.pyi` lists them again for type checkers.
+
 ARCHITECTURE.md describes the packages and which may import which.
 """
 
+from importlib import import_module
+
 __version__ = "0.1.0"
+
+_NAMES_BY_MODULE = {
+    "errors": ["BadInput", "ChaosctlError"],
+    "events": ["Event"],
+    "node.messages": ["ErrorCode", "Message", "RpcError"],
+    "node.pattern": ["Duration", "Interval", "Options", "Pattern", "Timeout", "majority"],
+    "node.role": ["Role"],
+    "history.recording": ["Recording"],
+    "history.records": ["Operation"],
+    "verdict.result": ["CheckResult", "Evidence", "overdue", "passed", "untested", "violated"],
+    "history.measurements": ["MeasuredValue"],
+    "metrics.metric": ["Observed"],
+    "workloads.workload": ["Invocation", "Outcome", "Workload"],
+    "faults.link_faults": ["LinkFault"],
+    "faults.node_faults": ["NodeFault"],
+    "faults.nodes": ["Nodes"],
+    "faults.occurrence": ["Occurrence"],
+    "network.network": ["Effect"],
+}
+
+__all__ = [name for names in _NAMES_BY_MODULE.values() for name in names]
+
+
+def __getattr__(name: str) -> object:
+    for module, names in _NAMES_BY_MODULE.items():
+        if name in names:
+            return getattr(import_module(f"chaosctl.{module}"), name)
+    raise AttributeError(f"module 'chaosctl' has no attribute {name!r}")
+
+
+def __dir__() -> list[str]:
+    return [*globals(), *__all__]

@@ -8,11 +8,12 @@ from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import TYPE_CHECKING, Any, cast
 
+from chaosctl import checkers, metrics
 from chaosctl.checkers import CHECKS
 from chaosctl.faults import FAULTS
 from chaosctl.metrics import METRICS
 from chaosctl.patterns import PATTERNS
-from chaosctl.registry import load
+from chaosctl.registry import is_own_file, load, load_own_class
 from chaosctl.systems import SYSTEMS
 from chaosctl.systems.system import load_system
 from chaosctl.workloads import WORKLOADS
@@ -20,7 +21,7 @@ from chaosctl.workloads import WORKLOADS
 if TYPE_CHECKING:
     from chaosctl.checkers.check import Check
     from chaosctl.experiment.catalogue import Catalogue
-    from chaosctl.experiment.model import FaultTable
+    from chaosctl.experiment.model import Experiment, FaultTable
     from chaosctl.metrics.metric import Metric
     from chaosctl.node.pattern import Pattern
     from chaosctl.workloads.workload import Workload
@@ -61,6 +62,7 @@ def catalogue() -> "Catalogue":
         workload_options=lambda name: load_workload(name).Options,
         workload_operations=lambda name: load_workload(name).operations,
         checks=tuple(CHECKS),
+        check=load_check,
         metrics=_Dimensions,
         metric_unit=lambda name: load_metric(name).unit,
         metric_needs=lambda name: getattr(load_metric(name), "needs", ()),
@@ -69,24 +71,34 @@ def catalogue() -> "Catalogue":
     )
 
 
+def pattern_of(experiment: "Experiment") -> "Pattern | None":
+    """Return the pattern of an experiment, or None if it tests a program."""
+    experiment.code.activate()
+    return load_pattern(experiment.system.pattern) if experiment.system.pattern else None
+
+
 def load_pattern(name: str) -> "Pattern":
-    return cast("Pattern", load(PATTERNS[name]))
+    from chaosctl.node import pattern  # noqa: PLC0415 - slow to import.
+
+    return pattern.load_pattern(name)
 
 
 def load_fault(name: str) -> "type[FaultTable]":
-    return cast("type[FaultTable]", load(FAULTS[name]))
+    return cast("type[FaultTable]", load_own_class(name, "aim") if is_own_file(name) else load(FAULTS[name]))
 
 
 def load_workload(name: str) -> "type[Workload]":
+    if is_own_file(name):
+        return cast("type[Workload]", load_own_class(name, "next", ["operations", "Options"]))
     return cast("type[Workload]", load(WORKLOADS[name]))
 
 
 def load_check(name: str) -> "type[Check]":
-    return cast("type[Check]", load(CHECKS[name]))
+    return type(checkers.load(name))
 
 
 def load_metric(name: str) -> "type[Metric]":
-    return cast("type[Metric]", load(METRICS[name]))
+    return type(metrics.load(name))
 
 
 def _workload_sends(workload: str, options: Mapping[str, Any], operation: str) -> bool:

@@ -98,6 +98,9 @@ class Missing(ChaosctlError):
 BUG = "This is a bug in chaosctl: "
 """Prefix of the last line on stderr if a built-in node ends with an unexpected exception."""
 
+own_files: set[str] = set()
+"""The paths of the user's Python files that are in use, whose errors are not our bugs. registry.py maintains it."""
+
 REFUSED = "chaosctl cannot go on: "
 """Prefix of that line if the cause is the machine, such as a full disk, and not the pattern."""
 
@@ -137,19 +140,47 @@ def explain(error: BaseException, folder: Path | None = None) -> BaseException:
     for kind in (KeyboardInterrupt, ChaosctlError):
         if matching := [leaf for leaf in leaves if isinstance(leaf, kind)]:
             return matching[0]
+    if is_in_own_code(error):
+        return RunError(blame(error))
     for leaf in leaves:
         if refusal := _environment_problem(leaf):
             return RunError(refusal)
     if _was_memory_short():
         return RunError(_EXHAUSTED[errno.ENOMEM])
     traceback_hint = _save_traceback(error, folder)
-    return RunError(f"{BUG}{where(error)}. Please report it{traceback_hint}.")
+    advice = "If your code is right, please" if own_files else "Please"
+    return RunError(f"{blame(error)}. {advice} report it{traceback_hint}.")
+
+
+def blame(error: BaseException) -> str:
+    """Say in one line whose error an unexpected exception is, and where it happened."""
+    if is_in_own_code(error):
+        return f"Error in your code: {where(error)}"
+    if own_files:  # A wrong return value, for example, fails only after the user's function has returned.
+        return f"Error while running your code: {where(error)}"
+    return f"{BUG}{where(error)}"
+
+
+def is_in_own_code(error: BaseException) -> bool:
+    """Return whether an exception came through one of the user's files."""
+    return _own_frame(next(_leaves(error))) is not None
+
+
+def cannot_import(file: str, error: BaseException) -> BadInput:
+    """Return the error to raise for an exception from compiling or importing a file of the user."""
+    line, source, what = 0, "", str(error)
+    if isinstance(error, SyntaxError):
+        file, line, source, what = error.filename or file, error.lineno or 0, error.text or "", error.msg
+    elif frame := _own_frame(error):
+        file, line, source = frame.filename, frame.lineno or 0, frame.line or ""
+    source = source.strip()
+    return BadInput([Diagnostic(file, line, 1, "", f"{type(error).__name__}: {what}", source, len(source))])
 
 
 def last_line(error: BaseException) -> str:
     """Return what a built-in pattern's node writes last on stderr when an exception ends it."""
     refused = [leaf for leaf in _leaves(error) if _errno_of(leaf) in {*_EXHAUSTED, *_ADVICE}]
-    return f"{REFUSED}{_environment_problem(refused[0])}" if refused else f"{BUG}{where(error)}"
+    return f"{REFUSED}{_environment_problem(refused[0])}" if refused else blame(error)
 
 
 def cannot_write(path: object, error: OSError) -> RunError:
@@ -173,6 +204,8 @@ def where(error: BaseException) -> str:
     message = " ".join("".join(traceback.format_exception_only(leaf)).split())[:MAX_MESSAGE_CHARS]
     if not frames:
         return message
+    if frame := _own_frame(leaf):
+        return f"{os.path.basename(frame.filename)}, line {frame.lineno}: {message}"
     frame = (own or frames)[-1]
     return f"{message} ({frame.filename.removeprefix(os.path.dirname(_PACKAGE) + os.sep)}, line {frame.lineno})"
 
@@ -196,6 +229,12 @@ _ADVICE = {
     errno.EIO: "Check the disk",
     errno.ENOENT: "Something removed it, or the folder that it was in",
 }
+
+
+def _own_frame(error: BaseException) -> traceback.FrameSummary | None:
+    """Return the innermost frame in a file of the user."""
+    frames = reversed(traceback.extract_tb(error.__traceback__))
+    return next((frame for frame in frames if frame.filename in own_files), None)
 
 
 def _leaves(error: BaseException) -> Iterator[BaseException]:

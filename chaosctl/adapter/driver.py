@@ -18,8 +18,8 @@ from chaosctl.experiment.placeholders import as_literal
 from chaosctl.linux.programs import find_program
 from chaosctl.masking import expand, mask
 from chaosctl.node.messages import ErrorCode
-from chaosctl.registry import load
-from chaosctl.systems.system import LEADER_EVENTS, OWN_FILE, Indeterminate, Node, Refused, System, load_system
+from chaosctl.registry import is_own_file, load
+from chaosctl.systems.system import LEADER_EVENTS, Indeterminate, Node, Refused, System, load_system
 
 INSTRUCTIONS_FILE = "service.json"
 """The instructions for a node's adapter, beside the node's data folder."""
@@ -67,7 +67,7 @@ class SystemDriver:
         self._probe_clients: list[Any] = []  # Apart, so that probes do not change what operations see.
         self._lock = threading.Lock()
         self._abort = abort
-        self._user_file = inspect.getfile(system) if kind and kind.endswith(OWN_FILE) else None
+        self._user_file = inspect.getfile(system) if is_own_file(kind) else None
         with self._calling(system.__init__, may_fail=False):
             self.system = system(node, options, instructions.timeout)
 

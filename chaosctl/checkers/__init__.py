@@ -121,5 +121,7 @@ QUEUE_CHECKS = ("total-queue", "fifo-queue")
 
 def load(name: str, model: "Model | None" = None) -> "Check":
     """Return the check of this name; one of OBJECT_CHECKS or QUEUE_CHECKS with the model, if any."""
+    if registry.is_own_file(name):
+        return cast("Check", registry.load_own_class(name, "judge", ["needs"])())
     check = registry.load(CHECKS[name])
     return cast("Check", check() if model is None else check(model))

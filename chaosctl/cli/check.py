@@ -123,15 +123,15 @@ def _check_run(name: str, results: Path, *, write: bool) -> tuple[StoredRun, Fin
 
 def _reevaluate(folder: Path) -> StoredRun:
     """Read a run and recompute its metrics and verdict. Raises BadInput if it cannot be read."""
-    from chaosctl.catalogue import load_pattern  # noqa: PLC0415 - slow to import.
+    from chaosctl.catalogue import pattern_of  # noqa: PLC0415 - slow to import.
     from chaosctl.metrics import measure_all  # noqa: PLC0415 - slow to import.
     from chaosctl.runner.plan import check_names  # noqa: PLC0415 - slow to import.
     from chaosctl.search.recorded import recorded_experiment  # noqa: PLC0415 - slow to import.
 
     run = read_run(folder)
     experiment = recorded_experiment(run)
-    pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
-    metrics = measure_all(run.recording)
+    pattern = pattern_of(experiment)
+    metrics = measure_all(run.recording, experiment.own_metrics)
     verdict = judge(run.recording, experiment.expect, check_names(experiment, pattern), metrics)
     return replace(run, verdict=verdict, metrics=metrics)
 

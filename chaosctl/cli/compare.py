@@ -20,6 +20,7 @@ from chaosctl.experiment.suggestions import unknown
 from chaosctl.history.folder import write_json
 from chaosctl.history.search_documents import CompareDocument
 from chaosctl.metrics import METRICS
+from chaosctl.registry import is_own_file
 from chaosctl.reports import compare_text, github
 from chaosctl.reports.compare_text import render, render_markdown
 from chaosctl.reports.symbols import UNICODE
@@ -132,7 +133,7 @@ def _report_to_github(document: CompareDocument, experiment: Path, metrics: Sequ
 
 def _checked_metrics(names: Sequence[str]) -> list[str]:
     """Return the names; raises BadInput if one is not a metric."""
-    if wrong := [name for name in names if name not in METRICS]:
+    if wrong := [name for name in names if name not in METRICS and not is_own_file(name)]:
         raise BadInput([Diagnostic("--metric", 0, 0, "", unknown("metric", name, sorted(METRICS))) for name in wrong])
     return list(names)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import typer
 
-from chaosctl.catalogue import catalogue, load_pattern, load_workload
+from chaosctl.catalogue import catalogue, load_workload, pattern_of
 from chaosctl.cli.programs import resolve_programs
 from chaosctl.errors import BadInput, ChaosctlError, Diagnostic
 from chaosctl.experiment.library import find
@@ -54,7 +54,7 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
         raise BadInput(f"{path}: cannot run {place}: {experiment.expect.why}. Run it {other}.")
     if experiment.system.is_yours:
         experiment = resolve_programs(experiment, path, simulate=simulate)
-    pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
+    pattern = pattern_of(experiment)
     if seed is None:
         seed = secrets.randbelow(2**32) if experiment.seed is None else experiment.seed
     plan = make_plan(experiment, seed, pattern, load_workload)

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from chaosctl.catalogue import catalogue, load_pattern
+from chaosctl.catalogue import catalogue, pattern_of
 from chaosctl.cli.options import Experiments, Overrides
 from chaosctl.cli.output import print_json
 from chaosctl.errors import BadInput, ExitCode
@@ -40,7 +40,7 @@ def validate(
 
 
 def _print_schedule(name: str, experiment: Experiment, *, as_json: bool) -> None:
-    pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
+    pattern = pattern_of(experiment)
     notes = list(Timeouts(experiment, pattern).notes())
     if as_json:
         print_json({"file": name, "valid": True, "name": experiment.name, "diagnostics": [], "notes": notes})

@@ -6,6 +6,7 @@ from typing import Any
 
 from chaosctl.experiment.model import FaultTable
 from chaosctl.node.pattern import Pattern
+from chaosctl.registry import OwnCode
 
 SystemClass = type[Any]
 """A subclass of `systems.system.System`. That package is above this one, so the class cannot be imported here."""
@@ -31,6 +32,7 @@ class Catalogue:
     workload_operations: Callable[[str], tuple[str, ...]]
     """Returns the names of a workload's operations, such as "read"."""
     checks: tuple[str, ...]
+    check: Callable[[str], object]
     metrics: Callable[[], Mapping[str, tuple[str, ...]]]
     """Returns the dimensions of each metric, such as "phase", "side" and "f"."""
     metric_unit: Callable[[str], str]
@@ -40,3 +42,5 @@ class Catalogue:
     """Returns the values that the `type` of a threshold may have for a metric."""
     workload_sends: Callable[[str, Mapping[str, Any], str], bool]
     """Given a workload, its options and an operation, returns whether clients send that operation."""
+    activate: Callable[[OwnCode], None] = OwnCode.activate
+    """Makes the user's files available to the functions above. It may refuse them with BadInput."""

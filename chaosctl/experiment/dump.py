@@ -15,6 +15,8 @@ def dump(experiment: Experiment) -> str:
     """Return TOML that loads as an equal experiment."""
     # A service without the key `faults` would get the default plan when it is loaded again.
     lines = ["faults = []"] if experiment.system.has_services and not experiment.faults else []
+    if experiment.code:  # Resumed sweeps and the caches of workers know an experiment by its text.
+        lines.insert(0, f"# Digest of the Python files: {experiment.code.digest}")
     _write(as_written(experiment), (), lines)
     return "\n".join(lines).lstrip("\n") + "\n"
 

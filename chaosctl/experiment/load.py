@@ -18,6 +18,7 @@ from chaosctl.experiment.latency import timeout_factor
 from chaosctl.experiment.model import Configured, Experiment
 from chaosctl.experiment.options import check_options, durations
 from chaosctl.experiment.overrides import apply_overrides
+from chaosctl.experiment.own_code import NO_FILE, read_own_code, with_own_names
 from chaosctl.experiment.scope import Scope, Selection
 from chaosctl.experiment.service_defaults import add_defaults
 from chaosctl.experiment.service_validation import check_service
@@ -39,7 +40,7 @@ def load_file(path: Path | str, catalogue: Catalogue, overrides: Sequence[str] =
     return load(read_file(Path(path)), catalogue, file=str(path), overrides=overrides)
 
 
-def load(text: str | bytes, catalogue: Catalogue, *, file: str = "<text>", overrides: Sequence[str] = ()) -> Experiment:
+def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overrides: Sequence[str] = ()) -> Experiment:
     """Parse and validate an experiment. All durations in the result are in seconds.
 
     `file` names the text in error messages. `overrides` are `--set` arguments such as `workload.clients=16`. Raises
@@ -55,6 +56,11 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = "<text>", overr
     diagnostics.overridden, override_errors = apply_overrides(data, overrides)
     if override_errors:
         raise BadInput(override_errors)
+
+    code = read_own_code(data, diagnostics)
+    catalogue.activate(code)
+    if code:
+        catalogue = with_own_names(catalogue, data, diagnostics)
 
     _check_swarm_keys(data, diagnostics)
     hide_secrets(data)
@@ -75,7 +81,7 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = "<text>", overr
     _check_swarm_values(experiment, text, catalogue, overrides, diagnostics)
     diagnostics.raise_if_any()
 
-    experiment = experiment.model_copy(update=checked)
+    experiment = experiment.model_copy(update=checked).with_code(code)
     _check_ranges(experiment, selection, diagnostics)
     diagnostics.raise_if_any()
     return experiment.model_copy(update={"workload": experiment.workload.for_network(timeout_factor(experiment))})

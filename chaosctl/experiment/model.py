@@ -12,6 +12,7 @@ from pydantic import BaseModel, ConfigDict, Field, PrivateAttr, model_validator
 
 from chaosctl.experiment.subject import APPLICATION_TEXT, service_text, system_text
 from chaosctl.experiment.values import Duration, Moment, Range, duration_text
+from chaosctl.registry import OwnCode, is_own_file
 
 
 class Table(BaseModel):
@@ -264,7 +265,7 @@ class System(Configured):
     """What is tested: a built-in pattern, your own node or your own service."""
 
     pattern: str | None = None
-    """A built-in pattern: `chaosctl list patterns`."""
+    """A built-in pattern (`chaosctl list patterns`), or your own, such as `chain.py`."""
     command: list[str] | None = None
     """Your own node: program and arguments, without a shell."""
     service: Service | None = None
@@ -701,6 +702,8 @@ class Experiment(Table):
     in the same folder comes first."""
     overrides: list[str] = Field([], alias="set")
     """Changes to the file in `application`, as for `--set`."""
+    code_folder: str | None = None
+    """Where files such as `chain.py` are. Default: beside this file, which also comes before an absolute path."""
     system: System
     """What is tested."""
     network: Network = Network.model_construct()
@@ -715,6 +718,24 @@ class Experiment(Table):
     """The expected result."""
     swarm: dict[str, Annotated[list[Any], Field(min_length=1)]] = {}
     """Keys with lists of values, such as `"system.nodes" = [3, 5]`. Each seed of `sweep --swarm` picks one of each."""
+    _code: OwnCode = PrivateAttr(OwnCode())
+
+    @property
+    def code(self) -> OwnCode:
+        """The user's Python files, as they were when the experiment was loaded."""
+        return self._code
+
+    def with_code(self, code: OwnCode) -> "Experiment":
+        """Return a copy that uses these files."""
+        copy = self.model_copy(update={"code_folder": str(code.folder) if code else None})
+        copy._code = code
+        return copy
+
+    @property
+    def own_metrics(self) -> list[str]:
+        """The names of the metrics that are files of the user."""
+        names = {*self.highlight, *(threshold.metric for threshold in self.expect.thresholds)}
+        return sorted(filter(is_own_file, names))
 
     @property
     def is_application(self) -> bool:

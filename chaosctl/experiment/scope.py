@@ -18,6 +18,7 @@ from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.node.messages import RUNNER
 from chaosctl.node.pattern import MESSAGE_BROKER, Pattern, server_of
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
+from chaosctl.registry import is_own_file
 
 SERVICES = ("lin-kv", "seq-kv", "lww-kv", "lin-tso")
 """The names of Maelstrom's built-in services."""
@@ -225,11 +226,6 @@ class Scope(msgspec.Struct, frozen=True):
             if nearest(word, SERVICES):
                 candidates += SERVICES
             self.diagnostics.add(path, unknown(noun, word, candidates))
-
-
-def is_own_file(kind: object) -> bool:
-    """Return whether `system.service.kind` names a Python file instead of a built-in system."""
-    return isinstance(kind, str) and kind.endswith(".py")
 
 
 def find_system(kind: Any, catalogue: Catalogue) -> SystemClass | None:

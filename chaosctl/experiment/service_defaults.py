@@ -5,7 +5,6 @@ default plan. This runs on raw TOML before validation, so values of the wrong ty
 """
 
 from contextlib import suppress
-from pathlib import Path
 
 import msgspec
 
@@ -15,7 +14,7 @@ from chaosctl.experiment.default_plan import DEFAULT_RATE, DefaultPlan, default_
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.model import CLIENT_TIMEOUT_S
 from chaosctl.experiment.promises import promised_checks
-from chaosctl.experiment.scope import find_system, is_own_file
+from chaosctl.experiment.scope import find_system
 from chaosctl.experiment.service import CHECKS, INTERFACES
 from chaosctl.experiment.validation import MAX_NODES
 from chaosctl.experiment.values import TomlTable, duration_text, parse_duration
@@ -63,7 +62,6 @@ def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Di
         if "nodes" in system:
             diagnostics.add(("system", "nodes"), "cannot stand beside `services`. Set their `replicas`.", at_key=True)
     else:
-        _locate_system_file(system["service"], Path(diagnostics.file).parent)
         system_class = find_system(system["service"].get("kind"), catalogue)
         _add_system_defaults(data, system_class)
     if "services" in system or data["expect"].get("effects"):
@@ -91,14 +89,6 @@ def _add_server_defaults(system: TomlTable) -> None:
     for table in service_tables(system):
         if "kind" in table:
             table.setdefault("start_timeout", SERVER_START_TIMEOUT)
-
-
-def _locate_system_file(service: TomlTable, folder: Path) -> None:
-    """Make a `kind` such as "mine.py" absolute. The experiment's `folder` comes before the working directory."""
-    if is_own_file(service.get("kind")):
-        in_folder = folder / service["kind"]
-        file = in_folder if in_folder.is_file() else Path(service["kind"])
-        service["kind"] = str(file.absolute())
 
 
 def _add_system_defaults(data: TomlTable, system_class: SystemClass | None) -> None:

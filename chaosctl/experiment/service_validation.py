@@ -14,7 +14,7 @@ from chaosctl.experiment.options import check_options
 from chaosctl.experiment.placeholders import WITH_PORT, WITHOUT_PORT, placeholders
 from chaosctl.experiment.promises import PROMISES, promises_for
 from chaosctl.experiment.request_validation import check_placeholders, check_ready, check_request
-from chaosctl.experiment.scope import RESERVED, Scope, find_system, is_own_file
+from chaosctl.experiment.scope import RESERVED, Scope, find_system
 from chaosctl.experiment.service import INTERFACES, affects_clients, packet_settings
 from chaosctl.experiment.suggestions import listing, nearest, suggestion, unknown
 from chaosctl.experiment.toml_positions import KeyPath
@@ -146,7 +146,7 @@ def _check_kind(scope: Scope, service: Service, kind: str) -> None:
     diagnostics = scope.diagnostics
     system = find_system(kind, scope.catalogue)
     if system is None:
-        problem = f"no such file: {kind}." if is_own_file(kind) else unknown("system", kind, scope.catalogue.systems)
+        problem = unknown("system", kind, scope.catalogue.systems)
         diagnostics.add((*SERVICE, "kind"), problem)
         return
     problem = "cannot stand beside `kind`, which already describes the system."

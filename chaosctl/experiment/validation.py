@@ -13,6 +13,7 @@ from chaosctl.experiment.scope import RESERVED, Scope
 from chaosctl.experiment.suggestions import listing, unknown
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.experiment.values import duration_text
+from chaosctl.registry import is_own_file
 
 MAX_NODES = 100
 """With more nodes, a run would measure the machine and not the system."""
@@ -74,7 +75,7 @@ def check_workload(scope: Scope) -> None:
             diagnostics.add(("workload", "kind"), f"is missing. Choose what clients do: {listing(kinds)}.", at_key=True)
     elif workload.kind not in kinds:
         diagnostics.add(("workload", "kind"), unknown("workload", workload.kind, kinds))
-    elif pattern is not None and workload.kind not in pattern.workloads:
+    elif pattern is not None and workload.kind not in pattern.workloads and not is_own_file(workload.kind):
         supported = listing(pattern.workloads)
         diagnostics.add(("workload", "kind"), f'{pattern.name} does not support "{workload.kind}". Valid: {supported}.')
     _check_script(scope)

@@ -1,5 +1,6 @@
 """The metrics of one run, as `metrics.measure_all` returns them and metrics.json stores them."""
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, Self
 
@@ -116,6 +117,8 @@ class MetricKey(NamedTuple):
     def parse(cls, text: str) -> Self:
         """Return the key that `str` turns into this text."""
         metric, _, selection = text.partition("/")
+        if file := re.match(r"(.*?\.py)/(.*)", text):  # The user's own metric may be in another folder.
+            metric, selection = file.groups()
         phase, *slices = selection.split("/")
         return cls(metric, phase, tuple(slices))
 

@@ -3,6 +3,7 @@
 `METRICS` is the registry, in the order of reports. To add a metric, write a class (see metric.py) and a line here.
 """
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, cast
 
 from chaosctl import registry
@@ -56,7 +57,14 @@ METRICS: dict[str, str] = {
 
 def load(name: str) -> "Metric":
     """Return the metric of this name."""
+    if registry.is_own_file(name):
+        return cast("Metric", registry.load_own_class(name, "measure", ["unit", "better", "dimensions"])())
     return cast("Metric", registry.load(METRICS[name])())
+
+
+def position(name: str) -> int:
+    """Return a metric's place in reports. The user's own come last."""
+    return [*METRICS, name].index(name)
 
 
 def depends_on_time(name: str) -> bool:
@@ -69,14 +77,14 @@ def dimensions() -> dict[str, tuple[str, ...]]:
     return {name: load(name).dimensions for name in METRICS}
 
 
-def measure_all(recording: "Recording") -> RunMetrics:
-    """Return every metric that the run has values of."""
+def measure_all(recording: "Recording", own: Sequence[str] = ()) -> RunMetrics:
+    """Return every metric that the run has values of: the built-in ones, and those in the files `own`."""
     from chaosctl.history.event_types import MalformedEventError  # noqa: PLC0415
     from chaosctl.metrics.metric import Observed  # noqa: PLC0415  # `validate` reads this module, and no rows.
 
     observed = Observed(recording)
     measured = {}
-    for name in METRICS:
+    for name in (*METRICS, *own):
         metric = load(name)
         try:
             values = metric.measure(observed)

@@ -8,9 +8,9 @@ import sys
 
 from chaosctl.errors import BadInput, ExitCode
 from chaosctl.node.host import read_settings
-from chaosctl.node.pattern import Pattern
+from chaosctl.node.pattern import Pattern, load_pattern
 from chaosctl.patterns import PATTERNS
-from chaosctl.registry import load
+from chaosctl.registry import is_own_file
 
 
 def serve(name: str) -> None:
@@ -21,11 +21,11 @@ def serve(name: str) -> None:
 
 
 def _load(name: str) -> Pattern:
+    if is_own_file(name):
+        return load_pattern(os.path.abspath(name))
     if name not in PATTERNS:
         raise BadInput(f'unknown pattern "{name}". Valid: {", ".join(PATTERNS)}.')
-    pattern = load(PATTERNS[name])
-    assert isinstance(pattern, Pattern), f"{PATTERNS[name]} is no pattern"
-    return pattern
+    return load_pattern(name)
 
 
 def _main() -> None:

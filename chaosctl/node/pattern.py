@@ -1,4 +1,4 @@
-"""`Pattern` declares a built-in system under test: its roles, their placement, its options and its checks.
+"""`Pattern` declares a system under test: its roles, their placement, its options and its checks.
 
 The annotated types, such as `Timeout`, tell validation and the runner what an option means.
 """
@@ -6,13 +6,13 @@ The annotated types, such as `Timeout`, tell validation and the runner what an o
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, cast
 
 import msgspec
 
 from chaosctl.errors import BadInput
 from chaosctl.node.role import Role
-from chaosctl.registry import load
+from chaosctl.registry import is_own_file, load, load_own
 
 Duration = Annotated[float, msgspec.Meta(ge=0, extra={"unit": "seconds"})]
 """An option in seconds; the experiment file writes it as a string with a unit ("50ms")."""
@@ -197,6 +197,13 @@ class Variants(Mapping[str, type[Role]]):
 
     def __len__(self) -> int:
         return len(self._classes)
+
+
+def load_pattern(name: str) -> Pattern:
+    """Return a built-in pattern, or the one in a file of the user. Raises BadInput if that file is invalid."""
+    if is_own_file(name):
+        return cast("Pattern", load_own(name, "Pattern(...) in a variable", lambda value: isinstance(value, Pattern)))
+    return cast("Pattern", load(load("chaosctl.patterns:PATTERNS")[name]))
 
 
 def majority(members: int) -> int:

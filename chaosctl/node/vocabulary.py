@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from types import CodeType, FunctionType, ModuleType
 
+from chaosctl.errors import own_files
 from chaosctl.events import Event
 from chaosctl.node.messages import Error, Message
 from chaosctl.node.role import Role
@@ -66,13 +67,13 @@ def _calls(roles: tuple[type[Role], ...]) -> Iterator[ast.Call]:
     """Return all calls in the source of these roles and of what they use."""
     for item in _reachable(roles):
         if isinstance(item, type | FunctionType):
-            yield from _calls_of(item.__module__).get(item.__qualname__, ())
+            yield from _calls_of(sys.modules[item.__module__]).get(item.__qualname__, ())
 
 
 @lru_cache(maxsize=256)
-def _calls_of(module: str) -> dict[str, list[ast.Call]]:
+def _calls_of(module: ModuleType) -> dict[str, list[ast.Call]]:
     """Return the calls in each class and function of a module."""
-    body = ast.parse(inspect.getsource(sys.modules[module])).body
+    body = ast.parse(inspect.getsource(module)).body
     return {
         definition.name: [node for node in ast.walk(definition) if isinstance(node, ast.Call)]
         for definition in body
@@ -89,14 +90,16 @@ def _strings(value: ast.expr) -> Iterator[str]:
 
 
 def _reachable(roles: tuple[type[Role], ...]) -> list[object]:
-    """Return the roles and all objects of their package that they refer to, transitively, except `chaosctl.node`."""
-    packages = {role.__module__.partition(".")[0] for role in roles}
+    """Return the roles and all that they refer to, transitively, except libraries and `chaosctl.node`."""
+    packages = {role.__module__.partition(".")[0] for role in roles} | {"chaosctl"}
     seen: dict[int, object] = {}
     stack: list[object] = list(roles)
     while stack:
         item = stack.pop()
         module = str(getattr(item, "__module__", ""))
-        if id(item) in seen or module.partition(".")[0] not in packages or module.startswith("chaosctl.node."):
+        is_own = getattr(sys.modules.get(module), "__file__", None) in own_files
+        is_library = not is_own and module.partition(".")[0] not in packages
+        if id(item) in seen or is_library or module.startswith("chaosctl.node."):
             continue
         seen[id(item)] = item
         stack += _references(item)

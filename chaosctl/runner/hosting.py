@@ -82,6 +82,7 @@ def host_in_simulation(
     from chaosctl.runtimes.simulation import Simulation, run_simulated
     from chaosctl.runtimes.virtual_clock import LimitReached
 
+    plan.experiment.code.activate()
     interrupts = Interrupts(ending) if is_interruptible else None
 
     async def root_task(runtime: Simulation) -> None:

@@ -20,6 +20,7 @@ from chaosctl.faults.targets import words_of
 from chaosctl.history.recording import RunInfo
 from chaosctl.node.host import Settings
 from chaosctl.node.pattern import Backend, BrokerSync, Options, Pattern, server_of
+from chaosctl.registry import is_own_file
 from chaosctl.runner.members import LaunchConfig
 from chaosctl.systems.system import DEFAULT_FAILURE_TIMEOUT_S, LEADER_EVENTS, System, load_system
 from chaosctl.verdict.machine import SCRIPT
@@ -235,8 +236,9 @@ class Plan:
     ) -> LaunchConfig:
         """Return how nodes are launched. `databases` and `broker` are the addresses of their servers."""
         system = self.experiment.system
+        pattern = system.pattern or ""
         settings = Settings(
-            pattern=system.pattern or "",
+            pattern=str(self.experiment.code.folder / pattern) if is_own_file(pattern) else pattern,
             placement={role: list(hosts) for role, hosts in self.placement.items()} or None,
             options=self.timeouts.options,
             broken=system.broken,
@@ -359,6 +361,7 @@ def make_plan(
 
     Raises BadInput if the workload rejects a scripted value, which the loader cannot check.
     """
+    experiment.code.activate()
     system = experiment.system
     services = system.replicas() if experiment.is_application else {}
     hosts = pattern.place(system.node_names(), system.roles) if pattern else services

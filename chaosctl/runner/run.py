@@ -59,6 +59,7 @@ def run_on_processes(
     One second of run time takes `slowdown` real seconds. Raises Missing if this machine lacks a program or a
     permission, and RunError if the run cannot finish. `search` chooses the trials, if the plan has trials.
     """
+    plan.experiment.code.activate()
     check_machine(plan)
     folder = RunFolder(plan, results, "processes", slowdown)
     recorder, ending = Recorder.to_folder(folder.path), Ending()
@@ -108,7 +109,7 @@ def _conclude(plan: Plan, folder: RunFolder | None, recorder: Recorder, ending: 
         folder.write_ending(ending)
     recorder.close()
     recording = _recording(plan, recorder, ending, is_simulated=folder is None or folder.is_simulated)
-    metrics = measure_all(recording)
+    metrics = measure_all(recording, plan.experiment.own_metrics)
     verdict = judge(recording, plan.experiment.expect, plan.check_names, metrics)
     if folder is not None:
         folder.write_findings(metrics, verdict)
@@ -127,7 +128,7 @@ def judge_in_simulation(
     host_in_simulation(conduct, plan, recorder, ending, report_points=report_points)
     recording = _recording(plan, recorder, ending, is_simulated=True)
     expect = plan.experiment.expect
-    metrics = measure_all(recording) if expect.thresholds else RunMetrics()
+    metrics = measure_all(recording, plan.experiment.own_metrics) if expect.thresholds else RunMetrics()
     return recording, judge(recording, expect, plan.check_names, metrics)
 
 

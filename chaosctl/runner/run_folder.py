@@ -22,6 +22,7 @@ from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.recorder import Recorder
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.source import source_digest
+from chaosctl.runner.trust import trust
 from chaosctl.text import printable
 from chaosctl.verdict.decide import RunVerdict
 
@@ -54,7 +55,10 @@ class RunFolder:
 
     def __init__(self, plan: Plan, results: Path, runtime: str, slowdown: float = 1.0) -> None:
         self._plan, self._runtime, self._slowdown = plan, runtime, slowdown
-        self._system_version = {"system": plan.system_class.version()} if plan.system_class else {}
+        self._tested_versions = {"system": plan.system_class.version()} if plan.system_class else {}
+        if code := plan.experiment.code:
+            self._tested_versions["your code"] = code.digest
+            trust(code)
         self.is_simulated = runtime == "simulation"
         started = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         self.path = folder.create(results, plan.experiment.name, plan.seed, started)
@@ -89,7 +93,7 @@ class RunFolder:
                 "source": source_digest(),
                 "python": platform.python_version(),
                 "trio": trio.__version__,
-                **self._system_version,
+                **self._tested_versions,
             },
             "machine": {
                 "system": platform.system(),

@@ -30,8 +30,7 @@ import msgspec
 
 from chaosctl.errors import BadInput, ChaosctlError, explained
 from chaosctl.node.host import SETTINGS_VARIABLE, Settings
-from chaosctl.node.pattern import Pattern
-from chaosctl.registry import load
+from chaosctl.node.pattern import load_pattern
 from chaosctl.runtimes.lines import LineSplitter
 from chaosctl.runtimes.supervisor import Exited, Forget, Order, Refused, Report, Start, Started, remove_data
 
@@ -203,7 +202,7 @@ def _run_node(start: Start) -> None:
     os.environ[SETTINGS_VARIABLE] = msgspec.json.encode(start.settings).decode()
     if start.command is None:
         node_process = importlib.import_module("chaosctl.runtimes.node_process")
-        node_process.main(_load_pattern(start.settings.pattern), start.settings)
+        node_process.main(load_pattern(start.settings.pattern), start.settings)
         return
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it; a program in another language expects it.
     try:
@@ -217,12 +216,7 @@ def _preload_pattern(settings: Settings) -> None:
     """Import the pattern and build its handler table, so that forked children find both cached."""
     dispatch = importlib.import_module("chaosctl.node.dispatch")
     with contextlib.suppress(BadInput):  # The node reports this error on its own stderr.
-        dispatch.handler_table(tuple(_load_pattern(settings.pattern).role_classes(settings.broken).values()))
-
-
-def _load_pattern(name: str) -> Pattern:
-    pattern: Pattern = load(load("chaosctl.patterns:PATTERNS")[name])
-    return pattern
+        dispatch.handler_table(tuple(load_pattern(settings.pattern).role_classes(settings.broken).values()))
 
 
 def _exit_status(pid: int) -> int | None:

@@ -14,7 +14,7 @@ import trio
 from outcome import Error, Value, acapture
 from trio.lowlevel import wait_task_rescheduled
 
-from chaosctl.errors import BUG, NODE_EXIT, where
+from chaosctl.errors import NODE_EXIT, blame
 from chaosctl.node.host import Disk
 from chaosctl.runtimes.memory_disk import MemoryDisk
 from chaosctl.runtimes.runtime import MAX_INBOX_LINES
@@ -161,7 +161,7 @@ class SimulatedHost:
         """Turn an Exception into a failed exit of this node. Re-raise the rest, such as KeyboardInterrupt."""
         bugs, rest = BaseExceptionGroup("the node failed", [failure]).split(Exception)
         if bugs is not None:
-            self._machine.stderr.append("".join(traceback.format_exception(failure)) + f"{BUG}{where(failure)}\n")
+            self._machine.stderr.append("".join(traceback.format_exception(failure)) + f"{blame(failure)}\n")
             self.end(FAILED)
         refused, rest = rest.split(HostExited) if rest is not None else (None, None)
         assert refused is None or self.has_exited, "only a dead node's calls are refused"

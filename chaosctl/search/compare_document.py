@@ -22,7 +22,7 @@ from chaosctl.history.search_documents import (
     CompareDocument,
     label_text,
 )
-from chaosctl.metrics import METRICS, load
+from chaosctl.metrics import load, position
 from chaosctl.search.compare import WINDOWS, Column, Comparison, Outcome
 from chaosctl.search.statistics import ALPHA, Sample, bootstrap_interval, is_significantly_higher
 
@@ -119,7 +119,7 @@ def _mean_availability(outcomes: Iterable[Outcome]) -> list[tuple[float, float]]
 def _order(name: str) -> tuple[int, int, str]:
     """Return a sort key: metrics as in the registry, then phases by time, then slices by name."""
     metric, phase, slices = MetricKey.parse(name)
-    return list(METRICS).index(metric), (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(slices)
+    return position(metric), (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(slices)
 
 
 def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> ComparedMetric:

@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, BinaryIO
 
-from chaosctl.catalogue import load_pattern, load_workload
+from chaosctl.catalogue import load_workload, pattern_of
 from chaosctl.errors import BadInput, cannot_read
 from chaosctl.history.folder import EVENTS, FAULTS, HISTORY, MESSAGES, METRICS, RUN, read_run
 from chaosctl.runner.plan import make_plan
@@ -53,7 +53,7 @@ def replay(folder: Path) -> Replay:
     experiment = recorded_experiment(run)
     if experiment.system.pattern is None:
         raise BadInput(f"{folder}: tested a program. Only simulations can be repeated.")
-    plan = make_plan(experiment, int(about["seed"]), load_pattern(experiment.system.pattern), load_workload)
+    plan = make_plan(experiment, int(about["seed"]), pattern_of(experiment), load_workload)
     with TemporaryDirectory(prefix="chaosctl-replay-") as results:
         replayed = run_in_simulation(plan, Path(results)).folder
         assert replayed is not None, "a run into a folder has one"

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import NamedTuple
 
-from chaosctl.catalogue import catalogue, load_check, load_pattern, load_workload
+from chaosctl.catalogue import catalogue, load_check, load_workload, pattern_of
 from chaosctl.errors import RunError
 from chaosctl.experiment.load import load
 from chaosctl.experiment.model import Experiment, FaultTable, Match, When
@@ -150,7 +150,7 @@ def plan_of(experiment: Experiment, seed: int, pattern: Pattern | None) -> Plan:
 def prepared(text: str) -> tuple[Experiment, Pattern | None, FaultDurations]:
     """Parse an experiment once per worker, and return it with its pattern and fault durations."""
     experiment = load(text, catalogue())
-    pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
+    pattern = pattern_of(experiment)
     return experiment, pattern, FaultDurations.of(experiment, pattern)
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from chaosctl.catalogue import catalogue, load_pattern, load_workload
+from chaosctl.catalogue import catalogue, load_workload, pattern_of
 from chaosctl.errors import BadInput, RunError
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
@@ -191,7 +191,7 @@ def _starting_point(plan: Plan, violated: frozenset[str]) -> Experiment:
 
 
 def _plan(experiment: Experiment) -> Plan:
-    pattern = load_pattern(experiment.system.pattern) if experiment.system.pattern else None
+    pattern = pattern_of(experiment)
     return make_plan(experiment, experiment.seed or 0, pattern, load_workload)
 
 

@@ -12,7 +12,7 @@ from contextlib import suppress
 from functools import lru_cache
 from random import Random
 
-from chaosctl.catalogue import catalogue, load_pattern
+from chaosctl.catalogue import catalogue, pattern_of
 from chaosctl.errors import BadInput
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.load import load
@@ -198,9 +198,8 @@ def _draw_scope(fault: LinkFault, node: str, types: Sequence[str], random: Rando
 
 def _message_types(experiment: Experiment) -> list[str]:
     """Return the message types that a pattern's nodes exchange. They are unknown for a user's program."""
-    if experiment.system.pattern is None:
+    if (pattern := pattern_of(experiment)) is None:
         return []
-    pattern = load_pattern(experiment.system.pattern)
     operations = [name for kind in pattern.workloads for name in catalogue().workload_operations(kind)]
     requests = {name.replace("-", "_") for name in operations}
     client_types = {"error", *requests, *(f"{name}_ok" for name in requests)}

@@ -19,7 +19,7 @@ from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.measurements import MetricKey
 from chaosctl.history.search_documents import SeedGroup, SweepDocument
-from chaosctl.metrics import METRICS, load
+from chaosctl.metrics import load, position
 from chaosctl.search.pool import Died
 from chaosctl.search.seeds_log import SeedsLog
 from chaosctl.search.statistics import failure_rate_bound, failure_rate_interval
@@ -219,6 +219,7 @@ def trials(experiment: Experiment, search: Search, known: Set[int] = frozenset()
 
 def as_document(state: Sweep, kept: Mapping[str, Path]) -> SweepDocument:
     """Return the document that `sweep --json` prints. `kept` comes from `keep_failures`."""
+    state.experiment.code.activate()  # For the units of its own metrics.
     code, new_seeds = state.exit_code, len(state.results) - state.earlier
     return {
         "schema": SCHEMA,
@@ -294,7 +295,7 @@ def _metrics(results: list[Result]) -> dict[str, Any]:
         for name, value in result.metrics.items():
             columns.setdefault(name, []).append(value)
     metric_of = {name: MetricKey.parse(name).metric for name in columns}
-    names = sorted(columns, key=lambda name: list(METRICS).index(metric_of[name]))
+    names = sorted(columns, key=lambda name: position(metric_of[name]))
     return {name: {"unit": load(metric_of[name]).unit, **_distribution(columns[name])} for name in names}
 
 

@@ -14,7 +14,7 @@ from sys import intern
 
 import msgspec
 
-from chaosctl.catalogue import load_pattern, load_workload
+from chaosctl.catalogue import load_workload, pattern_of
 from chaosctl.errors import RunError
 from chaosctl.history.measurements import MetricKey, RunMetrics
 from chaosctl.runner.plan import Plan, make_plan
@@ -112,8 +112,7 @@ def plan_of(trial: Trial) -> Plan:
     experiment = loaded(trial.text)
     if trial.swarm:
         experiment = swarmed(experiment, trial.seed)
-    name = experiment.system.pattern
-    return make_plan(experiment, trial.seed, load_pattern(name) if name else None, load_workload)
+    return make_plan(experiment, trial.seed, pattern_of(experiment), load_workload)
 
 
 def flat(metrics: RunMetrics) -> dict[str, float]:

@@ -11,15 +11,11 @@ An operation that returns has succeeded. It raises Refused if it has certainly c
 finds another value. Any other exception makes it indeterminate, and the next operation gets a new client.
 """
 
-import importlib.util
+import importlib
 import re
 import subprocess
-import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from functools import cache
-from pathlib import Path
-from types import ModuleType
 from typing import Any, ClassVar
 
 import msgspec
@@ -27,11 +23,8 @@ import msgspec
 from chaosctl.errors import BadInput
 from chaosctl.linux.programs import find_program
 from chaosctl.node.messages import ErrorCode
-from chaosctl.registry import load
+from chaosctl.registry import is_own_file, load, load_own
 from chaosctl.systems import SYSTEMS
-
-OWN_FILE = ".py"
-"""A `kind` with this suffix is the path of the user's own system description."""
 
 DEFAULT_FAILURE_TIMEOUT_S = 0.05
 """Assumed for programs whose timeouts are unknown. Few use shorter ones."""
@@ -208,42 +201,20 @@ class System:
         return ""
 
 
-@cache
 def load_system(kind: str) -> type[System]:
     """Return a built-in system, or load the user's from a Python file. Raises BadInput if that file is invalid."""
-    if not kind.endswith(OWN_FILE):
+    if not is_own_file(kind):
         return load(SYSTEMS[kind])  # type: ignore[no-any-return]
-    path = Path(kind)
-    return _system_in(_import_file(path), path)
-
-
-def _import_file(path: Path) -> ModuleType:
-    spec = importlib.util.spec_from_file_location(f"system of {path.stem}", path)
-    assert spec is not None, "the path ends in .py"
-    assert spec.loader is not None, "a file has a loader"
-    module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)  # Needed to resolve annotations.
-    try:
-        spec.loader.exec_module(module)
-    except Exception as error:
-        raise BadInput(f"{path}: cannot load this system description: {type(error).__name__}: {error}") from error
-    return module
-
-
-def _system_in(module: ModuleType, path: Path) -> type[System]:
-    """Return the one subclass of System that the user's module defines. Raises BadInput if it is incomplete."""
-    classes = [
-        value
-        for value in vars(module).values()
-        if isinstance(value, type) and issubclass(value, System) and value.__module__ == module.__name__
-    ]
-    if len(classes) != 1:
-        raise BadInput(f"{path}: must have one class that derives from System, not {len(classes)}.")
-    (system,) = classes
+    system: type[System] = load_own(kind, "class that derives from System", _is_system)
     for name, example in (("ports", "(6379,)"), ("workloads", '("key-value",)')):
         declared = getattr(system, name, None)
         if not declared or not isinstance(declared, tuple):
-            raise BadInput(f"{path}: {system.__name__} needs `{name}`, a tuple such as {example}.")
+            raise BadInput(f"{kind}: {system.__name__} needs `{name}`, a tuple such as {example}.")
     return system
+
+
+def _is_system(value: object) -> bool:
+    return isinstance(value, type) and issubclass(value, System)
 
 
 def _parse_version(version: str) -> list[int]:

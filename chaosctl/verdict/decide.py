@@ -18,6 +18,7 @@ from chaosctl.experiment.model import Expect
 from chaosctl.history.findings import Findings, ThresholdResult
 from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.recording import Recording
+from chaosctl.registry import is_own_file
 from chaosctl.text import plural
 from chaosctl.verdict.advice import not_applicable
 from chaosctl.verdict.coverage import BUSY_MACHINE, coverage_gaps
@@ -94,6 +95,8 @@ def _run_check(name: str, recording: Recording, model: Model | None = None, *, m
     try:
         result = check.judge(recording)
     except Exception as error:  # Output of nodes is untrusted. A check that cannot read it has no result.
+        if is_own_file(name):
+            raise
         return not_applicable(
             recording, f"This check does not fit what was recorded ({type(error).__name__}: {error})."
         )

@@ -116,6 +116,7 @@ UNITS = {"availability": "share", "longest-unavailability": "s", "elections": "e
 @pytest.fixture(scope="session")
 def catalogue() -> Catalogue:
     return Catalogue(
+        check=lambda _name: object,
         systems=(),
         system={}.__getitem__,
         patterns=tuple(PATTERNS),

@@ -1,0 +1,33 @@
+from chaosctl.errors import BadInput as BadInput
+from chaosctl.errors import ChaosctlError as ChaosctlError
+from chaosctl.events import Event as Event
+from chaosctl.faults.link_faults import LinkFault as LinkFault
+from chaosctl.faults.node_faults import NodeFault as NodeFault
+from chaosctl.faults.nodes import Nodes as Nodes
+from chaosctl.faults.occurrence import Occurrence as Occurrence
+from chaosctl.history.measurements import MeasuredValue as MeasuredValue
+from chaosctl.history.recording import Recording as Recording
+from chaosctl.history.records import Operation as Operation
+from chaosctl.metrics.metric import Observed as Observed
+from chaosctl.network.network import Effect as Effect
+from chaosctl.node.messages import ErrorCode as ErrorCode
+from chaosctl.node.messages import Message as Message
+from chaosctl.node.messages import RpcError as RpcError
+from chaosctl.node.pattern import Duration as Duration
+from chaosctl.node.pattern import Interval as Interval
+from chaosctl.node.pattern import Options as Options
+from chaosctl.node.pattern import Pattern as Pattern
+from chaosctl.node.pattern import Timeout as Timeout
+from chaosctl.node.pattern import majority as majority
+from chaosctl.node.role import Role as Role
+from chaosctl.verdict.result import CheckResult as CheckResult
+from chaosctl.verdict.result import Evidence as Evidence
+from chaosctl.verdict.result import overdue as overdue
+from chaosctl.verdict.result import passed as passed
+from chaosctl.verdict.result import untested as untested
+from chaosctl.verdict.result import violated as violated
+from chaosctl.workloads.workload import Invocation as Invocation
+from chaosctl.workloads.workload import Outcome as Outcome
+from chaosctl.workloads.workload import Workload as Workload
+
+__version__: str

@@ -1,0 +1,109 @@
+"""Finds the Python files that an experiment names, such as `pattern = "chain.py"`.
+
+Names stay as they are written, so verdicts and baselines are equal in every checkout. Only the key `code_folder` of a
+loaded experiment says where the files are.
+"""
+
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from chaosctl.experiment.catalogue import Catalogue
+from chaosctl.experiment.diagnostics import Diagnostics
+from chaosctl.experiment.suggestions import nearest, unknown
+from chaosctl.experiment.toml_positions import KeyPath
+from chaosctl.experiment.values import TomlTable
+from chaosctl.registry import OwnCode, is_own_file
+
+NO_FILE = "<text>"
+"""The file name of an experiment that was given as text."""
+
+PATTERN_KEYS = ("system.pattern",)
+FAULT_KEYS = ("faults.*.kind",)
+WORKLOAD_KEYS = ("workload.kind",)
+CHECK_KEYS = ("expect.checks.*", "expect.violates.*")
+METRIC_KEYS = ("highlight.*", "expect.thresholds.*.metric")
+SYSTEM_KEYS = ("system.service.kind",)
+ALL_KEYS = (*PATTERN_KEYS, *FAULT_KEYS, *WORKLOAD_KEYS, *CHECK_KEYS, *METRIC_KEYS, *SYSTEM_KEYS, "swarm.*.*")
+
+
+def read_own_code(data: TomlTable, diagnostics: Diagnostics) -> OwnCode:
+    """Read the files that the raw TOML names, and set its `code_folder`. Raises BadInput if one is missing."""
+    if not (names := _files_at(data, ALL_KEYS)):
+        return OwnCode()
+    folder = _code_folder(data, diagnostics.file, list(names.values()))
+    data["code_folder"] = str(folder)
+    for key, name in _files_at(data, SYSTEM_KEYS).items():  # Adapters get only this value.
+        file = folder / name if os.path.isfile(folder / name) else Path(name)
+        names[key] = data["system"]["service"]["kind"] = str(file.absolute())
+
+    code = OwnCode.read(folder, names.values())
+    for key, name in names.items():
+        if not code.has(name):
+            near = nearest(name, [file.name for file in folder.glob("*.py")])
+            hint = f' Did you mean "{near}"?' if near else ""
+            diagnostics.add(key, f"no such file: {folder / name}.{hint}")
+    diagnostics.raise_if_any()
+    return code
+
+
+def with_own_names(catalogue: Catalogue, data: TomlTable, diagnostics: Diagnostics) -> Catalogue:
+    """Return the catalogue with the files that the raw TOML names. Raises BadInput if one cannot be loaded."""
+    patterns = _files_at(data, PATTERN_KEYS)
+    checks = list(_files_at(data, CHECK_KEYS).values())
+    for key, name in patterns.items():
+        for problem in _declaration_errors(name, catalogue):
+            diagnostics.add(key, f"{name}: {problem}")
+        checks += filter(is_own_file, catalogue.pattern(name).checks)
+    diagnostics.raise_if_any()
+    for name in checks:
+        catalogue.check(name)  # Report its errors now, and not after the run.
+
+    metrics = catalogue.metrics()
+    if own_metrics := _files_at(data, METRIC_KEYS):
+        metrics = {name: metrics[name] for name in (*metrics, *own_metrics.values())}
+    return replace(
+        catalogue,
+        patterns=(*catalogue.patterns, *patterns.values()),
+        faults=(*catalogue.faults, *_files_at(data, FAULT_KEYS).values()),
+        workloads=(*catalogue.workloads, *_files_at(data, WORKLOAD_KEYS).values()),
+        checks=(*catalogue.checks, *checks),
+        metrics=lambda: metrics,
+    )
+
+
+def _declaration_errors(file: str, catalogue: Catalogue) -> Iterator[str]:
+    pattern = catalogue.pattern(file)
+    for noun, names, known in (
+        ("workload", pattern.workloads, catalogue.workloads),
+        ("check", pattern.checks, catalogue.checks),
+    ):
+        if not names or not isinstance(names, tuple | list):
+            yield f'`{noun}s` must be a tuple of at least one name, such as ("{known[0]}",).'
+        else:
+            yield from (unknown(noun, name, known) for name in names if name not in known and not is_own_file(name))
+
+
+def _code_folder(data: TomlTable, file: str, names: Sequence[str]) -> Path:
+    """Return the absolute folder of the files."""
+    given, beside = Path(str(data.get("code_folder", "."))), Path(file).parent.resolve()
+    if not given.is_absolute():
+        return (beside / given).resolve()
+    # A counterexample that was copied into a repository must test that checkout, and not the one where it was found.
+    is_beside = file != NO_FILE and all(os.path.isfile(beside / name) for name in names)
+    return beside if is_beside else given
+
+
+def _files_at(data: TomlTable, keys: Sequence[str]) -> dict[KeyPath, str]:
+    """Return the names of Python files at these dotted keys. `*` stands for all items of a list or table."""
+    return {path: value for key in keys for path, value in _values_at(data, key.split("."), ()) if is_own_file(value)}
+
+
+def _values_at(value: object, parts: Sequence[str], path: KeyPath) -> Iterator[tuple[KeyPath, object]]:
+    if not parts:
+        yield path, value
+    elif isinstance(value, dict | list):
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            if parts[0] in ("*", key):
+                yield from _values_at(item, parts[1:], (*path, key))
