@@ -4,6 +4,7 @@ Anything that a node or a user wrote goes through `printable` before it is shown
 node's output could control the terminal.
 """
 
+import shlex
 from collections.abc import Sequence
 
 import msgspec
@@ -12,6 +13,11 @@ import msgspec
 def printable(text: str, limit: int = 400) -> str:
     """Return untrusted text as one line of at most `limit` characters, with control characters escaped."""
     return shorten(escape_controls(text[: limit + 1]), limit)
+
+
+def shell_argument(value: object) -> str:
+    """Quote a path for a command that the user may copy. Unlike `printable`, this never shortens it."""
+    return escape_controls(shlex.quote(str(value)))
 
 
 def printable_json(value: object, limit: int = 80) -> str:

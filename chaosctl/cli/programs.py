@@ -21,6 +21,7 @@ from chaosctl.experiment.toml_positions import path_text
 from chaosctl.linux.namespaces import why_not
 from chaosctl.masking import references
 from chaosctl.systems.system import load_system
+from chaosctl.text import shell_argument
 
 INTERPRETERS = {".py": "python3", ".js": "node", ".rb": "ruby", ".pl": "perl", ".sh": "sh"}
 """The usual interpreter of a script, by file extension."""
@@ -35,7 +36,7 @@ def resolve_programs(experiment: Experiment, path: Path, *, simulate: bool) -> E
     if simulate and system.services:
         raise BadInput(
             f"{path}: system.services: an application cannot be simulated. "
-            f"To try a fault at each of its messages, use: chaosctl explore {path}"
+            f"To try a fault at each of its messages, use: chaosctl explore {shell_argument(path)}"
         )
     key, noun = ("service", "service") if system.service else ("command", "node")
     if simulate:

@@ -1,7 +1,7 @@
 """`chaosctl run`: run experiments, record and print their results, and exit with the worst verdict."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -9,13 +9,14 @@ import typer
 
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline
-from chaosctl.cli.output import exit_code_of, print_comparison
+from chaosctl.cli.output import exit_code_of, print_comparison, stdout_symbols
 from chaosctl.cli.plans import load_plans, recorded_command, run_one
 from chaosctl.cli.report import print_run
 from chaosctl.errors import BadInput, ChaosctlError, ExitCode
 from chaosctl.experiment.library import find
 from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.folder import BASELINE, read_run, write_json
+from chaosctl.reports import screen, terminal
 from chaosctl.runner.plan import Plan
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ def run(
     overrides: Overrides = None,
     baseline: WithBaseline = False,
     results: Results = Path("results"),
-    show_all: Annotated[bool, typer.Option("--all", help="Show all metrics, not only the main ones.")] = False,
+    show_all: Annotated[bool, typer.Option("--all", help="Show the whole report, with all metrics.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object per run.")] = False,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Show what nodes write to stderr.")] = False,
     quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only the verdict.")] = False,
@@ -51,7 +52,8 @@ def run(
 
     Example: chaosctl run raft-election/leader-crash
     """
-    output = _Output(as_json=as_json, quiet=quiet, show_all=show_all)
+    has_summary = len(experiments) > 1 and not (as_json or quiet)
+    output = _Output(as_json=as_json, quiet=quiet, has_summary=has_summary, show_all=show_all)
     with recorded_command(results, " ".join(experiments)) as command:
         plans = load_plans(experiments, seed=seed, overrides=overrides or [], simulate=simulate)
         if slowdown is not None:
@@ -68,6 +70,7 @@ def run(
                 typer.echo(str(error), err=True)
                 codes.append(error.exit_code)
                 command.errors[name] = str(error)
+                output.outcomes.append(screen.Outcome.without_run(name, "see the error above"))
                 continue
             assert result.folder is not None, "a recorded run has a folder"
             command.add(result.folder)
@@ -81,23 +84,37 @@ def run(
             output.show(name, result.folder, comparison)
             if result.interrupted:
                 break
+    output.summarize(experiments)
     raise typer.Exit(ExitCode.worst(codes))
 
 
 @dataclass(frozen=True)
 class _Output:
-    """The options that choose how a finished run is shown."""
+    """Shows each finished run as the options ask, and then a summary of several."""
 
     as_json: bool
     quiet: bool
+    has_summary: bool
     show_all: bool
+    outcomes: list[screen.Outcome] = field(default_factory=list)
 
     def show(self, name: str, folder: Path, comparison: BaselineComparison | None) -> None:
-        print_run(folder, as_json=self.as_json, quiet=self.quiet, show_all=self.show_all)
+        if self.as_json or self.quiet or self.show_all:
+            print_run(folder, as_json=self.as_json, quiet=self.quiet, show_all=self.show_all)
+        else:
+            screen.render(read_run(folder), terminal.standard_console())
+        if self.has_summary:
+            self.outcomes.append(screen.Outcome.of(read_run(folder), stdout_symbols()))
+            typer.echo()
         if comparison is not None and self.as_json:  # The text report already includes it.
             print_comparison(comparison, as_json=True)
         if in_github():
             _report_to_github(folder, name)
+
+    def summarize(self, names: Sequence[str]) -> None:
+        if self.has_summary:
+            skipped = [screen.Outcome.without_run(name, "not started") for name in names[len(self.outcomes) :]]
+            screen.render_summary([*self.outcomes, *skipped], terminal.standard_console())
 
 
 def _read_baselines(names: Sequence[str], overrides: Sequence[str]) -> dict[str, "SavedBaseline"]:

@@ -19,6 +19,7 @@ from chaosctl.reports import shrink_text
 from chaosctl.search.recorded import recorded_experiment
 from chaosctl.search.shrink import Budget, as_document, write_file
 from chaosctl.search.shrink import shrink as shrink_all
+from chaosctl.text import shell_argument
 
 
 def shrink(
@@ -81,6 +82,6 @@ def _read_run_folder(folder: Path) -> tuple[Experiment, int]:
     run = read_run(folder)
     experiment = recorded_experiment(run)
     if experiment.system.is_yours:
-        advice = f"If you trust them, name the file: chaosctl shrink {folder / EXPERIMENT}"
+        advice = f"If you trust them, name the file: chaosctl shrink {shell_argument(folder / EXPERIMENT)}"
         raise BadInput(f"{folder}: shrinking starts the programs that this run names. {advice}") from None
     return experiment, int(run.about["seed"])

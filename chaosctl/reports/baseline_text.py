@@ -1,13 +1,12 @@
 """A comparison with a baseline as text: what got worse, by how much, and what to do next."""
 
-import shlex
 from collections.abc import Iterator
 from typing import NamedTuple
 
 from chaosctl.history.findings import BaselineComparison, Change
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import PHASES, SLICES, amount
-from chaosctl.text import align_table, plural, printable
+from chaosctl.text import align_table, plural, printable, shell_argument
 
 MAX_METRICS = 10
 """Metrics that are shown; --json has them all."""
@@ -19,11 +18,10 @@ COLUMNS = ("metric (median)", "baseline", "now", "change")
 
 
 class Step(NamedTuple):
-    """A suggested next step: its purpose, the command, and any text that follows the command."""
+    """A suggested next step: its purpose and the command."""
 
     aim: str
     command: str
-    then: str = ""
 
 
 def render(comparison: BaselineComparison, symbols: Symbols, *, quiet: bool = False) -> str:
@@ -31,10 +29,9 @@ def render(comparison: BaselineComparison, symbols: Symbols, *, quiet: bool = Fa
     sign, word = (symbols.verdicts["fail"], "FAIL") if comparison.worse else (symbols.verdicts["pass"], "PASS")
     lines = [f"{sign} {word}  {title(comparison)}"]
     if comparison.worse and not quiet:
-        table = align_table([COLUMNS, *rows(comparison)])
-        lines += [f"  {what_got_worse(comparison)}", "", *(f"  {line}" for line in table)]
+        lines += [f"  {what_got_worse(comparison)}", "", *table(comparison)]
         lines += [f"  {note}" for note in not_shown(comparison)]
-        lines += ["", *(f"  {step.aim}: {step.command}{step.then}" for step in next_steps(comparison))]
+        lines += ["", *(f"  {step.aim}: {step.command}" for step in next_steps(comparison))]
     elif not quiet:
         lines += [*_tolerated(comparison), *(f"  {note}" for note in not_shown(comparison))]
     return "\n".join(lines)
@@ -55,6 +52,11 @@ def what_got_worse(comparison: BaselineComparison, *, briefly: bool = False) -> 
     else:
         more = f" In total, {count} metrics got worse." if count > 1 else ""
     return f"{_sentence(first)}{more}"
+
+
+def table(comparison: BaselineComparison) -> list[str]:
+    """Return the regressed metrics as indented lines below their headings."""
+    return [f"  {line}" for line in align_table([COLUMNS, *rows(comparison)])]
 
 
 def rows(comparison: BaselineComparison) -> list[tuple[str, str, str, str]]:
@@ -83,12 +85,10 @@ def not_shown(comparison: BaselineComparison) -> list[str]:
 
 def next_steps(comparison: BaselineComparison) -> list[Step]:
     """Return the commands that help to understand the change, or to accept it."""
-    file, change = shlex.quote(printable(comparison.file)), _main_regression(comparison)
+    file, change = shell_argument(comparison.file), _main_regression(comparison)
     return [
         Step(_aim(change), f"chaosctl run --simulate --seed {change.seed} {file}"),
-        Step(
-            "If you intended this change", f"chaosctl report --save-baseline {file}", ", then commit the new baseline."
-        ),
+        Step("If you intended this change, save and commit a new baseline", f"chaosctl report --save-baseline {file}"),
     ]
 
 

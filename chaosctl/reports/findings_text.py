@@ -1,6 +1,5 @@
 """Renders the exploration of an application: the verdict, each finding with its messages, and what was not tested."""
 
-import shlex
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from textwrap import fill
@@ -10,7 +9,7 @@ from chaosctl.history.exploration import Exploration, Finding
 from chaosctl.reports.request_text import request_lines
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import Headline, search_headline
-from chaosctl.text import printable
+from chaosctl.text import printable, shell_argument
 
 MAX_OTHER_FAULTS, MAX_GAPS = 3, 8
 
@@ -54,11 +53,11 @@ def explanation(finding: Finding) -> Iterator[str]:
 
 
 def command(finding: Finding) -> str:
-    return f"chaosctl run {printable(shlex.quote(finding.file))}"
+    return f"chaosctl run {shell_argument(finding.file)}"
 
 
 def _first(lines: list[str], limit: int) -> list[str]:
-    return lines if len(lines) <= limit + 1 else [*lines[:limit], f"{len(lines) - limit} more: chaosctl report --json"]
+    return lines if len(lines) <= limit + 1 else [*lines[:limit], f"{len(lines) - limit} more in explore.json"]
 
 
 def _indented(sentences: Iterable[str], width: int) -> list[str]:

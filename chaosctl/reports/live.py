@@ -11,6 +11,7 @@ from rich.live import Live
 from rich.text import Text
 
 from chaosctl.reports.symbols import UNICODE
+from chaosctl.reports.words import SLICES
 from chaosctl.runner.conductor import Conductor
 
 FRAME_INTERVAL_S = 0.1
@@ -77,7 +78,8 @@ class _Screen:
         self._strip.append(newly_ok / newly_ended if newly_ended else None)
 
     def draw(self) -> Group:
-        lines = [self._head(), self._nodes(), *self._roles(), self._links(), self._availability(), self._faults()]
+        lines = [self._head(), self._nodes(), *self._roles(), self._links()]
+        lines += [self._operations(), self._availability(), self._faults()]
         for line in lines:
             line.truncate(self._width, overflow="ellipsis")
         return Group(*lines)
@@ -86,8 +88,12 @@ class _Screen:
         name = self._conductor.plan.experiment.name
         if self._conductor.journal.zero_ns is None:
             return Text.assemble((name, "bold"), f" starting: {_waiting(self._conductor)}")
-        counts = "  ".join(f"{kind} {count}" for kind, count in self._conductor.clients.tally.outcomes.items())
-        return Text.assemble((name, "bold"), f"  {self._progress()}   {counts}")
+        return Text.assemble((name, "bold"), f"  {self._progress()}")
+
+    def _operations(self) -> Text:
+        outcomes = self._conductor.clients.tally.outcomes
+        counts = ", ".join(f"{count} {SLICES.get(outcome, outcome)}" for outcome, count in outcomes.items())
+        return _line("operations", counts or "none")
 
     def _progress(self) -> str:
         plan, elapsed_s = self._conductor.plan, self._conductor.journal.now_ns() / 1e9

@@ -33,9 +33,7 @@ def render_baseline(comparison: BaselineComparison) -> str:
     head, *right = baseline_text.COLUMNS
     table = [(head.capitalize(), *map(str.capitalize, right)), ("---", "---:", "---:", "---:")]
     table += [tuple(map(escape, row)) for row in baseline_text.rows(comparison)]
-    steps = [
-        f"- {step.aim}: `{step.command.replace('`', '')}`{step.then}" for step in baseline_text.next_steps(comparison)
-    ]
+    steps = [f"- {step.aim}: `{step.command.replace('`', '')}`" for step in baseline_text.next_steps(comparison)]
     blocks = [
         f"## {UNICODE.verdicts['fail']} FAIL: {escape(baseline_text.title(comparison))}",
         escape(baseline_text.what_got_worse(comparison)),

@@ -38,9 +38,9 @@ class Note(NamedTuple):
     is_fault: bool = False
 
 
-def request_lines(flow: RequestFlow, symbols: Symbols) -> list[str]:
-    """Return the steps around the fault as printable lines of at most MAX_COLUMNS characters."""
-    rows = rows_of(flow, MAX_STEPS, symbols)
+def request_lines(flow: RequestFlow, symbols: Symbols, limit: int = MAX_STEPS) -> list[str]:
+    """Return about `limit` steps around the fault as printable lines of at most MAX_COLUMNS characters."""
+    rows = rows_of(flow, limit, symbols)
     hops = [row for row in rows if isinstance(row, Hop)]
     if not hops:
         return []

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from chaosctl.history.search_documents import ShrinkDocument
-from chaosctl.text import printable
+from chaosctl.text import printable, shell_argument
 
 MAX_ENTRIES = 6
 
@@ -32,4 +32,4 @@ def _lines(document: ShrinkDocument) -> Iterator[str]:
     for key, values in document["lowered"].items():
         yield f"  {key}: {printable(values['before'])} -> {printable(values['after'])}"
     option = "" if confirmed else "--simulate "
-    yield f"\n  chaosctl run {option}{printable(document['file'])}"
+    yield f"\n  chaosctl run {option}{shell_argument(document['file'])}"

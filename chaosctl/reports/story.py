@@ -3,7 +3,6 @@
 It is derived here once, as plain text. The terminal, HTML and Markdown reports only lay it out.
 """
 
-import shlex
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,7 +19,7 @@ from chaosctl.reports.causes import causes
 from chaosctl.reports.run_summary import happened, value_of
 from chaosctl.reports.steps import HEADINGS, StepRow, not_tried, step_rows
 from chaosctl.reports.words import as_expected, bounds, brief, time_text
-from chaosctl.text import plural, printable
+from chaosctl.text import plural, printable, shell_argument
 from chaosctl.verdict.machine import slowdown_advised
 from chaosctl.verdict.result import in_report_order
 
@@ -62,11 +61,6 @@ class Story(msgspec.Struct, frozen=True):
         return "the evidence below, or " if self.word == "fail" else ""
 
     @property
-    def next(self) -> str:
-        """What to do next, as plain text."""
-        return self.next_intro + self.next_command
-
-    @property
     def tone(self) -> str:
         """Return how to colour the verdict: an expected failure is neither good nor bad, an unexpected pass is bad."""
         if self.is_expected:
@@ -102,8 +96,8 @@ def run_argument(run: StoredRun) -> str:
     """Return this run's argument for `chaosctl report`: the experiment if it is the latest run, else its folder."""
     experiment = run.folder.parent
     if (experiment / LATEST).resolve() != run.folder.resolve():
-        return printable(shlex.quote(str(run.folder)))
-    return printable(experiment.name if experiment.parent == Path("results") else shlex.quote(str(experiment)))
+        return shell_argument(run.folder)
+    return shell_argument(experiment.name if experiment.parent == Path("results") else experiment)
 
 
 def _expectation(findings: Findings | None) -> str:
@@ -134,7 +128,7 @@ def _reasons(run: StoredRun) -> Iterator[str]:
         case "unknown":
             yield from map(printable, findings.reasons[:MAX_REASONS] or [findings.why])
             if (more := len(findings.reasons) - MAX_REASONS) > 0:
-                yield f"{more} more {plural(more, 'reason')}: chaosctl report --json {run_argument(run)}"
+                yield f"{more} more {plural(more, 'reason')} in verdict.json."
         case _:
             yield _passed(findings)
     yield from map(printable, causes(run))
@@ -320,5 +314,7 @@ def _unit(run: StoredRun, metric: str) -> str:
 def _next_command(run: StoredRun, view: str) -> str:
     """Return the command that repeats a disturbed run more slowly, or else shows more of the report."""
     if run.verdict is not None and run.verdict.verdict == "unknown" and (factor := slowdown_advised(run.recording)):
-        return f"chaosctl run --slowdown {factor:g} {printable(shlex.quote(str(run.folder / EXPERIMENT)))}"
-    return f"chaosctl report {view} {run_argument(run)}"
+        results = run.folder.parent.parent
+        option = "" if results == Path("results") else f" --results {shell_argument(results)}"
+        return f"chaosctl run --slowdown {factor:g}{option} {shell_argument(run.folder / EXPERIMENT)}"
+    return " ".join(filter(None, ["chaosctl report", view, run_argument(run)]))

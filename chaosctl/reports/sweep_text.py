@@ -10,7 +10,7 @@ from chaosctl.history.search_documents import SeedGroup, SweepDocument
 from chaosctl.reports.compare_text import COMMON, SPECIFIC
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import Headline, amount, search_headline
-from chaosctl.text import plural, printable
+from chaosctl.text import plural, printable, shell_argument
 
 QUANTILES = ("min", "p5", "median", "p95", "max")
 
@@ -142,7 +142,7 @@ def _groups(document: SweepDocument, width: int) -> Iterator[str]:
         yield f"  {printable(group['why'], width - 2)}"
         yield f"  seeds  {seeds}"
         if group["run"]:
-            yield f"  next   chaosctl report {printable(group['run'])}"
+            yield f"  next   chaosctl report {shell_argument(group['run'])}"
 
 
 def _reasons(title: str, reasons: list[SeedGroup], width: int) -> Iterator[str]:

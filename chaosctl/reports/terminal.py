@@ -16,10 +16,10 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from chaosctl.history.folder import StoredRun
-from chaosctl.history.request_flow import failed_request
+from chaosctl.history.request_flow import RequestFlow, failed_request
 from chaosctl.reports import summary
 from chaosctl.reports.evidence import Explanation, Step, evidence
-from chaosctl.reports.request_text import request_lines
+from chaosctl.reports.request_text import MAX_STEPS, request_lines
 from chaosctl.reports.steps import StepRow
 from chaosctl.reports.story import Story, run_argument, story_of
 from chaosctl.reports.symbols import Symbols, symbols_for
@@ -62,7 +62,7 @@ def render(run: StoredRun, console: Console, *, is_whole: bool = False) -> None:
 
 def render_headline(run: StoredRun, console: Console) -> None:
     """Print the verdict alone, on one line."""
-    console.print(_headline(story_of(run), symbols_for(console.encoding)), soft_wrap=True)
+    console.print(headline(story_of(run), symbols_for(console.encoding)), soft_wrap=True)
 
 
 def side_by_side(runs: Sequence[StoredRun], console: Console) -> None:
@@ -81,7 +81,7 @@ def side_by_side(runs: Sequence[StoredRun], console: Console) -> None:
     console.print(columns)
 
 
-def _headline(story: Story, symbols: Symbols) -> Text:
+def headline(story: Story, symbols: Symbols) -> Text:
     """Return the verdict line, which is red only if the verdict is unexpected."""
     style = _style(story.word if story.is_expected else story.tone, is_expected=story.is_expected)
     text = Text(overflow="fold")
@@ -89,6 +89,50 @@ def _headline(story: Story, symbols: Symbols) -> Text:
     text.append(f"  {story.name}", style="bold")
     text.append(f"  ({story.expectation})", style="green" if story.is_expected else "")
     return text
+
+
+def request(flow: RequestFlow, symbols: Symbols, width: int, limit: int = MAX_STEPS) -> RenderableType:
+    """Lay out about `limit` messages of a request, below an empty line."""
+    lines = [Text(f"  {line}") for line in request_lines(flow, symbols, limit)]
+    return Group("", indented(f"Request {printable(flow.id)}:", width), *lines)
+
+
+def steps_table(steps: Sequence[StepRow]) -> RenderableType:
+    """Lay out the faults of a stepwise run. The first row has the headings."""
+    table = Table.grid(*(Column(overflow="fold") for _ in StepRow._fields), padding=(0, 2, 0, 0))
+    for row in steps:
+        table.add_row(*map(Text, row), style="" if table.row_count else "bold")
+    return Padding(table, (0, 0, 0, 2), expand=False)
+
+
+def highlights_table(story: Story, width: int) -> RenderableType:
+    """Lay out the key metrics."""
+    table = Table.grid(padding=(0, 2, 0, 0))
+    table.add_column(overflow="fold", no_wrap=width > MIN_TABLE_COLUMNS)
+    table.add_column(overflow="fold", no_wrap=width > MIN_TABLE_COLUMNS)
+    table.add_column(overflow="fold")
+    name_width = max(len(metric.name) for metric in story.metrics)
+    value_width = max(len(metric.value) for metric in story.metrics)
+    room = width - name_width - value_width - 6  # The indent and the two gaps.
+    for metric in story.metrics:
+        table.add_row(metric.name, metric.value, wrapped(metric.note, room))
+    return Padding(table, (0, 0, 0, 2), expand=False)
+
+
+def unbroken(text: str, style: str = "") -> Text:
+    """Leave the wrapping of a line to the terminal, so that a command in it can be copied whole."""
+    return Text(text, style=style, no_wrap=True, overflow="ignore")
+
+
+def indented(text: str, width: int, by: int = 2) -> RenderableType:
+    """Wrap a paragraph to `width` columns, including its indent."""
+    return Padding(Text(wrapped(text, width - by), overflow="fold"), (0, 0, 0, by), expand=False)
+
+
+def wrapped(text: str, width: int) -> str:
+    """Wrap text without separating a number from its unit."""
+    glued = re.sub(r"(\d) (?=(s|ms|%|1/s)\b|%)", "\\1\N{NO-BREAK SPACE}", text)
+    return "\n".join(wrap(glued, max(10, width), break_on_hyphens=False)).replace("\N{NO-BREAK SPACE}", " ")
 
 
 def _style(valid: str, *, is_expected: bool) -> str:
@@ -99,55 +143,19 @@ def _style(valid: str, *, is_expected: bool) -> str:
 def _opening(run: StoredRun, symbols: Symbols, width: int, *, is_column: bool = False) -> RenderableType:
     """Lay out the story. With `is_column`, even the command is wrapped, to stay inside its column."""
     story = story_of(run)
-    parts: list[RenderableType] = [_headline(story, symbols)]
-    parts += [_indented(line, width) for line in (*story.reasons, f"Tested: {story.tested}")]
+    parts: list[RenderableType] = [headline(story, symbols)]
+    parts += [indented(line, width) for line in (*story.reasons, f"Tested: {story.tested}")]
     if flow := failed_request(run):
-        parts += ["", _indented(f"Request {printable(flow.id)}:", width)]
-        parts += [Text(f"  {line}") for line in request_lines(flow, symbols)]
-    parts += [Group("", _indented(text, width)) for text in (story.description, story.happened) if text]
+        parts.append(request(flow, symbols, width))
+    parts += [Group("", indented(text, width)) for text in (story.description, story.happened) if text]
     if story.steps:
-        parts += ["", _steps_table(story)]
-    parts += [_indented(line, width) for line in story.not_tried]
+        parts += ["", steps_table(story.steps)]
+    parts += [indented(line, width) for line in story.not_tried]
     parts.append("")
     if story.metrics:
-        parts.append(_highlights_table(story, width))
-    next_step = f"Next: {story.next}"
-    return Group(*parts, _indented(next_step, width) if is_column else _unbroken(f"  {next_step}"))
-
-
-def _steps_table(story: Story) -> RenderableType:
-    table = Table.grid(*(Column(overflow="fold") for _ in StepRow._fields), padding=(0, 2, 0, 0))
-    for row in story.steps:
-        table.add_row(*map(Text, row), style="" if table.row_count else "bold")
-    return Padding(table, (0, 0, 0, 2), expand=False)
-
-
-def _highlights_table(story: Story, width: int) -> RenderableType:
-    table = Table.grid(padding=(0, 2, 0, 0))
-    table.add_column(overflow="fold", no_wrap=width > MIN_TABLE_COLUMNS)
-    table.add_column(overflow="fold", no_wrap=width > MIN_TABLE_COLUMNS)
-    table.add_column(overflow="fold")
-    name_width = max(len(metric.name) for metric in story.metrics)
-    value_width = max(len(metric.value) for metric in story.metrics)
-    room = width - name_width - value_width - 6  # The indent and the two gaps.
-    for metric in story.metrics:
-        table.add_row(metric.name, metric.value, _wrapped(metric.note, room))
-    return Padding(table, (0, 0, 0, 2), expand=False)
-
-
-def _unbroken(text: str, style: str = "") -> Text:
-    """Leave the wrapping of a line to the terminal, so that a command in it can be copied whole."""
-    return Text(text, style=style, no_wrap=True, overflow="ignore")
-
-
-def _indented(text: str, width: int, by: int = 2) -> RenderableType:
-    return Padding(Text(_wrapped(text, width - by), overflow="fold"), (0, 0, 0, by), expand=False)
-
-
-def _wrapped(text: str, width: int) -> str:
-    """Wrap text without separating a number from its unit."""
-    glued = re.sub(r"(\d) (?=(s|ms|%|1/s)\b|%)", "\\1\N{NO-BREAK SPACE}", text)
-    return "\n".join(wrap(glued, max(10, width), break_on_hyphens=False)).replace("\N{NO-BREAK SPACE}", " ")
+        parts.append(highlights_table(story, width))
+    next_step = f"Next: {story.next_command}"
+    return Group(*parts, indented(next_step, width) if is_column else unbroken(f"  {next_step}"))
 
 
 def _checks(run: StoredRun, symbols: Symbols, width: int, *, is_whole: bool) -> RenderableType:
@@ -181,7 +189,7 @@ def _statement(valid: str, name: str, text: str, style: str, symbols: Symbols, w
     head = Text(f"{symbols.verdicts.get(valid, '!')} {name}", style=style, overflow="fold")
     if len(head) + 2 + len(text) <= width:
         return head.append(f"  {text}", style="default")
-    return Group(head, _indented(text, width))
+    return Group(head, indented(text, width))
 
 
 def _evidence_table(explanation: Explanation, *, is_whole: bool) -> RenderableType:
@@ -199,7 +207,7 @@ def _evidence_table(explanation: Explanation, *, is_whole: bool) -> RenderableTy
             table.add_row(label, Text(content, overflow="fold") if isinstance(content, str) else content)
     lines: list[RenderableType] = [Padding(table, (0, 0, 0, 2), expand=False)] if table.row_count else []
     if explanation.next:
-        lines.append(_unbroken(f"  {'next':11}{explanation.next}"))
+        lines.append(unbroken(f"  {'next':11}{explanation.next}"))
     return Group(*lines)
 
 
@@ -243,7 +251,7 @@ def _metrics(run: StoredRun, width: int, *, is_whole: bool) -> RenderableType:
         table.add_row(Text("\n".join(wrap(row.name, room))), *(Text(value) for value in row.values))
     more = len(run.metrics or {}) - summary.MAX_METRICS
     hint = f"{more} more metrics: chaosctl report --all {run_argument(run)}" if more > 0 and not is_whole else ""
-    return Group(table, *([_unbroken(hint, "dim")] if hint else []), Text(""))
+    return Group(table, *([unbroken(hint, "dim")] if hint else []), Text(""))
 
 
 def _problems(run: StoredRun) -> RenderableType:

@@ -129,6 +129,7 @@ def test_terminal_gets_colours_unless_disabled(program, environment, coloured):
 def test_live_display_shows_leader_and_partitions(program):
     shown = on_terminal(program, "run", "--slowdown", "1", "split-brain/two-three-refuses", "--set", "grace=0s")
     assert re.search(r"▲ n\d", shown)
+    assert re.search(r"operations +\d+ ok, \d+ failed, \d+ indeterminate", shown)
     assert re.search(r"links +none blocked", shown)
     assert re.search(r"links +n\d n\d( n\d)? ╫ n\d n\d", shown)
 

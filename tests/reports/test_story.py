@@ -155,14 +155,14 @@ def test_evidence_names_the_lost_message(store):
     assert found.lost == '"append" message from n1 to n3 at 1.013 s, dropped by partition "split"'
 
 
-def test_disturbed_run_suggests_a_slowdown(store):
+def test_disturbed_run_suggests_a_slowdown(store, tmp_path):
     busy = {"process": "n2", "delay_ns": 90_000_000, "timeout_ns": 20_000_000, "slowdown_needed": 7}
     written = Written().call(0, 5).event(9000, "runner", "machine_busy", role="runner", **busy)
     run = store(written, PASS | {"verdict": "unknown", "as_expected": False, "exit_code": 4})
-    assert story_of(run).next == f"chaosctl run --slowdown 7 {run.folder}/experiment.toml"
+    assert story_of(run).next_command == f"chaosctl run --slowdown 7 --results {tmp_path} {run.folder}/experiment.toml"
 
 
-@pytest.mark.parametrize(("count", "last"), [(3, "c"), (5, "2 more reasons: chaosctl report --json ")])
+@pytest.mark.parametrize(("count", "last"), [(3, "c"), (5, "2 more reasons in verdict.json.")])
 def test_unknown_reasons_are_truncated(store, count, last):
     found = PASS | {"verdict": "unknown", "as_expected": False, "exit_code": 4, "reasons": list("abcde"[:count])}
     reasons = story_of(store(Written().call(0, 5), found)).reasons

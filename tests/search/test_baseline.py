@@ -182,7 +182,7 @@ def test_all_outputs_agree_on_a_regression(command, chaosctl, tmp_path, monkeypa
     assert first.endswith("FAIL  ask is worse than its baseline")
     assert sentence == "  Availability fell from 120 % to 100 %. In total, 2 metrics got worse."
     assert [line.split()[0] for line in metrics[:2]] == ["latency-p50", "availability"]  # The largest change first.
-    assert f"If you intended this change: chaosctl report --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
+    assert f"commit a new baseline: chaosctl report --save-baseline {tmp_path / 'ask.toml'}" in result.stdout
     summary = (tmp_path / "summary.md").read_text()
     assert summary.startswith("## ✗ FAIL: ask is worse than its baseline")
     assert "PASS" not in summary
@@ -223,5 +223,5 @@ def test_edits_to_the_experiment_are_listed_but_not_run(chaosctl, tmp_path):
     assert changed.exit_code == 0, changed.stdout
     assert "ask is not worse than its baseline" in changed.stdout
     keys = "network.latency.distribution, network.latency.mean, expect.checks"
-    assert f"The file has changed since the baseline was saved: {keys}." in changed.stdout
+    assert f"The file has changed since the baseline was saved: {keys}." in " ".join(changed.stdout.split())
     assert "Verdicts were not compared" in changed.stdout

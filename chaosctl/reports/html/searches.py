@@ -27,7 +27,7 @@ from chaosctl.reports.html.plots import BOTTOM_Y
 from chaosctl.reports.html.timeline import Band, Scale, bands
 from chaosctl.reports.symbols import UNICODE
 from chaosctl.reports.words import PHASES, SLICES, Headline, amount
-from chaosctl.text import printable
+from chaosctl.text import printable, shell_argument
 
 MAX_ROWS = 300
 """Per table or picture. The JSON document has all rows."""
@@ -150,7 +150,9 @@ def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
         )
         for entry in document["groups"]
     ]
-    commands = [f"chaosctl report {printable(entry['run'])}" if entry["run"] else "" for entry in document["groups"]]
+    commands = [
+        f"chaosctl report {shell_argument(entry['run'])}" if entry["run"] else "" for entry in document["groups"]
+    ]
     reasons = [
         (f"{entry['count']:,}", _seeds(entry["seeds"]), printable(entry["why"]))
         for entry in document["broken"] + document["unknown"]
@@ -190,7 +192,9 @@ def explore_page(document: ExploreDocument) -> str:
         (printable(entry["faults"]), ", ".join(map(printable, entry["violates"])), printable(entry["why"]))
         for entry in examples
     ]
-    commands = [f"chaosctl run --simulate {printable(entry['file'])}" if entry["file"] else "" for entry in examples]
+    commands = [
+        f"chaosctl run --simulate {shell_argument(entry['file'])}" if entry["file"] else "" for entry in examples
+    ]
     tried = [Bar(printable(entry["site"]), entry["schedules"], axis_end, f"{entry['schedules']:,}") for entry in sites]
     bad = [
         _bar(printable(entry["site"]), entry["counterexamples"], entry["schedules"], is_bad=True)
