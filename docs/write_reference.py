@@ -88,7 +88,7 @@ def reference() -> str:
         lines += [f"## {title}", "", f"| name | meaning |{''.join(f' {column} |' for column in columns)}"]
         lines.append("|---" * (2 + len(columns)) + "|")
         for row in entries(topic):
-            cells = (row["name"], row["text"].partition("\n")[0], *(_cell(row[column]) for column in columns))
+            cells = (row.name, row.text.partition("\n")[0], *(_cell(getattr(row, column)) for column in columns))
             lines.append(f"| `{cells[0]}` | {' | '.join(cells[1:])} |")
         lines.append("")
     return "\n".join(lines)

@@ -4,7 +4,7 @@ An entry is the JSON object that `list --json` prints. The terminal output and d
 """
 
 import inspect
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any
 
 import msgspec
@@ -28,33 +28,101 @@ from chaosctl.node.pattern import Pattern
 from chaosctl.node.vocabulary import disk_points, event_names, message_types
 from chaosctl.systems.system import load_system
 
-Entry = dict[str, Any]
+
+class Option(msgspec.Struct):
+    """An option of a pattern, a system or a workload. The default is in TOML syntax."""
+
+    default: str
+    meaning: str
+
+
+class Triggers(msgspec.Struct):
+    """What the `when` of a fault can wait for: messages, events, and points at which a role writes to disk."""
+
+    message: list[str]
+    event: list[str]
+    point: list[str]
+
+
+class Entry(msgspec.Struct, omit_defaults=True):
+    """A name of the catalogue with its description. `with_details` fills in the fields that have a default."""
+
+    name: str
+    text: str
+
+
+class ExperimentEntry(Entry):
+    """A built-in experiment. `start` marks the one of its folder to start with."""
+
+    pattern: str
+    start: bool
+
+
+class PatternEntry(Entry):
+    """A built-in pattern. `broken` has the description of each broken variant."""
+
+    group: str
+    roles: list[str]
+    workloads: list[str]
+    checks: list[str]
+    options: dict[str, Option]
+    broken: dict[str, str]
+    when: Triggers | None = None
+
+
+class SystemEntry(Entry):
+    """A real server. Its text begins with the installed version, or says how to install it."""
+
+    workloads: list[str]
+    options: dict[str, Option]
+
+
+class WorkloadEntry(Entry):
+    """A workload."""
+
+    operations: list[str]
+    options: dict[str, Option]
+
+
+class FaultEntry(Entry):
+    """A kind of fault, with the meaning of its own `keys` and of those that are `common` to all faults."""
+
+    keys: dict[str, str]
+    common: dict[str, str] = msgspec.field(default_factory=dict)
+    example: str = ""
+
+
+class MetricEntry(Entry):
+    """A metric."""
+
+    unit: str
+    better: str | None
+    dimensions: list[str]
 
 
 def entries(kind: str) -> list[Entry]:
-    """Return all entries of a kind, such as "faults". Each has `name`, `text`, and keys specific to the kind."""
+    """Return all entries of a kind, such as "faults"."""
     known = catalogue()
-    sources: dict[str, tuple[Iterable[str], Callable[[str], Entry]]] = {
-        "experiments": (library.names(), _experiment),
-        "patterns": (known.patterns, _pattern),
-        "systems": (known.systems, _system),
-        "workloads": (known.workloads, _workload),
-        "faults": (known.faults, _fault),
-        "checks": (known.checks, _check),
-        "metrics": (known.metrics(), _metric),
+    sources: dict[str, Iterable[Entry]] = {
+        "experiments": map(_experiment, library.names()),
+        "patterns": map(_pattern, known.patterns),
+        "systems": map(_system, known.systems),
+        "workloads": map(_workload, known.workloads),
+        "faults": map(_fault, known.faults),
+        "checks": map(_check, known.checks),
+        "metrics": map(_metric, known.metrics()),
     }
-    names, describe = sources[kind]
-    return [{"name": name, **describe(name)} for name in names]
+    return list(sources[kind])
 
 
-def details(kind: str, name: str) -> Entry:
-    """Return the extra keys for the page of a single pattern or fault. They are too slow to compute for a list."""
-    if kind == "patterns":
-        return {"when": _triggers(load_pattern(name))}
-    if kind == "faults":
+def with_details(entry: Entry) -> Entry:
+    """Return the entry with the fields that only its own page shows. They are too slow to compute for a list."""
+    if isinstance(entry, PatternEntry):
+        return msgspec.structs.replace(entry, when=_triggers(load_pattern(entry.name)))
+    if isinstance(entry, FaultEntry):
         common = {key: meaning for key, meaning in key_docstrings(FaultTable).items() if key != "kind"}
-        return {"common": common, "example": _example_command(name)}
-    return {}
+        return msgspec.structs.replace(entry, common=common, example=_example_command(entry.name))
+    return entry
 
 
 def _example_command(fault_kind: str) -> str:
@@ -65,91 +133,90 @@ def _example_command(fault_kind: str) -> str:
     return ""
 
 
-def _pattern(name: str) -> Entry:
+def _pattern(name: str) -> PatternEntry:
     pattern = load_pattern(name)
     _, _, details = (inspect.getdoc(pattern.options) or "").partition("\n\n")
-    return {
-        "text": f"{pattern.summary}\n\n{details}".rstrip(),
-        "group": next(group for group, names in patterns_by_group().items() if pattern.name in names),
-        "roles": list(pattern.roles),
-        "workloads": list(pattern.workloads),
-        "checks": list(pattern.checks),
-        "options": _options(pattern.options),
-        "broken": {
-            name: (inspect.getdoc(variant) or "").partition("\n")[0] for name, variant in pattern.broken.items()
-        },
-    }
+    return PatternEntry(
+        name=name,
+        text=f"{pattern.summary}\n\n{details}".rstrip(),
+        group=next(group for group, names in patterns_by_group().items() if pattern.name in names),
+        roles=list(pattern.roles),
+        workloads=list(pattern.workloads),
+        checks=list(pattern.checks),
+        options=_options(pattern.options),
+        broken={name: (inspect.getdoc(variant) or "").partition("\n")[0] for name, variant in pattern.broken.items()},
+    )
 
 
-def _triggers(pattern: Pattern) -> dict[str, list[str]]:
-    """Return what a `when` can wait for: messages, events, and points at which a role writes to disk."""
+def _triggers(pattern: Pattern) -> Triggers:
     roles = tuple(pattern.roles.values())
     points = [f"{role}.{point}" for role, kind in pattern.roles.items() for point in disk_points(kind)]
-    return {"message": list(message_types(roles)), "event": list(event_names(roles)), "point": points}
+    return Triggers(message=list(message_types(roles)), event=list(event_names(roles)), point=points)
 
 
-def _system(name: str) -> Entry:
+def _system(name: str) -> SystemEntry:
     system = load_system(name)
     missing = system.missing()
     status = f"Not installed. Run: {missing}\n\n" if missing else f"Version {system.version()}. "
-    return {
-        "text": f"{status}{inspect.getdoc(system)}",
-        "workloads": list(system.workloads),
-        "options": _options(system.Options),
-    }
+    return SystemEntry(
+        name=name,
+        text=f"{status}{inspect.getdoc(system)}",
+        workloads=list(system.workloads),
+        options=_options(system.Options),
+    )
 
 
-def _workload(name: str) -> Entry:
+def _workload(name: str) -> WorkloadEntry:
     workload = load_workload(name)
-    return {
-        "text": inspect.getdoc(workload) or "",
-        "operations": list(workload.operations),
-        "options": _options(workload.Options),
-    }
+    return WorkloadEntry(
+        name=name,
+        text=inspect.getdoc(workload) or "",
+        operations=list(workload.operations),
+        options=_options(workload.Options),
+    )
 
 
-def _fault(name: str) -> Entry:
+def _fault(name: str) -> FaultEntry:
     kind = load_fault(name)
     own = [field.alias or key for key, field in kind.model_fields.items() if key not in FaultTable.model_fields]
     descriptions = key_docstrings(kind)
-    return {"text": inspect.getdoc(kind) or "", "keys": {key: descriptions.get(key, "") for key in own}}
+    return FaultEntry(name=name, text=inspect.getdoc(kind) or "", keys={key: descriptions.get(key, "") for key in own})
 
 
 def _check(name: str) -> Entry:
-    return {"text": inspect.getdoc(load_check(name)) or ""}
+    return Entry(name=name, text=inspect.getdoc(load_check(name)) or "")
 
 
-def _metric(name: str) -> Entry:
+def _metric(name: str) -> MetricEntry:
     metric = load_metric(name)
-    return {
-        "text": inspect.getdoc(metric) or "",
-        "unit": metric.unit,
-        "better": metric.better,
-        "dimensions": list(metric.dimensions),
-    }
+    return MetricEntry(
+        name=name,
+        text=inspect.getdoc(metric) or "",
+        unit=metric.unit,
+        better=metric.better,
+        dimensions=list(metric.dimensions),
+    )
 
 
-def _experiment(name: str) -> Entry:
+def _experiment(name: str) -> ExperimentEntry:
     """Describe a built-in experiment without validating its file."""
     data = _read(name)
-    return {
-        "text": str(data.get("description", "")),
-        "pattern": str(data.get("system", {}).get("pattern", "")),
-        "start": library.is_start(name),
-    }
+    topics = "".join(f"{topic.term}: " for topic in library.TOPICS if name.startswith(topic.prefix))
+    return ExperimentEntry(
+        name=name,
+        text=topics + data.get("description", ""),
+        pattern=str(data.get("system", {}).get("pattern", "")),
+        start=library.is_start(name),
+    )
 
 
 def _read(name: str) -> dict[str, Any]:
     return tomli.loads((library.folder() / f"{name}.toml").read_text(encoding="utf-8"))
 
 
-def _options(options: type[msgspec.Struct]) -> dict[str, dict[str, str]]:
-    """Return the default, in TOML syntax, and the description of each option of a struct."""
+def _options(options: type[msgspec.Struct]) -> dict[str, Option]:
     descriptions = option_docstrings(options)
-    return {
-        field.name: {"default": _default(field), "meaning": descriptions[field.name]}
-        for field in msgspec.structs.fields(options)
-    }
+    return {field.name: Option(_default(field), descriptions[field.name]) for field in msgspec.structs.fields(options)}
 
 
 def _default(field: msgspec.structs.FieldInfo) -> str:

@@ -5,6 +5,7 @@ begins with the line `# Start here.`.
 """
 
 from pathlib import Path
+from typing import NamedTuple
 
 from chaosctl.errors import BadInput
 from chaosctl.experiment.suggestions import nearest
@@ -12,6 +13,25 @@ from chaosctl.experiment.suggestions import nearest
 START_MARKER = "# Start here."
 
 _PACKAGE = Path(__file__).resolve().parent.parent
+
+
+class Topic(NamedTuple):
+    """A textbook term, how the names of its experiments begin, and the experiment to start with."""
+
+    term: str
+    prefix: str
+    first: str
+
+
+TOPICS = (
+    Topic("CAP", "cap/", "cap/multi-paxos"),
+    Topic("BASE", "base/", "base/together"),
+    Topic("XA, 2PC", "two-phase-commit/", "two-phase-commit/manager-crash"),
+    Topic("TCC", "tcc/", "tcc/manager-crash"),
+    Topic("local message table", "outbox/", "outbox/sender-crash"),
+    Topic("hot standby", "leader-workers/hot-", "leader-workers/hot-automatic"),
+    Topic("cold standby", "leader-workers/cold-", "leader-workers/cold-automatic"),
+)
 
 
 def find(name_or_path: str) -> Path:

@@ -37,7 +37,7 @@ def test_overview_fits_one_page():
     lines = run().stdout.splitlines()
     assert len(lines) <= 24
     assert max(map(len, lines)) <= 80
-    assert next(line for line in lines if "two-phase-commit" in line).split()[0] == "transactions"
+    assert next(line for line in lines if "two-phase-commit," in line).split()[0] == "transactions"
 
 
 @pytest.mark.parametrize("kind", ["experiments", "patterns", "workloads", "faults", "checks", "metrics"])
@@ -80,6 +80,28 @@ def test_pattern_lists_its_triggers():
     assert "voter.vote" in row["when"]["point"]
 
 
+@pytest.mark.parametrize(
+    ("term", "experiment"),
+    [
+        ("XA", "two-phase-commit/manager-crash"),
+        ("CAP", "cap/multi-paxos"),
+        ("BASE", "base/together"),
+        ("TCC", "tcc/manager-crash"),
+        ("local message table", "outbox/sender-crash"),
+        ("hot standby", "leader-workers/hot-automatic"),
+        ("cold standby", "leader-workers/cold-automatic"),
+    ],
+)
+def test_a_textbook_term_leads_to_its_experiment(term, experiment):
+    assert any(term in line and experiment in line for line in run().stdout.splitlines())
+    found = run(*term.lower().split()).stdout
+    assert experiment in found
+    assert "raft-election/" not in found
+
+
 def test_unknown_kind_or_name_is_rejected():
-    assert run("fauls").exit_code == 2
+    for word in ("fauls", "fault"):
+        error = run(word).exception
+        assert error.exit_code == 2
+        assert 'Did you mean "faults"?' in str(error)
     assert "crash" in str(run("faults", "crahs").exception)
