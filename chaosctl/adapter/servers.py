@@ -121,7 +121,7 @@ class Redis(Server):
     """`redis://{broker:6379}`."""
 
     programs: ClassVar[dict[str, str]] = {"redis-server": "redis-server"}
-    drivers: ClassVar[dict[str, str]] = {"redis": "'chaosctl[brokers]'"}
+    drivers: ClassVar[dict[str, str]] = {"redis": "redis"}
     ports = (6379,)
 
     def start(self) -> list[list[str]]:

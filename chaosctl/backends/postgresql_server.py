@@ -25,7 +25,7 @@ class PostgreSqlServer(System):
     """A private server that listens only on a Unix socket."""
 
     programs: ClassVar[dict[str, str]] = {"postgres": "postgresql", "initdb": "postgresql"}
-    drivers: ClassVar[dict[str, str]] = {"psycopg": "'chaosctl[postgresql]'"}
+    drivers: ClassVar[dict[str, str]] = {"psycopg": "'psycopg[binary]'"}
     ports = (PORT,)
 
     def start(self) -> list[list[str]]:

@@ -37,7 +37,7 @@ class RedisServer(System):
     """A server shared by all nodes. Its address is the folder that contains its Unix socket."""
 
     programs: ClassVar[dict[str, str]] = {"redis-server": "redis-server"}
-    drivers: ClassVar[dict[str, str]] = {"redis": "'chaosctl[brokers]'"}
+    drivers: ClassVar[dict[str, str]] = {"redis": "redis"}
     ports = (PORT,)
     Options = RedisOptions
     options: RedisOptions

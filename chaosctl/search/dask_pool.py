@@ -59,7 +59,7 @@ class DaskPool(Generic[J, R]):
         try:
             from distributed import Client  # noqa: PLC0415 - an optional dependency.
         except ImportError:
-            raise BadInput("--dask: needs Dask: pip install 'chaosctl[cluster]'") from None
+            raise BadInput("--dask: needs Dask: pip install distributed") from None
         try:
             client = Client(self._address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
         except (OSError, ValueError) as error:

@@ -24,7 +24,7 @@ SETTINGS = (
 )
 
 PROGRAMS = {"mariadbd": "mariadb-server", "mariadb-install-db": "mariadb-server"}
-DRIVERS = {"pymysql": "'chaosctl[mariadb]'"}
+DRIVERS = {"pymysql": "pymysql"}
 
 
 USER = "chaosctl"

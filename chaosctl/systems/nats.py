@@ -32,7 +32,7 @@ class Nats(System):
     """A message broker with replicated streams. Clients add messages, and read all of them."""
 
     programs: ClassVar[dict[str, str]] = {"nats-server": "nats-server"}
-    drivers: ClassVar[dict[str, str]] = {"nats": "'chaosctl[brokers]'"}
+    drivers: ClassVar[dict[str, str]] = {"nats": "nats-py"}
     ports = (CLIENT_PORT, PEER_PORT)
     workloads = ("g-set",)
     failure_timeout_s = 4.0  # The shortest election timeout of its Raft.

@@ -70,7 +70,7 @@ class PostgreSql(SqlSystem):
     """A single server, or a primary with standbys and a failover. Clients use transactions, or a set."""
 
     programs: ClassVar[dict[str, str]] = {"postgres": "postgresql", "initdb": "postgresql"}
-    drivers: ClassVar[dict[str, str]] = {"psycopg": "'chaosctl[postgresql]'"}
+    drivers: ClassVar[dict[str, str]] = {"psycopg": "'psycopg[binary]'"}
     ports = (PORT,)
     failure_timeout_s = 1.0  # Half of `wal_receiver_timeout`: then a standby pings its primary.
     upserts: ClassVar[dict[str, str]] = {

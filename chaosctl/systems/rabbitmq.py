@@ -41,7 +41,7 @@ class RabbitMq(System):
     """A message broker. Clients use a queue with confirms."""
 
     programs: ClassVar[dict[str, str]] = {"rabbitmq-server": "rabbitmq-server", "erl": "rabbitmq-server"}
-    drivers: ClassVar[dict[str, str]] = {"amqp": "'chaosctl[brokers]'"}
+    drivers: ClassVar[dict[str, str]] = {"amqp": "amqp"}
     ports = (CLIENT_PORT, PEER_PORT, EPMD_PORT)
     workloads = ("queue",)
     failure_timeout_s = TICK_S * 0.75

@@ -33,7 +33,7 @@ class RedisSentinel(System):
     """A primary with asynchronous replicas, and sentinels that promote a replica. Clients use a set, or keys."""
 
     programs: ClassVar[dict[str, str]] = {"redis-server": "redis-server"}
-    drivers: ClassVar[dict[str, str]] = {"redis": "'chaosctl[brokers]'"}
+    drivers: ClassVar[dict[str, str]] = {"redis": "redis"}
     ports = (REDIS_PORT, SENTINEL_PORT)
     workloads = ("g-set", "key-value")
     failure_timeout_s = DOWN_AFTER_MS / 1000

@@ -43,7 +43,7 @@ class ZooKeeper(System):
     """A coordination service. Clients use keys."""
 
     programs: ClassVar[dict[str, str]] = {"zkServer.sh": "zookeeper"}
-    drivers: ClassVar[dict[str, str]] = {"kazoo": "'chaosctl[zookeeper]'"}
+    drivers: ClassVar[dict[str, str]] = {"kazoo": "kazoo"}
     asks_version = "version"
     ports = (CLIENT_PORT, PEER_PORT, ELECTION_PORT)
     workloads = ("key-value",)

@@ -1,7 +1,7 @@
 """MariaDB answers OK to XA COMMIT and commits nothing, while the connection that prepared the transaction is closing.
 
 Starts its own MariaDB, commits 4,000 transactions that way, and counts the rows. Then it restarts the server, which
-finds the missing ones: still prepared. It needs mariadb-server and `pip install 'chaosctl[mariadb]'`.
+finds the missing ones: still prepared. It needs mariadb-server and `pip install pymysql`.
 """
 
 import subprocess
