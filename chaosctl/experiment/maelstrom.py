@@ -1,6 +1,6 @@
 """Translates the Maelstrom options of `chaosctl test` into an experiment file.
 
-Most defaults are Maelstrom's, and docs/your-system.md lists the differences. Unlike Maelstrom's random nemesis, each
+Most defaults are Maelstrom's, and docs/maelstrom-node.md lists the differences. Unlike Maelstrom's random nemesis, each
 fault gets a fixed window, so that every kind happens at least once. Only the lengths are random. The last fault lasts
 until the workload ends, so that later traffic cannot accidentally repair what a node has missed.
 """

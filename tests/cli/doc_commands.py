@@ -28,7 +28,7 @@ NOT_RUN = {
     "make test": "is what runs this test",
     "pip install .": SETS_UP,
     "pip install git+REPOSITORY-URL": SETS_UP,
-    "pip install git+URL": SETS_UP,
+    "pip install ./chaosctl-*.whl": SETS_UP,
     "pip wheel --no-deps .": SETS_UP,
     "pip install mfusepy": SETS_UP,
     "pytest --chaos experiments/": "takes long; test_pytest_plugin.py runs the plugin on small files",
@@ -122,6 +122,8 @@ def shell_split(text: str, folder: Path) -> list[str]:
 def fast_version(words: list[str]) -> list[str]:
     """Return what CI runs in place of a chaosctl command that takes long or needs real time."""
     name, *rest = words
+    if name in {"run", "explore"} and any(_is_application(word) for word in rest):
+        return ["validate", *filter(_is_application, rest)]
     if name == "run" and "--simulate" not in rest:
         is_simulated = not any(_experiment_contains(word, "command = ", SERVICE) for word in rest)
         return [name, "--simulate", *rest] if is_simulated else ["validate", *rest]
@@ -144,6 +146,10 @@ def fast_version(words: list[str]) -> list[str]:
 
 
 SERVICE = "[system.service]"
+
+
+def _is_application(word: str) -> bool:
+    return word.endswith(".toml") and _experiment_contains(word, "[system.services")
 
 
 def _experiment_contains(word: str, *parts: str) -> bool:

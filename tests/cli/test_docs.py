@@ -37,13 +37,21 @@ STALE = "python docs/write_tables.py brings the page up to date"
 
 @pytest.mark.parametrize("page", ALL_PAGES, ids=lambda page: page.name)
 def test_links_resolve(page):
-    links = re.findall(r"\]\(([^)#]+)\)", page.read_text("utf-8"))
-    assert [link for link in links if "://" not in link and not (page.parent / link).exists()] == []
+    for file, anchor in re.findall(r"\]\(([^):#]*)(?:#([^)]+))?\)", page.read_text("utf-8")):
+        target = page.parent / file if file else page
+        assert target.exists()
+        assert not anchor or anchor in _anchors(target)
 
 
-def test_the_documentation_has_eight_short_pages():
+def _anchors(page):
+    """Return the anchors that GitHub gives to the headings of a page."""
+    headings = re.findall(r"^#+ (.+)", page.read_text("utf-8"), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
+
+
+def test_the_documentation_has_few_short_pages():
     english = [page for page in PAGES if page.name != "results.zh.md"]
-    assert len(english) == 8
+    assert len(english) == 11
     read = [page.read_text("utf-8") for page in english if page.name != "reference.md"]
     # Generated tables and the reference are looked up, not read.
     texts = [write_tables.TABLE.sub("", write_findings.TABLE.sub("", text)) for text in read]

@@ -16,7 +16,7 @@ from tests.runs.whole_program import Program
 EXAMPLES = Path(__file__).parents[2] / "examples"
 FOLDERS = (".", "broadcast", "g-counter", "unique-ids", "lin-kv", "kafka", "services")
 FILES = sorted(path for folder in FOLDERS for path in (EXAMPLES / folder).glob("*.toml"))
-GUIDE = (EXAMPLES.parent / "docs" / "your-system.md").read_text("utf-8")
+GUIDE = (EXAMPLES.parent / "docs" / "maelstrom-node.md").read_text("utf-8")
 
 CHALLENGES = dict(re.findall(r"^\| [^|]+ \| `-w (\S+) ([^`]*)`", GUIDE, re.MULTILINE))
 """The documented Gossip Glomers options for each workload. Of two challenges, the harder one counts."""
