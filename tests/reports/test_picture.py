@@ -1,5 +1,6 @@
 """The report pictured in the README is up to date."""
 
+import re
 import sys
 from pathlib import Path
 
@@ -12,14 +13,12 @@ import draw_report
 
 @pytest.mark.thorough
 def test_picture_is_current():
-    current = "".join(draw_report.draw().export_text().split())
-    drawn = draw_report.words_of(draw_report.PICTURE.read_text(encoding="utf-8"))
-    assert drawn == current, "the picture is stale: python docs/draw_report.py"
+    """Pixels depend on the fonts of a machine, so compare the page from which the picture was taken."""
+    pictured = _summary(draw_report.SAMPLE.read_text(encoding="utf-8"))
+    assert "FAIL" in pictured
+    assert pictured == _summary(draw_report.sample()), "the picture is stale: python docs/draw_report.py"
 
 
-def test_the_picture_shows_one_verdict_of_each_kind():
-    drawn = draw_report.words_of(draw_report.PICTURE.read_text(encoding="utf-8"))
-    assert "FAILsplit-brain(expectedpass)" in drawn
-    assert "PASSsplit-brain(asexpected)" in drawn
-    assert "rulenone" in drawn
-    assert "rulemajority" in drawn
+def _summary(html):
+    """Return the words from the verdict to the first plot."""
+    return re.sub(r"<[^>]*>", " ", html.partition("<h1")[2].partition("<svg")[0]).split()
