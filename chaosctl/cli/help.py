@@ -19,7 +19,7 @@ class CommandEntry(NamedTuple):
 
 GROUPS = {
     "Start": {
-        "new": CommandEntry("new:new", "Write a commented experiment file."),
+        "new": CommandEntry("new:new", "Write a program or an experiment to start from."),
         "validate": CommandEntry("validate:validate", "Check experiment files and show when each fault happens."),
         "run": CommandEntry("run:run", "Run experiments. The exit code reports the verdict."),
         "report": CommandEntry("report:report", "Show a run: what happened, metrics and evidence."),

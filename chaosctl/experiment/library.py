@@ -58,8 +58,13 @@ def find(name_or_path: str) -> Path:
 
 def folder() -> Path:
     """Return where the built-in experiments are."""
-    installed = _PACKAGE / "_experiments"
-    return installed if installed.is_dir() else _PACKAGE.parent / "experiments"
+    return packaged("experiments")
+
+
+def packaged(name: str) -> Path:
+    """Return a top-level folder of the checkout, or the copy that pyproject.toml puts into the wheel."""
+    installed = _PACKAGE / f"_{name}"
+    return installed if installed.is_dir() else _PACKAGE.parent / name
 
 
 def names() -> list[str]:

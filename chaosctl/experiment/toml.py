@@ -76,7 +76,7 @@ def decode(content: str | bytes, file: str) -> str:
 def parse(text: str, diagnostics: Diagnostics) -> TomlTable:
     """Parse TOML. Raises BadInput if the text is empty, invalid or nested too deeply."""
     if not text.strip():
-        diagnostics.add((), "is empty. To write a new file, run `chaosctl new NAME --pattern PATTERN`.")
+        diagnostics.add((), "is empty. To write a new file, run `chaosctl new my-test --pattern raft`.")
     try:
         data = tomli.loads(text)
     except RecursionError:

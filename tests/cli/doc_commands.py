@@ -133,6 +133,12 @@ def fast_version(words: list[str]) -> list[str]:
         return [name, "--print", *rest]
     if "--save-baseline" in rest or "--baseline" in rest:  # Twenty runs. test_baseline.py tests both.
         return ["validate", *(word for word in rest if not word.startswith("-"))]
+    return _short_search(words)
+
+
+def _short_search(words: list[str]) -> list[str]:
+    """Return a search with few seeds or schedules, and any other command unchanged."""
+    name, *rest = words
     limits = {"sweep": ("--seeds", "2"), "compare": ("--seeds", "1"), "explore": ("--limit", "20")}
     if name not in limits:
         return words

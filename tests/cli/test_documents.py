@@ -77,10 +77,10 @@ def test_baseline_comparison_matches_the_schema(run_json):
 
 
 def test_schema_rejects_invalid_documents():
-    right = {"schema": 1, "file": "x.toml"}
+    right = {"schema": 1, "files": ["x.toml"]}
     assert schema_errors("new", right) == []
     assert schema_errors("new", right | {"more": 1})
-    assert schema_errors("new", {"schema": 2, "file": "x.toml"})
+    assert schema_errors("new", {"schema": 2, "files": ["x.toml"]})
 
 
 def test_every_command_has_a_schema_or_prints_a_report():

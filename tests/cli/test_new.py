@@ -1,10 +1,13 @@
-"""`chaosctl new` writes a valid starter file."""
+"""`chaosctl new` writes valid files, and overwrites none."""
+
+import re
 
 import pytest
 import typer
 from typer.testing import CliRunner
 
 from chaosctl.catalogue import catalogue
+from chaosctl.cli.app import app
 from chaosctl.cli.new import new
 from chaosctl.errors import BadInput
 from chaosctl.experiment.load import load_file
@@ -56,3 +59,31 @@ def test_invalid_name_is_rejected(name, pattern, hint, run):
     result = run(name, "-p", pattern)
     assert isinstance(result.exception, BadInput)
     assert hint in str(result.exception)
+
+
+@pytest.mark.parametrize("example", ["service", "application", "pattern"])
+def test_an_example_has_a_program_and_valid_experiments(example, run, tmp_path):
+    experiments = re.findall(r"[\w-]+\.toml", run(example).stdout)
+    assert experiments
+    assert list(tmp_path.glob("*.py"))
+    for name in set(experiments):
+        load_file(name, catalogue())
+
+
+def test_one_existing_file_prevents_the_whole_example(run, tmp_path):
+    (tmp_path / "majority.toml").write_text("mine")
+    assert isinstance(run("service").exception, BadInput)
+    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"majority.toml": "mine"}
+
+
+def test_a_misspelt_example_gets_a_suggestion(run):
+    assert 'Did you mean "service"' in str(run("servise").exception)
+
+
+@pytest.mark.parametrize(("source", "code"), [("self.node_id", 1), ("self.nodes[-1]", 0)], ids=["bug", "fix"])
+def test_the_pattern_fails_until_it_is_fixed_as_its_comment_says(source, code, run, tmp_path):
+    run("pattern")
+    program = tmp_path / "chain.py"
+    program.write_text(program.read_text().replace("source = self.node_id", f"source = {source}"))
+    result = CliRunner().invoke(app, ["run", "--simulate", "chain.toml"], catch_exceptions=False)
+    assert result.exit_code == code, result.output

@@ -223,12 +223,15 @@ def test_a_consumer_on_rabbitmq_and_mariadb(run, bug, valid):
 
 @pytest.mark.conformance
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("name", ["shop/outbox", "shop/dual-write", "celery/early-ack", "celery/late-ack"])
-def test_an_example_is_as_expected(run, name):
+@pytest.mark.parametrize(
+    ("name", "valid"),
+    [("shop/outbox", "pass"), ("shop/dual-write", "fail"), ("celery/early-ack", "fail"), ("celery/late-ack", "pass")],
+)
+def test_an_example_is_as_expected(run, name, valid):
     if name.startswith("celery"):
         pytest.importorskip("celery")
     verdict = run(EXAMPLES / f"{name}.toml", servers=["postgresql", "redis"]).verdict
-    assert verdict.as_expected, verdict.why
+    assert verdict.verdict == verdict.checks["effects"].valid == valid, verdict.why
 
 
 @pytest.mark.conformance

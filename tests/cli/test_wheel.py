@@ -1,0 +1,66 @@
+"""The commands of the README work in an empty folder, with chaosctl installed from its wheel."""
+
+import os
+import subprocess
+import sys
+import sysconfig
+import tomllib
+import venv
+from pathlib import Path
+
+import pytest
+
+from chaosctl.adapter.servers import SERVERS
+from tests.cli.doc_commands import NOT_RUN, commands, fast_version
+from tests.conftest import IS_FULL
+
+ROOT = Path(__file__).parents[2]
+
+pytestmark = [pytest.mark.thorough, pytest.mark.processes]
+
+
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory):
+    """Return a new environment with the wheel. It borrows our dependencies, so that nothing is downloaded."""
+    folder = tmp_path_factory.mktemp("environment")
+    venv.create(folder, symlinks=True)
+    subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", folder], cwd=ROOT, check=True)
+    pip = [sys.executable, "-m", "pip", "--python", folder / "bin/python"]
+    subprocess.run([*pip, "install", "--no-deps", "--no-index", "--no-compile", *folder.glob("*.whl")], check=True)
+    # Python does not read the .pth files of a folder added this way, so the checkout stays out of reach.
+    (packages,) = folder.glob("lib/*/site-packages")
+    (packages / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
+    return folder
+
+
+@pytest.fixture
+def chaosctl(installed, tmp_path, monkeypatch):
+    """Return a function that runs the installed command in an empty folder, without activating its environment."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    return lambda *words: subprocess.run(
+        [installed / "bin/chaosctl", *words], capture_output=True, text=True, check=False
+    )
+
+
+@pytest.mark.scaled
+def test_commands_of_the_readme_need_no_checkout(chaosctl):
+    """CI only validates the experiments that need real time. `make conformance` runs them."""
+    if missing := SERVERS["postgresql"].missing() or SERVERS["redis"].missing():
+        pytest.skip(missing)
+    for shown in dict.fromkeys(commands(ROOT / "README.md")):
+        if shown.text in NOT_RUN:
+            continue
+        words = shown.words[1:] if IS_FULL else fast_version(shown.words[1:])
+        result = chaosctl(*words)
+        expected = 0 if words[0] == "validate" else shown.code
+        assert result.returncode == expected, f"{shown.text}\n{result.stdout}{result.stderr}"
+
+
+@pytest.mark.parametrize("is_active", [True, False])
+def test_the_application_gets_the_python_that_has_the_drivers(is_active, chaosctl, installed, monkeypatch):
+    if is_active:
+        monkeypatch.setenv("PATH", str(installed / "bin"), prepend=os.pathsep)
+    chaosctl("new", "application")
+    python, *_ = tomllib.loads(Path("outbox.toml").read_text())["system"]["services"]["api"]["start"]
+    assert python == ("python3" if is_active else str(installed / "bin/python"))
