@@ -11,6 +11,7 @@ from importlib import import_module
 __version__ = "0.1.0"
 
 _NAMES_BY_MODULE = {
+    "api": ["ExperimentResult", "HistoryResult", "check", "run"],
     "errors": ["BadInput", "ChaosctlError"],
     "events": ["Event"],
     "node.messages": ["ErrorCode", "Message", "RpcError"],

@@ -1,3 +1,7 @@
+from chaosctl.api import ExperimentResult as ExperimentResult
+from chaosctl.api import HistoryResult as HistoryResult
+from chaosctl.api import check as check
+from chaosctl.api import run as run
 from chaosctl.errors import BadInput as BadInput
 from chaosctl.errors import ChaosctlError as ChaosctlError
 from chaosctl.events import Event as Event

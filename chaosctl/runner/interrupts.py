@@ -1,6 +1,7 @@
 """Turns Ctrl-C and SIGTERM into an orderly end of the run, which keeps everything recorded so far."""
 
 import signal
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -12,7 +13,7 @@ from chaosctl.runner.run_folder import Ending
 class Interrupts:
     """A context manager that handles both signals. A second signal does not disturb the cleanup.
 
-    Enter it in the main thread around `trio.run`, so that no KeyboardInterrupt hits trio's startup or shutdown.
+    Enter it around `trio.run`, so that no KeyboardInterrupt hits trio's startup or shutdown.
     `trio.open_signal_receiver` would need a task, and an extra task changes the random order in a simulation.
     """
 
@@ -22,7 +23,9 @@ class Interrupts:
         self._token: trio.lowlevel.TrioToken | None = None
 
     def __enter__(self) -> None:
-        self._previous = {number: signal.signal(number, self._stop) for number in (signal.SIGINT, signal.SIGTERM)}
+        gets_signals = threading.current_thread() is threading.main_thread()
+        numbers = (signal.SIGINT, signal.SIGTERM) if gets_signals else ()
+        self._previous = {number: signal.signal(number, self._stop) for number in numbers}
 
     def __exit__(self, *_error: object) -> None:
         for number, handler in self._previous.items():

@@ -1,0 +1,160 @@
+"""`run` and `check`: the commands of the same names as Python functions. Import them from `chaosctl`."""
+
+import asyncio
+import gc
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from os import PathLike
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from threading import Lock
+
+import msgspec
+import trio
+
+from chaosctl.cli.histories import HistoryOptions, check_history
+from chaosctl.cli.plans import load_plan
+from chaosctl.errors import explained
+from chaosctl.experiment.library import find
+from chaosctl.experiment.values import toml_text
+from chaosctl.history.findings import CheckResult, Verdict
+from chaosctl.history.measurements import RunMetrics
+from chaosctl.history.records import Operation
+from chaosctl.registry import OwnCode
+from chaosctl.runner.plan import Plan
+from chaosctl.runner.run import RunResult, run_in_simulation, run_slow_enough
+
+_RUN_LOCK = Lock()
+
+
+@dataclass(frozen=True)
+class HistoryResult:
+    """What the checks say about a history."""
+
+    verdict: Verdict
+    """Equal to "pass", "fail" or "unknown"."""
+    why: str
+    checks: Mapping[str, CheckResult] = field(repr=False)
+    notes: Sequence[str]
+    """What chaosctl has assumed, such as the data type."""
+
+    def __bool__(self) -> bool:
+        """Whether it passed, so that `assert check(...)` cannot hide a failure."""
+        return self.verdict is Verdict.PASS
+
+
+@dataclass(frozen=True)
+class ExperimentResult:
+    """The verdict, metrics and history of one run."""
+
+    verdict: Verdict
+    """Equal to "pass", "fail" or "unknown"."""
+    why: str
+    as_expected: bool
+    """Whether the run met the file's `[expect]`, so that `chaosctl run` would exit with 0."""
+    seed: int
+    folder: Path | None
+    """The recording, for `chaosctl report`. None for a simulation without `results`."""
+    checks: Mapping[str, CheckResult] = field(repr=False)
+    metrics: RunMetrics = field(repr=False)
+    history: Sequence[Operation] = field(repr=False)
+
+    def __bool__(self) -> bool:
+        """Whether it was as expected, so that `assert run(...)` cannot hide a failure."""
+        return self.as_expected
+
+
+def run(
+    experiment: str | PathLike[str],
+    *,
+    seed: int | None = None,
+    simulate: bool = False,
+    overrides: Mapping[str, object] | None = None,
+    results: str | PathLike[str] | None = None,
+) -> ExperimentResult:
+    """Run an experiment file or a built-in experiment, and block until it ends. Calls from several threads take turns.
+
+    `overrides` changes keys as `--set` does, such as `{"system.nodes": 5}`. The run is recorded below `results`. By
+    default, a simulation stays in memory, and a run on processes goes to "results".
+
+    Raises BadInput if the experiment is invalid, and another ChaosctlError if the run cannot be completed.
+    """
+    settings = [f"{key}={toml_text(value)}" for key, value in (overrides or {}).items()]
+    with _RUN_LOCK, _restoring_interpreter(), explained():
+        plan = load_plan(find(str(Path(experiment))), seed=seed, overrides=settings, simulate=simulate)
+        finished = _run_plan(plan, Path(results) if results else None, simulate=simulate)
+    if finished.interrupted:
+        raise KeyboardInterrupt
+    return ExperimentResult(
+        verdict=Verdict(finished.verdict.verdict),
+        why=finished.verdict.why,
+        as_expected=finished.verdict.as_expected,
+        seed=plan.seed,
+        folder=finished.folder,
+        checks=finished.verdict.checks,
+        metrics=finished.metrics,
+        history=finished.recording.operations,
+    )
+
+
+def check(
+    history: str | PathLike[str] | Iterable[Operation | Mapping[str, object]],
+    *,
+    checks: Sequence[str] = (),
+    model: str = "",
+    initial: object = None,
+    keyed: bool | None = None,
+) -> HistoryResult:
+    """Check a history: a file, or rows such as `{"process": 0, "type": "invoke", "f": "write", "value": 1}`.
+
+    The options are those of `chaosctl check`, and by default follow from the operations. Raises BadInput if they or
+    the rows are invalid.
+    """
+    options = HistoryOptions(model, checks, "" if initial is None else json.dumps(initial), keyed)
+    if isinstance(history, str | PathLike):
+        return _check_file(Path(history), options)
+    with TemporaryDirectory(prefix="chaosctl-") as folder:  # So that rows are validated exactly as files are.
+        file = Path(folder, "history.jsonl")
+        file.write_bytes(msgspec.json.Encoder().encode_lines(history))
+        return _check_file(file, options)
+
+
+def _check_file(file: Path, options: HistoryOptions) -> HistoryResult:
+    checked = check_history(file, options)
+    verdict = Verdict.worst([result.valid for result in checked.checks.values()])
+    why = next(f"{name}: {result.why}" for name, result in checked.checks.items() if result.valid is verdict)
+    return HistoryResult(verdict, why, checked.checks, checked.notes)
+
+
+def _run_plan(plan: Plan, results: Path | None, *, simulate: bool) -> RunResult:
+    if simulate:
+        start = partial(run_in_simulation, plan, results)
+    else:
+        start = partial(run_slow_enough, plan, results or Path("results"))
+    if not _is_in_event_loop():
+        return start()  # Ctrl-C and the watchdog for busy loops work only in the main thread.
+    with ThreadPoolExecutor(max_workers=1) as thread:  # A run has its own event loop, and loops cannot be nested.
+        return thread.submit(start).result()
+
+
+def _is_in_event_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return trio.lowlevel.in_trio_run()
+    return True
+
+
+@contextmanager
+def _restoring_interpreter() -> Iterator[None]:
+    """Give the caller back its own modules and its settings of the garbage collector."""
+    thresholds = gc.get_threshold()
+    try:
+        yield
+    finally:
+        OwnCode().activate()
+        gc.set_threshold(*thresholds)
