@@ -112,6 +112,9 @@ class _Dimensions(Mapping[str, tuple[str, ...]]):
     def __getitem__(self, name: str) -> tuple[str, ...]:
         return load_metric(name).dimensions
 
+    def __contains__(self, name: object) -> bool:
+        return name in METRICS
+
     def __iter__(self) -> Iterator[str]:
         return iter(METRICS)
 

@@ -63,6 +63,12 @@ def load_own_class(name: str, method: str, attributes: Iterable[str] = ()) -> An
     return found
 
 
+def activate_file(name: str) -> None:
+    """Make a file available by its absolute path, in a node process, which has no experiment to activate."""
+    if os.path.isabs(name) and not _is_active(name):
+        OwnCode.read(Path(name).parent, [name]).activate()
+
+
 class Source(NamedTuple):
     """A file of the user, and the name of its module."""
 
@@ -201,14 +207,14 @@ def _active_importer() -> _Importer | None:
     return next((finder for finder in sys.meta_path if isinstance(finder, _Importer)), None)
 
 
-def _import_file(name: str) -> ModuleType:
+def _is_active(name: str) -> bool:
     active = _active_importer()
-    if active is None or not active.code.has(name):
-        # Node processes have no experiment, and get an absolute path.
-        code = OwnCode.read(Path(name).parent, [name]) if os.path.isabs(name) else OwnCode()
-        if not code:
-            raise BadInput(f"{name}: no such file beside the experiment.")
-        code.activate()
+    return active is not None and active.code.has(name)
+
+
+def _import_file(name: str) -> ModuleType:
+    if not _is_active(name):
+        raise BadInput(f"{name}: no such file beside the experiment.")
     try:
         return import_module(_module_name(name))
     except (Exception, SystemExit) as error:  # A `sys.exit()` in the file must not become our exit code.

@@ -7,7 +7,6 @@ import typer
 
 from chaosctl.cli.plans import load_plan
 from chaosctl.errors import BadInput, Diagnostic
-from chaosctl.experiment.dump import dump
 from chaosctl.experiment.library import find
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.findings import BaselineComparison
@@ -34,8 +33,7 @@ def save_baselines(names: Sequence[str]) -> None:
     files = [find(name) for name in names]
     plans = [load_plan(file, seed=0, overrides=(), simulate=True) for file in files]
     for file, plan in zip(files, plans, strict=True):
-        experiment = plan.experiment.model_copy(update={"description": "", "highlight": [], "seed": None})
-        baseline.save(baseline.measured(dump(experiment), cores()), baseline.path_of(file))
+        baseline.save(baseline.create(plan.experiment, cores()), baseline.path_of(file))
         typer.echo(str(baseline.path_of(file)))
 
 
@@ -46,7 +44,8 @@ def read_baselines(names: Sequence[str], overrides: Sequence[str]) -> list[Saved
     for name in names:
         try:
             experiment = load_plan(find(name), seed=0, overrides=overrides, simulate=True).experiment
-            saved.append(SavedBaseline(name, experiment, baseline.read(baseline.path_of(find(name)))))
+            measurements = baseline.read(baseline.path_of(find(name)), experiment.code_folder)
+            saved.append(SavedBaseline(name, experiment, measurements))
         except BadInput as error:
             diagnostics += error.diagnostics
     if diagnostics:

@@ -3,6 +3,7 @@
 It is weaker than `chaosctl validate`: a schema cannot check references, such as a target that names an unknown role.
 """
 
+from collections.abc import Iterable
 from typing import Any, cast
 
 from pydantic import BaseModel, TypeAdapter
@@ -38,6 +39,9 @@ REFERENCE = "#/$defs/{model}"
 TABLES = (System, Service, Request, Network, LinkRule, Disk, Workload, Step, When, Match, Expect, Threshold)
 APPLICATION_TABLES = (Action, Query, EffectQuery)
 
+OWN_FILE = {"type": "string", "pattern": r"\.py$"}
+OWN_FAULT = {"type": "object", "properties": {"kind": OWN_FILE}, "required": ["kind"]}
+
 
 def schema(catalogue: Catalogue) -> dict[str, Any]:
     """Return the schema, with the catalogue's names as the valid patterns, faults, workloads and metrics."""
@@ -54,6 +58,7 @@ def schema(catalogue: Catalogue) -> dict[str, Any]:
     for name, distribution in DISTRIBUTIONS.items():
         _require_tag(definitions[name_of[distribution]], "distribution", name)
     definitions[name_of[FaultTable]] = _one_of([name_of[model] for model in faults.values()])
+    definitions[name_of[FaultTable]]["oneOf"].append(OWN_FAULT)
     definitions[name_of[Latency]] = _one_of([name_of[model] for model in DISTRIBUTIONS.values()])
     definitions[name_of[Latency]]["oneOf"].append(TypeAdapter(Duration).json_schema())
 
@@ -74,14 +79,18 @@ def schema(catalogue: Catalogue) -> dict[str, Any]:
 
 def _add_valid_values(properties: dict[type[BaseModel], dict[str, Any]], catalogue: Catalogue) -> None:
     """Let editors offer the catalogue's names where the model accepts any string, and allow units in thresholds."""
-    properties[System]["pattern"] = {"enum": list(catalogue.patterns)}
-    properties[Workload]["kind"] = {"enum": list(catalogue.workloads)}
-    properties[Threshold]["metric"] = {"enum": list(catalogue.metrics())}
+    properties[System]["pattern"] = _name_or_file(catalogue.patterns)
+    properties[Workload]["kind"] = _name_or_file(catalogue.workloads)
+    properties[Threshold]["metric"] = _name_or_file(catalogue.metrics())
     for key in ("min", "max"):
         properties[Threshold][key] = {"type": ["number", "string"]}
     for key in ("checks", "violates"):
         check = {"anyOf": [{"enum": list(catalogue.checks)}, {"type": "string"}]}
         properties[Expect][key] = {"type": "array", "items": check}
+
+
+def _name_or_file(names: Iterable[str]) -> dict[str, Any]:
+    return {"anyOf": [{"enum": list(names)}, OWN_FILE]}
 
 
 def _require_tag(table: dict[str, Any], key: str, value: str) -> None:

@@ -12,7 +12,7 @@ import msgspec
 
 from chaosctl.errors import BadInput
 from chaosctl.node.role import Role
-from chaosctl.registry import is_own_file, load, load_own
+from chaosctl.registry import activate_file, is_own_file, load, load_own
 
 Duration = Annotated[float, msgspec.Meta(ge=0, extra={"unit": "seconds"})]
 """An option in seconds; the experiment file writes it as a string with a unit ("50ms")."""
@@ -202,6 +202,7 @@ class Variants(Mapping[str, type[Role]]):
 def load_pattern(name: str) -> Pattern:
     """Return a built-in pattern, or the one in a file of the user. Raises BadInput if that file is invalid."""
     if is_own_file(name):
+        activate_file(name)
         return cast("Pattern", load_own(name, "Pattern(...) in a variable", lambda value: isinstance(value, Pattern)))
     return cast("Pattern", load(load("chaosctl.patterns:PATTERNS")[name]))
 

@@ -9,6 +9,7 @@ import inspect
 import sys
 from collections.abc import Iterator
 from functools import lru_cache
+from importlib.machinery import SourceFileLoader
 from types import CodeType, FunctionType, ModuleType
 
 from chaosctl.errors import own_files
@@ -73,7 +74,9 @@ def _calls(roles: tuple[type[Role], ...]) -> Iterator[ast.Call]:
 @lru_cache(maxsize=256)
 def _calls_of(module: ModuleType) -> dict[str, list[ast.Call]]:
     """Return the calls in each class and function of a module."""
-    body = ast.parse(inspect.getsource(module)).body
+    loader = module.__loader__  # On another machine, only the loader has the user's files.
+    source = loader.get_source(module.__name__) if isinstance(loader, SourceFileLoader) else None
+    body = ast.parse(source or inspect.getsource(module)).body
     return {
         definition.name: [node for node in ast.walk(definition) if isinstance(node, ast.Call)]
         for definition in body

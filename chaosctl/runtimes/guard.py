@@ -22,6 +22,9 @@ from contextvars import ContextVar
 from types import FrameType, ModuleType
 from typing import Any
 
+import trio
+
+from chaosctl.errors import own_files
 from chaosctl.runtimes.virtual_clock import VirtualClock
 
 inside_node: ContextVar[str] = ContextVar("inside_node", default="")
@@ -117,12 +120,17 @@ def _wrap(owner: Any, name: str, instead: str) -> Callable[..., Any]:
 
     def refusing(*args: Any, **kwargs: Any) -> Any:
         caller = sys._getframe(1)
-        if _is_refused(str(caller.f_globals.get("__name__", ""))):
+        if _is_own_function(caller) or _is_refused(str(caller.f_globals.get("__name__", ""))):
             place = f"{caller.f_code.co_filename}:{caller.f_lineno}"
             raise NotInSimulationError(f"{place}: {title} gives another result in each run. Use {instead}")
         return original(*args, **kwargs)
 
     return refusing
+
+
+def _is_own_function(frame: FrameType) -> bool:
+    """Return whether a frame is the user's code in this run, such as a workload, which runs outside of nodes."""
+    return frame.f_code.co_filename in own_files and trio.lowlevel.in_trio_run()
 
 
 def _is_refused(module: str) -> bool:

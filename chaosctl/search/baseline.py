@@ -18,13 +18,15 @@ import msgspec
 from msgspec.structs import replace
 
 from chaosctl.errors import BadInput, cannot_read
-from chaosctl.experiment.dump import as_written
+from chaosctl.experiment.dump import as_written, dump
 from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.toml_positions import KeyPath, path_text
+from chaosctl.experiment.values import toml_text
 from chaosctl.history.findings import BaselineComparison, Change
 from chaosctl.history.folder import write_text
 from chaosctl.history.measurements import MetricKey
 from chaosctl.metrics import METRICS, load
+from chaosctl.registry import OwnCode
 from chaosctl.search.pool import Died, Pool
 from chaosctl.search.statistics import ALPHA, Sample, is_significantly_higher, signed_rank_p_value
 from chaosctl.search.trial import BROKEN, Result, Trial, plan_of, run_trial
@@ -41,7 +43,7 @@ SIDES = {"majority", "minority"}
 DEFAULT_TOLERANCE = 0.05
 """How much worse a median may get: in absolute terms for shares, otherwise relative to the baseline."""
 
-IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm")
+IGNORED_KEYS = ("name", "description", "highlight", "seed", "swarm", "code_folder")
 """Keys of an experiment that do not affect a baseline's runs."""
 
 
@@ -69,6 +71,13 @@ def path_of(experiment: Path) -> Path:
     return experiment.with_suffix(".baseline.json")
 
 
+def create(experiment: Experiment, workers: int) -> Baseline:
+    """Measure a new baseline. It names the user's files without their folder or digest, since it guards their edits."""
+    experiment = experiment.model_copy(update={"description": "", "highlight": experiment.own_metrics, "seed": None})
+    experiment.code.activate()
+    return replace(measured(dump(experiment), workers), experiment=dump(experiment.with_code(OwnCode())))
+
+
 def measured(experiment: str, workers: int, seeds: range = SEEDS) -> Baseline:
     """Simulate an experiment, given as TOML, and return its results as a baseline."""
     results = dict(Pool(run_trial, workers=workers).run(Trial(experiment, seed) for seed in seeds))
@@ -89,8 +98,11 @@ def save(baseline: Baseline, path: Path) -> None:
     write_text(path, "{\n" + ",\n".join(fields) + "\n}\n")
 
 
-def read(path: Path) -> Baseline:
-    """Read a baseline. Raises BadInput if it is missing or malformed, or if its experiment no longer loads."""
+def read(path: Path, code_folder: str | None = None) -> Baseline:
+    """Read a baseline. Raises BadInput if it is missing or malformed, or if its experiment no longer loads.
+
+    `code_folder` is where the user's Python files are now, by default beside the baseline.
+    """
     try:
         content = msgspec.json.decode(path.read_bytes())
         if not isinstance(content, dict) or content.get("format") != FORMAT:
@@ -102,16 +114,19 @@ def read(path: Path) -> Baseline:
         raise cannot_read(path, error) from error
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise BadInput(f"{path}: not a baseline: {error}") from error
+    folder = code_folder or str(path.parent.resolve())
+    baseline.experiment = f"code_folder = {toml_text(folder)}\n{baseline.experiment}"
     try:
-        plan_of(Trial(baseline.experiment, 0))
+        experiment = plan_of(Trial(baseline.experiment, 0)).experiment
     except BadInput as error:
         diagnostic = error.diagnostics[0]
         raise BadInput(
             f"{path}: its experiment no longer works: {diagnostic.path}: {diagnostic.what} Save a new one."
         ) from error
     # Someone may have removed a metric since the baseline was saved.
+    known = {*METRICS, *experiment.own_metrics}
     baseline.metrics = {
-        name: values for name, values in baseline.metrics.items() if MetricKey.parse(name).metric in METRICS
+        name: values for name, values in baseline.metrics.items() if MetricKey.parse(name).metric in known
     }
     return baseline
 
@@ -199,7 +214,8 @@ def _concatenate(first: Baseline, more: Baseline) -> Baseline:
 def _seed_verdict(result: Result | Died) -> SeedVerdict:
     if isinstance(result, Died):
         return SeedVerdict(verdict=BROKEN, as_expected=False, why=f"its worker process ended: {result.how}")
-    violated = [name for name in result.violated if name not in METRICS]
+    metrics = {*METRICS, *(MetricKey.parse(name).metric for name in result.metrics)}
+    violated = [name for name in result.violated if name not in metrics]
     return SeedVerdict(
         verdict=result.verdict,
         as_expected=result.as_expected,

@@ -43,7 +43,7 @@ def as_document(comparison: Comparison) -> CompareDocument:
         "exit_code": int(comparison.exit_code),
         "is_interrupted": comparison.is_interrupted,
         "columns": [_column(column) for column in comparison.columns],
-        "metrics": _measurements([column.outcomes for column in comparison.columns]),
+        "metrics": _measurements(comparison.columns),
     }
 
 
@@ -100,9 +100,14 @@ def _column(column: Column) -> ColumnSummary:
     }
 
 
-def _measurements(columns: Sequence[Mapping[int, Outcome]]) -> list[ComparedMetric]:
-    names = {name for outcomes in columns for outcome in outcomes.values() for name in outcome.metrics}
-    return [_measurement(name, columns) for name in sorted(names, key=_order)]
+def _measurements(columns: Sequence[Column]) -> list[ComparedMetric]:
+    outcomes = [column.outcomes for column in columns]
+    compared: dict[str, ComparedMetric] = {}
+    for column in columns:
+        column.experiment.code.activate()  # It may have metrics of its own.
+        names = {name for outcome in column.outcomes.values() for name in outcome.metrics}
+        compared |= {name: _measurement(name, outcomes) for name in names - compared.keys()}
+    return [compared[name] for name in sorted(compared, key=_order)]
 
 
 def _mean_availability(outcomes: Iterable[Outcome]) -> list[tuple[float, float]]:
@@ -116,10 +121,10 @@ def _mean_availability(outcomes: Iterable[Outcome]) -> list[tuple[float, float]]
     return [(round((step + 0.5) * step_ns / 1e9, 6), round(fmean(shares[step]), 6)) for step in sorted(shares)]
 
 
-def _order(name: str) -> tuple[int, int, str]:
+def _order(name: str) -> tuple[int, str, int, str]:
     """Return a sort key: metrics as in the registry, then phases by time, then slices by name."""
     metric, phase, slices = MetricKey.parse(name)
-    return position(metric), (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(slices)
+    return position(metric), metric, (BEFORE, FAULTS, AFTER, ALL).index(phase), "/".join(slices)
 
 
 def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> ComparedMetric:

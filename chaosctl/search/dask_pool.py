@@ -6,10 +6,12 @@ simulation at a time, so give each worker one thread: `dask worker ADDRESS --nwo
 
 from collections.abc import Callable, Generator, Iterable
 from itertools import islice
+from pathlib import Path
 from threading import Lock
 from typing import Any, Generic, TypeVar
 
-from chaosctl.errors import BadInput
+from chaosctl.errors import BadInput, explained
+from chaosctl.registry import files_read, using_files
 from chaosctl.runner.source import source_digest
 from chaosctl.search.pool import Died
 
@@ -43,7 +45,7 @@ class DaskPool(Generic[J, R]):
             while True:
                 free_slots = MAX_JOBS_PER_THREAD * max(1, sum(client.nthreads().values())) - len(in_flight)
                 for job in islice(waiting, max(0, free_slots)):  # There may be fewer threads than a moment ago.
-                    future = client.submit(_run_exclusively, self._work, job, pure=False)
+                    future = client.submit(_run_exclusively, self._work, job, dict(files_read), pure=False)
                     in_flight[future.key] = job
                     completed.add(future)
                 if not in_flight:
@@ -73,8 +75,9 @@ class DaskPool(Generic[J, R]):
         return client
 
 
-def _run_exclusively(work: Callable[[J], R], job: J) -> R:
-    with _SIMULATION_LOCK:
+def _run_exclusively(work: Callable[[J], R], job: J, files: dict[Path, bytes]) -> R:
+    """Run a job with the user's Python files. Each job brings them, because a worker may join at any time."""
+    with _SIMULATION_LOCK, using_files(files), explained():
         return work(job)
 
 

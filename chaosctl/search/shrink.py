@@ -74,8 +74,9 @@ def write_file(shrunk: Shrunk, results: Path) -> Path:
     folder = below(results, safe_name(experiment.name), "shrink")
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / f"seed-{experiment.seed}.toml"
+    why = shrunk.why.removesuffix(".")
     description = (
-        f"Found by shrink: the smallest experiment that still fails {', '.join(sorted(shrunk.violated))}. {shrunk.why}."
+        f"Found by shrink: the smallest experiment that still fails {', '.join(sorted(shrunk.violated))}. {why}."
     )
     write_text(path, dump(experiment.model_copy(update={"description": description})))
     return path

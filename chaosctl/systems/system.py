@@ -23,7 +23,7 @@ import msgspec
 from chaosctl.errors import BadInput
 from chaosctl.linux.programs import find_program
 from chaosctl.node.messages import ErrorCode
-from chaosctl.registry import is_own_file, load, load_own
+from chaosctl.registry import activate_file, is_own_file, load, load_own
 from chaosctl.systems import SYSTEMS
 
 DEFAULT_FAILURE_TIMEOUT_S = 0.05
@@ -205,6 +205,7 @@ def load_system(kind: str) -> type[System]:
     """Return a built-in system, or load the user's from a Python file. Raises BadInput if that file is invalid."""
     if not is_own_file(kind):
         return load(SYSTEMS[kind])  # type: ignore[no-any-return]
+    activate_file(kind)
     system: type[System] = load_own(kind, "class that derives from System", _is_system)
     for name, example in (("ports", "(6379,)"), ("workloads", '("key-value",)')):
         declared = getattr(system, name, None)
