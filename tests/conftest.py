@@ -16,6 +16,7 @@ from chaosctl.cli.plans import run_one
 from chaosctl.errors import ExitCode
 from chaosctl.experiment.load import load
 from chaosctl.patterns import PATTERNS
+from chaosctl.registry import OwnCode
 from chaosctl.runner.plan import Plan, make_plan
 from chaosctl.runner.run import RunResult, run_in_simulation
 from chaosctl.verdict.machine import disturbance
@@ -189,3 +190,14 @@ def _short_garbage_collections(request):
     gc.freeze()
     yield
     gc.unfreeze()
+
+
+@pytest.fixture(autouse=True, scope="session")
+def _trusted_files_stay_out_of_the_home_folder(tmp_path_factory):
+    os.environ["XDG_STATE_HOME"] = str(tmp_path_factory.mktemp("state"))
+
+
+@pytest.fixture(autouse=True)
+def _own_code_stays_in_its_test():
+    yield
+    OwnCode().activate()

@@ -1,87 +1,209 @@
-"""The examples in docs/extend.md work as documented."""
+"""A user's own files work as docs/extend.md says, from a working directory that is not theirs."""
 
+import ast
+import asyncio
 import re
+import runpy
+import shlex
+import shutil
 from pathlib import Path
 
 import pytest
+import trio
 from typer.testing import CliRunner
 
+import chaosctl
 from chaosctl.catalogue import catalogue
-from chaosctl.checkers import CHECKS
 from chaosctl.cli.app import app
-from chaosctl.faults import FAULTS
-from chaosctl.metrics import METRICS
-from chaosctl.patterns import PATTERNS
-from chaosctl.workloads import WORKLOADS
+from chaosctl.experiment.dump import dump
+from chaosctl.experiment.load import load_file
+from chaosctl.search.dask_pool import DaskPool
+from chaosctl.search.trial import Trial, run_trial
 
 PAGE = (Path(__file__).parents[2] / "docs" / "extend.md").read_text(encoding="utf-8")
-CORRUPT, OVERLOAD, PATTERN, CHECK, METRIC, WORKLOAD = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
-[EXPERIMENT] = re.findall(r"```toml\n(.*?)```", PAGE, re.DOTALL)
-SUPPORTS_OWN_KEYS = """
-from dataclasses import replace
-from chaosctl.patterns.quorum_register import QUORUM_REGISTER
-PATTERN = replace(QUORUM_REGISTER, workloads=("own-keys",))
-"""
-SINGLE_FAULT = """
-name = "single-fault"
-duration = "2s"
-[system]
-pattern = "quorum-register"
-[workload]
-clients = 2
-rate = 50
-[[faults]]
-kind = "{kind}"
-target = "n1"
-at = "500ms"
-duration = "500ms"
-{more}
-"""
+FILES = dict(re.findall(r"```(?:python|toml)\n# (\S+)\n(.*?)```", PAGE, re.DOTALL))
+SYNC = "        await self.store.sync()\n"
+BUGGY = FILES["ids.py"]
+FIXED = BUGGY.replace(SYNC, "").replace("        await self.reply", f"{SYNC}        await self.reply")
+ON_PROCESSES = [pytest.mark.processes, pytest.mark.thorough]
+ALWAYS_UNSYNCED = {"disk.sync": "200ms"}  # A node gets a request every 60 ms, so every crash loses a write.
 
 
 @pytest.fixture
-def register(tmp_path, monkeypatch):
-    """Save an example as a module of its own, and register what it defines."""
-    monkeypatch.syspath_prepend(tmp_path)
-
-    def save(code, registry, name, attribute):
-        module = f"page_{name.replace('-', '_')}"
-        (tmp_path / f"{module}.py").write_text(code, encoding="utf-8")
-        monkeypatch.setitem(registry, name, f"{module}:{attribute}")
-        catalogue.cache_clear()
-
-    yield save
-    catalogue.cache_clear()
+def repository(tmp_path, monkeypatch):
+    folder = tmp_path / "repository"
+    folder.mkdir()
+    for name, text in FILES.items():
+        (folder / name).write_text(text)
+    monkeypatch.chdir(tmp_path)
+    return folder
 
 
-def test_message_fault_example(register, simulate):
-    register(CORRUPT, FAULTS, "corrupt", "Corrupt")
-    assert "Field of the message, such as `value`." in CliRunner().invoke(app, ["list", "faults", "corrupt"]).stdout
-    run = simulate(SINGLE_FAULT.format(kind="corrupt", more='field = "value"'))
-    assert run.violated == {"linearizable"}, run.why
-    text = SINGLE_FAULT.format(kind="corrupt", more='field = "no-such-field"')
-    assert simulate(text).verdict == "unknown", "a fault that changed nothing proves nothing"
+def command(line, exit_code=0):
+    result = CliRunner().invoke(app, shlex.split(line), catch_exceptions=False)
+    assert result.exit_code == exit_code, result.output
+    return result.output
 
 
-def test_node_fault_metric_and_workload_examples(register, simulate):
-    register(OVERLOAD, FAULTS, "overload", "Overload")
-    register(METRIC, METRICS, "busiest-node", "BusiestNode")
-    register(WORKLOAD, WORKLOADS, "own-keys", "OwnKeys")
-    register(SUPPORTS_OWN_KEYS, PATTERNS, "quorum-register", "PATTERN")
-    run = simulate(SINGLE_FAULT.format(kind="overload", more=""))
-    assert run.verdict == "pass", run.why
-    assert [row.touched for row in run.finished.recording.faults if row.kind == "overload"] == [0, 1]
-    assert {row.value[0] for row in run.finished.recording.operations} == {0, 1, 2}
-    assert run.metric("busiest-node") == pytest.approx(1 / 3, abs=0.1)
+def simulate(file, overrides=None, **options):
+    return chaosctl.run(file, simulate=True, seed=1, overrides=overrides, **options)
 
 
-def test_pattern_example_passes_and_its_broken_variant_fails(register, simulate):
-    register(PATTERN, PATTERNS, "ids", "IDS")
-    register(CHECK, CHECKS, "ids-grow", "IdsGrow")
-    broken = simulate(EXPERIMENT.replace('["unique-ids"]', '["unique-ids", "ids-grow"]'))
-    assert broken.as_expected, broken.why
-    correct = simulate(
-        EXPERIMENT.partition("[expect]")[0].replace('broken = "answers-first"', "")
-        + '[expect]\nchecks = ["ids-grow"]\n'
-    )
-    assert correct.verdict == "pass", correct.why
+def write_with_sibling(folder, code):
+    """Save the pattern so that ids.py imports its role from a package beside it."""
+    role, name, declaration = code.partition("IDS =")
+    (folder / "protocol").mkdir(exist_ok=True)
+    (folder / "protocol" / "__init__.py").write_text("from .roles import Counter, Pattern")
+    (folder / "protocol" / "roles.py").write_text(role)
+    (folder / "ids.py").write_text(f"from protocol import Counter, Pattern\n{name}{declaration}")
+
+
+@pytest.mark.processes
+@pytest.mark.thorough
+def test_the_bug_is_found_shrunk_and_keeps_ci_red_until_it_is_fixed(repository, monkeypatch):
+    monkeypatch.chdir(repository)
+    for line, exit_code in zip(re.findall(r"\n    chaosctl (.*)", PAGE), (1, 0, 0), strict=True):
+        command(line, exit_code)
+    [shrunk] = Path("results/ids/shrink").glob("*.toml")
+    command(f"run --simulate {shrunk}", 1)
+    shutil.copy(shrunk, "shrunk.toml")
+
+    monkeypatch.chdir(shutil.copytree(repository, repository.with_name("checkout")))
+    for code, exit_code in ((BUGGY, 1), (FIXED, 0)):  # The second sweep must not resume the first.
+        write_with_sibling(Path(), code)
+        for line in re.findall(r"- run: chaosctl (.*)", PAGE):
+            command(line, exit_code)
+        assert (chaosctl.run("shrunk.toml", simulate=True).verdict == "fail") == (code == BUGGY)
+
+
+def test_python_examples(repository):
+    (repository / "ids.py").write_text(FIXED)
+    examples = runpy.run_path(str(repository / "test_ids.py"))
+    examples["test_ids_survive_a_crash"]()
+    examples["test_a_stale_read_is_found"]()
+
+
+def test_run_works_inside_an_event_loop(repository):
+    async def verdict():
+        return simulate(repository / "ids.toml", ALWAYS_UNSYNCED, results="results").verdict
+
+    assert trio.run(verdict) == asyncio.run(verdict()) == "fail"
+
+
+def test_type_checkers_see_the_public_names():
+    stub = ast.parse(Path(chaosctl.__file__).with_suffix(".pyi").read_text())
+    names = {alias.name for node in stub.body if isinstance(node, ast.ImportFrom) for alias in node.names}
+    assert names == {name for name in chaosctl.__all__ if hasattr(chaosctl, name)} == set(chaosctl.__all__)
+
+
+def test_fault_metric_and_workload_examples(repository):
+    result = simulate(repository / "own.toml")
+    assert result.as_expected, result.why
+    assert result.metrics.value("busiest_node.py") == pytest.approx(1 / 3, abs=0.1)
+    harmless = simulate(repository / "own.toml", {"faults[0].field": "no-such-field"})
+    assert harmless.verdict == "unknown", "a fault that changed nothing proves nothing"
+    assert chaosctl.check(harmless.history)
+    assert not chaosctl.check(result.history)
+
+
+def test_check_example_sees_an_edit_of_an_imported_file(repository):
+    for code, verdict in ((BUGGY, "fail"), (FIXED, "pass")):
+        write_with_sibling(repository, code.replace('checks=("unique-ids",)', 'checks=("ids_grow.py",)'))
+        assert simulate(repository / "ids.toml", ALWAYS_UNSYNCED).checks["ids_grow.py"].valid == verdict
+
+
+@pytest.mark.parametrize(
+    ("code", "message"),
+    [
+        ("\ndef (", r"ids.py:2:1: SyntaxError"),
+        ("\n\nimport no_such_module", r"ids.py:3:1: ModuleNotFoundError"),
+        ("raise SystemExit(0)", r"ids.py:1:1: SystemExit"),
+        ("from chaosctl.patterns.raft import RAFT", "must have one Pattern"),
+        (BUGGY.replace('checks=("unique-ids"', 'checks=("uniqe-ids"'), 'Did you mean "unique-ids"'),
+    ],
+    ids=["syntax", "import", "exit", "no pattern", "unknown check"],
+)
+def test_an_invalid_file_is_bad_input(repository, code, message):
+    (repository / "ids.py").write_text(code)
+    with pytest.raises(chaosctl.BadInput, match=message):
+        simulate(repository / "ids.toml")
+
+
+def plant_error(file, before):
+    """Insert a division by zero, and return what a message must say about it."""
+    head, statement, tail = file.read_text().partition(before)
+    file.write_text(f"{head}1 / 0; {statement}{tail}")
+    return f"{file.name}, line {len(head.splitlines())}: ZeroDivisionError"
+
+
+@pytest.mark.parametrize("is_simulated", [True, pytest.param(False, marks=ON_PROCESSES)])
+def test_an_error_in_a_role_fails_the_run_with_its_line(repository, is_simulated):
+    write_with_sibling(repository, FIXED)
+    place = plant_error(repository / "protocol" / "roles.py", "self.last += 1")
+    result = chaosctl.run(repository / "ids.toml", simulate=is_simulated, overrides={"recovery_timeout": "1s"})
+    assert result.verdict == "fail"
+    assert f"Error in your code: {place}" in result.why
+
+
+@pytest.mark.parametrize(
+    ("file", "statement"),
+    [("own_keys.py", "key, value ="), ("corrupt.py", "effect.change"), ("busiest_node.py", "nodes =")],
+)
+def test_an_error_outside_of_nodes_shows_its_line(repository, file, statement):
+    place = plant_error(repository / file, statement)
+    with pytest.raises(chaosctl.ChaosctlError, match=f"^Error in your code: {place}"):
+        simulate(repository / "own.toml")
+
+
+def test_a_run_folder_cannot_bring_code(repository):
+    folder = simulate(repository / "own.toml", results="results").folder
+    command(f"check {folder}")
+    for name in ("own_keys.py", "corrupt.py", "busiest_node.py"):
+        (folder / name).write_text("open('executed', 'w').close()")
+    for options in ("--all", "--json", "--markdown", "--html --junit"):
+        command(f"report {folder} {options}")
+    for name in ("check", "replay", "shrink"):
+        with pytest.raises(chaosctl.BadInput, match="you have never run"):
+            command(f"{name} {folder}")
+    assert not Path("executed").exists()
+
+
+def test_experiments_in_one_command_keep_their_modules_apart(repository):
+    write_with_sibling(repository, BUGGY)
+    write_with_sibling(shutil.copytree(repository, Path("fixed")), FIXED)
+    command("run --simulate --seed 1 --set disk.sync=200ms repository/ids.toml fixed/ids.toml", 1)
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_a_baseline_guards_the_code_in_another_checkout(repository):
+    (repository / "ids.py").write_text(FIXED)
+    (repository / "ids.toml").write_text('highlight = ["busiest_node.py"]\n' + FILES["ids.toml"])
+    command("report --save-baseline repository/ids.toml")
+    slower = FIXED.replace(SYNC, 3 * f"{SYNC}        await self.sleep(0.02)\n")
+    for name, code, exit_code in (("same", f"{FIXED}# A comment.", 0), ("slower", slower, 1)):
+        (shutil.copytree(repository, Path(name)) / "ids.py").write_text(code)
+        command(f"run --simulate --seed 1 --baseline {name}/ids.toml", exit_code)
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_explore_and_compare(repository):
+    command("explore repository/ids.toml --set workload.rate=5", 1)
+    command(f"run --simulate {min(Path('results/ids/explore').glob('*.toml'))}", 1)
+    (repository / "ids.py").write_text(FIXED)
+    assert "busiest_node.py" in command("compare repository/own.toml repository/ids.toml --seeds 2 --json")
+
+
+@pytest.mark.processes
+@pytest.mark.conformance
+def test_dask_workers_need_no_files_and_keep_no_old_ones(repository):
+    distributed = pytest.importorskip("distributed")
+    with distributed.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=None) as cluster:
+        for code, verdict in ((BUGGY, "fail"), (FIXED, "pass")):
+            write_with_sibling(repository, code)
+            text = dump(load_file(repository / "ids.toml", catalogue(), ["disk.sync=200ms"]))
+            hidden = repository.rename("hidden")
+            [(_, result)] = DaskPool(run_trial, cluster.scheduler_address).run([Trial(text, 1)])
+            assert result.verdict == verdict
+            hidden.rename(repository)
