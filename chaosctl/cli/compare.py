@@ -9,7 +9,7 @@ import typer
 
 from chaosctl.catalogue import catalogue
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
-from chaosctl.cli.options import Experiments, Overrides, Results
+from chaosctl.cli.options import Dask, Experiments, Overrides, Results
 from chaosctl.cli.output import print_json, stdout_symbols, write_page
 from chaosctl.cli.plans import load_plan
 from chaosctl.cli.progress import ProgressLine, interruptible
@@ -24,10 +24,10 @@ from chaosctl.registry import is_own_file
 from chaosctl.reports import compare_text, github
 from chaosctl.reports.compare_text import render, render_markdown
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.search.compare import Column, Comparison, keep_examples, new_folder, on_processes, simulated
+from chaosctl.search.compare import Column, Comparison, keep_examples, new_folder, on_processes, run_job
 from chaosctl.search.compare import compare as run_comparison
 from chaosctl.search.compare_document import as_document, exit_code, what_got_worse
-from chaosctl.search.pool import cores
+from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.variants import Variant, variants
 
 DEFAULT_SEEDS = {"simulation": 20, "processes": 4}
@@ -62,6 +62,7 @@ def compare(
         list[str] | None,
         typer.Option("--metric", metavar="NAME", help="Show this metric in each phase and on each side."),
     ] = None,
+    dask: Dask = None,
     overrides: Overrides = None,
     results: Results = Path("results"),
     details: Annotated[bool, typer.Option("--all", help="Also show changes and every check.")] = False,
@@ -88,11 +89,13 @@ def compare(
     columns = variants(experiments, broken.split(",") if broken else [], vary or [], commands or [], program=program)
     can_simulate = all("simulation" in file.expect.runtimes and not file.system.is_yours for file in files)
     is_simulated = can_simulate if simulate is None else simulate
+    if dask is not None and not is_simulated:
+        raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
     runtime = "simulation" if is_simulated else "processes"
     seed_range = range(first, first + (seeds or DEFAULT_SEEDS[runtime]))
     comparison = Comparison(_load_columns(columns, overrides or [], simulate=is_simulated), seed_range, runtime)
 
-    folder = _run_columns(comparison, results)
+    folder = _run_columns(comparison, results, dask)
     document = as_document(comparison)
     document["folder"] = str(folder)
     if commands:
@@ -155,11 +158,11 @@ def _load_columns(variants: Sequence[Variant], overrides: Sequence[str], *, simu
     return columns
 
 
-def _run_columns(comparison: Comparison, results: Path) -> Path:
+def _run_columns(comparison: Comparison, results: Path, dask: str | None) -> Path:
     """Run every column with every seed, and return the results folder."""
     folder = new_folder(comparison, results)
     is_simulated = comparison.runtime == "simulation"
-    run = simulated(cores()) if is_simulated else on_processes(comparison, folder)
+    run = simulation_pool(run_job, dask).run if is_simulated else on_processes(comparison, folder)
     total = len(comparison.columns) * len(comparison.seeds)
     with interruptible(), ProgressLine() as line:
         run_comparison(comparison, run, lambda so_far: line.show(f"compare: {so_far.done:,} of {total:,} runs"))

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from chaosctl.catalogue import catalogue
-from chaosctl.cli.options import ExperimentName, Overrides, Results, Workers, seconds_of
+from chaosctl.cli.options import Dask, ExperimentName, Overrides, Results, Workers, seconds_of
 from chaosctl.cli.output import print_json, stdout_symbols, terminal_width, write_page
 from chaosctl.cli.plans import plan_of
 from chaosctl.cli.progress import ProgressLine, interruptible
@@ -18,9 +18,10 @@ from chaosctl.experiment.load import load_file
 from chaosctl.history.folder import HTML, below, read_run, safe_name
 from chaosctl.reports import explore_text
 from chaosctl.search.application.explore import Subject, explore_application
-from chaosctl.search.explore import Breadth, as_document, local_workers, write_files
+from chaosctl.search.dask_pool import simulation_pool
+from chaosctl.search.explore import Breadth, as_document, write_files
 from chaosctl.search.explore import explore as explore_all
-from chaosctl.search.pool import cores
+from chaosctl.search.schedules import try_schedule
 
 
 def explore(
@@ -41,6 +42,7 @@ def explore(
         ),
     ] = 3,
     workers: Workers = None,
+    dask: Dask = None,
     overrides: Overrides = None,
     results: Results = Path("results"),
     as_json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
@@ -61,12 +63,12 @@ def explore(
     file = find(experiment)
     loaded = load_file(file, catalogue(), overrides or [])
     if loaded.is_application:
-        if pairs or workers:
-            raise BadInput("--pairs and --workers need a simulation. An application gets one fault at a time.")
+        if pairs or workers or dask:
+            raise BadInput("--pairs, --workers and --dask need a simulation. An application gets one fault at a time.")
         subject = Subject(file, overrides or [], loaded, partial(plan_of, seed=None, simulate=False))
         raise typer.Exit(_explore_application(subject, breadth, results, as_json=as_json, as_html=as_html))
     plan = plan_of(loaded, file, seed=None, simulate=True)
-    pool = local_workers(workers or cores())
+    pool = simulation_pool(try_schedule, dask, workers)
     seed = plan.experiment.seed or 0
     with interruptible(), ProgressLine() as line:
         result = explore_all(plan.experiment, seed, breadth, pool, lambda state: line.show(state.progress))

@@ -41,6 +41,8 @@ WithBaseline = Annotated[
     bool, typer.Option("--baseline", help="Compare with the saved baseline. Exit with 1 if worse.")
 ]
 
+Dask = Annotated[str | None, typer.Option(metavar="ADDRESS", help="Run on the Dask cluster with this scheduler.")]
+
 Workers = Annotated[
     int | None, typer.Option(min=1, metavar="NUMBER", help="Number of processes. Default: one per core.")
 ]

@@ -8,7 +8,7 @@ import typer
 
 from chaosctl.cli.baselines import read_baselines
 from chaosctl.cli.github import file_for_github, in_github, report_to_github
-from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline, Workers, seconds_of
+from chaosctl.cli.options import Dask, Experiments, Overrides, Results, WithBaseline, Workers, seconds_of
 from chaosctl.cli.output import exit_code_of, print_comparison, print_json, stdout_symbols, terminal_width, write_page
 from chaosctl.cli.plans import load_plans
 from chaosctl.cli.progress import ProgressLine, interruptible
@@ -19,9 +19,9 @@ from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.folder import below, safe_name
 from chaosctl.reports import github, markdown, sweep_text
 from chaosctl.reports.sweep_text import progress_line
-from chaosctl.search.dask_pool import DaskPool
+from chaosctl.search.dask_pool import simulation_pool
 from chaosctl.search.determinism import check_determinism as run_twice
-from chaosctl.search.pool import Pool, cores
+from chaosctl.search.pool import cores
 from chaosctl.search.sweep import Search, Sweep, as_document, keep_failures, keep_worst, trials
 from chaosctl.search.sweep import Workers as WorkerPool
 from chaosctl.search.sweep import sweep as run_sweep
@@ -47,9 +47,7 @@ def sweep(
         bool, typer.Option("--check-determinism", help="Run each seed twice and compare all random choices.")
     ] = False,
     workers: Workers = None,
-    dask: Annotated[
-        str | None, typer.Option(metavar="ADDRESS", help="Run on the Dask cluster with this scheduler.")
-    ] = None,
+    dask: Dask = None,
     overrides: Overrides = None,
     baseline: WithBaseline = False,
     results: Results = Path("results"),
@@ -82,7 +80,7 @@ def sweep(
         if check_determinism:
             codes.append(_check_determinism(plan.experiment, search, worker_count, as_json=as_json))
         else:
-            pool = RealRuns(results) if is_real else _simulation_pool(dask, worker_count)
+            pool = RealRuns(results) if is_real else simulation_pool(run_trial, dask, worker_count)
             codes.append(_sweep_experiment(plan.experiment, search, results, pool, as_json=as_json, as_html=as_html))
         if codes[-1] is ExitCode.INTERRUPTED:
             raise typer.Exit(ExitCode.worst(codes))
@@ -159,7 +157,3 @@ def _progress_text(state: Sweep) -> str:
     seeds_per_second = (len(state.results) - state.earlier) / state.wall_s
     speedup = state.simulated_s / state.wall_s
     return progress_line(state.experiment.name, counts, seeds_per_second, speedup)
-
-
-def _simulation_pool(dask: str | None, count: int) -> WorkerPool:
-    return DaskPool(run_trial, dask) if dask is not None else Pool(run_trial, workers=count)

@@ -19,7 +19,7 @@ from chaosctl.history.search_documents import LabelPart, label_text
 from chaosctl.metrics.demand import Window, availability_windows
 from chaosctl.runner.run import RunResult, run_on_processes, simulate_to_verdict
 from chaosctl.runtimes.delays import MAX_AUTO_SLOWDOWN, choose_slowdown
-from chaosctl.search.pool import Died, Pool
+from chaosctl.search.pool import Died
 from chaosctl.search.sweep import Search, Sweep, keep_worst
 from chaosctl.search.trial import BROKEN, Result, Trial, flat, plan_of
 from chaosctl.verdict.machine import is_disturbed, slowdown_needed
@@ -121,11 +121,6 @@ def compare(
                 progress(comparison)
     except KeyboardInterrupt:
         comparison.is_interrupted = True
-
-
-def simulated(workers: int) -> Callable[[Iterable[Job]], Outcomes]:
-    """Return a function that simulates jobs in `workers` processes, without writing files."""
-    return Pool(run_job, workers=workers).run
 
 
 def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job]], Outcomes]:

@@ -13,7 +13,7 @@ from typing import Any, Generic, TypeVar
 from chaosctl.errors import BadInput, explained
 from chaosctl.registry import files_read, using_files
 from chaosctl.runner.source import source_digest
-from chaosctl.search.pool import Died
+from chaosctl.search.pool import Died, Pool, cores
 
 J = TypeVar("J")
 R = TypeVar("R")
@@ -23,7 +23,17 @@ MAX_JOBS_PER_THREAD = 4
 
 CONNECT_TIMEOUT_S = 10.0
 
+WORKER_TIMEOUT_S = 60.0
+"""How long to wait for the first worker, which may start at the same time as chaosctl."""
+
 _SIMULATION_LOCK = Lock()
+
+
+def simulation_pool(
+    work: Callable[[J], R], address: str | None, workers: int | None = None
+) -> "Pool[J, R] | DaskPool[J, R]":
+    """Return the cluster at `address`, or else `workers` processes on this machine: by default, one per core."""
+    return Pool(work, workers=workers or cores()) if address is None else DaskPool(work, address)
 
 
 class DaskPool(Generic[J, R]):
@@ -66,13 +76,22 @@ class DaskPool(Generic[J, R]):
             client = Client(self._address, timeout=CONNECT_TIMEOUT_S, set_as_default=False)
         except (OSError, ValueError) as error:
             raise BadInput(f"--dask {self._address}: no scheduler answers: {error}") from error
-        mismatched = [worker for worker, digest in client.run(source_digest).items() if digest != source_digest()]
-        if mismatched:
+        if problem := _problem_with_workers(client):
             client.close()
-            raise BadInput(
-                f"--dask {self._address}: {mismatched[0]} has a different version of chaosctl. Install the same one."
-            )
+            raise BadInput(f"--dask {self._address}: {problem}")
         return client
+
+
+def _problem_with_workers(client: Any) -> str:
+    """Return why the workers cannot run our jobs, or "" if they can."""
+    try:
+        client.wait_for_workers(1, timeout=WORKER_TIMEOUT_S)
+    except TimeoutError:
+        return "the scheduler has no workers. Start some with `dask worker`."
+    for worker, digest in client.run(source_digest, on_error="return").items():
+        if digest != source_digest():
+            return f"{worker} lacks this version of chaosctl. Install the same one."
+    return ""
 
 
 def _run_exclusively(work: Callable[[J], R], job: J, files: dict[Path, bytes]) -> R:

@@ -23,7 +23,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.history.folder import below, safe_name, write_text
 from chaosctl.history.search_documents import ExploreDocument
 from chaosctl.node.seeds import stream
-from chaosctl.search.pool import Died, Pool
+from chaosctl.search.pool import Died
 from chaosctl.search.schedules import (
     Attempt,
     FaultDurations,
@@ -215,11 +215,6 @@ def explore(
             exploration.is_interrupted = True
         exploration.sort()
     return exploration
-
-
-def local_workers(count: int) -> Workers:
-    """Return a pool of processes on this machine."""
-    return Pool(try_schedule, workers=count)
 
 
 def write_files(exploration: Exploration, results: Path) -> dict[Schedule, Path]:

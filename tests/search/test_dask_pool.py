@@ -1,10 +1,13 @@
 """A Dask cluster gives the same results as a local pool, even if a worker is killed."""
 
+import json
 import os
 import signal
 
 import pytest
+from typer.testing import CliRunner
 
+from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
 from chaosctl.search.dask_pool import DaskPool
 from chaosctl.search.pool import Died, Pool
@@ -40,6 +43,31 @@ def test_a_cluster_gives_the_same_results_as_this_machine(address):
         for pool in (DaskPool(run_trial, address), Pool(run_trial, workers=1))
     )
     assert remote == local
+
+
+@pytest.mark.parametrize(
+    ("command", "key"),
+    [
+        ("explore two-phase-commit/explore --limit 4", "singles"),
+        ("compare paxos/own-value --vary workload.clients=2,3 --seeds 1", "metrics"),
+    ],
+)
+def test_explore_and_compare_use_the_cluster(address, command, key, tmp_path, monkeypatch):
+    arguments = [*command.split(), "--json", "--results", str(tmp_path)]
+    local = CliRunner().invoke(app, arguments)
+    monkeypatch.delattr(Pool, "run")
+    remote = CliRunner().invoke(app, [*arguments, "--dask", address])
+    assert remote.exit_code == local.exit_code
+    assert json.loads(remote.stdout)[key] == json.loads(local.stdout)[key]
+
+
+def test_scheduler_without_workers_is_bad_input(monkeypatch):
+    monkeypatch.setattr("chaosctl.search.dask_pool.WORKER_TIMEOUT_S", 0.2)
+    with (
+        distributed.LocalCluster(n_workers=0, dashboard_address=None) as empty,
+        pytest.raises(BadInput, match="no workers"),
+    ):
+        list(DaskPool(jobs.square, empty.scheduler_address).run([1]))
 
 
 def test_a_job_that_raises_on_a_cluster_is_named(address):

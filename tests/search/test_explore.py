@@ -22,10 +22,9 @@ from chaosctl.search.explore import (
     Exploration,
     as_document,
     explore,
-    local_workers,
     write_files,
 )
-from chaosctl.search.pool import Died
+from chaosctl.search.pool import Died, Pool
 from chaosctl.search.schedules import Attempt, Outcome, Place, PlacedFault, plan_of, try_schedule
 from tests.conftest import EXPERIMENTS
 from tests.mutants.mutant import installed
@@ -181,7 +180,7 @@ def test_an_experiment_that_fails_without_faults_is_not_explored() -> None:
 def test_parallel_and_serial_results_agree() -> None:
     experiment = load_file(find("two-phase-commit/explore"), catalogue(), ["system.broken=no-retry"])
     serial = explore(experiment, 1, Breadth(limit=60), InlinePool())
-    parallel = explore(experiment, 1, Breadth(limit=60), local_workers(2))
+    parallel = explore(experiment, 1, Breadth(limit=60), Pool(try_schedule, workers=2))
     assert serial.counterexamples == parallel.counterexamples
     assert (serial.passed, serial.sites.keys()) == (parallel.passed, parallel.sites.keys())
 
