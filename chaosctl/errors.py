@@ -12,7 +12,7 @@ Exit codes are a contract: 1 means a regression in the user's system. Python exi
 import errno
 import os
 import re
-import resource
+import sys
 import traceback
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -20,6 +20,9 @@ from dataclasses import dataclass
 from enum import IntEnum
 from pathlib import Path
 from zlib import crc32
+
+if sys.platform == "linux":
+    import resource  # Not on demand: an import fails when descriptors or memory have run out.
 
 
 class ExitCode(IntEnum):
@@ -93,6 +96,12 @@ class Missing(ChaosctlError):
     """A server or a driver that the run needs is not installed; the message says what to install."""
 
     exit_code = ExitCode.UNKNOWN
+
+
+def require_linux() -> None:
+    """Raise Missing unless this machine can run nodes as real processes."""
+    if sys.platform != "linux":
+        raise Missing("Real processes need Linux: use a Linux container, or `chaosctl run --simulate` for a pattern.")
 
 
 BUG = "This is a bug in chaosctl: "
@@ -220,7 +229,7 @@ _EXHAUSTED = {
 
 _PACKAGE = os.path.dirname(__file__)
 
-_DEFAULT_ADVICE = "Choose another folder with --results"
+_DEFAULT_ADVICE = "Choose another folder"
 
 _ADVICE = {
     errno.ENOSPC: "Free some disk space, or write to another disk",
@@ -252,7 +261,7 @@ def _environment_problem(error: BaseException, verb: str = "used") -> str:
     """Describe an error caused by the machine or the installation. Return "" for any other error."""
     number = _errno_of(error)
     if number in _EXHAUSTED:
-        return _EXHAUSTED[number].format(files=resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+        return _EXHAUSTED[number].format(files=_soft_limit("RLIMIT_NOFILE") or "no more")
     if isinstance(error, ModuleNotFoundError) and not str(error.name).startswith("chaosctl"):
         return f"The Python package {error.name} is missing. Install chaosctl again, with all that it needs."
     if isinstance(error, UnicodeEncodeError):  # Python keeps invalid bytes in file names as surrogates.
@@ -280,16 +289,24 @@ def _errno_of(error: BaseException) -> int:
 
 def _was_memory_short() -> bool:
     """Return whether this process came close to its memory limit. Python then raises arbitrary exceptions."""
-    limit = resource.getrlimit(resource.RLIMIT_AS)[0]
+    limit = _soft_limit("RLIMIT_AS")
     try:
         status = Path("/proc/self/status").read_text("ascii", "replace")
     except OSError:
         return False
     peak = re.search(r"VmPeak:\s*(\d+) kB", status)
-    if limit == resource.RLIM_INFINITY or peak is None:
+    if limit is None or peak is None:
         return False
     peak_bytes = int(peak[1]) * 1024
     return peak_bytes + MAX_ALLOCATION_BYTES > limit
+
+
+def _soft_limit(name: str) -> int | None:
+    """Return a resource limit of this process, or None if none is known."""
+    if sys.platform != "linux":
+        return None
+    limit = resource.getrlimit(getattr(resource, name))[0]
+    return None if limit == resource.RLIM_INFINITY else limit
 
 
 def _is_library(file: str) -> bool:

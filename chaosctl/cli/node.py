@@ -4,6 +4,7 @@ from typing import Annotated
 
 import typer
 
+from chaosctl.errors import require_linux
 from chaosctl.node.__main__ import serve
 
 
@@ -14,4 +15,5 @@ def node(
 
     Example: maelstrom test -w lin-kv --bin chaosctl --node-count 3 -- node multi-paxos
     """
+    require_linux()
     serve(pattern)

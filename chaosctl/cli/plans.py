@@ -50,8 +50,8 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
     simulate = not experiment.system.is_yours if simulate is None else simulate
     runtime = "simulation" if simulate else "processes"
     if runtime not in experiment.expect.runtimes:
-        place, other = ("in simulation", "without --simulate") if simulate else ("on processes", "with --simulate")
-        raise BadInput(f"{path}: cannot run {place}: {experiment.expect.why}. Run it {other}.")
+        place, other = ("in simulation", "without") if simulate else ("on processes", "with")
+        raise BadInput(f"{path}: cannot run {place}: {experiment.expect.why}. Use `chaosctl run` {other} --simulate.")
     if experiment.system.is_yours:
         experiment = resolve_programs(experiment, path, simulate=simulate)
     pattern = pattern_of(experiment)
@@ -62,7 +62,7 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
         option = "backend" if plan.servers else "broker"
         kinds = " and ".join(plan.server_kinds)
         raise BadInput(
-            f"{path}: system.options.{option}: {kinds} cannot be simulated. Run without --simulate, "
+            f"{path}: system.options.{option}: {kinds} cannot be simulated. Use `chaosctl run` without --simulate, "
             'and set runtimes = ["processes"] and why in [expect].'
         )
     return plan

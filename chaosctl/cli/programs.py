@@ -11,7 +11,7 @@ from pathlib import Path
 
 import typer
 
-from chaosctl.errors import BadInput
+from chaosctl.errors import BadInput, require_linux
 from chaosctl.experiment.credentials import tables_with_secrets
 from chaosctl.experiment.dump import as_written
 from chaosctl.experiment.model import Experiment, FaultTable, Service
@@ -40,7 +40,10 @@ def resolve_programs(experiment: Experiment, path: Path, *, simulate: bool) -> E
         )
     key, noun = ("service", "service") if system.service else ("command", "node")
     if simulate:
-        raise BadInput(f"{path}: system.{key}: your own {noun} cannot be simulated. Run without --simulate.")
+        raise BadInput(
+            f"{path}: system.{key}: your own {noun} cannot be simulated. Use `chaosctl run` without --simulate."
+        )
+    require_linux()
     _require_variables(experiment, path)
     if system.command:
         system = system.model_copy(update={"command": _resolve_command(system.command, path, "system.command")})

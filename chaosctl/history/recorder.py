@@ -108,7 +108,7 @@ class RowsFile:
         self._buffer = bytearray()
         self._encode_lines = msgspec.json.Encoder().encode_lines
         try:
-            self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
+            self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | getattr(os, "O_BINARY", 0), 0o644)
         except OSError as error:
             raise cannot_write(path, error) from error
         self._is_open = True

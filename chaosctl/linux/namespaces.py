@@ -8,7 +8,6 @@ leaves the machine's network.
 """
 
 import ctypes
-import fcntl
 import os
 import socket
 import struct
@@ -199,6 +198,8 @@ def _attribute(kind: int, data: bytes) -> bytes:
 
 def _configure(device: str, flags: int, address: str = "") -> None:
     """Set a device's address, if any, and its flags (netdevice(7))."""
+    import fcntl  # noqa: PLC0415 - simulations load this module, also on Windows.
+
     name = device.encode()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         if address:

@@ -8,7 +8,6 @@ Other users cannot mount ext4. They get a `fuse_disk`, which understands the sam
 """
 
 import errno
-import fcntl
 import os
 import shutil
 import struct
@@ -67,6 +66,8 @@ def sync_disk(folder: Path) -> None:
 
 def cut_power(folder: Path) -> None:
     """Discard the unsynced writes of a node that has just been killed."""
+    import fcntl  # noqa: PLC0415 - simulations load this module, also on Windows.
+
     remove_shared_memory(folder)  # The file that names it may be lost.
     descriptor = os.open(folder, os.O_RDONLY)
     try:

@@ -2,7 +2,6 @@
 
 import getpass
 import os
-import pwd
 import shutil
 import subprocess
 from collections.abc import Sequence
@@ -58,6 +57,8 @@ def copy_owned(template: Path, folder: Path) -> None:
 
 def _owner(user: str) -> str:
     """Return `user`, or "nobody" if that account does not exist. Return "" unless we are root."""
+    import pwd  # noqa: PLC0415 - simulations load this module, also on Windows.
+
     if os.geteuid() != 0:
         return ""
     try:

@@ -315,6 +315,7 @@ def _next_command(run: StoredRun, view: str) -> str:
     """Return the command that repeats a disturbed run more slowly, or else shows more of the report."""
     if run.verdict is not None and run.verdict.verdict == "unknown" and (factor := slowdown_advised(run.recording)):
         results = run.folder.parent.parent
-        option = "" if results == Path("results") else f" --results {shell_argument(results)}"
-        return f"chaosctl run --slowdown {factor:g}{option} {shell_argument(run.folder / EXPERIMENT)}"
+        elsewhere = [] if results == Path("results") else ["--results", str(results)]
+        arguments = " ".join(map(shell_argument, [*elsewhere, run.folder / EXPERIMENT]))
+        return f"chaosctl run --slowdown {factor:g} {arguments}"
     return " ".join(filter(None, ["chaosctl report", view, run_argument(run)]))

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from chaosctl.backends.launch import load_server
-from chaosctl.errors import Missing
+from chaosctl.errors import Missing, require_linux
 from chaosctl.experiment.service import mechanism
 from chaosctl.linux.power_cut import disks
 from chaosctl.linux.small_disk import enter_namespace
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 def check_machine(plan: Plan) -> None:
     """Raise Missing if this machine lacks a server or a permission that the plan needs."""
+    require_linux()
     for kind in plan.server_kinds:
         if missing := load_server(kind).missing():
             raise Missing(f"{plan.experiment.name}: unknown, not run: {kind} is not installed. Run: {missing}")

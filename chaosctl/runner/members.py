@@ -6,7 +6,6 @@ Each start is a new incarnation, whose first message is `init`. That message byp
 A node is live while it is starting or up, even if it is paused.
 """
 
-import signal
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
@@ -25,7 +24,7 @@ from chaosctl.node.host import ArmedPoint, Settings
 from chaosctl.node.messages import RUNNER, Arm, Disarm, Exit, Terminate
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.leaders import Leaders
-from chaosctl.runtimes.runtime import Launch, Runtime
+from chaosctl.runtimes.runtime import KILLED, Launch, Runtime
 
 INIT_CLIENT = "c0"
 """The sender of init. No client of the workload has this id."""
@@ -353,7 +352,7 @@ class Members:
             return
         if unread := self._runtime.inbox_left(name):
             self._journal.event(Unread, node=name, count=unread)
-        if member.is_exiting or (member.disk_fault and status == -signal.SIGKILL):
+        if member.is_exiting or (member.disk_fault and status == KILLED):
             self._exited_by_fault(member, status)
         else:
             self._exited_on_its_own(member, status)

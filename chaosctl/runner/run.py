@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 import trio
 
-from chaosctl.errors import ExitCode
+from chaosctl.errors import ExitCode, require_linux
 from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.recording import Recording
@@ -140,6 +140,7 @@ def run_slow_enough(
     If the machine becomes busy later and the verdict is therefore unknown, repeat the run once, more slowly. `notify`
     receives notices for the user.
     """
+    require_linux()
     if not plan.can_run_slower:
         return run_on_processes(plan, results, watch)
     nodes = len(plan.nodes)

@@ -89,7 +89,7 @@ def _check_order() -> None:
     if seen != [SELF_TEST_TASKS, *reversed(expected)]:  # trio runs a shuffled batch from its end.
         raise OrderNotFixed(
             f"trio {trio.__version__} cannot order tasks by a seed, so a simulation would differ each time. "
-            "Install trio 0.35, or run without --simulate."
+            "Install trio 0.35, or use real processes."
         )
 
 

@@ -86,9 +86,9 @@ def watched(clock: VirtualClock, is_interrupted: Callable[[], bool]) -> Iterator
     """End the simulation if a node computes for `BUSY_S` without awaiting.
 
     Once `is_interrupted` returns True, as after Ctrl-C, the limit drops to `WATCH_S`. The watchdog uses a signal, so it
-    does nothing outside of the main thread.
+    does nothing outside of the main thread, or on Windows.
     """
-    if threading.current_thread() is not threading.main_thread():
+    if threading.current_thread() is not threading.main_thread() or not hasattr(signal, "setitimer"):
         yield
         return
     last_progress, stuck_s = (-1, -1), 0.0

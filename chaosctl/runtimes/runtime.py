@@ -11,6 +11,9 @@ from chaosctl.node.host import Settings
 from chaosctl.runtimes.delays import Delay
 from chaosctl.runtimes.stderr_log import StderrExcerpt
 
+KILLED = -9
+"""The exit status of a node after SIGKILL, also in simulation."""
+
 MAX_INBOX_LINES = 10_000
 """Unread lines that a runtime queues per node. Further lines are dropped."""
 

@@ -17,11 +17,11 @@ from trio.lowlevel import wait_task_rescheduled
 from chaosctl.errors import NODE_EXIT, blame
 from chaosctl.node.host import Disk
 from chaosctl.runtimes.memory_disk import MemoryDisk
-from chaosctl.runtimes.runtime import MAX_INBOX_LINES
+from chaosctl.runtimes.runtime import KILLED, MAX_INBOX_LINES
 from chaosctl.runtimes.virtual_clock import Scheduled, VirtualClock, Wakeup, to_ns
 
-KILLED, FAILED = -9, 1
-"""Exit statuses after SIGKILL and after an uncaught exception."""
+FAILED = 1
+"""The exit status of a node that raised an exception."""
 
 
 class Program(Protocol):

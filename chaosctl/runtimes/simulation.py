@@ -19,8 +19,8 @@ from chaosctl.runtimes.delays import Delay
 from chaosctl.runtimes.fixed_order import run_in_fixed_order
 from chaosctl.runtimes.guard import guarded, inside_node, watched
 from chaosctl.runtimes.memory_disk import MemoryDisk
-from chaosctl.runtimes.runtime import Launch, OutputProblem
-from chaosctl.runtimes.simulated_node import KILLED, Machine, Program, SimulatedHost
+from chaosctl.runtimes.runtime import KILLED, Launch, OutputProblem
+from chaosctl.runtimes.simulated_node import Machine, Program, SimulatedHost
 from chaosctl.runtimes.stderr_log import StderrExcerpt, excerpt_of
 from chaosctl.runtimes.virtual_clock import SECOND_NS, VirtualClock
 
@@ -93,7 +93,7 @@ class Simulation:
     def start(self, launch: Launch) -> None:
         """Start a node of a built-in pattern. Raises RunError for a command, which needs real processes."""
         if launch.command is not None:
-            raise RunError(f"{launch.node}: only built-in patterns can be simulated. Run without --simulate.")
+            raise RunError(f"{launch.node}: only built-in patterns can be simulated. Use real processes.")
         machine = self._machine(launch.node)
         if launch.wipe:
             machine.disk.wipe()

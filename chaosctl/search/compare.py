@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from chaosctl.errors import ExitCode, RunError
+from chaosctl.errors import ExitCode, RunError, require_linux
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.model import Experiment
 from chaosctl.history.folder import create, safe_name
@@ -129,6 +129,7 @@ def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job
     A slowdown shrinks the machine's share of each latency, so all runs get the same one: the largest that any variant
     needs. If the machine becomes too busy for it, the whole comparison starts again, once.
     """
+    require_linux()
     plans = [plan_of(Trial(dump(column.experiment), comparison.seeds.start)) for column in comparison.columns]
     can_run_slower = all(plan.can_run_slower for plan in plans)
     if can_run_slower:

@@ -9,6 +9,7 @@ import math
 import multiprocessing
 import os
 import signal
+import sys
 import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
@@ -119,8 +120,9 @@ class Pool(Generic[J, R]):
             yield from zip(batch, results, strict=True)
 
     def _start(self) -> "_Worker[J]":
-        context = multiprocessing.get_context("spawn" if self._environment else "forkserver")
-        if not self._environment:
+        can_fork = sys.platform == "linux" and not self._environment
+        context = multiprocessing.get_context("forkserver" if can_fork else "spawn")
+        if can_fork:
             context.set_forkserver_preload(PRELOADED)
         parent_end, child_end = context.Pipe()
         process = context.Process(target=_serve, args=(self._work, child_end), daemon=True)  # type: ignore[attr-defined]

@@ -145,5 +145,5 @@ def _disturbed(recording: Recording, min_delay_ns: float = 0) -> list[tuple[int,
 
 def _busy(recording: Recording, what: str) -> str:
     factor = slowdown_advised(recording)
-    repeat = f"Repeat with --slowdown {factor:g}." if factor else "Stop other programs and repeat."
+    repeat = f"Repeat with `chaosctl run --slowdown {factor:g}`." if factor else "Stop other programs and repeat."
     return f"The machine was busy: {what}. {repeat}"

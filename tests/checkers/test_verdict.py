@@ -167,7 +167,7 @@ BUSY = (
     " slowdown_needed=18 delays=" + str([[ms * 10**6, 230 * 10**6] for ms in range(0, 10_000, 700)]).replace(" ", "")
 )
 HALF = "n2 prepared gid=g effects={}; n3 prepared gid=g effects={}; n2 committed gid=g"
-WHY = "The machine was busy: n2 waited 230 ms, but workload.timeout is 20 ms. Repeat with --slowdown 18."
+WHY = "The machine was busy: n2 waited 230 ms, but workload.timeout is 20 ms. Repeat with `chaosctl run --slowdown 18`."
 
 
 @pytest.mark.parametrize(
@@ -210,7 +210,9 @@ def test_script_delays_explain_only_a_missing_failure(events, check, verdict, ex
 
 
 LATE = "!runner messages_late mean_ns=700000 slowdown_needed=5"
-WHY_LATE = "The machine was busy: it delayed each message by 0.7 ms on average. Repeat with --slowdown 5."
+WHY_LATE = (
+    "The machine was busy: it delayed each message by 0.7 ms on average. Repeat with `chaosctl run --slowdown 5`."
+)
 
 
 @pytest.mark.parametrize(("metric", "valid"), [("latency-p95", "unknown"), ("availability", "fail")])

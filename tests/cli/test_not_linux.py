@@ -1,0 +1,34 @@
+"""Simulation, checks and reports need nothing of Linux or Unix. What does need Linux says so."""
+
+import shutil
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from tests.runs.whole_program import Program
+
+pytestmark = pytest.mark.processes
+
+SERVICE = Path(__file__).parents[2] / "examples" / "kvd" / "kvd.toml"
+
+
+@pytest.fixture
+def chaosctl(tmp_path):
+    shutil.copy(Path(__file__).with_name("not_linux.py"), tmp_path / "sitecustomize.py")
+    return partial(Program(tmp_path).run, PYTHONPATH=str(tmp_path))
+
+
+def test_simulation_check_report_and_sweep_work(chaosctl):
+    name = "raft-election/leader-crash"
+    for command in (f"run --simulate {name}", "check", "report --html --junit", f"sweep {name} --seeds 1 --workers 1"):
+        result = chaosctl(*command.split())
+        assert (result.returncode, result.stderr) == (0, ""), command
+
+
+@pytest.mark.parametrize("experiment", ["raft-election/leader-crash", str(SERVICE)], ids=["pattern", "service"])
+def test_real_processes_are_refused_in_one_sentence(chaosctl, experiment):
+    result = chaosctl("run", experiment)
+    [sentence] = result.stderr.splitlines()
+    assert sentence.startswith("Real processes need Linux")
+    assert (result.returncode, result.stdout) == (4, "")
