@@ -45,10 +45,10 @@ class Progress:
     def judge(self, recording: Recording) -> CheckResult:
         exits = events_of(recording, Exited)
         if failures := [event for event in exits if _is_failure(recording, event)]:
-            return _judge_exits(failures)
+            return _lost_server(recording) or _judge_exits(failures)
         if not recording.complete or any(event.bug is not None for event in exits):
             return untested("The recording is incomplete, so this check has no result.")
-        if finding := _hung_restart(recording) or _outage(recording):
+        if finding := _lost_server(recording) or _hung_restart(recording) or _outage(recording):
             return finding
         calls = calls_of(recording)
         if any(call.error == "net-timeout" for call in calls) and (silence := silence_in_simulation(recording)):
@@ -58,6 +58,16 @@ class Progress:
         waited_ns = sum(event.waited_ns for event in events_of(recording, RecoveredLate))
         waited = f" chaosctl waited {waited_ns / 1e9:.1f} s for that." if waited_ns else ""
         return passed(f"The system served at the end.{waited}")
+
+
+def _lost_server(recording: Recording) -> CheckResult | None:
+    """Report a server that failed to start and never came back. The application is not to blame for what follows."""
+    exits = [event for event in events_of(recording, Exited) if event.was_starting]
+    for event in (*exits, *events_of(recording, NoInitOk)):
+        if event.node in recording.info.server_nodes and not _became_ready(recording, event):
+            advice = "See its stderr.log, or raise its start_timeout."
+            return untested(f"chaosctl could not start the server {event.node} again. {advice}")
+    return None
 
 
 def _is_failure(recording: Recording, event: Exited) -> bool:
@@ -123,9 +133,10 @@ def _outage(recording: Recording) -> CheckResult | None:
     why += f' If it needs longer, set recovery_timeout = "{max(1, round(4 * outage.timeout_ns / 1e9))}s".'
     if not worst.is_required:
         return untested(why, *evidence)
-    # The timeout is generous, so a busy machine may take half of it. A node that is still down is itself the finding.
-    needs_ns = outage.timeout_ns // 2
-    return overdue(why, *evidence, since_ns=outage.since_ns, waits_for=(), needs_ns=needs_ns, until_ns=until_ns)
+    # The timeout is generous, so a busy machine may take half of it. A node that is still down is itself the finding,
+    # unless it is one of chaosctl's own servers.
+    needs_ns, servers = outage.timeout_ns // 2, recording.info.server_nodes
+    return overdue(why, *evidence, since_ns=outage.since_ns, waits_for=servers, needs_ns=needs_ns, until_ns=until_ns)
 
 
 def _was_never_answered(recording: Recording, kind: str) -> bool:

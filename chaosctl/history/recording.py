@@ -41,6 +41,8 @@ class RunInfo(msgspec.Struct, frozen=True):
     """End of the grace period."""
     tolerates_exits: bool = False
     """Whether a node may exit on its own. chaosctl then restarts it."""
+    server_nodes: tuple[str, ...] = ()
+    """The databases and brokers of an application. They are chaosctl's own, and not under test."""
     election_messages: tuple[str, ...] = ()
     """Message types that serve only elections."""
     election_quorum: int | None = None

@@ -104,6 +104,8 @@ class LaunchConfig(msgspec.Struct, frozen=True):
     """Extra time for a service to become ready."""
     is_service: bool = False
     """Whether each node is an adapter with its service, whose child processes may leave the process group."""
+    server_nodes: tuple[str, ...] = ()
+    """The databases and brokers of an application."""
 
     def launch(self, member: Member, *, lost: int, wipe: bool) -> Launch:
         """Return how to start a node's current incarnation. See `Members.start` for `lost` and `wipe`."""
@@ -412,7 +414,15 @@ class Members:
     def _schedule_restart(self, member: Member) -> None:
         member.pending_restart = partial(self.start, member.name)
         at_ns = max(self._runtime.now_ns(), member.started_ns + MIN_RESTART_INTERVAL_NS)
-        self._runtime.call_at(at_ns, partial(self._restart_if_pending, member))
+        self._runtime.call_at(at_ns, partial(self._restart_after_servers, member))
+
+    def _restart_after_servers(self, member: Member) -> None:
+        """Restart when no server is starting. A program that exits without its server would take that server's CPU."""
+        if any(self.members[server].state == "starting" for server in self._config.server_nodes):
+            at_ns = self._runtime.now_ns() + MIN_RESTART_INTERVAL_NS
+            self._runtime.call_at(at_ns, partial(self._restart_after_servers, member))
+        else:
+            self._restart_if_pending(member)
 
     def _restart_if_pending(self, member: Member) -> None:
         """Do the pending restart, unless a crash has cancelled it."""

@@ -260,6 +260,7 @@ class Plan:
             restarts_by_itself=system.on_exit == "restart",
             start_timeout_ns=round(system.start_timeout * 1e9),
             is_service=system.has_services,
+            server_nodes=tuple(system.servers()),
             greeting=self.workload.greeting,
         )
 
@@ -303,6 +304,7 @@ class Plan:
             settle_needed_ns=round(self._pattern_settle_s * 1e9),
             load_end_ns=load_end_ns,
             end_ns=end_ns,
+            server_nodes=tuple(system.servers()),
             tolerates_exits=system.on_exit == "restart",
             is_lossy=bool(network.loss) or any(link.loss for link in network.links),
             is_service=system.has_services,
