@@ -1,0 +1,45 @@
+"""A file of trials takes its system from the application's file, and nothing that would hide a failure."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from chaosctl.catalogue import catalogue
+from chaosctl.errors import BadInput
+from chaosctl.experiment.load import load
+
+SHOP = Path(__file__).resolve().parents[2] / "examples/shop/dual-write.toml"
+
+TRIAL = f"""name = "trial"
+application = "{SHOP}"
+[[faults]]
+request = "order"
+kind = "reset"
+when = {{ from = "api", to = "broker", message = "RPUSH payments" }}
+"""
+
+
+def test_a_failure_that_the_application_expects_is_not_inherited():
+    expect = load(TRIAL, catalogue()).expect
+    assert (expect.verdict, list(expect.effects)) == ("pass", ["order", "payment"])
+
+
+def test_a_copy_beside_another_checkout_tests_that_checkout(tmp_path):
+    shutil.copy(SHOP, tmp_path)
+    experiment = load(TRIAL, catalogue(), file=str(tmp_path / "trial.toml"))
+    assert experiment.system.services["api"].folder == str(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("right", "wrong", "message"),
+    [
+        ("dual-write", "gone", ":2:.*no such file"),
+        ('"order"', '"ordre"', ':4:.*"order"'),
+        ('request = "order"', "", "needs `request`"),
+        ("[[faults]]", "set = 1\n[[faults]]", ":3:.*must be a list"),
+    ],
+)
+def test_a_mistake_is_named(right, wrong, message):
+    with pytest.raises(BadInput, match=message):
+        load(TRIAL.replace(right, wrong), catalogue())
