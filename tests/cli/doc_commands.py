@@ -24,10 +24,9 @@ SETS_UP = "installs chaosctl, as CI itself has done"
 NOT_RUN = {
     "make demo": "has a test of its own",
     "chaosctl list faults corrupt": "test_docs_extend.py runs it where this fault is registered",
-    "chaosctl run examples/shop/dual-write.toml": "needs servers; tests/systems/test_application.py runs it",
     "make test": "is what runs this test",
     "pip install .": SETS_UP,
-    "pip install git+REPOSITORY-URL": SETS_UP,
+    "pip install 'psycopg[binary]' redis": SETS_UP,
     "pip install ./chaosctl-*.whl": SETS_UP,
     "pip wheel --no-deps .": SETS_UP,
     "pip install mfusepy": SETS_UP,

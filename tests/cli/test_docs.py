@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from chaosctl.catalogue import catalogue
 from chaosctl.cli.app import app
 from chaosctl.experiment import library
-from chaosctl.experiment.load import load, load_file
+from chaosctl.experiment.load import load_file
 from chaosctl.history.search_documents import label_text
 from chaosctl.search.variants import variants
 from tests.cli.doc_commands import NOT_RUN, commands, fast_version, inline_commands, shell_split, yaml_blocks
@@ -30,7 +30,7 @@ ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
 PAGES = sorted(DOCS.glob("*.md"))
 ALL_PAGES = [ROOT / "README.md", *PAGES]
-NEEDS_SERVERS = ("message-transaction/redis-", "postgresql")
+NEEDS_SERVERS = ("message-transaction/redis-", "postgresql", "dual-write.toml", "outbox.toml")
 OUTPUTS = [each for page in ALL_PAGES for each in write_tables.shown(page)]
 STALE = "python docs/write_tables.py brings the page up to date"
 
@@ -108,11 +108,11 @@ def scratch(tmp_path, monkeypatch):
 
 @pytest.mark.scaled
 @pytest.mark.thorough
-@pytest.mark.parametrize("page", ALL_PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_commands_exit_as_documented(page, scratch):
     """In the page's order and in one folder, as a reader would; CI shortens what takes long (doc_commands.py).
 
-    Commands of tables have a test of their own.
+    Commands of tables have a test of their own, and test_wheel.py runs those of the README.
     """
     skipped = {*NOT_RUN, *(each.command for each in OUTPUTS if each.rows)}
     wrong = []
@@ -137,11 +137,10 @@ def test_no_exemption_is_unused():
     assert set(NOT_RUN) <= {shown.text for page in ALL_PAGES for shown in commands(page)}
 
 
-def test_the_experiment_of_the_readme_is_the_built_in_one():
-    text, service = re.findall(r"```toml\n(.*?)```", ALL_PAGES[0].read_text("utf-8"), re.DOTALL)
-    assert service == (ROOT / "examples" / "kvd" / "kvd.toml").read_text("utf-8")
-    built_in = load_file(library.find("raft-election/leader-crash"), catalogue())
-    assert load(text, catalogue()) == built_in.model_copy(update={"description": "", "highlight": []})
+@pytest.mark.parametrize("page", [ROOT / "README.md", DOCS / "your-service.md"], ids=lambda page: page.name)
+def test_the_service_is_shown_as_it_is(page):
+    shown, *_ = re.findall(r"```toml\n(.*?)```", page.read_text("utf-8"), re.DOTALL)
+    assert shown in (ROOT / "examples" / "kvd" / "kvd.toml").read_text("utf-8")
 
 
 def test_github_workflow_is_valid():
