@@ -54,7 +54,7 @@ def new(
     elif name in EXAMPLES:
         files, advice = EXAMPLES[name].read(), EXAMPLES[name].advice
     else:
-        raise BadInput(f"{unknown('example', name, EXAMPLES)}\n{CHOICES}")
+        raise BadInput(f"{unknown('example', name, list(EXAMPLES))}\n{CHOICES}")
     _create_files(files)
     written = [str(path) for path in files]
     if as_json:
