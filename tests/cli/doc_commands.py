@@ -23,7 +23,6 @@ INLINE = re.compile(rf"`((?:{'|'.join(PROGRAMS)}) [^` ]+ [^`]+)`")
 SETS_UP = "installs chaosctl, as CI itself has done"
 NOT_RUN = {
     "make demo": "has a test of its own",
-    "chaosctl list faults corrupt": "test_docs_extend.py runs it where this fault is registered",
     "make test": "is what runs this test",
     "pip install .": SETS_UP,
     "pip install 'psycopg[binary]' redis": SETS_UP,
