@@ -77,6 +77,7 @@ def _setting(one: Experiment, other: Experiment, name: str = "") -> str:
 def _options(experiment: Experiment) -> dict[str, Any]:
     service = experiment.system.service
     assert service is not None, "findings are about real systems"
+    assert service.kind is not None, "findings are about built-in systems"
     return msgspec.structs.asdict(load_system(service.kind).Options(**service.options))
 
 

@@ -108,11 +108,11 @@ def scratch(tmp_path, monkeypatch):
 
 @pytest.mark.scaled
 @pytest.mark.thorough
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", [page for page in PAGES if page.name != "extend.md"], ids=lambda page: page.name)
 def test_commands_exit_as_documented(page, scratch):
     """In the page's order and in one folder, as a reader would; CI shortens what takes long (doc_commands.py).
 
-    Commands of tables have a test of their own, and test_wheel.py runs those of the README.
+    Commands of tables and of extend.md have tests of their own, and test_wheel.py runs those of the README.
     """
     skipped = {*NOT_RUN, *(each.command for each in OUTPUTS if each.rows)}
     wrong = []

@@ -189,7 +189,8 @@ def test_a_baseline_guards_the_code_in_another_checkout(repository):
 @pytest.mark.processes
 @pytest.mark.conformance
 def test_explore_and_compare(repository):
-    command("explore repository/ids.toml --set workload.rate=5", 1)
+    (repository / "ids.py").write_text(FIXED.replace('self.store.get("last", int, 0)', "0"))  # Only a crash shows it.
+    command("explore repository/ids.toml --set workload.rate=2 --set system.nodes=1", 1)
     command(f"run --simulate {min(Path('results/ids/explore').glob('*.toml'))}", 1)
     (repository / "ids.py").write_text(FIXED)
     assert "busiest_node.py" in command("compare repository/own.toml repository/ids.toml --seeds 2 --json")
