@@ -8,10 +8,11 @@ from math import ceil
 
 from chaosctl.checkers.check import at
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.events import node_events
+from chaosctl.history.events import events_of, node_events
 from chaosctl.history.leadership import leading_between
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import ORDINARY_REFUSALS
+from chaosctl.history.trials import TrialEnded
 from chaosctl.verdict.advice import advice_on_failures, error_text, timeout_advice
 
 STEADY_NS = 500_000_000
@@ -28,10 +29,11 @@ def reasons_unsteady(recording: Recording) -> Iterator[str]:
     """Yield reasons if the system did not work in the last STEADY_NS before the first fault.
 
     The time until the first success is start-up, and does not count. If the fault came during start-up by design, or
-    the network is always lossy, it is enough that the system worked at some time.
+    the network is always lossy, it is enough that the system worked at some time. Trials have no load to measure:
+    they start only after a successful warm-up.
     """
     fault = min((row for row in recording.faults if row.phase == "applied"), key=lambda row: row.time, default=None)
-    if fault is None:
+    if fault is None or events_of(recording, TrialEnded):
         return
     first_ok_ns = min((row.time for row in recording.operations if row.type == "ok"), default=0)
     start_ns = max(fault.time - STEADY_NS, min(first_ok_ns, fault.time - 1))

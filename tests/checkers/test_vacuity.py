@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaosctl.history.records import MessageRow
+from chaosctl.history.records import Event, MessageRow
 from chaosctl.verdict.coverage import coverage_gaps
 from chaosctl.verdict.needs import missing_need
 from tests.checkers.stories import Story
@@ -90,6 +90,14 @@ def test_an_inconclusive_run_has_one_reason(story, reason):
     reasons = reasons_for_unknown(story().recording())
     assert len(reasons) == 1
     assert reason in reasons[0]
+
+
+def test_the_request_of_a_trial_may_take_long_to_reach_its_fault():
+    recording = _steady_run(until_ms=400).call("propose", 400, None).fault(FAULT_START_MS, FAULT_END_MS).recording()
+    trial = {"key": "A", "ids": ["A"], "missed": "", "surplus": [], "unserved": []}
+    ended = Event(time=FAULT_END_MS * 10**6, node="runner", role="runner", event="trial_ended", fields={"trial": trial})
+    recording.events.append(ended)
+    assert reasons_for_unknown(recording) == []
 
 
 def test_an_interrupted_startup_counts_the_ready_nodes():
