@@ -4,6 +4,7 @@ The worker pays each order at the bank, and repeats that after an error. With BU
 With BUG=stuck, the worker hangs instead. With BUG=drops, it skips the order. With BUG=exits, it never pays.
 With REFUNDS=yes, it refunds every fourth order. With BUG=refunds-twice, the bank does that again after an error.
 With BUG=late, the first order with an error waits for the second error.
+With BUG=twice-at-times, the bank charges again, and the worker also repeats the first payment that had an error.
 """
 
 import json
@@ -33,7 +34,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         table, key = ("orders", f"o-{self.path[1:]}") if ROLE == "api" else ("payments", self.path[1:])
-        if key not in rows(table) or (BUG, ROLE) == ("twice", "bank"):
+        if key not in rows(table) or (ROLE == "bank" and BUG in ("twice", "twice-at-times")):
             insert(table, key)
         self.answer({"order": key})
 
@@ -62,6 +63,9 @@ def ask_bank(method, order):
             return bank.makefile().read()
     except OSError:
         time.sleep(3600 if BUG == "stuck" else 0.1)
+        if BUG == "twice-at-times" and not rows("errors"):
+            insert("errors", order)
+            pay(order)
         return BUG == "drops" or (BUG == "late" and put_off(order))
 
 

@@ -101,6 +101,14 @@ def test_a_missing_effect_without_evidence_is_unknown():
 
 
 @pytest.mark.conformance
+def test_the_written_file_has_a_fault_that_fails_every_time():
+    (finding,) = explore(planted("twice-at-times"), "--limit=2")["findings"]
+    assert len(finding["faults"]) == 2
+    assert finding["reproduced"] == finding["repeated"] > 0
+    assert "answer to POST" in Path(finding["file"]).read_text()
+
+
+@pytest.mark.conformance
 def test_work_that_came_late_is_not_shown_as_missing_after_ctrl_c():
     result = explore_until("Waiting for late work", planted("late"), "--limit=4")
     assert (result["verdict"], result["findings"]) == ("unknown", [])

@@ -39,7 +39,7 @@ REPETITIONS = 3
 """How often a written file runs its trial. A race that shows two times in three then fails 26 of 27 runs."""
 
 MAX_CONFIRMATIONS = 3
-"""Faults of one cause that are tried alone, until one of them shows it again."""
+"""Faults of one cause that are tried alone, until one of them fails every time. Others hit a race only by chance."""
 
 ALWAYS_LEFT_OUT = "Two faults in one request, faults during a recovery, and load."
 
@@ -113,21 +113,29 @@ class _Confirmation:
     def confirm(self, group: list[Suspect]) -> Finding | None:
         """Return the finding of a group and write its file. Return None if its work came in the end."""
         first, file = group[0], self._new_file(group[0])
+        confirmed: list[tuple[Finding, Suspect]] = []
         try:
             for suspect in group[: 1 if first.is_healed else MAX_CONFIRMATIONS]:
                 alone = self._run_alone(suspect, file)
                 if finding := _reproduced(_finding(suspect, group, file), alone, self.folder):
-                    return finding
+                    confirmed.append((finding, suspect))
+                    if finding.reproduced == finding.repeated:
+                        break
         except KeyboardInterrupt:
             self.is_interrupted = True
             why = "The search was interrupted before this was repeated alone."
         except RunError as error:
             why = f"It could not be repeated alone: {error}"
         else:
-            if (first.is_healed or first.symptom.kind == "surplus") and alone.verdict.verdict == "pass":
+            may_be_harmless = first.is_healed or first.symptom.kind == "surplus"
+            if may_be_harmless and not confirmed and alone.verdict.verdict == "pass":
                 file.unlink()
                 return None
             why = f"It did not happen alone, so it needs an earlier fault or a rare order. Alone: {alone.verdict.why}"
+        if confirmed:
+            finding, suspect = max(confirmed, key=lambda pair: _strength(pair[0]))
+            self._write(suspect, file)
+            return finding
         if first.is_healed:
             file.unlink(missing_ok=True)
             self.gaps.append(f"Work came late after this fault, perhaps freed by a later one: {first.candidate}. {why}")
@@ -201,6 +209,11 @@ def _reproduced(finding: Finding, alone: RunResult, folder: Path) -> Finding | N
         reproduced=len(symptoms),
         run=list(alone.folder.relative_to(folder).parts),
     )
+
+
+def _strength(finding: Finding) -> tuple[bool, float]:
+    """Rank a finding as a regression test."""
+    return finding.verdict == "fail", finding.reproduced / finding.repeated
 
 
 def _decide(run: RunResult, findings: list[Finding], gaps: list[str]) -> tuple[Literal["pass", "fail", "unknown"], str]:
