@@ -30,8 +30,8 @@ PRINTED_BY = {f"cli/{entry.function.partition(':')[0]}.py": name for name, entry
 }
 """The commands that print the messages of a file or folder. Any command may print the others."""
 
-OTHER_PROGRAMS = ("adapter/", "backends/", "linux/", "systems/", "pytest_plugin.py")
-"""Their options belong to servers, Docker and pytest."""
+OTHER_PROGRAMS = ("adapter/", "backends/", "experiment/examples.py", "linux/", "systems/", "pytest_plugin.py")
+"""Their options belong to servers, example services, Docker and pytest."""
 
 
 def messages(node):
