@@ -21,6 +21,7 @@ from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.points import Point, Points
 from chaosctl.node.role import LockTimeout, Then
 from chaosctl.node.store import DATABASE_PREFIX, NodeStore
+from chaosctl.node.tables import Changes, Cursor, Row, Tables
 from chaosctl.node.wire import encode, value_decoder
 
 DEFAULT_LOCK_TIMEOUT_S = 1.0
@@ -40,7 +41,8 @@ class EmbeddedDatabase:
         self._store, self.points, self._role, self._locks = store, points, role, locks
         self._row_prefix = f"{role}/{DATABASE_PREFIX}row/"
         self._prepared_prefix = f"{role}/{DATABASE_PREFIX}prepared/"
-        self.rows = self._stored_under(self._row_prefix)  # Durable rows only. The store also has unsynced ones.
+        # Durable rows only. The store also has unsynced ones.
+        self.rows = Tables(self._stored_under(self._row_prefix), store.loaded_ns)
         recovered = {
             gid: value_decoder(Prepared)(value) for gid, value in self._stored_under(self._prepared_prefix).items()
         }
@@ -125,10 +127,7 @@ class EmbeddedDatabase:
 
     def _publish(self, writes: Writes, locked: list[str]) -> None:
         for key, value in writes.items():
-            if value is None:
-                self.rows.pop(key, None)
-            else:
-                self.rows[key] = value
+            self.rows.write(key, value)
         self._locks.release(locked)
 
     def _stored_under(self, prefix: str) -> dict[str, bytes]:
@@ -184,6 +183,14 @@ class LocalTransaction:
         decode = value_decoder(kind)
         return {key: decode(value) for key, value in sorted(rows.items()) if value is not None}
 
+    async def changes(self, table: str, kind: type[Row], since: Cursor | None) -> Changes[Row]:  # noqa: ARG002 (for subclasses)
+        """Return the whole table, which is right for any cursor."""
+        self._require_active()
+        committed = await self.committed_rows(f"{table}/")
+        decode = value_decoder(kind)
+        rows = {key.removeprefix(f"{table}/"): decode(value) for key, value in sorted(committed.items())}
+        return Changes(rows, is_whole_table=True)
+
     async def prepare(self, point: str = "prepare", then: Then | None = None) -> None:
         self._require_active()
         await self._database.prepare(self, point, then)
@@ -227,7 +234,20 @@ class EmbeddedTransaction(LocalTransaction):
         return self._rows.get(key)
 
     async def committed_rows(self, prefix: str) -> dict[str, bytes]:
-        return {key: value for key, value in self._rows.items() if key.startswith(prefix)}
+        return self._rows.scan(prefix)
+
+    async def changes(self, table: str, kind: type[Row], since: Cursor | None) -> Changes[Row]:
+        self._require_active()
+        cursor = self._rows.cursor(table)
+        keys = self._rows.changed_keys(table, since)
+        if keys is None:
+            whole_table = await super().changes(table, kind, since)
+            return msgspec.structs.replace(whole_table, cursor=cursor)
+
+        values = {key.removeprefix(f"{table}/"): self._rows.get(key) for key in keys}
+        decode = value_decoder(kind)
+        rows = {key: decode(value) for key, value in values.items() if value is not None}
+        return Changes(rows, deleted=[key for key in values if key not in rows], cursor=cursor)
 
     def release(self) -> None:
         """Roll back: discard the writes and release the locks."""

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Message
+from chaosctl.node.tables import Changes, Cursor
 
 if TYPE_CHECKING:  # typing.TypeVar has no `default` before Python 3.13.
     import typing_extensions
@@ -150,6 +151,12 @@ class Transaction(Protocol):
 
     async def scan(self, prefix: str, kind: type[T] | Any) -> dict[str, Any]:
         """Return the committed rows whose keys start with `prefix`, sorted by key. Takes no locks."""
+
+    async def changes(self, table: str, kind: type[T], since: Cursor | None) -> Changes[T]:
+        """Return the committed rows under `<table>/` that changed after the cursor of an earlier result.
+
+        Returns the whole table without a cursor, after a restart, and on a database server. Takes no locks.
+        """
 
     async def prepare(self, point: str = "prepare", then: Then | None = None) -> None:
         """Make the writes durable without committing them, like `XA PREPARE`.

@@ -16,14 +16,16 @@ the end, whatever happens. Reconciliation finds and repairs what a disk or a per
 """
 
 from contextlib import suppress
-from typing import Any
+from typing import Any, Generic
 
 import msgspec
+from msgspec.structs import replace
 
 from chaosctl.events import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
 from chaosctl.node.pattern import BrokerKind, BrokerSync, Interval, Pattern, Timeout, Variants
 from chaosctl.node.role import LockTimeout, Role, Transaction
+from chaosctl.node.tables import Changes, Cursor, Row
 from chaosctl.patterns import accounts
 from chaosctl.patterns.accounts import (
     BUSINESS_REFUSAL,
@@ -97,6 +99,10 @@ class Receipt(msgspec.Struct):
     outcome: str
     effects: Effects
 
+    def contradicts(self, message: OutboxMessage) -> bool:
+        """Return whether the receiver changed its accounts otherwise than the sender's message says."""
+        return self.outcome == CREDITED and self.effects != message.steps[0]
+
 
 class Forward(Message):
     """A client's transfer or order, for the node that has the first step."""
@@ -122,13 +128,15 @@ class Delivered(Message):
 
 
 class Statement(Message):
-    """Reconciliation: ask which messages have arrived from this node."""
+    """Reconciliation: ask which messages have arrived from this node. `since`: the cursor of the last answer."""
+
+    since: Cursor | None = None
 
 
 class StatementOk(Message):
-    """The receipts of the messages that came from the asking node, by gid."""
+    """The changes among the receipts for the messages of the asking node, by gid."""
 
-    receipts: dict[str, Receipt]
+    receipts: Changes[Receipt]
 
 
 class Correct(Message):
@@ -200,7 +208,8 @@ class ResourceManager(Role["OutboxOptions"]):
         self.holders = self.placement["resource-manager"]
         mine = accounts.held_by(self.node_id, self.options, self.holders)
         await accounts.open_accounts(self.database, mine)
-        self.clock, self.sent_at = ForwardClock(self), dict[str, float]()
+        self.clock = ForwardClock(self)
+        self.sent_at: dict[str, float] = {}  # When each unconfirmed message was last sent, by gid.
         self.spawn(self.relay)
         self.broker.subscribe(self.node_id, Deliver, self.take_in)
         self.reconciler = Reconciler(self)
@@ -264,14 +273,14 @@ class ResourceManager(Role["OutboxOptions"]):
             await accounts.change_all(transaction, mine)
             await transaction.put(f"done/{forward.gid}", Answer())
             if others:
-                await self.keep(transaction, OutboxMessage(forward.gid, others, [accounts.negated(mine)]))
+                await self.enqueue(transaction, OutboxMessage(forward.gid, others, [accounts.negated(mine)]))
             participants = sorted(accounts.by_holder(legs, self.holders))
             self.emit(Decided(gid=forward.gid, decision="commit", participants=participants), durable=True)
             self.emit(AcceptedTransfer(gid=forward.gid, legs=legs), durable=True)
             self.record_effects(forward.gid, mine)
         return Answer()
 
-    async def keep(self, transaction: Transaction, message: OutboxMessage) -> None:
+    async def enqueue(self, transaction: Transaction, message: OutboxMessage) -> None:
         """Put a message into the outbox, in the transaction that it is about."""
         await transaction.put(f"outbox/{message.gid}", message)
         self.emit(MessageStored(message=message.gid), durable=True)
@@ -360,7 +369,7 @@ class ResourceManager(Role["OutboxOptions"]):
             await transaction.put(f"inbox/{message.gid}", Receipt(sender, message, CREDITED, effects))
             await accounts.change_all(transaction, effects)
             if len(message.steps) > 1:
-                await self.keep(transaction, message.onward())
+                await self.enqueue(transaction, message.onward())
             self.record_effects(message.name(), effects)
 
     async def is_received(self, transaction: Transaction, message: OutboxMessage) -> bool:
@@ -370,7 +379,7 @@ class ResourceManager(Role["OutboxOptions"]):
     async def compensate(self, transaction: Transaction, message: OutboxMessage) -> None:
         """Send a message that undoes the earlier steps."""
         assert message.undo, "a message that undoes steps is never refused"
-        await self.keep(transaction, OutboxMessage(f"{message.gid}/back", message.undo))
+        await self.enqueue(transaction, OutboxMessage(f"{message.gid}/back", message.undo))
 
     async def on_delivered(self, delivered: Delivered) -> None:
         """Mark a message as sent. If a crash forgets this, the message is sent again."""
@@ -398,9 +407,9 @@ class ResourceManager(Role["OutboxOptions"]):
     async def on_statement(self, statement: Statement) -> None:
         """Tell another node which of its messages arrived here."""
         async with self.database.transaction("statement") as transaction:
-            rows = await transaction.scan("inbox/", Receipt)
-        receipts = {key.removeprefix("inbox/"): row for key, row in rows.items() if row.sender == statement.src}
-        await self.reply(statement, StatementOk(receipts=receipts))
+            changes = await transaction.changes("inbox", Receipt, statement.since)
+        receipts = {gid: receipt for gid, receipt in changes.rows.items() if receipt.sender == statement.src}
+        await self.reply(statement, StatementOk(receipts=replace(changes, rows=receipts)))
 
     async def on_correct(self, correct: Correct) -> None:
         """Correct the effects of another node's message."""
@@ -417,11 +426,53 @@ class ResourceManager(Role["OutboxOptions"]):
 # `missing`: the receiver has lost the message, so it is sent again. `missing-source`: the sender has lost it, so the
 # sender takes the money again. `duplicate` and `amount`: the receiver added the money twice, or another amount, and
 # corrects it.
+#
+# Both tables only grow. So the sender keeps a copy of each in memory, and compares only the rows that their databases
+# report as changed, by whomever. After a restart, which may have lost rows, a database reports its whole table.
 
 
 MISSING, MISSING_SOURCE, DUPLICATE, AMOUNT = "missing", "missing-source", "duplicate", "amount"
 
 TABLES = ("outbox", "parked", "sent")
+
+
+class TableCopy(Generic[Row]):
+    """The rows of a table by gid, as they were at `cursor`."""
+
+    def __init__(self) -> None:
+        self.rows: dict[str, Row] = {}
+        self.cursor: Cursor | None = None
+
+    def update(self, changes: Changes[Row]) -> set[str]:
+        """Apply changes, and return the gids that they concern."""
+        deleted = list(self.rows) if changes.is_whole_table else changes.deleted
+        for gid in deleted:
+            self.rows.pop(gid, None)
+        self.rows |= changes.rows
+        self.cursor = changes.cursor
+        return {*deleted, *changes.rows}
+
+
+class Ledger:
+    """The messages sent to one peer, and its receipts. `unmatched`: the gids for which the two may differ."""
+
+    def __init__(self, peer: str) -> None:
+        self.peer = peer
+        self.sent = TableCopy[OutboxMessage]()
+        self.receipts = TableCopy[Receipt]()
+        self.unmatched: set[str] = set()
+
+    def unmatched_messages(self) -> list[OutboxMessage]:
+        """Return the sent messages that must be compared with their receipts."""
+        return [self.sent.rows[gid] for gid in sorted(self.unmatched) if gid in self.sent.rows]
+
+    def is_matched(self, gid: str) -> bool:
+        """Return whether both nodes have the same record of a message, or neither has one."""
+        message = self.sent.rows.get(gid)
+        receipt = self.receipts.rows.get(gid)
+        if message is None or receipt is None:
+            return message is None and receipt is None
+        return not receipt.contradicts(message)
 
 
 class Reconciler:
@@ -434,7 +485,10 @@ class Reconciler:
     def __init__(self, role: ResourceManager) -> None:
         self.role, self.database, self.options = role, role.database, role.options
         self.holders = role.placement["resource-manager"]
-        self.clock, self.missing_since = ForwardClock(role), dict[str, float]()
+        self.clock = ForwardClock(role)
+        self.missing_since: dict[str, float] = {}  # When a receipt was first found missing, by gid.
+        self.ledgers = [Ledger(peer) for peer in self.holders if peer != role.node_id]
+        self.is_running = False
 
     async def run_forever(self) -> None:
         """Reconcile from time to time."""
@@ -444,31 +498,62 @@ class Reconciler:
 
     async def run(self) -> None:
         """Compare with each other node, and repair."""
-        for peer in (node for node in self.holders if node != self.role.node_id):
-            with suppress(RpcError, LockTimeout):  # The next run tries again.
-                await self.compare(peer)
+        while self.is_running:  # An operator can start a second run, which would update the ledgers out of order.
+            await self.role.sleep(self.options.poll)
+        self.is_running = True
+        try:
+            for ledger in self.ledgers:
+                with suppress(RpcError, LockTimeout):  # The next run tries again.
+                    await self.compare(ledger)
+        finally:
+            self.is_running = False
 
-    async def compare(self, peer: str) -> None:
+    async def compare(self, ledger: Ledger) -> None:
         """Compare with one node.
 
         The order matters. Sent messages are read before the inbox of the other node, which then must have them all.
-        Known messages are read after it, because a message is saved before it is sent.
+        Receipts without a message are looked for after it, because a message is saved before it is sent.
         """
-        parked, sent = await self.messages("parked/", peer), await self.messages("sent/", peer)
-        statement = await self.role.rpc(peer, Statement(), self.options.forward_timeout, StatementOk)
-        await self.settle_parked(parked, statement.receipts)
-        for message in sent.values():
-            receipt = statement.receipts.get(message.gid)
-            if receipt is None:
-                if not self.is_in_transit(message.gid):
-                    await self.send_again(message)
-            elif receipt.outcome == CREDITED and receipt.effects != message.steps[0]:
-                self.report(message.gid, kind_of(receipt.effects, message.steps[0]))
-                correct = Correct(gid=message.gid, effects=message.steps[0])
-                await self.role.rpc(peer, correct, self.options.forward_timeout, Delivered)
-        known = await self.known()
-        for gid in sorted(statement.receipts.keys() - known):
-            await self.look_for_source(gid, statement.receipts[gid])
+        parked = await self.parked_for(ledger.peer)
+        await self.read_sent(ledger)
+        await self.read_receipts(ledger)
+
+        await self.settle_parked(parked, ledger.receipts.rows)
+        for message in ledger.unmatched_messages():
+            await self.check_receipt(ledger, message)
+        for gid in await self.receipts_without_message(ledger):
+            await self.look_for_source(gid, ledger.receipts.rows[gid])
+        ledger.unmatched = {gid for gid in ledger.unmatched if not ledger.is_matched(gid)}
+
+    async def parked_for(self, peer: str) -> dict[str, OutboxMessage]:
+        """Return the parked messages for a peer, by gid."""
+        async with self.database.transaction("statement") as transaction:
+            rows = await transaction.scan("parked/", OutboxMessage)
+        return {message.gid: message for message in rows.values() if message.receiver(self.holders) == peer}
+
+    async def read_sent(self, ledger: Ledger) -> None:
+        """Update the ledger from the sent messages here."""
+        async with self.database.transaction("statement") as transaction:
+            changes = await transaction.changes("sent", OutboxMessage, ledger.sent.cursor)
+        rows = {gid: row for gid, row in changes.rows.items() if row.receiver(self.holders) == ledger.peer}
+        ledger.unmatched |= ledger.sent.update(replace(changes, rows=rows))
+
+    async def read_receipts(self, ledger: Ledger) -> None:
+        """Update the ledger from the inbox of its peer; raises RpcError if the peer does not answer."""
+        request = Statement(since=ledger.receipts.cursor)
+        statement = await self.role.rpc(ledger.peer, request, self.options.forward_timeout, StatementOk)
+        ledger.unmatched |= ledger.receipts.update(statement.receipts)
+
+    async def check_receipt(self, ledger: Ledger, message: OutboxMessage) -> None:
+        """Send a message again if its receipt is missing, or have the peer correct a wrong one."""
+        receipt = ledger.receipts.rows.get(message.gid)
+        if receipt is None:
+            if not self.is_in_transit(message.gid):
+                await self.send_again(message)
+        elif receipt.contradicts(message):
+            self.report(message.gid, kind_of(receipt.effects, message.steps[0]))
+            correct = Correct(gid=message.gid, effects=message.steps[0])
+            await self.role.rpc(ledger.peer, correct, self.options.forward_timeout, Delivered)
 
     def is_in_transit(self, gid: str) -> bool:
         """Return whether a message that the receiver lacks may still be in a broker."""
@@ -477,17 +562,15 @@ class Reconciler:
         now = self.clock.now()
         return now < self.missing_since.setdefault(gid, now) + self.options.in_transit
 
-    async def messages(self, prefix: str, peer: str) -> dict[str, OutboxMessage]:
-        """Return the messages of one table that are for this node."""
-        async with self.database.transaction("statement") as transaction:
-            rows = await transaction.scan(prefix, OutboxMessage)
-        return {message.gid: message for message in rows.values() if message.receiver(self.holders) == peer}
-
-    async def known(self) -> set[str]:
-        """Return the gids of all messages, read in the order in which they move from table to table."""
-        async with self.database.transaction("statement") as transaction:
-            tables = [await transaction.scan(f"{table}/", OutboxMessage) for table in TABLES]
-        return {message.gid for rows in tables for message in rows.values()}
+    async def receipts_without_message(self, ledger: Ledger) -> list[str]:
+        """Return the gids of receipts whose message is in no table here."""
+        async with self.database.transaction("statement") as transaction:  # In the order in which messages move.
+            unsent = await transaction.scan("outbox/", OutboxMessage)
+            unsent |= await transaction.scan("parked/", OutboxMessage)
+            newly_sent = await transaction.changes("sent", OutboxMessage, ledger.sent.cursor)
+        known = {message.gid for message in unsent.values()} | newly_sent.rows.keys()
+        suspects = sorted(ledger.unmatched - known)
+        return [gid for gid in suspects if gid in ledger.receipts.rows and gid not in ledger.sent.rows]
 
     async def settle_parked(self, parked: dict[str, OutboxMessage], receipts: dict[str, Receipt]) -> None:
         """Send parked messages again, unless they have arrived after all."""
@@ -518,8 +601,7 @@ class Reconciler:
                 return
             await transaction.delete(f"sent/{message.gid}")
             self.missing_since.pop(message.gid, None)
-            message.tries, message.again = 0, message.again + 1
-            await self.put_back(transaction, message)
+            await self.put_back(transaction, replace(message, tries=0, again=message.again + 1))
             self.role.emit(Repaired(gid=message.gid, kind=MISSING), durable=True)
 
     async def look_for_source(self, gid: str, receipt: Receipt) -> None:
@@ -613,9 +695,8 @@ def _change(effects: Effects, kind: str) -> Effects:
 async def _lose_source(role: Role) -> None:
     async with role.database.transaction("damage") as transaction:
         rows = await transaction.scan("sent/", OutboxMessage)
-        gid, message = await _choose_row(
-            role, transaction, "sent", [message.gid for message in rows.values() if message.undo], OutboxMessage
-        )
+        gids = [message.gid for message in rows.values() if message.undo]
+        gid, message = await _choose_row(role, transaction, "sent", gids, OutboxMessage)
         if message is None:
             return
         await transaction.delete(f"sent/{gid}")

@@ -10,7 +10,7 @@ class SendsBeforeCommit(ResourceManager):
 
     violates = "eventual-atomicity"
 
-    async def keep(self, transaction: Transaction, message: OutboxMessage) -> None:  # noqa: ARG002 (the bug)
+    async def enqueue(self, transaction: Transaction, message: OutboxMessage) -> None:  # noqa: ARG002 (the bug)
         """Send the message at once, instead of saving it in the transaction."""
         await self.broker.publish(message.receiver(self.holders), Deliver(message=message), message.gid)
 

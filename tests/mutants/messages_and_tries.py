@@ -100,16 +100,16 @@ OUTBOX = (
     _outbox(
         "refunds-wrong-account",
         "ResourceManager.compensate",
-        'await self.keep(transaction, OutboxMessage(f"{message.gid}/back", message.undo))',
-        'await self.keep(transaction, OutboxMessage(f"{message.gid}/back", message.steps))',
+        'await self.enqueue(transaction, OutboxMessage(f"{message.gid}/back", message.undo))',
+        'await self.enqueue(transaction, OutboxMessage(f"{message.gid}/back", message.steps))',
         "eventual-atomicity",
         "refusal-crash",
     ),
     _outbox(
         "undoes-the-last-step-alone",
         "ResourceManager.compensate",
-        'await self.keep(transaction, OutboxMessage(f"{message.gid}/back", message.undo))',
-        'await self.keep(transaction, OutboxMessage(f"{message.gid}/back", message.undo[:1]))',
+        'await self.enqueue(transaction, OutboxMessage(f"{message.gid}/back", message.undo))',
+        'await self.enqueue(transaction, OutboxMessage(f"{message.gid}/back", message.undo[:1]))',
         "eventual-atomicity",
         "order-undone",
     ),
@@ -136,17 +136,17 @@ OUTBOX = (
     ),
     _outbox(
         "misses-sums",
-        "Reconciler.compare",
-        "elif receipt.outcome == CREDITED and receipt.effects != message.steps[0]:",
-        "elif False:",
+        "Receipt.contradicts",
+        "return self.outcome == CREDITED and self.effects != message.steps[0]",
+        "return False",
         "reconciles-exactly",
         "reconciliation",
     ),
     _outbox(
         "looks-at-the-first-page",
         "Reconciler.compare",
-        "for message in sent.values():",
-        "for message in list(sent.values())[:1]:",
+        "for message in ledger.unmatched_messages():",
+        "for message in list(ledger.sent.rows.values())[:1]:",
         "reconciles-exactly",
         "reconciliation",
     ),
@@ -155,9 +155,9 @@ OUTBOX = (
         "treats-in-flight-as-lost",
         (
             Edit(
-                "Reconciler.known",
-                'tables = [await transaction.scan(f"{table}/", OutboxMessage) for table in TABLES]',
-                'tables = [await transaction.scan("sent/", OutboxMessage)]',
+                "Reconciler.receipts_without_message",
+                "known = {message.gid for message in unsent.values()} | newly_sent.rows.keys()",
+                "known = set(newly_sent.rows)",
             ),
             Edit("Reconciler.look_for_source", "for table in TABLES:", 'for table in ("sent",):'),
         ),
@@ -166,9 +166,9 @@ OUTBOX = (
     ),
     _outbox(
         "refusal-counts-as-mismatch",
-        "Reconciler.compare",
-        "elif receipt.outcome == CREDITED and receipt.effects != message.steps[0]:",
-        "elif receipt.effects != message.steps[0]:",
+        "Receipt.contradicts",
+        "return self.outcome == CREDITED and self.effects != message.steps[0]",
+        "return self.effects != message.steps[0]",
         "reconciles-exactly",
         "refusals",
     ),
@@ -176,19 +176,8 @@ OUTBOX = (
         "outbox",
         "reads-peer-first",
         (
-            Edit(
-                "Reconciler.compare",
-                'parked, sent = await self.messages("parked/", peer), await self.messages("sent/", peer)',
-                """
-                statement = await self.role.rpc(peer, Statement(), self.options.forward_timeout, StatementOk)
-                parked, sent = await self.messages("parked/", peer), await self.messages("sent/", peer)
-                """,
-            ),
-            Edit(
-                "Reconciler.compare",
-                "statement = await self.role.rpc(peer, Statement(), self.options.forward_timeout, StatementOk)",
-                "pass",
-            ),
+            Edit("Reconciler.compare", "await self.read_sent(ledger)", "await self.read_receipts(ledger)"),
+            Edit("Reconciler.compare", "await self.read_receipts(ledger)", "await self.read_sent(ledger)"),
         ),
         "reconciles-exactly",
         "outbox/slow-statements",

@@ -263,3 +263,27 @@ async def test_transaction_and_the_store_are_written_by_the_same_sync(node):
         await tx.put("a", 1)
         node.probe.store.put("inbox/m1", "seen")
     assert sorted(node.disk.syncs[-1]) == ["probe/db/row/a", "probe/inbox/m1"]
+
+
+async def test_changes_are_the_rows_written_since_the_cursor_and_all_rows_after_a_restart(node):
+    async def changes(since):
+        async with node.probe.database.transaction() as tx:
+            return await tx.changes("inbox", int, since)
+
+    async with node.probe.database.transaction() as tx:
+        await tx.put("inbox/kept", 1)
+        await tx.put("inbox/gone", 2)
+    first = await changes(None)
+    assert (first.rows, first.is_whole_table) == ({"kept": 1, "gone": 2}, True)
+
+    async with node.probe.database.transaction() as tx:
+        await tx.delete("inbox/gone")
+        await tx.put("inbox/new", 3)
+        await tx.put("outbox/other", 4)
+    second = await changes(first.cursor)
+    assert (second.rows, second.deleted, second.is_whole_table) == ({"new": 3}, ["gone"], False)
+
+    await trio.sleep(1)
+    await node.restart()
+    third = await changes(second.cursor)
+    assert (third.rows, third.is_whole_table) == ({"kept": 1, "new": 3}, True)

@@ -1,0 +1,75 @@
+"""The committed rows of the embedded database, and a feed of their changes like CouchDB's `_changes`.
+
+A row's table is the part of its key before the first slash: "inbox/c1-7" is the row "c1-7" of the table "inbox".
+Reading one table does not touch the others, and reading its changes does not touch its other rows. So a role that
+polls does not slow down as the database grows.
+"""
+
+from collections import defaultdict
+from typing import Generic, NamedTuple, TypeVar
+
+import msgspec
+
+Row = TypeVar("Row")
+
+
+class Cursor(NamedTuple):
+    """A position among the changes of a table. It is valid until the database, opened at `opened_ns`, restarts."""
+
+    opened_ns: int
+    position: int
+
+
+class Changes(msgspec.Struct, Generic[Row], frozen=True):
+    """The rows of a table that changed after a cursor, by their key without the table's name."""
+
+    rows: dict[str, Row]
+    deleted: list[str] = []
+    cursor: Cursor | None = None
+    """Where the next read continues. None if the database does not track changes."""
+    is_whole_table: bool = False
+    """There was no valid cursor, so `rows` replaces all that was read before."""
+
+
+class Tables:
+    """Encoded rows by their full key. `opened_ns` must differ with each start of the node."""
+
+    def __init__(self, rows: dict[str, bytes], opened_ns: int) -> None:
+        self._opened_ns = opened_ns
+        self._tables: defaultdict[str, dict[str, bytes]] = defaultdict(dict)
+        self._changed_keys: dict[str, list[str]] = {}  # By table, from the first request for its changes on.
+        for key, value in rows.items():
+            self.write(key, value)
+
+    def get(self, key: str) -> bytes | None:
+        return self._tables[_table_of(key)].get(key)
+
+    def write(self, key: str, value: bytes | None) -> None:
+        """Set a row, or delete it with None."""
+        table = _table_of(key)
+        if value is None:
+            self._tables[table].pop(key, None)
+        else:
+            self._tables[table][key] = value
+        if table in self._changed_keys:
+            self._changed_keys[table].append(key)
+
+    def scan(self, prefix: str) -> dict[str, bytes]:
+        """Return the rows whose keys start with `prefix`."""
+        tables = [self._tables[_table_of(prefix)]] if "/" in prefix else list(self._tables.values())
+        return {key: value for rows in tables for key, value in rows.items() if key.startswith(prefix)}
+
+    def cursor(self, table: str) -> Cursor:
+        """Return the position after the last change of a table."""
+        changed_keys = self._changed_keys.setdefault(table, [])
+        return Cursor(self._opened_ns, len(changed_keys))
+
+    def changed_keys(self, table: str, since: Cursor | None) -> list[str] | None:
+        """Return the keys that were written or deleted after a cursor, sorted; None without a valid cursor."""
+        if since is None or since.opened_ns != self._opened_ns:
+            return None
+        return sorted(set(self._changed_keys[table][since.position :]))
+
+
+def _table_of(key: str) -> str:
+    return key.partition("/")[0]
