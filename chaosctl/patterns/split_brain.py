@@ -137,6 +137,9 @@ class Discarded(Event):
 
 M = TypeVar("M", bound=Message)
 
+MAX_REPEATED_ENTRIES = 200
+"""A copy that lacks more entries than this gets them again only after it has answered."""
+
 
 class PendingReply(NamedTuple):
     """An answer that is held back until enough copies have the entries up to `place`."""
@@ -158,8 +161,12 @@ class Account(Role["SplitBrainOptions"]):
         """Restart with what was synced, and without leading."""
         self.promised: int = self.store.get("promised", int, 0)
         self.entries_term: int = self.store.get("entries-term", int, 0)
-        self.entries: list[Entry] = list(self.store.scan("entry/", Entry).values())
-        self.term, self.taking_over, self.leader = 0, 0, ""
+        self.clear_entries()
+        self.extend_entries(list(self.store.scan("entry/", Entry).values()))
+        self.term = 0
+        self.taking_over = 0  # The term that this node is about to lead, or 0.
+        self.leader = ""
+        self.silent: set[str] = set()  # Nodes that have not answered since the last `Append` to them.
         self.reported: dict[str, Have] = {}
         self.copied: dict[str, int] = {}
         self.waiting: list[PendingReply] = []
@@ -173,12 +180,11 @@ class Account(Role["SplitBrainOptions"]):
             forwarded = for_client(Book(number=book.number, amount=book.amount, forwarded=True), book)
             await self.reply(book, await self.forward(forwarded, BookOk))
             return
-        place = next((place for place, entry in enumerate(self.entries, 1) if entry.number == book.number), 0)
-        if not place:
+        if book.number not in self.places:
             if self.balance() + book.amount < 0:
                 raise RpcError(ErrorCode.ABORT, f"no cover: there are {self.balance()}")
-            self.write([Entry(book.number, book.amount)], after=len(self.entries))
-            place = len(self.entries)
+            self.write([Entry(book.number, book.amount)])
+        place = self.places[book.number]
         await self.answer_when_copied(book, place, BookOk(place=place, balance=self.balance(place)))
 
     async def on_balance(self, balance: Balance) -> None:
@@ -213,7 +219,7 @@ class Account(Role["SplitBrainOptions"]):
 
     def balance(self, place: int | None = None) -> int:
         """Return the balance after this number of entries, or after all."""
-        return self.options.opening + sum(entry.amount for entry in self.entries[:place])
+        return self.balances[-1 if place is None else place]
 
     async def answer_when_copied(self, request: Message, place: int, answer: Message) -> None:
         """Answer a client as soon as enough copies have the entries up to this place."""
@@ -294,10 +300,21 @@ class Account(Role["SplitBrainOptions"]):
     async def send_entries(self) -> None:
         """Send each copy what it lacks. A copy that has confirmed nothing in this term gets all entries."""
         # Read everything before the first send: another node may lead when a send has waited.
-        term, entries, copied = self.term, self.entries, dict(self.copied)
-        for node in (node for node in self.nodes if node != self.node_id):
-            if (after := copied.get(node, 0)) < len(entries) or node not in copied:
-                await self.send(node, Append(term=term, after=after, entries=entries[after:]))
+        appends = {node: self.append_for(node) for node in self.nodes if self.is_behind(node)}
+        self.silent.update(appends)
+        for node, append in appends.items():
+            await self.send(node, append)
+
+    def is_behind(self, node: str) -> bool:
+        """Return whether this is another node that has not confirmed all entries in this term."""
+        return node != self.node_id and (node not in self.copied or self.copied[node] < len(self.entries))
+
+    def append_for(self, node: str) -> Append:
+        """Return the entries that a copy lacks. One that is silent and far behind is only asked how many it has."""
+        after = self.copied.get(node, 0)
+        if node in self.silent and len(self.entries) - after > MAX_REPEATED_ENTRIES:
+            after = len(self.entries)
+        return Append(term=self.term, after=after, entries=self.entries[after:])
 
     async def on_append(self, append: Append) -> None:
         """Save the leader's entries before the answer. An old leader learns the newer term from the answer."""
@@ -309,7 +326,7 @@ class Account(Role["SplitBrainOptions"]):
             self.replace_entries(append.term, append.entries)
         elif append.term == self.entries_term and append.after <= len(self.entries):
             known = len(self.entries) - append.after  # The entries of one leader only grow: a late message adds none.
-            self.write(append.entries[known:], after=len(self.entries))
+            self.write(append.entries[known:])
         have = len(self.entries) if append.term == self.entries_term else 0
         await self.store.sync("append")
         await self.reply(append, Appended(term=append.term, have=have))
@@ -321,6 +338,7 @@ class Account(Role["SplitBrainOptions"]):
     async def on_appended(self, appended: Appended) -> None:
         """Count a copy, and answer clients whose entries enough copies have."""
         assert self.term in (0, self.promised), "a node leads only the newest term that it has promised"
+        self.silent.discard(appended.src)
         if appended.term > self.promised:
             self.promise(appended.term)
         elif appended.term == self.term:
@@ -355,16 +373,30 @@ class Account(Role["SplitBrainOptions"]):
         self.entries_term = term
         self.store.put("entries-term", term)
         for place in range(len(entries), len(self.entries)):
-            self.store.delete(f"entry/{place:06}")
-        self.write(entries, after=0)
+            self.store.delete(f"entry/{place:012}")
+        self.clear_entries()
+        self.write(entries)
 
-    def write(self, entries: Sequence[Entry], after: int) -> None:
-        """Put entries behind the first `after` ones. They are on disk with the next sync."""
-        self.entries = [*self.entries[:after], *entries]
-        for place, entry in enumerate(entries, after):
-            self.store.put(f"entry/{place:06}", entry)
+    def write(self, entries: Sequence[Entry]) -> None:
+        """Add entries at the end. They are on disk with the next sync."""
+        for place, entry in enumerate(entries, len(self.entries)):
+            self.store.put(f"entry/{place:012}", entry)
+        self.extend_entries(entries)
         if entries:
             self.emit(EntriesAccepted(ballot=self.entries_term, value=len(self.entries)), durable=True)
+
+    def clear_entries(self) -> None:
+        """Begin an empty account in memory."""
+        self.entries: list[Entry] = []
+        self.places: dict[int, int] = {}  # The place of each entry, from 1, by its number.
+        self.balances = [self.options.opening]  # The balance after 0, 1, 2, ... entries.
+
+    def extend_entries(self, entries: Sequence[Entry]) -> None:
+        """Add entries at the end, in memory."""
+        for entry in entries:
+            self.entries.append(entry)
+            self.places.setdefault(entry.number, len(self.entries))
+            self.balances.append(self.balances[-1] + entry.amount)
 
 
 # The pattern: options, checks, and what else a run needs to know.

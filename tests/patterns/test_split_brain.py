@@ -138,7 +138,7 @@ async def test_term_is_taken_over_once():
     role.promised = 9
     calls.sleep = lambda _seconds: role.on_have(Have(src="n2", term=9, entries_term=4, entries=[Entry(1, 5)]))
     await role.take_over(9)
-    role.write([Entry(2, 6)], after=1)
+    role.write([Entry(2, 6)])
     calls.sleep = None  # A second takeover would call this and raise.
     await role.take_over(9)
     assert role.entries == [Entry(1, 5), Entry(2, 6)]
@@ -161,6 +161,17 @@ async def test_waiting_clients_do_not_carry_over_to_the_next_term():
     calls.reply = promise_newer_term
     await role.answer_copied()
     assert role.waiting == []
+
+
+@pytest.mark.trio
+async def test_long_backlog_is_sent_again_only_after_an_answer():
+    role, _ = await account()
+    role.promised = role.term = 9
+    role.write([Entry(number, 1) for number in range(1000)])
+    await role.send_entries()
+    assert role.append_for("n1") == Append(term=9, after=1000, entries=[])
+    await role.on_appended(Appended(src="n1", term=9, have=0))
+    assert role.append_for("n1") == Append(term=9, after=0, entries=role.entries)
 
 
 def test_no_node_exits_when_syncs_outlast_a_takeover(simulate):
