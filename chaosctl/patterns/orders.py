@@ -1,8 +1,13 @@
 """A shop built for availability (BASE): its parts work without each other, and agree later.
 
-Storefronts accept orders, stocks sell units, and tills charge. The experiment places them (`[system.roles]`): all in
-one process, each on a node of its own, or several of each. A storefront accepts an order even if it can reach no other
-part. It then has one stock sell a unit and one till charge the order, and repeats each message until it is answered.
+There are three parts. A *storefront* accepts the orders of customers, each for one unit of an item. A *stock* is a
+warehouse that sells units, and its *levels* say how many of each item are left. A *till* takes payments. The experiment
+places them (`[system.roles]`): all in one process, each on a node of its own, or several of each.
+
+A storefront accepts an order even if it can reach no other part. It then repeats each message until it is answered:
+
+    pending ── a stock sells a unit ── a till charges the order ──> filled
+       └────── no stock has a unit ───────────────────────────────> refused
 
 So an order that a customer was told of is never lost. It is sold and charged once, or not at all, and no unit is sold
 twice. The price: customers see data that may be as old as `expiry`, and an order stays pending while a part that it
@@ -12,11 +17,13 @@ D. Pritchett, "BASE: An ACID Alternative" (2008). Messages may be lost, late, do
 back from a crash with what it synced. Clocks may run a tenth too fast or too slow.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from functools import partial
+from itertools import islice
 from typing import Annotated, Literal, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from chaosctl.events import Event
 from chaosctl.node.messages import ErrorCode, Message, RpcError
@@ -31,19 +38,26 @@ TrackedStatus = Literal["pending", "filled", "refused", "unknown"]
 
 
 class Order(msgspec.Struct):
-    """An order at its storefront and in the copies of the others. `step` grows with every change.
-
-    `tried`: stocks that had no unit left. `asked`: the stock that may have sold a unit, or the till that may have
-    charged the order. It is asked until it answers.
-    """
+    """An order at its storefront, and in the copies of the other storefronts."""
 
     item: int
     owner: str
+    """The storefront that accepted it. Only this one changes it."""
     step: int = 0
+    """The version, which grows with every change."""
     status: Status = "pending"
     sold: bool = False
     asked: str = ""
+    """The stock that may have sold a unit, or the till that may have charged the order. Asked until it answers."""
     tried: list[str] = []
+    """Stocks that had no unit left."""
+
+
+class Sale(NamedTuple):
+    """A unit of an item, sold to the order with this number."""
+
+    number: int
+    item: int
 
 
 class Browse(Message):
@@ -143,7 +157,7 @@ class Sales(Message):
 class SalesOk(Message):
     """The order and the item of each sale."""
 
-    sold: list[tuple[int, int]]
+    sold: list[Sale]
 
 
 class Charges(Message):
@@ -221,21 +235,23 @@ class Stock(Role["OrdersOptions"]):
     async def start(self) -> None:
         """Restart with the sales that were synced. What is left follows from them."""
         self.answers: dict[int, ReserveOk] = {}
-        self.sales: list[tuple[int, int]] = []
+        self.sales: list[Sale] = []
+        self.sold_by_item: Counter[int] = Counter()
         for key, (item, sold) in self.store.scan("order/", tuple[int, bool]).items():
-            self.remember(int(key.removeprefix("order/")), item, sold=sold)
+            self.remember_answer(int(key.removeprefix("order/")), item, sold=sold)
         for item in range(self.options.items):
             self.emit(Stocked(item=item, left=self.left(item)))
 
-    def share(self) -> int:
+    def quota(self) -> int:
         """Return how many units of each item this stock owns."""
         stocks = self.placement["stock"]
-        share, rest = divmod(self.options.units, len(stocks))
-        return share + (stocks.index(self.node_id) < rest)
+        quota, remainder = divmod(self.options.units, len(stocks))
+        has_extra_unit = stocks.index(self.node_id) < remainder
+        return quota + 1 if has_extra_unit else quota
 
     def left(self, item: int) -> int:
         """Return how many of an item are not sold yet."""
-        return self.share() - sum(sold == item for _number, sold in self.sales)
+        return self.quota() - self.sold_by_item[item]
 
     async def on_levels(self, levels: Levels) -> None:
         """Return what is left once this is on disk. Else a crash could take back a sale that was counted here."""
@@ -253,18 +269,19 @@ class Stock(Role["OrdersOptions"]):
     def sell(self, number: int, item: int) -> None:
         """Sell or refuse. This is on disk with the next sync."""
         sold = self.left(item) > 0
-        self.remember(number, item, sold=sold)
+        self.remember_answer(number, item, sold=sold)
         self.store.put(f"order/{number}", (item, sold))
         if sold:
             self.emit(Sold(order=number, item=item, left=self.left(item)), durable=True)
         else:
             self.emit(FoundEmpty(order=number, item=item))
 
-    def remember(self, number: int, item: int, *, sold: bool) -> None:
+    def remember_answer(self, number: int, item: int, *, sold: bool) -> None:
         """Keep the answer to this order."""
         self.answers[number] = ReserveOk(sold=sold)
         if sold:
-            self.sales.append((number, item))
+            self.sales.append(Sale(number, item))
+            self.sold_by_item[item] += 1
 
     async def on_sales(self, sales: Sales) -> None:
         """Return all sales."""
@@ -276,7 +293,9 @@ class Till(Role["OrdersOptions"]):
 
     async def start(self) -> None:
         """Restart with the charges that were synced."""
-        self.charged: list[int] = [int(key.removeprefix("charge/")) for key in self.store.scan("charge/", bool)]
+        keys = self.store.scan("charge/", bool)
+        # Not a set: if an order were charged twice, an audit must show it.
+        self.charged = Counter(int(key.removeprefix("charge/")) for key in keys)
 
     async def on_charge(self, charge: Charge) -> None:
         """Charge the order, unless this was done before. It is on disk before the answer."""
@@ -287,23 +306,33 @@ class Till(Role["OrdersOptions"]):
 
     def book(self, number: int) -> None:
         """Charge the order. This is on disk with the next sync."""
-        self.charged.append(number)
-        self.store.put(f"charge/{number}", True)  # noqa: FBT003 (a value, not a flag)
+        self.charged[number] += 1
+        self.store.put(f"charge/{number}", value=True)
         self.emit(Charged(order=number), durable=True)
 
     async def on_charges(self, charges: Charges) -> None:
         """Return all charges."""
-        await self.reply(charges, ChargesOk(charged=self.charged))
+        await self.reply(charges, ChargesOk(charged=list(self.charged.elements())))
 
 
 # The storefront.
 
 
-class CachedLevels(NamedTuple):
-    """What a stock had left of each item, with the time and the refresh round of the question."""
+MAX_SHARED_ORDERS = 500
+"""Orders in one `Share`. Without a bound, the messages to a storefront that is down would grow for ever."""
 
-    asked_at: float
+
+class Timestamp(NamedTuple):
+    """A moment at a storefront: its clock in seconds, which may be set back, and its refresh round, which may not."""
+
+    time: float
     round: int
+
+
+class CachedLevels(NamedTuple):
+    """What a stock had left of each item, and when it was asked."""
+
+    asked_at: Timestamp
     left: list[int]
 
 
@@ -320,12 +349,13 @@ class Storefront(Role["OrdersOptions"]):
 
     async def start(self) -> None:
         """Restart with the orders that were synced, and continue those of this storefront that are pending."""
-        self.orders: dict[int, Order] = {
-            int(key.removeprefix("order/")): order for key, order in self.store.scan("order/", Order).items()
-        }
-        self.levels: dict[str, CachedLevels] = {}
-        self.round = 0
-        self.unshared: defaultdict[str, set[int]] = defaultdict(set)
+        saved = self.store.scan("order/", Order)
+        self.orders: dict[int, Order] = {int(key.removeprefix("order/")): order for key, order in saved.items()}
+        self.levels: dict[str, CachedLevels] = {}  # By stock.
+        self.round = 0  # How often the stocks were asked for their levels.
+        # The orders that each other storefront has not confirmed yet, by number.
+        self.unshared: defaultdict[str, dict[int, Order]] = defaultdict(dict)
+
         for number, order in self.orders.items():
             self.record_version(number)
             if order.owner == self.node_id:
@@ -347,7 +377,7 @@ class Storefront(Role["OrdersOptions"]):
     async def on_place(self, place: Place) -> None:
         """Accept the order. It is on disk before the customer hears of it, and needs no other part."""
         if place.number not in self.orders:
-            self.keep(place.number, Order(place.item, self.node_id))
+            self.save(place.number, Order(place.item, self.node_id))
             self.spawn(partial(self.fulfil, place.number))
         await self.store.sync("place")
         await self.reply(place, PlaceOk(status=self.orders[place.number].status))
@@ -371,40 +401,44 @@ class Storefront(Role["OrdersOptions"]):
         while not order.sold:
             if not order.asked:
                 stock = self.choose_stock(order)
-                if not stock:
+                if stock is None:
                     await self.settle(number, "refused")
                     return
-                await self.note(number, asked=stock)
-            order = self.orders[number]
+                order = await self.advance(number, replace(order, asked=stock))
             if await self.reserve(number, order):
-                await self.note(number, asked="", sold=True)
+                order = await self.advance(number, replace(order, asked="", sold=True))
             else:
-                await self.note(number, asked="", tried=[*order.tried, order.asked])
-            order = self.orders[number]
+                order = await self.advance(number, replace(order, asked="", tried=[*order.tried, order.asked]))
+
         if not order.asked:
-            await self.note(number, asked=self.random.choice(self.placement["till"]))
-        await self.charge(number, self.orders[number])
+            till = self.random.choice(self.placement["till"])
+            order = await self.advance(number, replace(order, asked=till))
+        await self.charge(number, order)
         await self.settle(number, "filled")
 
-    def choose_stock(self, order: Order) -> str:
-        """Return a stock that may have a unit, or "". Prefer stocks that have reported one lately."""
-        may = [stock for stock in self.placement["stock"] if stock not in order.tried]
-        fresh = self.fresh_levels()
-        likely = [stock for stock in may if stock in fresh and fresh[stock][order.item]]
-        return self.random.choice(likely or may) if may else ""
+    def choose_stock(self, order: Order) -> str | None:
+        """Return a stock that may have a unit, if there is one. Prefer stocks that have reported a unit lately."""
+        untried = [stock for stock in self.placement["stock"] if stock not in order.tried]
+        if not untried:
+            return None
+        levels = self.fresh_levels()
+        likely = [stock for stock in untried if stock in levels and levels[stock][order.item]]
+        return self.random.choice(likely or untried)
 
     async def reserve(self, number: int, order: Order) -> bool:
-        """Ask this stock until it answers."""
+        """Ask the order's stock until it answers, and return whether it sold a unit."""
         while True:
             try:
                 request = Reserve(number=number, item=order.item)
-                return (await self.rpc(order.asked, request, self.options.request_timeout, ReserveOk)).sold
+                answer = await self.rpc(order.asked, request, self.options.request_timeout, ReserveOk)
             except RpcError:
                 self.emit(AskedAgain(order=number))
                 await self.sleep(self.options.request_timeout)
+            else:
+                return answer.sold
 
     async def charge(self, number: int, order: Order) -> None:
-        """Ask this till until it answers."""
+        """Ask the order's till until it answers."""
         while True:
             try:
                 await self.rpc(order.asked, Charge(number=number), self.options.request_timeout, ChargeOk)
@@ -413,21 +447,21 @@ class Storefront(Role["OrdersOptions"]):
             else:
                 return
 
-    async def note(self, number: int, *, asked: str, sold: bool = False, tried: list[str] | None = None) -> None:
-        """Save how far the order is. This must be on disk before the next part is asked."""
-        order = self.orders[number]
-        tried = order.tried if tried is None else tried
-        self.keep(number, Order(order.item, order.owner, order.step + 1, "pending", order.sold or sold, asked, tried))
+    async def advance(self, number: int, changed: Order) -> Order:
+        """Save a changed order as its next version, and return that. It is on disk before the next part is asked."""
+        order = replace(changed, step=changed.step + 1)
+        self.save(number, order)
         await self.store.sync("note")
+        return order
 
     async def settle(self, number: int, status: Status) -> None:
         """End the order as filled or refused."""
         order = self.orders[number]
-        self.keep(number, Order(order.item, order.owner, order.step + 1, status, order.sold, tried=order.tried))
+        self.save(number, replace(order, step=order.step + 1, status=status, asked=""))
         self.emit(Settled(order=number, status=status), durable=True)
         await self.store.sync("settle")
 
-    def keep(self, number: int, order: Order) -> None:
+    def save(self, number: int, order: Order) -> None:
         """Save an order, on disk with the next sync, and send it to the other storefronts later."""
         self.orders[number] = order
         self.store.put(f"order/{number}", order)
@@ -451,22 +485,23 @@ class Storefront(Role["OrdersOptions"]):
 
     async def ask_levels(self, stock: str) -> None:
         """Remember what a stock has left, with the time of the question. A late answer may be that old."""
-        asked = (self.now(), self.round)
+        asked_at = Timestamp(self.now(), self.round)
         try:
             answer = await self.rpc(stock, Levels(), self.options.expiry, LevelsOk)
         except RpcError:
             return
-        if stock not in self.levels or asked > self.levels[stock][:2]:
-            self.levels[stock] = CachedLevels(*asked, answer.left)
+        if stock not in self.levels or asked_at > self.levels[stock].asked_at:
+            self.levels[stock] = CachedLevels(asked_at, answer.left)
 
     def fresh_levels(self) -> dict[str, list[int]]:
         """Return what the stocks had left, without answers that are too old."""
-        return {stock: left for stock, (asked, round_, left) in self.levels.items() if self.is_fresh(asked, round_)}
+        return {stock: cached.left for stock, cached in self.levels.items() if self.is_fresh(cached.asked_at)}
 
-    def is_fresh(self, asked: float, round_: int) -> bool:
-        """Return whether such an answer is new enough, also by rounds: the clock may be set back."""
-        expiry, rounds = self.options.expiry, self.options.expiry / self.options.refresh
-        return 0 <= self.now() - asked <= expiry and self.round - round_ <= rounds
+    def is_fresh(self, asked_at: Timestamp) -> bool:
+        """Return whether an answer is younger than `expiry`, both by the clock and by the rounds since."""
+        age = self.now() - asked_at.time
+        max_rounds = self.options.expiry / self.options.refresh
+        return 0 <= age <= self.options.expiry and self.round - asked_at.round <= max_rounds
 
     # Copies at the other storefronts.
 
@@ -474,30 +509,34 @@ class Storefront(Role["OrdersOptions"]):
         """Remember to send this order to the other storefronts."""
         for peer in self.placement["storefront"]:
             if peer != self.node_id:
-                self.unshared[peer].add(number)
+                self.unshared[peer][number] = self.orders[number]
 
     async def share(self) -> None:
         """Send changed orders to the other storefronts."""
         while True:
             await self.sleep(self.options.refresh)
-            for peer in [peer for peer, numbers in self.unshared.items() if numbers]:
-                self.spawn(partial(self.share_with, peer))
+            for peer, orders in self.unshared.items():
+                if orders:
+                    self.spawn(partial(self.share_with, peer))
 
     async def share_with(self, peer: str) -> None:
-        """Send changed orders to one storefront, and repeat this until it confirms them."""
-        changed = [(number, self.orders[number]) for number in sorted(self.unshared[peer])]
+        """Send changed orders to one storefront. They stay in `unshared` until it confirms them."""
+        unshared = self.unshared[peer]
+        changed = [(number, unshared[number]) for number in sorted(islice(unshared, MAX_SHARED_ORDERS))]
         await self.store.sync("share")  # What a crash here would undo must not be known elsewhere.
         try:
             await self.rpc(peer, Share(orders=changed), self.options.request_timeout, ShareOk)
         except RpcError:
             return
-        self.unshared[peer] -= {number for number, order in changed if self.orders[number].step == order.step}
+        for number, order in changed:
+            if self.orders[number].step == order.step:  # Else it has changed again meanwhile.
+                unshared.pop(number, None)
 
     async def on_share(self, share: Share) -> None:
         """Save orders that are newer than the copies here."""
         for number, order in share.orders:
             if number not in self.orders or order.step > self.orders[number].step:
-                self.keep(number, order)
+                self.save(number, order)
         await self.store.sync("share")
         await self.reply(share, ShareOk())
 
@@ -536,7 +575,7 @@ class NeverExpires(Storefront):
 
     violates = "soft-state-bounded"
 
-    def is_fresh(self, asked: float, round_: int) -> bool:  # noqa: ARG002 (the bug)
+    def is_fresh(self, asked_at: Timestamp) -> bool:  # noqa: ARG002 (the bug)
         return True
 
 
@@ -557,7 +596,7 @@ class WholeStock(Stock):
 
     violates = "never-oversold"
 
-    def share(self) -> int:
+    def quota(self) -> int:
         """Return all units."""
         return self.options.units
 

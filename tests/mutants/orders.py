@@ -19,8 +19,8 @@ ORDERS = (
     _mutant(
         "tries-one-stock",
         "Storefront.choose_stock",
-        'may = [stock for stock in self.placement["stock"] if stock not in order.tried]',
-        'may = [] if order.tried else self.placement["stock"]',
+        'untried = [stock for stock in self.placement["stock"] if stock not in order.tried]',
+        'untried = [] if order.tried else self.placement["stock"]',
         "orders-settled",
         "few",
     ),
@@ -51,8 +51,8 @@ ORDERS = (
     _mutant(
         "age-from-reply",
         "Storefront.ask_levels",
-        "self.levels[stock] = CachedLevels(*asked, answer.left)",
-        "self.levels[stock] = CachedLevels(self.now(), self.round, answer.left)",
+        "self.levels[stock] = CachedLevels(asked_at, answer.left)",
+        "self.levels[stock] = CachedLevels(Timestamp(self.now(), self.round), answer.left)",
         "soft-state-bounded",
         "late-levels",
     ),
