@@ -5,6 +5,7 @@ transfer in progress may be in one audit and not yet in another. So the total mu
 transfers are subtracted. A single node must fit its own commits in every audit.
 """
 
+from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -203,9 +204,10 @@ class _Cut:
 
     audit: Call
     earlier: list[Commit]
+    """The last few commits before the audit, for the evidence."""
     concurrent: list[Commit]
     difference: _Changes
-    """The audited balances minus the balances after the `earlier` commits."""
+    """The audited balances minus the balances after all commits before the audit."""
 
     def is_explained(self) -> bool:
         """Return whether some subset of the concurrent commits adds up to the difference."""
@@ -220,7 +222,7 @@ class _Cut:
         accounts = {account for account, _ in self.difference}
         related = [
             event_evidence(commit.event, f"committed {commit.event.gid}: {changes_text(commit.effects.items())}")
-            for commit in self.earlier[-MAX_EXAMPLES:] + self.concurrent
+            for commit in self.earlier + self.concurrent
             if accounts & commit.effects.keys()
         ]
         why = f"An audit of {node} found {changes}, but the commits of {node} do not explain this."
@@ -242,9 +244,11 @@ def _cuts(recording: Recording, node: str, audits: list[Call]) -> Iterator[_Cut]
         while applied < len(commits) and commits[applied].event.time < audit.invoked.time:
             changes.update(commits[applied].effects)
             applied += 1
-        concurrent = [commit for commit in commits[applied:] if on_server or commit.event.time <= audit.last.time]
+        first_later = bisect_right(commits, audit.last.time, key=lambda commit: commit.event.time)
+        concurrent = commits[applied:] if on_server else commits[applied:first_later]
+        earlier = commits[max(0, applied - MAX_EXAMPLES) : applied]
         minus_expected = {account: -opening.get(account, 0) - changes[account] for account in (*audit.result, *changes)}
-        yield _Cut(audit, commits[:applied], concurrent + unreported, _add(audit.result, minus_expected))
+        yield _Cut(audit, earlier, concurrent + unreported, _add(audit.result, minus_expected))
 
 
 def _add(left: Effects, right: Effects) -> _Changes:

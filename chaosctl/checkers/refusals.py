@@ -5,6 +5,9 @@ an upper bound. A refusal is wrong if no balance between these bounds explains i
 """
 
 import math
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable
+from itertools import accumulate
 from typing import ClassVar, NamedTuple
 
 from chaosctl.checkers.check import client_name, event_evidence, legs_text, operation_evidence
@@ -33,9 +36,9 @@ class RefusalsJustified:
         if refusals and (damage or nodes_with_disk_loss(recording)):
             # Not `untested`: a node that lost a deposit is right to refuse, and the loss is for other checks to judge.
             return passed("Disks lost data, which can justify any refusal. None was compared with the balances.")
-        calls = transfer_calls(recording)
+        requests = _UnsuccessfulRequests(transfer_calls(recording))
         for refusal in refusals:
-            candidates = _candidates(calls, refusal)
+            candidates = requests.candidates(refusal)
             if candidates and not any(_is_justified(recording, call, refusal.time) for call in candidates):
                 request = candidates[-1].invoked
                 what = legs_text(legs_of(candidates[-1]))
@@ -47,15 +50,27 @@ class RefusalsJustified:
         return passed("Every refusal had a reason.", refused=len(refusals))
 
 
-def _candidates(calls: list[Call], refusal: Decided) -> list[Call]:
-    """Return the requests that a refusal may belong to. A `gid` usually starts with the name of the client."""
-    in_progress = [
-        call
-        for call in calls
-        if call.invoked.time <= refusal.time
-        and (call.outcome == "info" or (call.outcome == "fail" and refusal.time <= call.last.time))
-    ]
-    return [call for call in in_progress if refusal.gid.startswith(f"{call.invoked.client}-")] or in_progress
+class _UnsuccessfulRequests:
+    """The requests that failed or have no known outcome, searchable by time."""
+
+    def __init__(self, calls: list[Call]) -> None:
+        self._indeterminate = [call for call in calls if call.outcome == "info"]
+        self._failed = sorted((call for call in calls if call.outcome == "fail"), key=_answered_ns)
+        self._longest_ns = max((call.last.time - call.invoked.time for call in self._failed), default=0)
+
+    def candidates(self, refusal: Decided) -> list[Call]:
+        """Return the requests that a refusal may belong to. A `gid` usually starts with the name of the client."""
+        start = bisect_left(self._failed, refusal.time, key=_answered_ns)
+        end = bisect_right(self._failed, refusal.time + self._longest_ns, key=_answered_ns)
+        unanswered = self._indeterminate + self._failed[start:end]
+        in_progress = [call for call in unanswered if call.invoked.time <= refusal.time]
+        in_progress.sort(key=lambda call: call.invoked.index)
+        of_client = [call for call in in_progress if refusal.gid.startswith(f"{call.invoked.client}-")]
+        return of_client or in_progress
+
+
+def _answered_ns(call: Call) -> int:
+    return call.last.time
 
 
 def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:
@@ -74,13 +89,12 @@ def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:
 
 def _balance_bounds(recording: Recording, account: str, start_ns: int, end_ns: int) -> tuple[int, int]:
     """Return the lowest and the highest balance that an account may have had in an interval."""
-    lowest = highest = opening_balances(recording).get(account, 0)
-    for change in _changes_by_account(recording).get(account, ()):
-        if change.committed_ns < start_ns:
-            lowest, highest = lowest + change.amount, highest + change.amount
-        elif change.prepared_ns <= end_ns and change.aborted_ns >= start_ns:
-            lowest, highest = lowest + min(change.amount, 0), highest + max(change.amount, 0)
-    return lowest, highest
+    opening = opening_balances(recording).get(account, 0)
+    history = _account_histories(recording).get(account)
+    if history is None:
+        return opening, opening
+    certain = opening + history.committed.before(start_ns)
+    return certain + history.debits.during(start_ns, end_ns), certain + history.credits.during(start_ns, end_ns)
 
 
 class _Change(NamedTuple):
@@ -91,8 +105,49 @@ class _Change(NamedTuple):
     committed_ns: int
     aborted_ns: int
 
+    @property
+    def ended_ns(self) -> int:
+        return min(self.committed_ns, self.aborted_ns)
+
+
+class _RunningTotal:
+    """Prefix sums of amounts, each given as (time in nanoseconds, amount)."""
+
+    def __init__(self, amounts: Iterable[tuple[int, int]]) -> None:
+        ordered = sorted(amounts)
+        self._times_ns = [time_ns for time_ns, _ in ordered]
+        self._totals = list(accumulate((amount for _, amount in ordered), initial=0))
+
+    def before(self, time_ns: int) -> int:
+        return self._totals[bisect_left(self._times_ns, time_ns)]
+
+
+class _PendingTotal:
+    """Sums up the changes that are prepared, but neither committed nor aborted."""
+
+    def __init__(self, changes: list[_Change]) -> None:
+        self._begun = _RunningTotal((min(change.prepared_ns, change.ended_ns), change.amount) for change in changes)
+        self._ended = _RunningTotal((change.ended_ns, change.amount) for change in changes)
+
+    def during(self, start_ns: int, end_ns: int) -> int:
+        """Return the sum of those that were pending at some moment of a closed interval."""
+        return self._begun.before(end_ns + 1) - self._ended.before(start_ns)
+
+
+class _AccountHistory:
+    """The changes of one account, summed up once so that each refusal needs only binary searches."""
+
+    def __init__(self, changes: list[_Change]) -> None:
+        self.committed = _RunningTotal((change.committed_ns, change.amount) for change in changes)
+        self.debits = _PendingTotal([change for change in changes if change.amount < 0])
+        self.credits = _PendingTotal([change for change in changes if change.amount > 0])
+
 
 @cached_per_recording
+def _account_histories(recording: Recording) -> dict[str, _AccountHistory]:
+    return {account: _AccountHistory(changes) for account, changes in _changes_by_account(recording).items()}
+
+
 def _changes_by_account(recording: Recording) -> dict[str, list[_Change]]:
     changes: dict[str, list[_Change]] = {}
     for branch in branches_of(recording):

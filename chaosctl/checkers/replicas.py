@@ -246,12 +246,12 @@ def _handoff_ns(recording: Recording) -> int:
 
 def _revived_version(recording: Recording) -> CheckResult | None:
     """Find a replica that returned to an old version within one incarnation. A restart may lose the newest ones."""
-    histories: defaultdict[tuple[str, int, str], list[object]] = defaultdict(list)
+    # The versions of each copy, numbered in the order of their first appearance.
+    histories: defaultdict[tuple[str, int, str], dict[bytes, int]] = defaultdict(dict)
     for event in events_of(recording, Stored):
         versions = histories[event.node, incarnation_of(event), str(event.key)]
-        if event.version not in versions:
-            versions.append(event.version)
-        elif event.version != versions[-1]:
+        position = versions.setdefault(key_of(event.version), len(versions))
+        if position < len(versions) - 1:
             why = f"{event.node} returned to a version of key {event.key} that it had replaced."
             return violated(why, event_evidence(event, f"stored version {value_text(event.version)} again"))
     return None

@@ -14,11 +14,12 @@ from typing import ClassVar, NamedTuple
 
 from chaosctl.checkers.check import count_text, event_evidence, missing_from_read, operation_evidence
 from chaosctl.history.calls import Call, answered, calls_of
+from chaosctl.history.downtimes import NEVER
 from chaosctl.history.event_types.business import Settled
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
-from chaosctl.history.stock_levels import had_level, stock_levels
+from chaosctl.history.stock_levels import StockLevel, had_level, stock_levels
 from chaosctl.verdict.advice import no_answer, not_applicable, too_few
 from chaosctl.verdict.liveness import suspected_on_busy_machine
 from chaosctl.verdict.machine import lost_ns
@@ -229,14 +230,21 @@ def _refused_in_stock(recording: Recording) -> Iterator[CheckResult]:
     """Find orders that were refused while a stock still had the item."""
     items = {call.invoked.value["number"]: call.invoked.value["item"] for call in calls_of(recording, "order")}
     refusals = [event for event in events_of(recording, Settled) if event.status == "refused"]
-    for refusal, ((stock, item), levels) in product(refusals, stock_levels(recording).items()):
-        if item != items.get(refusal.order):
+    all_levels = stock_levels(recording)
+    sold_out_ns = {key: _sold_out_ns(levels) for key, levels in all_levels.items()}
+    for refusal, (stock, item) in product(refusals, all_levels):
+        if item != items.get(refusal.order) or sold_out_ns[stock, item] <= refusal.time:
             continue
-        earlier = [level.event for level in levels if level.event.time <= refusal.time]
-        if earlier and all(event.left > 0 for event in earlier):
+        earlier = [level.event for level in all_levels[stock, item] if level.event.time <= refusal.time]
+        if earlier:
             units = count_text(earlier[-1].left, "unit")
             yield violated(
                 f"Order {refusal.order} was refused, but {stock} had {units} of item {item}.",
                 event_evidence(earlier[-1], f"had {units}"),
                 event_evidence(refusal, f"refused order {refusal.order}"),
             )
+
+
+def _sold_out_ns(levels: list[StockLevel]) -> int:
+    """Return when a stock first had no unit of an item, or NEVER."""
+    return min((level.event.time for level in levels if level.event.left <= 0), default=NEVER)

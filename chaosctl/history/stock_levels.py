@@ -1,5 +1,6 @@
 """The true stock levels of a shop over time, to compare with the levels that customers saw."""
 
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from itertools import pairwise
 from operator import attrgetter
@@ -27,8 +28,9 @@ def stock_levels(recording: Recording) -> dict[tuple[str, int], list[StockLevel]
 
 def had_level(levels: list[StockLevel], units: int, start_ns: int, end_ns: int) -> bool:
     """Return whether exactly this many units were left at some moment of a closed interval."""
-    overlapping = (level for level in levels if level.event.time <= end_ns and level.end_ns >= start_ns)
-    return any(level.event.left == units for level in overlapping)
+    first = bisect_left(levels, start_ns, key=attrgetter("end_ns"))
+    end = bisect_right(levels, end_ns, key=attrgetter("event.time"))
+    return any(level.event.left == units for level in levels[first:end])
 
 
 def _levels(events: list[StockEvent], run_end_ns: int) -> list[StockLevel]:

@@ -4,8 +4,10 @@ Fractured reads are defined in Bailis et al., "Scalable Atomic Visibility with R
 Dirty reads are P1 in Berenson et al., "A Critique of ANSI SQL Isolation Levels" (1995).
 """
 
+from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
+from itertools import accumulate
 from typing import ClassVar, NamedTuple
 
 from chaosctl.history.calls import Call, answered
@@ -166,8 +168,16 @@ def _audits_before(observed: Observed, until: Callable[[Transfer], int | None]) 
             if until_ns is not None and commit.time < until_ns:
                 windows[commit.node].append((commit.time, until_ns))
 
+    # Of the windows that began before an audit, only the one that ends last matters.
+    latest_ends_ns: dict[str, list[int]] = {}
+    for node, spans in windows.items():
+        spans.sort()
+        latest_ends_ns[node] = list(accumulate((end_ns for _, end_ns in spans), max))
+
     def is_inside(audit: Call) -> bool:
-        return any(start <= audit.invoked.time and audit.ended_ns < end for start, end in windows[audit.invoked.node])
+        node = audit.invoked.node
+        begun = bisect_right(windows[node], audit.invoked.time, key=lambda span: span[0])
+        return begun > 0 and audit.ended_ns < latest_ends_ns[node][begun - 1]
 
     audits = answered(observed.recording, "audit") if observed.events("committed", "decided") else []
     return shares_by_phase(
