@@ -110,6 +110,8 @@ class RoleCalls:
 class Incarnation(msgspec.Struct, frozen=True, eq=False, kw_only=True):  # Faster to create than a dataclass.
     """The state and services that the roles of a node share, from its start until it crashes."""
 
+    number: int
+    """How often the node has restarted."""
     node_id: str
     nodes: tuple[str, ...]
     placement: dict[str, tuple[str, ...]]
@@ -193,7 +195,7 @@ class Backends:
         return RoleStore(node.store, node.points, role)
 
     def database(self, node: Incarnation, role: str, lock_timeout: float) -> Database:
-        return EmbeddedDatabase(node.store, node.points, role, RowLocks(node.clock, lock_timeout))
+        return EmbeddedDatabase(node.store, node.points, role, RowLocks(node.clock, lock_timeout), node.number)
 
     def broker(self, node: Incarnation, role: str) -> MessageBroker | None:  # noqa: ARG002
         """Return a client of the message broker, or None if nodes send messages directly."""

@@ -37,12 +37,12 @@ class EmbeddedDatabase:
     Creating it recovers the prepared transactions and locks their rows again.
     """
 
-    def __init__(self, store: NodeStore, points: Points, role: str, locks: RowLocks) -> None:
+    def __init__(self, store: NodeStore, points: Points, role: str, locks: RowLocks, incarnation: int) -> None:
         self._store, self.points, self._role, self._locks = store, points, role, locks
         self._row_prefix = f"{role}/{DATABASE_PREFIX}row/"
         self._prepared_prefix = f"{role}/{DATABASE_PREFIX}prepared/"
         # Durable rows only. The store also has unsynced ones.
-        self.rows = Tables(self._stored_under(self._row_prefix), store.loaded_ns)
+        self.rows = Tables(self._stored_under(self._row_prefix), incarnation)
         recovered = {
             gid: value_decoder(Prepared)(value) for gid, value in self._stored_under(self._prepared_prefix).items()
         }

@@ -101,6 +101,7 @@ class Node:
         events = Events(settings, composer, store, self._transmit)
         events.watch(self._host)
         return Incarnation(
+            number=settings.incarnation,
             node_id=init.node_id,
             nodes=nodes,
             placement={role: tuple(placement.get(role, ())) for role in self._pattern.roles},

@@ -38,7 +38,6 @@ class NodeStore:
     def __init__(self, host: Host, disk_sync: float, lost: int) -> None:
         self._host = host
         self.memory = host.disk.load(lost)
-        self.loaded_ns = host.now_ns()
         self._dirty: dict[str, bytes | None] = {}
         self._pending = _Batch()  # The next commit, which will contain `_dirty`.
         self._in_flight: _Batch | None = None

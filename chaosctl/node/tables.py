@@ -14,9 +14,9 @@ Row = TypeVar("Row")
 
 
 class Cursor(NamedTuple):
-    """A position among the changes of a table. It is valid until the database, opened at `opened_ns`, restarts."""
+    """A position among the changes of a table. It is valid until the node restarts."""
 
-    opened_ns: int
+    incarnation: int
     position: int
 
 
@@ -32,10 +32,10 @@ class Changes(msgspec.Struct, Generic[Row], frozen=True):
 
 
 class Tables:
-    """Encoded rows by their full key. `opened_ns` must differ with each start of the node."""
+    """Encoded rows by their full key. `incarnation` counts the restarts of the node."""
 
-    def __init__(self, rows: dict[str, bytes], opened_ns: int) -> None:
-        self._opened_ns = opened_ns
+    def __init__(self, rows: dict[str, bytes], incarnation: int) -> None:
+        self._incarnation = incarnation
         self._tables: defaultdict[str, dict[str, bytes]] = defaultdict(dict)
         self._changed_keys: dict[str, list[str]] = {}  # By table, from the first request for its changes on.
         for key, value in rows.items():
@@ -62,11 +62,11 @@ class Tables:
     def cursor(self, table: str) -> Cursor:
         """Return the position after the last change of a table."""
         changed_keys = self._changed_keys.setdefault(table, [])
-        return Cursor(self._opened_ns, len(changed_keys))
+        return Cursor(self._incarnation, len(changed_keys))
 
     def changed_keys(self, table: str, since: Cursor | None) -> list[str] | None:
         """Return the keys that were written or deleted after a cursor, sorted; None without a valid cursor."""
-        if since is None or since.opened_ns != self._opened_ns:
+        if since is None or since.incarnation != self._incarnation:
             return None
         return sorted(set(self._changed_keys[table][since.position :]))
 

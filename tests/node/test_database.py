@@ -283,7 +283,6 @@ async def test_changes_are_the_rows_written_since_the_cursor_and_all_rows_after_
     second = await changes(first.cursor)
     assert (second.rows, second.deleted, second.is_whole_table) == ({"new": 3}, ["gone"], False)
 
-    await trio.sleep(1)
     await node.restart()
     third = await changes(second.cursor)
     assert (third.rows, third.is_whole_table) == ({"kept": 1, "new": 3}, True)
