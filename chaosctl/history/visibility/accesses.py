@@ -91,7 +91,12 @@ def acknowledged_by_key(writes: Iterable[Write]) -> defaultdict[str, list[Write]
 
 
 def acknowledged_before(writes: list[Write], call: Call) -> list[Write]:
-    return acknowledged_between(writes, -1, call.invoked.index)
+    return writes[: count_acknowledged_before(writes, call)]
+
+
+def count_acknowledged_before(writes: list[Write], call: Call) -> int:
+    """Count the writes acknowledged before a call began. `writes` must be in order of acknowledgement."""
+    return bisect_left(writes, call.invoked.index, key=lambda write: write.acknowledged)
 
 
 def acknowledged_between(writes: list[Write], start: int, end: int) -> list[Write]:

@@ -13,6 +13,7 @@ from chaosctl.history.visibility.accesses import (
     Write,
     acknowledged_before,
     acknowledged_by_key,
+    count_acknowledged_before,
     keyed_writes,
 )
 
@@ -68,7 +69,7 @@ class _Increments:
     def gap(self, read: Call, value: int) -> int:
         """Return what must be added to a read's value to reach the nearest sum that misses nothing."""
         # Increments acknowledged before the read must count. All that began before it ended may count.
-        required = len(acknowledged_before(self.acknowledged, read))
+        required = count_acknowledged_before(self.acknowledged, read)
         possible = bisect_left(self._invoked, read.last.index, key=lambda write: write.begun)
         lowest = self._acknowledged_totals.positive[required] + self._invoked_totals.negative[possible]
         highest = self._acknowledged_totals.negative[required] + self._invoked_totals.positive[possible]

@@ -17,9 +17,9 @@ from chaosctl.history.visibility.accesses import (
     Read,
     Visibility,
     Write,
-    acknowledged_before,
     acknowledged_between,
     acknowledged_by_key,
+    count_acknowledged_before,
     hash_key,
     hash_keys,
     micro_operations,
@@ -87,7 +87,7 @@ def _note_unmerged(writes: list[Write], reads: list[Read], replaced: list[Replac
                 ancestors[hash_key(event.value)] |= ancestors[parent]
         for read in (read for read in reads if read.key == key):
             read.oldest_hidden = None  # The ancestors of a value are known, so it hides nothing.
-            absent = (1 << len(acknowledged_before(acknowledged, read.call))) - 1
+            absent = (1 << count_acknowledged_before(acknowledged, read.call)) - 1
             for value in hash_keys(read.values):
                 absent &= ~ancestors[value]
             read.unmerged += [acknowledged[bit] for bit in _set_bits(absent)]

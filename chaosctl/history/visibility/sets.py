@@ -1,5 +1,8 @@
 """What the reads of sets and lists miss. A read returns all elements, so it shows exactly which writes it lacks."""
 
+from bisect import bisect_right
+from itertools import accumulate
+
 from chaosctl.history.calls import answered, calls_of
 from chaosctl.history.downtimes import NEVER
 from chaosctl.history.event_types.business import TaskAccepted
@@ -13,6 +16,7 @@ from chaosctl.history.visibility.accesses import (
     acknowledged_before,
     acknowledged_by_key,
     as_list,
+    count_acknowledged_before,
     hash_key,
     hash_keys,
     keyed_writes,
@@ -71,9 +75,11 @@ def of_account(recording: Recording) -> Visibility:
     result = _compare_elements(writes, statements)
     acknowledged = acknowledged_by_key(writes)[ONLY_KEY]
     places = {write: write.call.result["place"] for write in acknowledged}
+    highest_places = list(accumulate(places.values(), max))
     for call in answered(recording, "balance"):
         place = call.result["place"]
-        earlier = acknowledged_before(acknowledged, call)
+        first = bisect_right(highest_places, place)  # No write before this one has a later place.
+        earlier = acknowledged[first : count_acknowledged_before(acknowledged, call)]
         result.reads.append(Read(call, ONLY_KEY, [], [write for write in earlier if places[write] > place]))
     result.reads.sort(key=lambda read: read.begun)
     return result
