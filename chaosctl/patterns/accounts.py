@@ -195,9 +195,11 @@ class Holdings(DatabaseOptions, frozen=True):
 def legs_of(request: Transfer | Order, holdings: Holdings) -> Effects:
     """Return what a request adds to each account, withdrawals first; raises RpcError for an invalid request."""
     if isinstance(request, Transfer):
-        amount, legs = request.amount, {request.source: -request.amount, request.dest: request.amount}
+        amount = request.amount
+        legs = {request.source: -request.amount, request.dest: request.amount}
     else:
-        amount, legs = request.price, order_legs(request)
+        amount = request.price
+        legs = order_legs(request)
     if amount <= 0 or len(legs) < 2 or not legs.keys() <= holdings.opened().keys():
         known = f"a0 to a{holdings.accounts - 1}, {holdings.items} items and {holdings.customers} customers"
         raise RpcError(ErrorCode.MALFORMED_REQUEST, f"two accounts of {known}, and an amount above 0, please")

@@ -79,7 +79,9 @@ class Member(Role["BullyOptions"]):
         self.coordinator = ""
         self.serving = False
         self.rounds = Rounds(self.node_id)
-        self.attempt, self.electing, self.answered = 0, False, False
+        self.attempt = 0
+        self.electing = False
+        self.answered = False  # A member of higher rank has answered this attempt.
         self.suspicion = Suspicion(self)
         self.suspicion.detector.fresh_until = self.now()  # No coordinator is known.
         self.spawn(self.watch)
@@ -145,7 +147,9 @@ class Member(Role["BullyOptions"]):
         await self.store.sync("announce")  # After a crash, this term must not be used again: old answers would count.
         if self.term != term:
             return
-        self.coordinator, self.rounds, self.suspicion = self.node_id, Rounds(self.node_id), Suspicion(self)
+        self.coordinator = self.node_id
+        self.rounds = Rounds(self.node_id)
+        self.suspicion = Suspicion(self)
         self.emit(LeaderSeen(term=term, leader=self.node_id))
         for node in self.members[: self.rank]:
             await self.send(node, Coordinator(term=term))

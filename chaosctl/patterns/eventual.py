@@ -68,6 +68,10 @@ class Item(NamedTuple):
     counter: int
     value: Any
 
+    def dot(self) -> tuple[Actor, int]:
+        """Return what identifies the update, and orders items alike on all nodes."""
+        return self.actor, self.counter
+
 
 class Dotted(msgspec.Struct, frozen=True, tag=True):
     """Items, and how many updates of each actor are known here.
@@ -85,7 +89,7 @@ class Dotted(msgspec.Struct, frozen=True, tag=True):
         items += [item for item in other.items if item not in self.items and not self.knows(item)]
         actors = {**self.known, **other.known}
         known = {actor: max(self.known.get(actor, 0), other.known.get(actor, 0)) for actor in sorted(actors)}
-        return type(self)(tuple(sorted(items, key=lambda item: item[:2])), known)
+        return type(self)(tuple(sorted(items, key=Item.dot)), known)
 
     def knows(self, item: Item) -> bool:
         """Return whether the update that added this item is known here."""
@@ -96,7 +100,7 @@ class Dotted(msgspec.Struct, frozen=True, tag=True):
         counter = self.known.get(actor, 0) + 1
         items = [item for item in self.items if item not in replaced]
         known = dict(sorted({**self.known, actor: counter}.items()))
-        return type(self)(tuple(sorted([*items, Item(actor, counter, value)], key=lambda item: item[:2])), known)
+        return type(self)(tuple(sorted([*items, Item(actor, counter, value)], key=Item.dot)), known)
 
 
 class Siblings(Dotted, frozen=True, tag=True):
@@ -129,7 +133,8 @@ class Elements(Dotted, frozen=True, tag=True):
 
     def shown(self) -> Any:
         """Return the elements, each once, in the same order on all nodes."""
-        return sorted({msgspec.json.encode(item.value): item.value for item in self.items}.values(), key=repr)
+        by_json = {msgspec.json.encode(item.value): item.value for item in self.items}  # Values may be unhashable.
+        return sorted(by_json.values(), key=repr)
 
 
 class Counter(msgspec.Struct, frozen=True, tag=True):
@@ -346,7 +351,8 @@ class Replica(Role["EventualOptions"]):
         key = f"key/{write.key}"
         if self.options.conflict == "siblings":
             siblings = self.base(key, Siblings)
-            replaced, state = siblings.values(), siblings.write(self.actor, write.value)
+            replaced = siblings.values()
+            state = siblings.write(self.actor, write.value)
             await self.update(write, state, WriteOk(), replaced)
         else:
             latest = self.base(key, Latest)
@@ -403,7 +409,8 @@ class Replica(Role["EventualOptions"]):
         if self.options.ask == "quorum":
             round_.asked = self.random.sample(round_.asked, min(round_.needed, len(round_.asked)))
         self.last_round += 1
-        self.rounds[number := self.last_round] = round_
+        number = self.last_round
+        self.rounds[number] = round_
         self.spawn(partial(self.expire, number))
         for replica in round_.asked:
             if round_.state is None:

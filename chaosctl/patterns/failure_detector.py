@@ -147,7 +147,9 @@ class Suspicion:
     """Whether a role suspects the node `of`, whose heartbeats it gets. Reports each change."""
 
     def __init__(self, role: Role[DetectorOptions], of: str = "") -> None:
-        self.role, self.of, self.was_raised = role, of, False
+        self.role = role
+        self.of = of
+        self.was_raised = False
         self.latest = role.now()
         self.detector = make_detector(role.options, self.latest)
 
@@ -163,7 +165,9 @@ class Suspicion:
         """Count a heartbeat. If it is from another node than before, start again."""
         now = self.now()
         if of != self.of:
-            self.of, self.detector, self.was_raised = of, make_detector(self.role.options, now), False
+            self.of = of
+            self.detector = make_detector(self.role.options, now)
+            self.was_raised = False
         self.detector.heard(now, number)
         self.is_raised()
 

@@ -215,7 +215,8 @@ class Resource(Role):
             raise RpcError(ErrorCode.PRECONDITION_FAILED, f"token {write.token}, and {self.highest} was here")
         if not is_new(self.store, write):
             return  # The client's request came twice, perhaps to two leaders.
-        self.highest, self.position = max(self.highest, write.token), self.position + 1
+        self.highest = max(self.highest, write.token)
+        self.position = self.position + 1
         position = self.position
         self.store.put("done", (self.highest, position))
         self.emit(WorkWritten(token=write.token, holder=write.src, position=position), durable=True)

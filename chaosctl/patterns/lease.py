@@ -103,7 +103,8 @@ class Grantor(Role["LeaseOptions"]):
         if self.is_silent or ask.token <= self.highest or holder not in ("", ask.src):
             await self.reply(ask, Refused(asked=ask.token, token=self.highest, holder=holder))
             return
-        self.highest, self.lease = ask.token, (ask.token, ask.src)
+        self.highest = ask.token
+        self.lease = (ask.token, ask.src)
         self.store.put("highest", self.highest)
         self.emit(LeaseGranted(term=ask.token, candidate=ask.src), durable=True)
         await self.store.sync("grant")
@@ -145,7 +146,9 @@ class Holder(Role["LeaseOptions"]):
         self.asked_at = 0.0
         self.grants: set[str] = set()
         self.refusals: set[str] = set()
-        self.token, self.expires, self.leading = 0, 0.0, False
+        self.token = 0
+        self.expires = 0.0
+        self.leading = False
         self.known_holder = ""
         self.spawn(self.watch)
 
@@ -195,7 +198,8 @@ class Holder(Role["LeaseOptions"]):
         self.token, self.expires = granted.token, self.lease_end()
         at_most = left / (1 - self.options.drift)
         self.emit((Renewed if self.leading else BecameLeader)(term=self.token, at_most=at_most))
-        self.leading, self.known_holder = True, self.node_id
+        self.leading = True
+        self.known_holder = self.node_id
         self.spawn(partial(self.stop_after, self.token, left))
 
     def lease_end(self) -> float:

@@ -301,8 +301,9 @@ class Broker(Role["MessageTransactionOptions"]):
             self.emit(MessageStored(message=gid), durable=True)
             self.spawn(partial(self.process_message, gid))
         await self.store.sync("half")
-        for payload in half.payloads if self.options.broker != "embedded" else ():
-            self.emit(MessageAcknowledged(message=gid, consumer=self.consumer(payload)))
+        if self.options.broker != "embedded":
+            for payload in half.payloads:
+                self.emit(MessageAcknowledged(message=gid, consumer=self.consumer(payload)))
         await self.reply(half, HalfOk())
 
     def is_known(self, gid: str) -> bool:
@@ -325,8 +326,9 @@ class Broker(Role["MessageTransactionOptions"]):
     async def deliver(self, stored: StoredMessage) -> None:
         """Step 6: send each consumer its part. This needs no sync: a crash only causes more deliveries."""
         assert not stored.is_half, "only a committed message is delivered"
-        for _ in stored.payloads if stored.tries else ():
-            self.emit(Redelivered(message=stored.gid, nth=stored.tries))
+        if stored.tries:
+            for _ in stored.payloads:  # One event per consumer.
+                self.emit(Redelivered(message=stored.gid, nth=stored.tries))
         stored.tries += 1
         self.store.put(f"message/{stored.gid}", stored)
         for payload in stored.payloads:

@@ -122,7 +122,9 @@ class LogProposer(Role["MultiPaxosOptions"]):
     async def start(self) -> None:
         """Restart as a follower, with the last round that was synced."""
         self.round = self.store.get("round", int, 0)
-        self.state, self.ballot, self.leader = FOLLOWER, NO_BALLOT, ""
+        self.state = FOLLOWER
+        self.ballot = NO_BALLOT
+        self.leader = ""
         self.highest_ballot = NO_BALLOT
         self.chosen_up_to = self.last = self.read_slot = 0
         self.promises: dict[str, Slots] = {}
@@ -159,7 +161,8 @@ class LogProposer(Role["MultiPaxosOptions"]):
         Sending takes time, and this node may begin a new ballot meanwhile. So the ballot is an argument: a proposal of
         the old ballot must not go out under the new one.
         """
-        leading, proposed = Leading(ballot=ballot, last=self.last), dict(self.proposed)
+        leading = Leading(ballot=ballot, last=self.last)
+        proposed = dict(self.proposed)
         if self.options.lease:
             await self.tell_acceptors(AskLease(ballot=ballot, number=self.lease.ask(self.now())))
         for node in self.placement["proposer"]:
@@ -180,7 +183,9 @@ class LogProposer(Role["MultiPaxosOptions"]):
         self.reset_election_timer()
         self.step_down("stands again")
         self.round = max(self.round, self.highest_ballot[0]) + 1
-        self.state, self.promises, self.ballot = PREPARING, {}, (self.round, self.node_id)
+        self.state = PREPARING
+        self.promises = {}
+        self.ballot = (self.round, self.node_id)
         self.store.put("round", self.round)
         prepare = PrepareLog(ballot=self.ballot, first=self.chosen_up_to + 1)
         await self.store.sync("round")
@@ -197,7 +202,10 @@ class LogProposer(Role["MultiPaxosOptions"]):
     async def become_leader(self) -> None:
         """Propose again what the promises report, and no-ops for the slots in between. Then take new commands."""
         ballot = self.ballot
-        self.state, self.leader, self.proposed, self.accepted_by = LEADER, self.node_id, {}, {}
+        self.state = LEADER
+        self.leader = self.node_id
+        self.proposed = {}
+        self.accepted_by = {}
         self.emit(BecameLeader(term=self.term(ballot), votes=sorted(self.promises)))
         reported = self.highest_accepted()
         self.last = self.read_slot = max([self.chosen_up_to, *reported])
@@ -227,7 +235,8 @@ class LogProposer(Role["MultiPaxosOptions"]):
     async def propose(self, ballot: Ballot, slot: int, command: Command) -> None:
         """Phase 2(a), if this node still leads under this ballot."""
         if self.leads(ballot):
-            self.proposed[slot], self.accepted_by[slot] = command, set()
+            self.proposed[slot] = command
+            self.accepted_by[slot] = set()
             self.emit(Proposed(slot=slot, ballot=ballot, value=command))
             await self.tell_acceptors(AcceptSlot(ballot=ballot, slot=slot, command=command))
 
@@ -288,7 +297,8 @@ class LogProposer(Role["MultiPaxosOptions"]):
         self.highest_ballot = leading.ballot
         if leading.ballot != self.ballot:
             self.step_down("another leads")
-        self.leader, self.last = leading.src, max(self.last, leading.last)
+        self.leader = leading.src
+        self.last = max(self.last, leading.last)
         self.reset_election_timer()
         await self.tell_store()
 

@@ -227,7 +227,8 @@ class ResourceManager(Role["OutboxOptions"]):
         """Carry out the first step here, or forward the request to the node that has it."""
         steps = accounts.by_holder(accounts.legs_of(request, self.options), self.holders)
         gid = accounts.gid_of(request)
-        home, forward = next(iter(steps)), Forward(gid=gid, steps=list(steps.values()))
+        home = next(iter(steps))
+        forward = Forward(gid=gid, steps=list(steps.values()))
         if home == self.node_id:
             await self.take(forward)
         else:
@@ -483,7 +484,9 @@ class Reconciler:
     """
 
     def __init__(self, role: ResourceManager) -> None:
-        self.role, self.database, self.options = role, role.database, role.options
+        self.role = role
+        self.database = role.database
+        self.options = role.options
         self.holders = role.placement["resource-manager"]
         self.clock = ForwardClock(role)
         self.missing_since: dict[str, float] = {}  # When a receipt was first found missing, by gid.

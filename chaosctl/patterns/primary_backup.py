@@ -151,7 +151,9 @@ class Server(Role["PrimaryBackupOptions"]):
             await self.reply(write, await self.pass_on(write, WriteOk))
             return
         self.refuse_unless_leading()
-        (client, number), view, sequence = name_of(write), self.view, self.last_sequence() + 1
+        client, number = name_of(write)
+        view = self.view
+        sequence = self.last_sequence() + 1
         if self.entries.get(f"client/{client}", (0, -1))[1] >= number:
             return  # It was done before, here or by an earlier primary.
         entries = {f"key/{write.key}": (sequence, write.value), f"client/{client}": (sequence, number)}
@@ -300,7 +302,10 @@ class Server(Role["PrimaryBackupOptions"]):
     def enter(self, view: View) -> None:
         """Enter a newer view. It is on disk with the next sync."""
         self.step_down("newer-view")
-        self.view, self.newest, self.suspicion, self.copied_up_to = view, max(view, self.newest), Suspicion(self), 0
+        self.view = view
+        self.newest = max(view, self.newest)
+        self.suspicion = Suspicion(self)
+        self.copied_up_to = 0
         self.store.put("view", view)
 
     async def on_join(self, join: Join) -> None:

@@ -104,7 +104,7 @@ class Replica(Role["RegisterOptions"]):
         self.store.put("boot", self.starts)
         await self.store.sync("boot")
         self.rounds: dict[int, Round] = {}
-        self.issued: dict[int | str, int] = {}
+        self.issued: dict[int | str, int] = {}  # The last counter that this node gave a write, by key.
         self.last_round = 0
 
     # The coordinator.

@@ -324,7 +324,8 @@ class Voter(Role["VoterOptions"]):
 
     def become_leader(self) -> None:
         """Begin to lead the current term."""
-        self.heard, self.leadership = set(), Leadership(self)
+        self.heard = set()
+        self.leadership = Leadership(self)
 
     def quorum(self) -> int:
         """Return how many votes decide: a majority of all voters, whether they are running or not."""
@@ -421,7 +422,8 @@ class Leadership:
     """
 
     def __init__(self, voter: "Voter") -> None:
-        self.voter, self.term = voter, voter.current_term
+        self.voter = voter
+        self.term = voter.current_term
         self.rounds = Rounds(voter.node_id)
 
     @property
@@ -486,7 +488,9 @@ class Replica(Voter):
     async def start(self) -> None:
         """Restart with the log that was synced. How much of it is committed, only a leader can tell."""
         self.log: list[Entry] = list(self.store.scan("log/", Entry).values())
-        self.synced, self.commit_index, self.first_index = len(self.log), 0, 0
+        self.synced = len(self.log)
+        self.commit_index = 0
+        self.first_index = 0
         self.next_index: dict[str, int] = {}
         self.match_index: dict[str, int] = {}
         self.reads: list[tuple[int, AskSlot]] = []
@@ -508,12 +512,14 @@ class Replica(Voter):
     def become_leader(self) -> None:
         """Initialise `next_index` and `match_index`, and append a no-op of this term (see `may_commit`)."""
         super().become_leader()
-        self.next_index, self.match_index = dict.fromkeys(self.voters, len(self.log) + 1), dict.fromkeys(self.voters, 0)
+        self.next_index = dict.fromkeys(self.voters, len(self.log) + 1)
+        self.match_index = dict.fromkeys(self.voters, 0)
         runs = [index for index in range(1, len(self.log) + 1) if self.term_at(index) != self.term_at(index - 1)]
         terms = [(index, self.term_at(index)) for index in runs]
         self.emit(LeadsWith(term=self.current_term, last=len(self.log), terms=terms))
         self.append(len(self.log) + 1, Entry(self.current_term, NOOP))
-        self.first_index, self.reads = len(self.log), []
+        self.first_index = len(self.log)
+        self.reads = []
         self.spawn(self.replicate)
 
     async def on_submit(self, submit: Submit) -> None:
@@ -558,7 +564,8 @@ class Replica(Voter):
 
     async def send_heartbeats(self, number: int) -> None:  # noqa: ARG002 (`send_entries` knows the round)
         """Send AppendEntries to all followers, with entries if they lack some."""
-        term, leading = self.current_term, LeaderIs(leader=self.node_id, last=self.commit_index)
+        term = self.current_term
+        leading = LeaderIs(leader=self.node_id, last=self.commit_index)
         await self.answer_reads()  # A leader without followers has nobody else to answer a round.
         for node in self.voters:
             if node != self.node_id:

@@ -74,7 +74,8 @@ class RingMember(Role["RingOptions"]):
         self.members = self.placement["ring-member"]
         self.leader, self.serving = "", False
         self.rounds = Rounds(self.node_id)
-        self.round, self.forwarded = 0, set[str]()
+        self.round = 0
+        self.forwarded: set[str] = set()  # The candidates that were passed on in this round.
         self.skipped: set[str] = set()
         self.suspicion = Suspicion(self)
         self.suspicion.detector.fresh_until = self.now()  # No leader is known.
@@ -150,7 +151,9 @@ class RingMember(Role["RingOptions"]):
 
     def enter_round(self, round_: int) -> None:
         """Enter a newer round, in which no candidate was passed on yet."""
-        self.round, self.forwarded, self.suspicion = round_, set(), Suspicion(self)
+        self.round = round_
+        self.forwarded = set()
+        self.suspicion = Suspicion(self)
 
     async def on_token(self, token: Token) -> None:
         """Acknowledge the token, then process it."""
@@ -178,7 +181,9 @@ class RingMember(Role["RingOptions"]):
             return  # The token came twice, or is older than the present leader.
         await self.adopt_term(term)
         if self.term == term:
-            self.leader, self.rounds, self.suspicion = self.node_id, Rounds(self.node_id), Suspicion(self)
+            self.leader = self.node_id
+            self.rounds = Rounds(self.node_id)
+            self.suspicion = Suspicion(self)
             self.emit(LeaderSeen(term=term, leader=self.node_id))
             await self.begin_circuit()
 
@@ -214,12 +219,8 @@ class RingMember(Role["RingOptions"]):
                 self.emit(LeaderSeen(term=elected.term, leader=elected.leader))
             self.leader = elected.leader
             self.suspicion.hear(elected.leader)
-            named = Elected(
-                term=elected.term,
-                leader=elected.leader,
-                circuit=elected.circuit,
-                passed=[*elected.passed, self.node_id],
-            )
+            passed = [*elected.passed, self.node_id]
+            named = Elected(term=elected.term, leader=elected.leader, circuit=elected.circuit, passed=passed)
             await self.pass_on(named)
 
     async def end_circuit(self, elected: Elected) -> None:

@@ -108,7 +108,8 @@ class Orchestrator(Role["SagaOptions"]):
         legs = accounts.legs_of(request, self.options)
         if not is_new(self.store, request):
             return
-        gid, saga = accounts.gid_of(request), self.plan(legs)
+        gid = accounts.gid_of(request)
+        saga = self.plan(legs)
         self.store.put(f"log/{gid}", saga)
         self.emit(Began(gid=gid, participants=[step.participant for step in saga.steps]))
         await self.store.sync("begin")  # Before any step: a crash must not forget who has executed one.

@@ -195,6 +195,9 @@ class Machine:
 
 MAX_CATCH_UP_SLOTS = 200  # Maximum number of slots in one answer to `CatchUp`.
 
+RequestName = tuple[str, int]
+"""A client and the `msg_id` of its request."""
+
 
 class LogStoreOptions(Protocol):
     """The options that a store needs from the pattern that hosts it."""
@@ -223,12 +226,12 @@ class LogStore(Role[LogStoreOptions]):
 
     async def start(self) -> None:
         """Restart from the last snapshot, and apply the commands that were on disk."""
-        self.chosen = {
-            int(key.removeprefix("chosen/")): command for key, command in self.store.scan("chosen/", Command).items()
-        }
+        saved = self.store.scan("chosen/", Command)
+        self.chosen = {int(key.removeprefix("chosen/")): command for key, command in saved.items()}
         self.machine = Machine(self.store.get("snapshot", Snapshot, NOTHING))
-        self.leader, self.snapshot_slot = "", self.machine.slot
-        self.waiting: dict[tuple[str, int], Message] = {}
+        self.leader = ""
+        self.snapshot_slot = self.machine.slot
+        self.waiting: dict[RequestName, Message] = {}
         await self.apply_chosen()
 
     # Clients.
@@ -261,7 +264,7 @@ class LogStore(Role[LogStoreOptions]):
         self.waiting[name] = request
         self.spawn(partial(self.ask_until_answered, name, question))
 
-    async def ask_until_answered(self, name: tuple[str, int], question: Message) -> None:
+    async def ask_until_answered(self, name: RequestName, question: Message) -> None:
         """Send a question until the client has its answer. After `request_timeout`, the outcome is unknown."""
         deadline = self.now() + self.options.request_timeout
         while name in self.waiting and self.now() < deadline:
@@ -351,7 +354,7 @@ class ReadIndexStore(LogStore):
 
     async def start(self) -> None:
         """Restart without waiting reads."""
-        self.readers: list[tuple[int, tuple[str, int]]] = []
+        self.readers: list[tuple[int, RequestName]] = []  # Each read with the slot that it waits for.
         await super().start()
 
     async def on_read(self, read: Read) -> None:

@@ -109,7 +109,8 @@ class TransactionManager(Role["TccOptions"]):
             gid = key.removeprefix("log/")
             if log.state == TRYING:
                 self.put(gid, CANCELLING, log.participants)
-                cause, participants = COORDINATOR_RECOVERY, log.participants
+                cause = COORDINATOR_RECOVERY
+                participants = log.participants
                 self.emit(Decided(gid=gid, decision=ABORT, participants=participants, cause=cause))
             self.spawn(partial(self.finish, gid))
 

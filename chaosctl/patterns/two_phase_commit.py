@@ -222,7 +222,8 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         self.transactions[transaction.gid] = transaction
         self.emit(Began(gid=transaction.gid, participants=sorted(effects)))  # Without those that only read.
         for participant in transaction.participants:
-            work, least = effects.get(participant, {}), covers.get(participant, {})
+            work = effects.get(participant, {})
+            least = covers.get(participant, {})
             await self.send(participant, Prepare(gid=transaction.gid, effects=work, covers=least))
         await self.sleep(self.options.vote_timeout)
         if transaction.state == VOTING:
@@ -249,7 +250,8 @@ class TransactionManager(Role["TwoPhaseCommitOptions"]):
         self.store.put(f"commit/{transaction.gid}", transaction.participants)
         self.emit(Decided(gid=transaction.gid, decision=COMMIT, participants=transaction.participants), durable=True)
         await self.store.sync("decision")  # The commit point: nobody may hear of the commit before it.
-        transaction.state, transaction.missing = COMMITTED, set(transaction.participants)
+        transaction.state = COMMITTED
+        transaction.missing = set(transaction.participants)
         if transaction.request is not None:
             await self.reply(transaction.request, accounts.done(transaction.request))
         await self.tell_commit(transaction)
@@ -430,7 +432,9 @@ class ResourceManager(Role["TwoPhaseCommitOptions"]):
 
     async def on_operator(self, command: str, arguments: dict[str, str]) -> None:  # noqa: ARG002 (takes none)
         """Obey `commit` or `abort`: end all transactions in doubt without the manager (a heuristic decision)."""
-        for gid in tuple(self.database.prepared()) if command in (COMMIT, ABORT) else ():
+        if command not in (COMMIT, ABORT):
+            return
+        for gid in tuple(self.database.prepared()):
             self.store.put(f"heuristic/{gid}", command)
             self.emit(HeuristicDecision(gid=gid, decision=command, cause=HEURISTIC_DECISION), durable=True)
             await self.store.sync("heuristic")

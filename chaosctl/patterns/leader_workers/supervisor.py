@@ -67,7 +67,8 @@ class Supervisor(Role[LeaderWorkersOptions]):
     async def start(self) -> None:
         """Restart with the table that was synced. The last leader tries to lead again, the others stand by."""
         self.supervisors = self.placement["supervisor"]
-        self.workers, self.arbiters = self.placement["worker"], self.placement["arbiter"]
+        self.workers = self.placement["worker"]
+        self.arbiters = self.placement["arbiter"]
         self.entries: dict[int, Entry] = {entry.task: entry for entry in self.store.scan("task/", Entry).values()}
         self.epoch = self.store.get("epoch", int, 0)
         self.joined: CopyVersion = self.store.get("joined", CopyVersion, (0, 0, 0))
@@ -78,8 +79,11 @@ class Supervisor(Role[LeaderWorkersOptions]):
         self.is_loaded = self.has_led or self.options.standby != "cold"
         self.leader_term: LeaderTerm | None = None
         self.candidacy: Candidacy | None = None
-        self.is_ordered, self.is_joining, self.surveys = False, False, 0
-        self.clock, self.suspicion = ForwardClock(self), Suspicion(self)
+        self.is_ordered = False
+        self.is_joining = False
+        self.surveys = 0
+        self.clock = ForwardClock(self)
+        self.suspicion = Suspicion(self)
         self.spawn(self.stand_by)
 
     def needed(self) -> int:
@@ -168,7 +172,8 @@ class Supervisor(Role[LeaderWorkersOptions]):
     def step_down(self, why: str) -> None:
         """Stop leading, and tell waiting clients."""
         if (leader_term := self.leader_term) is not None:
-            self.leader_term, self.suspicion = None, Suspicion(self)
+            self.leader_term = None
+            self.suspicion = Suspicion(self)
             self.emit(SteppedDown(epoch=leader_term.epoch, why=why))
             self.spawn(leader_term.end)
 
@@ -303,7 +308,9 @@ class Candidacy:
     """
 
     def __init__(self, supervisor: Supervisor, by: str, survey: int) -> None:
-        self.supervisor, self.by, self.survey = supervisor, by, survey
+        self.supervisor = supervisor
+        self.by = by
+        self.survey = survey
         self.epoch = 0
         self.reports: dict[str, Told] = {}
         self.claimed: dict[str, Claimed] = {}
@@ -369,7 +376,9 @@ class LeaderTerm:
     """
 
     def __init__(self, supervisor: Supervisor, epoch: int) -> None:
-        self.supervisor, self.options, self.epoch = supervisor, supervisor.options, epoch
+        self.supervisor = supervisor
+        self.options = supervisor.options
+        self.epoch = epoch
         self.roster = Roster(View(epoch, 0, supervisor.node_id, (supervisor.node_id,)))
         self.replication = Replication(self)
         self.others = [node for node in supervisor.supervisors if node != supervisor.node_id]
@@ -389,7 +398,8 @@ class LeaderTerm:
 
     async def begin(self, newest: View, by: str) -> None:
         """Wait until the arbiters know this leader, complete the table, then accept requests."""
-        supervisor, is_cold = self.supervisor, self.options.standby == "cold"
+        supervisor = self.supervisor
+        is_cold = self.options.standby == "cold"
         supervisor.note_led(has_led=True)
         is_switch = newest.leader not in ("", supervisor.node_id)
         if is_switch and is_cold:
@@ -438,7 +448,8 @@ class LeaderTerm:
 
     async def send_heartbeats(self) -> None:
         """Tell all nodes who leads. Drop silent standbys, and assign late tasks again."""
-        supervisor, roster = self.supervisor, self.roster
+        supervisor = self.supervisor
+        roster = self.roster
         while not self.is_over:
             for arbiter in supervisor.arbiters:
                 await supervisor.send(arbiter, Lead(view=roster.target))
@@ -488,7 +499,8 @@ class LeaderTerm:
         while self.pending and not self.is_over:
             if self.options.assign_cost:
                 await self.supervisor.sleep(self.options.assign_cost)
-            tasks, worker = list(self.pending)[: self.options.batch], self.choose_worker()
+            tasks = list(self.pending)[: self.options.batch]
+            worker = self.choose_worker()
             for batched in tasks:
                 del self.pending[batched]
                 self.expect(batched, worker)
@@ -505,14 +517,16 @@ class LeaderTerm:
 
     def choose_worker(self) -> str:
         """Return the worker with the fewest tasks. Prefer workers that were not late just now."""
-        supervisor, since = self.supervisor, self.supervisor.clock.now() - LATE_PENALTY_S
+        supervisor = self.supervisor
+        since = self.supervisor.clock.now() - LATE_PENALTY_S
         timely = [worker for worker in supervisor.workers if self.late_at.get(worker, since) <= since]
         load = Counter(worker for _, worker in self.due.values())
         return min(timely or supervisor.workers, key=lambda worker: (load[worker], supervisor.random.random()))
 
     async def assign(self, tasks: list[int], worker: str) -> None:
         """Assign tasks to a worker, without those that were done meanwhile."""
-        supervisor, known = self.supervisor, self.supervisor.entries
+        supervisor = self.supervisor
+        known = self.supervisor.entries
         new = [task for task in tasks if task not in known]
         still_open = [task for task in tasks if task in new or not known[task].run]
         entries = [Entry(task, self.next_fence(task), worker) for task in still_open]
@@ -529,7 +543,8 @@ class LeaderTerm:
     def next_fence(self, task: int) -> Fence:
         """Return a fence that is higher than all earlier ones of this task."""
         old = self.supervisor.entries.get(task)
-        return self.epoch, old.fence[1] + 1 if old is not None and old.fence[0] == self.epoch else 1
+        epoch, number = old.fence if old else (0, 0)
+        return (epoch, number + 1) if epoch == self.epoch else (self.epoch, 1)
 
     async def reassign_late(self) -> None:
         """Assign late tasks to other workers."""
@@ -572,8 +587,10 @@ class Replication:
     """Copies the leader's table to the standbys: each change at once (hot), or all of it from time to time (cold)."""
 
     def __init__(self, leader_term: LeaderTerm) -> None:
-        self.leader_term, self.roster = leader_term, leader_term.roster
-        self.supervisor, self.options = leader_term.supervisor, leader_term.options
+        self.leader_term = leader_term
+        self.roster = leader_term.roster
+        self.supervisor = leader_term.supervisor
+        self.options = leader_term.options
 
     async def commit(self, entries: list[Entry]) -> bool:
         """Change the table. Return whether this node still leads when no crash can undo the change."""
@@ -581,11 +598,10 @@ class Replication:
             self.supervisor.keep(entry)
         await self.supervisor.store.sync("commit")
         acknowledged: set[str] = set()
-        while (
-            self.options.standby == "hot"
-            and not self.leader_term.is_over
-            and (behind := self.roster.behind(acknowledged))
-        ):
+        while self.options.standby == "hot" and not self.leader_term.is_over:
+            behind = self.roster.behind(acknowledged)
+            if not behind:
+                break
             for standby in behind:
                 if await self.append(standby, entries):
                     acknowledged.add(standby)
@@ -621,7 +637,8 @@ class Replication:
         while not self.leader_term.is_over:
             await self.supervisor.sleep(self.options.checkpoint)
             number += 1
-            entries, credited = list(self.supervisor.entries.values()), set(self.leader_term.credited)
+            entries = list(self.supervisor.entries.values())
+            credited = set(self.leader_term.credited)
             await self.supervisor.store.sync("checkpoint")
             shipped = [await self.ship_to(standby, number, entries) for standby in self.leader_term.others]
             if all(shipped):

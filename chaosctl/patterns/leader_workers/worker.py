@@ -65,7 +65,8 @@ class Worker(Role[LeaderWorkersOptions]):
 
     def latest(self, order: Order) -> Fence:
         """Return the latest assignment of a task that this worker knows."""
-        job, held = self.jobs.get(order.task), self.held.get(order.task)
+        job = self.jobs.get(order.task)
+        held = self.held.get(order.task)
         return max(job.fence if job else (0, 0), held.fence if held else (0, 0))
 
     async def work(self) -> None:
