@@ -175,7 +175,8 @@ def _inconsistent_answers(recording: Recording, statement: _Statement, opening: 
     answers = _acknowledged_entries(recording) + answered(recording, "balance")
     advances: list[Call] = []  # The answers that had a higher place than all before them.
     for call in sorted(answers, key=lambda call: (call.last.time, call.invoked.index)):
-        place, balance = _place(call), int(call.result["balance"])
+        place = _place(call)
+        balance = int(call.result["balance"])
         if place >= len(balances) or balances[place] != balance:
             truth = f"gives {balances[place]}" if place < len(balances) else f"ends with entry {len(balances) - 1}"
             why = f"{call.last.node} returned balance {balance} after entry {place}, but the final statement {truth}."

@@ -186,7 +186,8 @@ def _unusable_output(recording: Recording, node: str) -> CheckResult | None:
 
 
 def _silence(recording: Recording, ignored: list[_Request], although: str) -> CheckResult:
-    first, count = ignored[0], count_text(len(ignored), "request")
+    first = ignored[0]
+    count = count_text(len(ignored), "request")
     return overdue(
         f'{first.node} never answered {count}, although {although}. The first was "{first.type}" {at(first.sent_ns)}.',
         *(

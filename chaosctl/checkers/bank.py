@@ -1,6 +1,9 @@
 """Checks for transfers between accounts: no balance is negative, and clients learn the true outcome.
 
 Both checks use the nodes' commits if there are any, and otherwise only the balances that clients read.
+
+An *audit* is a client's read of all balances on one node. The *legs* of a transfer are its changes by account: to move
+5 from a0 to a1 has the legs (("a0", -5), ("a1", 5)). A *branch* is one node's part of a transaction.
 """
 
 from collections import Counter
@@ -103,8 +106,14 @@ def _judge_commits(recording: Recording) -> CheckResult:
             transactions.setdefault(legs, []).append(transaction)
         elif transaction.all(Committed):
             return not_applicable(recording, f"{transaction.gid} was committed, but no node reported its effects.")
-    if finding := most_severe(_compare(recording, legs, calls[legs], transactions[legs]) for legs in transactions):
+
+    findings = (
+        _too_few_commits(recording, legs, calls[legs], group) or _too_many_commits(legs, calls[legs], group)
+        for legs, group in transactions.items()
+    )
+    if finding := most_severe(findings):
         return finding
+
     outcomes = Counter(call.outcome for group in calls.values() for call in group)
     if not outcomes["ok"]:
         return too_few(recording, "No client received the outcome of a transaction.")
@@ -121,21 +130,36 @@ def _balanced_legs(transaction: Transaction) -> Legs:
     return () if any(totals.values()) else legs
 
 
-def _compare(recording: Recording, legs: Legs, calls: list[Call], group: list[Transaction]) -> CheckResult | None:
-    """Find too few or too many commits for equal requests. An indeterminate request may have committed or not."""
-    what, settled_ns = legs_text(legs), settled_by_ns(recording)
+def _too_few_commits(
+    recording: Recording, legs: Legs, calls: list[Call], group: list[Transaction]
+) -> CheckResult | None:
+    """Among requests and transactions with the same legs, find more acknowledgements than commits."""
+    settled_ns = settled_by_ns(recording)
     acknowledged = [call for call in calls if call.outcome == "ok"]
     incomplete = [transaction for transaction in group if not transaction.is_committed]
     complete = len(group) - len(incomplete)
-    if len(acknowledged) > complete + sum(transaction.is_under_way(settled_ns) for transaction in incomplete):
-        why = f"{len(acknowledged)} transfers of {what} were acknowledged, but only {complete} took effect."
-        evidence = [*_answer_evidence(acknowledged, what), *_branch_evidence(incomplete)]
-        may_commit = [transaction for transaction in incomplete if not transaction.all(Aborted)]
-        if len(acknowledged) > complete + len(may_commit):
-            return violated(why, *evidence)
-        since_ns = min(max(branch.last.time for branch in transaction.branches.values()) for transaction in may_commit)
-        return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
+    under_way = sum(transaction.is_under_way(settled_ns) for transaction in incomplete)
+    if len(acknowledged) <= complete + under_way:
+        return None
 
+    what = legs_text(legs)
+    why = f"{len(acknowledged)} transfers of {what} were acknowledged, but only {complete} took effect."
+    evidence = [*_answer_evidence(acknowledged, what), *_branch_evidence(incomplete)]
+    may_commit = [transaction for transaction in incomplete if not transaction.all(Aborted)]
+    if len(acknowledged) > complete + len(may_commit):
+        return violated(why, *evidence)
+    since_ns = min(map(_last_event_ns, may_commit))
+    return overdue(why, *evidence, since_ns=since_ns, waits_for=recording.info.nodes)
+
+
+def _last_event_ns(transaction: Transaction) -> int:
+    return max(branch.last.time for branch in transaction.branches.values())
+
+
+def _too_many_commits(legs: Legs, calls: list[Call], group: list[Transaction]) -> CheckResult | None:
+    """Find more commits than requests that were not refused. An indeterminate request may have committed."""
+    what = legs_text(legs)
+    acknowledged = [call for call in calls if call.outcome == "ok"]
     refused = [call for call in calls if call.outcome == "fail"]
     begun = [transaction for transaction in group if transaction.all(Committed)]
     if begun and not calls:
@@ -201,7 +225,8 @@ def _last_read_as_audit(recording: Recording) -> list[Audit]:
 
 def _impossible_balance(audit: Audit, opening: dict[str, int], transfers: list[_Transfer]) -> CheckResult | None:
     """Find a balance outside its bounds. A transfer that was acknowledged before the audit must count; others may."""
-    lowest, highest = Counter(opening), Counter(opening)
+    lowest = Counter(opening)
+    highest = Counter(opening)
     for call, source, target, amount in transfers:
         lowest[source] -= amount
         highest[target] += amount

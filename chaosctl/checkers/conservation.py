@@ -3,6 +3,9 @@
 The audits of different nodes are not a consistent cut (K. M. Chandy, L. Lamport, "Distributed Snapshots", 1985): a
 transfer in progress may be in one audit and not yet in another. So the total must be right only at the end, after such
 transfers are subtracted. A single node must fit its own commits in every audit.
+
+An *audit* is a client's read of all balances on one node. The *surplus* of a unit, money or goods, is its final total
+minus its opening total. A `gid` is the ID of a transaction.
 """
 
 from bisect import bisect_right
@@ -81,13 +84,8 @@ class LocalConservation:
     def judge(self, recording: Recording) -> CheckResult:
         if not opening_balances(recording):
             return not_applicable(recording, "The options do not contain the opening balances.")
-        audits: defaultdict[str, list[Call]] = defaultdict(list)
-        for call in calls_of(recording, "audit"):
-            if call.result is not None:
-                audits[call.last.node].append(call)
-        cuts = (cut for node in audits if can_replay(recording, node) for cut in _cuts(recording, node, audits[node]))
         compared = 0
-        for cut in cuts:
+        for cut in _all_cuts(recording):
             if len(cut.concurrent) <= MAX_CONCURRENT_COMMITS:
                 compared += 1
                 if not cut.is_explained():
@@ -99,7 +97,8 @@ class LocalConservation:
 
 def _judge_reads(recording: Recording) -> CheckResult:
     """Every read of all accounts must have the declared total, or else the total of the first read."""
-    reads, info = balance_reads(recording), recording.info
+    reads = balance_reads(recording)
+    info = recording.info
     if len(reads) < len(answered(recording, "read")):
         return not_applicable(recording, "Some reads did not return all balances as whole numbers.")
     if info.initial is not None or info.initial_by_key:
@@ -149,7 +148,8 @@ def _judge_surplus(recording: Recording, audits: list[Audit], unit: str, surplus
     replays = replays_of(recording)
     begun = {gid: transaction for gid, transaction in transactions_of(recording).items() if transaction.all(Committed)}
     recent = {gid for gid in begun if not begun[gid].is_decided_by(settled_ns) and not begun[gid].all(Aborted)}
-    if recent and (len(replays) < len(audits) or any(replay.included is None for replay in replays)):
+    explained_audits = sum(replay.included is not None for replay in replays)
+    if recent and explained_audits < len(audits):
         why = f"The final audits do not add up, but {len(recent)} transfers were still in progress."
         return unsettled(recording, why)
     changes = _audited_changes(replays, unit)
@@ -227,6 +227,17 @@ class _Cut:
         ]
         why = f"An audit of {node} found {changes}, but the commits of {node} do not explain this."
         return violated(why, operation_evidence(self.audit.last, f"an audit of {node} found {changes}"), *related)
+
+
+def _all_cuts(recording: Recording) -> Iterator[_Cut]:
+    """Yield a cut for each successful audit of a node whose commits are all known."""
+    audits_by_node: defaultdict[str, list[Call]] = defaultdict(list)
+    for call in calls_of(recording, "audit"):
+        if call.result is not None:
+            audits_by_node[call.last.node].append(call)
+    for node, audits in audits_by_node.items():
+        if can_replay(recording, node):
+            yield from _cuts(recording, node, audits)
 
 
 def _cuts(recording: Recording, node: str, audits: list[Call]) -> Iterator[_Cut]:

@@ -216,7 +216,8 @@ def _violation(why: str, *calls: Call) -> CheckResult:
 
 def _describe(call: Call) -> str:
     node = call.last.node or call.last.client or "the log"
-    argument, answer = call.invoked.value, value_text(call.result)
+    argument = call.invoked.value
+    answer = value_text(call.result)
     match call.invoked.f:
         case "send":
             return f"{node} received {value_text(argument[1])} for log {argument[0]}: offset {answer}"

@@ -66,9 +66,7 @@ class LeaderInTheEnd:
             why = "At the end, no node leads."
             last = map(LeaderClaim.from_row, node_events(recording, info.leader_event)[-1:])
             evidence = [event_evidence(claim, "was the last node that became leader") for claim in last]
-        changes = [change for change in leader_changes(recording) if change.time_ns <= info.end_ns]
-        since_ns = max((after.time_ns for before, after in pairwise(changes) if len(before.claims) == 1), default=0)
-        return overdue(why, *evidence, since_ns=since_ns, waits_for=info.nodes)
+        return overdue(why, *evidence, since_ns=_single_leader_until_ns(recording), waits_for=info.nodes)
 
 
 class LeaderAgreed:
@@ -121,6 +119,13 @@ class MinoritySilent:
             advice = f"Cut off a minority for at least {1 + recording.info.lingers:g} s."
             return untested(f"Clients sent no operation to a side without a majority. {advice}")
         return passed("No side without a majority completed an operation.", sides=len(sides), asked=asked)
+
+
+def _single_leader_until_ns(recording: Recording) -> int:
+    """Return when the last period with exactly one leader ended, or 0 if there was none."""
+    changes = [change for change in leader_changes(recording) if change.time_ns <= recording.info.end_ns]
+    ends_ns = [after.time_ns for before, after in pairwise(changes) if len(before.claims) == 1]
+    return max(ends_ns, default=0)
 
 
 class _Write(NamedTuple):

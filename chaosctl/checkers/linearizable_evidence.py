@@ -1,4 +1,20 @@
-"""Explains a violation of linearizability: the wrong answer, the valid answers, and the write that it missed."""
+"""Explains a violation of linearizability: the wrong answer, the valid answers, and the write that it missed.
+
+The search only says that no valid order exists. For this history of a register, a report should say more:
+
+    write 1  [--]
+    write 2        [--]
+    read 1               [--]
+    write 3                    [--]
+
+- The *invalid prefix* is the shortest start of the history that has no valid order. Here it ends with the read.
+- The *involved* operations are those that remain when the prefix is shrunk to a small counterexample.
+- The *blamed* operation is the one whose answer is most likely wrong: the read. Its only valid answer is 2.
+- An *overwrite* proves that the blamed operation saw a stale value: `write 2` had replaced 1 before the read began.
+
+A `Step` is an operation as the search sees it, and `calls[step.number]` is the same operation in the history. The
+`invoked` and `returned` of a step are row indexes, not times.
+"""
 
 from collections.abc import Hashable, Iterable, Sequence
 from typing import NamedTuple
@@ -7,8 +23,9 @@ from msgspec.structs import replace
 
 from chaosctl.checkers.check import operation_evidence, timed_evidence, value_text
 from chaosctl.checkers.linearizable_models import Model
-from chaosctl.checkers.linearizable_plan import Step
-from chaosctl.checkers.linearizable_search import Linearization, SearchResult, search
+from chaosctl.checkers.linearizable_plan import NEVER, Step
+from chaosctl.checkers.linearizable_registers import INITIAL_WRITE
+from chaosctl.checkers.linearizable_search import SearchResult, search
 from chaosctl.checkers.linearizable_shrink import (
     linearization_of,
     prefix,
@@ -39,42 +56,87 @@ def explain_violation(
     key: Hashable, calls: list[Call], steps: list[Step], model: Model, result: SearchResult
 ) -> CheckResult:
     """Return the failed check for one object. `result` is the search result for all of its `steps`."""
-    invalid = shortest_invalid_prefix(steps, model, result)
-    last = max(invalid, key=lambda step: step.returned or 0)
-    end = last.returned or 0
-    order = linearization_of(prefix(invalid, model, end - 1), model)
-    involved = shrink(invalid, model, last)
-    blamed = _wrong_operation(steps, involved, model, last)
-
-    answers = valid_answers(invalid, model, blamed, order)
-    overwrite = _overwrite_before(invalid, model, blamed)
-    expected_writes = [_writer_of(answer, invalid, model, order) for answer in answers[:MAX_EXPECTED_ANSWERS]]
-    missed = _writer_of(overwrite.by, invalid, model, order) if overwrite else next(iter(expected_writes), None)
-    contradiction = Contradiction(
-        key=str(key),
-        model=type(model).__name__,
-        until=end,
-        stuck=calls[blamed.number].invoked.index,
-        involved=[calls[step.number].invoked.index for step in involved],
-        order=[Effect(operation=calls[number].invoked.index, state=_state_text(state)) for number, state in order],
-        instead=[_state_text(answer) for answer in answers],
-        missed=calls[missed.number].invoked.index if missed else None,
-    )
-
-    by_relevance = [blamed, last, overwrite.seen if overwrite else None, missed, *expected_writes]
-    by_relevance.append(_writer_of(_observed_value(blamed), invalid, model, order))
-    if not overwrite:
-        by_relevance += reversed(involved)
-    evidence = [_evidence(key, calls[number], end) for number in _shown_numbers(by_relevance)]
-    violation = violated(_reason(key, calls[blamed.number], blamed, overwrite), *evidence, involved=len(involved))
-    return replace(violation, contradiction=contradiction)
+    diagnosis = _Diagnosis(steps, model, result)
+    blamed = diagnosis.blamed
+    why = _reason(key, calls[blamed.number], blamed, diagnosis.overwrite)
+    evidence = [_evidence(key, calls[number], diagnosis.end_row) for number in diagnosis.numbers_to_show()]
+    violation = violated(why, *evidence, involved=len(diagnosis.involved))
+    return replace(violation, contradiction=diagnosis.contradiction(key, calls))
 
 
 class _Overwrite(NamedTuple):
-    """Proof that a read is stale: the operation `seen` showed the newer value `by` before the read began."""
+    """Proof that a read is stale: `witness` wrote or read a newer value, and returned before the read began."""
 
-    by: object
-    seen: Step
+    newer_value: object
+    witness: Step
+
+
+class _Diagnosis:
+    """What went wrong in the history of one object."""
+
+    def __init__(self, steps: list[Step], model: Model, result: SearchResult) -> None:
+        self.model = model
+        self.invalid_prefix = shortest_invalid_prefix(steps, model, result)
+        answered = [step for step in self.invalid_prefix if step.returned is not None]
+        self.last = max(answered, key=_return_row)
+        self.end_row = _return_row(self.last)
+
+        # Without its last answer, the prefix still has a valid order.
+        self.order = linearization_of(prefix(self.invalid_prefix, model, self.end_row - 1), model)
+        self.involved = shrink(self.invalid_prefix, model, self.last)
+        self.blamed = _wrong_operation(steps, self.involved, model, self.last)
+        self.valid_answers = valid_answers(self.invalid_prefix, model, self.blamed, self.order)
+        self.overwrite = _overwrite_before(self.invalid_prefix, model, self.blamed)
+
+    def contradiction(self, key: Hashable, calls: list[Call]) -> Contradiction:
+        """Return the data for the diagram in reports, which names each operation by the row of its invocation."""
+        rows = [call.invoked.index for call in calls]
+        missed = self._missed_write()
+        return Contradiction(
+            key=str(key),
+            model=type(self.model).__name__,
+            until=self.end_row,
+            stuck=rows[self.blamed.number],
+            involved=[rows[step.number] for step in self.involved],
+            order=[Effect(operation=rows[number], state=_state_text(state)) for number, state in self.order],
+            instead=[_state_text(answer) for answer in self.valid_answers],
+            missed=rows[missed.number] if missed else None,
+        )
+
+    def numbers_to_show(self) -> list[int]:
+        """Return the numbers of the most relevant steps, each once, in order of invocation."""
+        by_relevance: list[Step | None] = [self.blamed, self.last]
+        if self.overwrite:
+            by_relevance += [self.overwrite.witness, self._missed_write()]
+        by_relevance += [self._writer_of(answer) for answer in self.valid_answers[:MAX_EXPECTED_ANSWERS]]
+        by_relevance.append(self._writer_of(_observed_value(self.blamed)))
+        if not self.overwrite:  # There is no short proof, so show as much of the counterexample as fits.
+            by_relevance += reversed(self.involved)
+
+        numbers = [step.number for step in by_relevance if step is not None]
+        distinct = list(dict.fromkeys(numbers))
+        return sorted(distinct[:MAX_SHOWN_OPERATIONS])
+
+    def _missed_write(self) -> Step | None:
+        """Return an update that the blamed operation should have seen, if one is known."""
+        if self.overwrite:
+            return self._writer_of(self.overwrite.newer_value)
+        if self.valid_answers:
+            return self._writer_of(self.valid_answers[0])
+        return None
+
+    def _writer_of(self, value: object) -> Step | None:
+        """Return the update that produced a state, or None for the initial state."""
+        for step in reversed(self.invalid_prefix):
+            if _written_value(step) == value:
+                return step
+
+        # An update such as an append does not name the state that it produces, but the valid order does.
+        updates = {step.number: step for step in self.invalid_prefix if step.f not in self.model.reads}
+        for number, state in self.order:
+            if state == value and number in updates:
+                return updates[number]
+        return None
 
 
 def _wrong_operation(steps: list[Step], involved: Iterable[Step], model: Model, last: Step) -> Step:
@@ -83,15 +145,17 @@ def _wrong_operation(steps: list[Step], involved: Iterable[Step], model: Model, 
     It can be an earlier read: a stale answer may still fit some order, and become impossible only with the next,
     correct answer.
     """
-    reads = [step for step in involved if step.f in model.reads and step.number != last.number][-MAX_SUSPECT_READS:]
+    reads = [step for step in involved if step.f in model.reads and step.number != last.number]
     if not reads:
         return last
-    return max([last, *reads], key=lambda suspect: _furthest(steps, model, without=suspect))
+    suspects = [last, *reads[-MAX_SUSPECT_READS:]]
+    return max(suspects, key=lambda suspect: _furthest(steps, model, without=suspect))
 
 
 def _furthest(steps: list[Step], model: Model, without: Step) -> int:
     """Return how far the search gets if one step is left out."""
-    result = search([step for step in steps if step.number != without.number], model, MAX_CONFIGURATIONS_PER_SUSPECT)
+    others = [step for step in steps if step.number != without.number]
+    result = search(others, model, MAX_CONFIGURATIONS_PER_SUSPECT)
     return len(steps) if result.is_linearizable else result.furthest
 
 
@@ -102,46 +166,45 @@ def _overwrite_before(steps: Sequence[Step], model: Model, read: Step) -> _Overw
     after that and shows another value proves the overwrite.
     """
     value = _observed_value(read)
-    if any(_written_value(step) is NO_VALUE and step.f not in model.reads for step in steps):
-        return None  # Appends may have made the same value again.
-    writers = [step for step in steps if _written_value(step) == value]
-    if value is NO_VALUE or len(writers) + (value == model.initial) != 1:
+    if value is NO_VALUE or not _is_unique(value, steps, model):
         return None
-    others = [step for step in steps if step.number != read.number and step.returned is not None]
-    observed_at = [step.returned or 0 for step in others if value in (_observed_value(step), _written_value(step))]
-    since = -1 if not writers else min(observed_at, default=None)
-    if since is None:
-        return None
-    for step in sorted(others, key=lambda candidate: candidate.invoked, reverse=True):
-        shown = _written_value(step) if _written_value(step) is not NO_VALUE else _observed_value(step)
-        is_after = step.invoked > since or _observed_value(step) == value
-        if is_after and (step.returned or 0) < read.invoked and shown is not NO_VALUE and shown != value:
-            return _Overwrite(shown, step)
+    others = [step for step in steps if step.number != read.number]
+    present_since = _present_since(value, others, model)
+
+    before_read = [step for step in others if _return_row(step) < read.invoked]
+    for step in sorted(before_read, key=lambda step: step.invoked, reverse=True):
+        # A cas that found the value came after it, whenever it began.
+        is_later = step.invoked > present_since or _observed_value(step) == value
+        if is_later and _value_after(step) not in (NO_VALUE, value):
+            return _Overwrite(newer_value=_value_after(step), witness=step)
     return None
 
 
-def _writer_of(value: object, steps: Sequence[Step], model: Model, order: Linearization) -> Step | None:
-    """Return the update that produced a state, or None for the initial state."""
-    if direct := [step for step in steps if _written_value(step) == value]:
-        return direct[-1]
-    by_number = {step.number: step for step in steps}
-    producers = [by_number[number] for number, state in order if state == value and number in by_number]
-    return next((step for step in producers if step.f not in model.reads), None)
+def _is_unique(value: object, steps: Sequence[Step], model: Model) -> bool:
+    """Return whether a value has exactly one source: one write, or the initial state."""
+    written = [_written_value(step) for step in steps if step.f not in model.reads]
+    if NO_VALUE in written:
+        return False  # Appends may have made the same value again.
+    return [model.initial, *written].count(value) == 1
 
 
-def _shown_numbers(by_relevance: list[Step | None]) -> list[int]:
-    """Return the numbers of the most relevant steps, each once, in order of invocation."""
-    numbers = list(dict.fromkeys(step.number for step in by_relevance if step is not None))
-    return sorted(numbers[:MAX_SHOWN_OPERATIONS])
+def _present_since(value: object, steps: Sequence[Step], model: Model) -> int:
+    """Return the row by which the object had certainly held a unique value, or NEVER."""
+    if value == model.initial:
+        return INITIAL_WRITE
+    witnesses = [step for step in steps if value in (_observed_value(step), _written_value(step))]
+    return min(map(_return_row, witnesses), default=NEVER)
 
 
 def _reason(key: Hashable, call: Call, step: Step, overwrite: _Overwrite | None) -> str:
     operation = call_text(call, key)
     if overwrite is None:
         return f"No valid order of the operations explains this answer: {operation}."
+    newer = value_text(overwrite.newer_value)
     if _observed_value(step) is None:
-        return f"{operation}, but {value_text(overwrite.by)} was already written."
-    return f"{operation}, but {value_text(overwrite.by)} had already replaced {_stale_value_text(step)}."
+        return f"{operation}, but {newer} was already written."
+    stale = value_text(_observed_value(step)) if step.f == "cas" else "it"
+    return f"{operation}, but {newer} had already replaced {stale}."
 
 
 def _evidence(key: Hashable, call: Call, end: int) -> Evidence:
@@ -153,20 +216,30 @@ def _evidence(key: Hashable, call: Call, end: int) -> Evidence:
     return timed_evidence(text, call.invoked.time, suffix, operations=(call.invoked.index,))
 
 
-def _stale_value_text(step: Step) -> str:
-    return value_text(_observed_value(step)) if step.f == "cas" else "it"
+def _return_row(step: Step) -> int:
+    return NEVER if step.returned is None else step.returned
 
 
 def _observed_value(step: Step) -> object:
+    """Return the value that a read or a cas found, or NO_VALUE."""
     if step.f == "cas":
-        return step.value[0]
+        expected, _new = step.value
+        return expected
     return step.value if step.f in ("read", "get") else NO_VALUE
 
 
 def _written_value(step: Step) -> object:
+    """Return the value that a write or a cas stored, or NO_VALUE."""
     if step.f == "cas":
-        return step.value[1]
+        _expected, new = step.value
+        return new
     return step.value if step.f in ("write", "put") else NO_VALUE
+
+
+def _value_after(step: Step) -> object:
+    """Return the value that the object held right after a step, or NO_VALUE."""
+    written = _written_value(step)
+    return _observed_value(step) if written is NO_VALUE else written
 
 
 def _state_text(state: object) -> str:

@@ -161,9 +161,11 @@ def _extend_zone(block: _Block, step: Step, before: Step | None) -> Conflict:
     if before is not None and returned < before.invoked:
         return before, step
     if returned < block.first_return:
-        block.first_return, block.first_to_return = returned, step
+        block.first_return = returned
+        block.first_to_return = step
     if step.invoked > block.last_invocation:
-        block.last_invocation, block.last_invoked = step.invoked, step
+        block.last_invocation = step.invoked
+        block.last_invoked = step
     return ()
 
 

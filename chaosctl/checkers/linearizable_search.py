@@ -92,7 +92,8 @@ def search_plan(plan: Plan, budget: int) -> SearchResult:
     """Search depth first. The caller keeps the plan in order to pass it to `order_of`."""
     if not plan.points and not plan.grow():
         return SearchResult(is_linearizable=True, configurations=0)
-    transitions, points = plan.transitions, plan.points
+    transitions = plan.transitions
+    points = plan.points
     lookahead = _Lookahead(plan) if transitions.model.accumulates else None
     visited = furthest = 0
     seen: _Visits = {}
@@ -163,7 +164,8 @@ def _is_dominated(seen: _Visits, key: tuple[int, int, Bits], optional: Bits) -> 
 def _push_successors(stack: list[_Configuration], plan: Plan, configuration: _Configuration) -> None:
     """Push a configuration for each update that can take effect next. The one that returns first ends on top."""
     position, state, needed, optional, trail = configuration
-    transitions, point = plan.transitions, plan.points[position]
+    transitions = plan.transitions
+    point = plan.points[position]
     cached_moves = transitions.table[state]  # Saves most calls of `move` in this hot loop.
     available = needed | optional
     candidates = plan.candidates(position)
@@ -271,7 +273,8 @@ class _Replay:
     """Replays a trail, and inserts the reads and overwritten updates that the search left implicit."""
 
     def __init__(self, plan: Plan) -> None:
-        self.plan, self.transitions = plan, plan.transitions
+        self.plan = plan
+        self.transitions = plan.transitions
         self.state = plan.transitions.state(plan.transitions.model.initial)
         self.order: list[tuple[int, int]] = []
         """Each step's index in `Plan.steps`, and the state after it."""

@@ -28,9 +28,12 @@ def shortest_invalid_prefix(steps: list[Step], model: Model, result: SearchResul
         result = search(steps, model, MAX_CONFIGURATIONS)  # Usually only the last return is invalid.
     ends = sorted(step.returned for step in steps if step.returned is not None)
     # The first invalid return is in ends[low : high + 1], and usually close to where the search got stuck.
-    low, high, stride = result.furthest, len(ends) - 1, 1
+    low = result.furthest
+    high = len(ends) - 1
+    stride = 1
     while low + stride <= high and not _is_invalid(prefix(steps, model, ends[low + stride - 1]), model):
-        low, stride = low + stride, 2 * stride
+        low += stride
+        stride *= 2
     high = min(high, low + stride - 1)
     while low < high:
         middle = (low + high) // 2
@@ -89,17 +92,23 @@ def valid_answers(steps: list[Step], model: Model, last: Step, order: Linearizat
     if last.f not in model.reads:
         return []
     rest = [step for step in steps if step is not last]
-    state = order[-1][1] if order else model.initial
-    concurrent = [step for step in rest if step.returned is None or step.returned > last.invoked]
-    answers = [state, *(model.apply(state, step.f, step.value) for step in concurrent if step.f not in model.reads)]
-    answers += [state for _number, state in reversed(order)]
-    candidates = [answer for answer in dict.fromkeys(answers) if answer is not IMPOSSIBLE]
+    candidates = _likely_states(rest, model, last, order)
     valid = []
     for answer in candidates[:MAX_TRIED_ANSWERS]:
         corrected = sorted([*rest, last._replace(value=answer)], key=_invoked)
         if decide(corrected, model, MAX_CONFIGURATIONS // MAX_TRIED_ANSWERS).is_linearizable:
             valid.append(answer)
     return valid
+
+
+def _likely_states(others: list[Step], model: Model, read: Step, order: Linearization) -> list[Hashable]:
+    """Return states that a read may have met: the latest, the results of concurrent updates, then older ones."""
+    newest_first = [state for _number, state in reversed(order)]
+    latest = newest_first[0] if newest_first else model.initial
+    concurrent = [step for step in others if step.returned is None or step.returned > read.invoked]
+    updated = [model.apply(latest, step.f, step.value) for step in concurrent if step.f not in model.reads]
+    distinct = dict.fromkeys([latest, *updated, *newest_first])
+    return [state for state in distinct if state is not IMPOSSIBLE]
 
 
 def _is_invalid(steps: list[Step], model: Model) -> bool:

@@ -37,7 +37,7 @@ class MutualExclusion:
 
     def judge(self, recording: Recording) -> CheckResult:
         releases = _first_releases(recording)
-        lease_ns = round(float(recording.info.workload_options.get("lease") or 0) * 1e9) or FOREVER_NS
+        lease_ns = _lease_ns(recording)
         acquired = _acquired(recording)
         if len(acquired) < 2:
             return too_few(recording, "Nothing was compared: fewer than two acquires succeeded.")
@@ -96,11 +96,10 @@ class FencingTokens:
         acquired = _acquired(recording)
         if len(acquired) < 2:
             return too_few(recording, "Nothing was compared: fewer than two acquires succeeded.")
-        if tokenless := next((call for call in acquired if "token" not in call.result), None):
-            why = "An answer to acquire has no whole number as its token. For a service, set `answer` of acquire."
-            return untested(
-                why, operation_evidence(tokenless.last, f"{tokenless.last.node} gave the lock to {_owner(tokenless)}")
-            )
+        for call in acquired:
+            if "token" not in call.result:
+                why = "An answer to acquire has no whole number as its token. For a service, set `answer` of acquire."
+                return untested(why, operation_evidence(call.last, f"{call.last.node} gave the lock to {_owner(call)}"))
         violation = _repeated_token(acquired) or _falling_token(acquired)
         return violation or passed("Each owner had a greater token than all owners before.", owners=len(acquired))
 
@@ -117,15 +116,21 @@ def with_owners(recording: Recording) -> Recording:
     """
     calls = calls_of(recording)
     are_named = names_owners(calls)
-    owners = {
-        call.invoked.process: _field(call, OWNER_FIELDS) for call in calls if _field(call, OWNER_FIELDS) is not None
-    }
+    named_calls = [call for call in calls if _field(call, OWNER_FIELDS) is not None]
+    owners = {call.invoked.process: _field(call, OWNER_FIELDS) for call in named_calls}
+
     rows: list[Operation] = []
     for call in calls:
         process = call.invoked.process
         owner = (_field(call, OWNER_FIELDS) or owners.get(process)) if are_named else process
         rows += [structs.replace(row, value=[owner, _fencing_token(call)]) for row in call.rows]
     return replace(recording, operations=sorted(rows, key=lambda row: row.index))
+
+
+def _lease_ns(recording: Recording) -> int:
+    """Return after how long a lock expires."""
+    seconds = recording.info.workload_options.get("lease")
+    return round(float(seconds) * 1e9) if seconds else FOREVER_NS
 
 
 def _first_releases(recording: Recording) -> dict[str, Call]:
@@ -157,7 +162,9 @@ def _repeated_token(acquired: list[Call]) -> CheckResult | None:
 
 
 def _falling_token(acquired: list[Call]) -> CheckResult | None:
-    by_answer, highest = deque(acquired), acquired[0]
+    """Find a token below the highest one that was granted before its request was sent."""
+    by_answer = deque(acquired)
+    highest = acquired[0]
     for call in sorted(acquired, key=lambda call: call.invoked.time):
         while by_answer[0].last.time < call.invoked.time:
             highest = max(highest, by_answer.popleft(), key=lambda grant: grant.result["token"])
@@ -175,8 +182,11 @@ def _fencing_token(call: Call) -> int | None:
 def _field(call: Call, names: tuple[str, ...]) -> Any:
     """Return the first of these fields from the call's result or argument. None if it is absent, empty or 0."""
     for value in (call.result, call.invoked.value):
-        if isinstance(value, dict) and (content := next((value[name] for name in names if name in value), None)):
-            return content
+        if not isinstance(value, dict):
+            continue
+        contents = [value[name] for name in names if name in value]
+        if contents and contents[0]:
+            return contents[0]
     return None
 
 

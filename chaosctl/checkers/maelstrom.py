@@ -5,8 +5,10 @@ duplicate and unknown elements. Unlike Maelstrom's counter check, `counter-sums`
 ones.
 """
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Hashable, Iterable
+from itertools import accumulate
 from typing import ClassVar
 
 from chaosctl.checkers.check import count_text, missing_from_read, operation_evidence, timed_evidence, value_text
@@ -41,7 +43,7 @@ class Echo:
 
     def judge(self, recording: Recording) -> CheckResult:
         completed = answered(recording, "echo")
-        wrong = [call for call in completed if key_of(call.invoked.value) not in map(key_of, _echoes(call.result))]
+        wrong = [call for call in completed if not _is_echoed(call)]
         if wrong:
             why = f"{len(wrong)} of {len(completed)} answers differ from the request."
             return violated(why, *map(_echo_evidence, wrong[:MAX_SHOWN_ANSWERS]), echoes=len(completed))
@@ -128,9 +130,14 @@ def _id_evidence(call: Call) -> Evidence:
     return operation_evidence(call.last, text)
 
 
-def _echoes(answer: object) -> list[object]:
-    """Return the possible echoes in a result. Maelstrom records the whole reply, and chaosctl only its text."""
-    return [answer, answer["echo"]] if isinstance(answer, dict) and "echo" in answer else [answer]
+def _is_echoed(call: Call) -> bool:
+    """Return whether the answer has the request's text. Maelstrom records the whole reply, chaosctl only the text."""
+    sent = key_of(call.invoked.value)
+    match call.result:
+        case {"echo": text} if key_of(text) == sent:
+            return True
+        case answer:
+            return key_of(answer) == sent
 
 
 # Sets.
@@ -210,6 +217,8 @@ def _explain_loss(
     if add.outcome == "ok":
         first_seen[add.last.node] = add.last
     read = next((read for read in lacking if read.last.node in first_seen), lacking[0])
+
+    # The witness is the first proof that the element existed.
     witness = add if add.outcome == "ok" else min(shown, key=lambda call: call.last.time)
     verb = "acknowledged" if witness is add else "returned"
     evidence = [operation_evidence(witness.last, f"{_reader(witness)} {verb} {what}")]
@@ -283,8 +292,11 @@ def _staleness(known: dict[Hashable, int], reads: list[Call]) -> dict[str, int]:
     if not known:
         return {"stale": 0}
     stable_ms = sorted((lacked_ns.get(element, since) - since) // 1_000_000 for element, since in known.items())
-    quantiles = {name: stable_ms[min(len(stable_ms) - 1, int(part * len(stable_ms)))] for name, part in QUANTILES}
-    return {"stale": len(lacked_ns)} | {f"stable_ms_{name}": value for name, value in quantiles.items()}
+    counts = {"stale": len(lacked_ns)}
+    for name, quantile in QUANTILES:
+        rank = min(int(quantile * len(stable_ms)), len(stable_ms) - 1)
+        counts[f"stable_ms_{name}"] = stable_ms[rank]
+    return counts
 
 
 def _elements(result: list[object] | None) -> set[Hashable]:
@@ -344,10 +356,13 @@ def _judge_final_sums(recording: Recording, initial: int, adds: list[Call], read
 
 def _read_out_of_bounds(initial: int, adds: list[Call], reads: list[Call]) -> CheckResult | None:
     """Find a read of a counter outside the range that the adds before its answer allow."""
+    requests = sorted((call.invoked for call in adds), key=lambda row: row.time)
+    # The bounds after 0, 1, 2, ... requests: only the negative adds took effect, or only the positive ones.
+    lows = list(accumulate((min(0, row.value) for row in requests), initial=initial))
+    highs = list(accumulate((max(0, row.value) for row in requests), initial=initial))
     for read in reads:
-        deltas = [call.invoked.value for call in adds if call.invoked.time <= read.last.time]
-        low = initial + sum(min(0, delta) for delta in deltas)
-        high = initial + sum(max(0, delta) for delta in deltas)
+        begun = bisect_right(requests, read.last.time, key=lambda row: row.time)
+        low, high = lows[begun], highs[begun]
         if isinstance(read.result, bool) or not low <= read.result <= high:
             why = f"a read shows {value_text(read.result)}, and by then all adds made between {low} and {high}"
             return violated(why, operation_evidence(read.last, f"{_reader(read)} answered {value_text(read.result)}"))

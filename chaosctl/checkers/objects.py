@@ -29,7 +29,11 @@ ANSWERING = frozenset().union(*(model.answers for model in MODELS.values()))
 def model_of(calls: Sequence[Call]) -> Model | None:
     """Return the first of MODELS that fits all calls, or None."""
     names = {call.invoked.f for call in calls}
-    return next((kind() for kind in MODELS.values() if names <= kind.operations and accepts(kind(), calls)), None)
+    for model_type in MODELS.values():
+        model = model_type()
+        if names <= model.operations and accepts(model, calls):
+            return model
+    return None
 
 
 def accepts(model: Model, calls: Sequence[Call]) -> bool:
@@ -79,9 +83,13 @@ def models_of(objects: Objects, model: Model, info: RunInfo) -> dict[Any, Model]
 
 def is_keyed(calls: Iterable[Call]) -> bool:
     """Return whether every argument looks like `[key, value]`."""
-    return all(
-        is_pair(call.invoked.value) and (call.invoked.f != "cas" or is_pair(call.invoked.value[1])) for call in calls
-    )
+    for call in calls:
+        argument = call.invoked.value
+        if not is_pair(argument):
+            return False
+        if call.invoked.f == "cas" and not is_pair(argument[1]):  # A bare cas is a pair too: [old, new].
+            return False
+    return True
 
 
 def values_name_mutexes(calls: Iterable[Call], model: Mutex) -> bool:
@@ -123,9 +131,11 @@ def steps_of(calls: list[Call], model: Model) -> list[Step]:
     reads, answers = model.reads, model.answers
     steps = []
     for number, (invoked, completed, _) in enumerate(calls):
-        f, outcome = invoked.f, "info" if completed is None else completed.type
+        f = invoked.f
+        outcome = "info" if completed is None else completed.type
         if outcome == "ok" and completed is not None:
-            value, returned = (completed if f in answers else invoked).value, completed.index
+            value = (completed if f in answers else invoked).value
+            returned = completed.index
         elif outcome == "fail" or f in reads:
             continue
         else:
@@ -171,7 +181,8 @@ def call_text(call: Call, key: Hashable = None, *, mark_unanswered: bool = True)
 
     Pass `key` if the values are `[key, value]`. `mark_unanswered` adds ", no answer" to a write that did not succeed.
     """
-    f, node = call.invoked.f, call.last.node or call.invoked.node
+    f = call.invoked.f
+    node = call.last.node or call.invoked.node
     has_result = call.outcome == "ok" and (f in ANSWERING or call.result not in (None, call.invoked.value))
     argument = _without_key(call.invoked.value, key)
     result = _without_key(call.result, key)

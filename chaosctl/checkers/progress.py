@@ -114,12 +114,13 @@ def _outage(recording: Recording) -> CheckResult | None:
     outage = outages[0]
     gaps = sorted(outage.unserved, key=lambda gap: not gap.is_required)
     worst = gaps[0]
-    nodes = ", ".join(gap.node for gap in gaps if (gap.kind, gap.is_required) == (worst.kind, worst.is_required))
-    what = f"{nodes} did not serve {'the final ' if worst.is_final else ''}{worst.kind}"
     until_ns = outage.until_ns or outage.time
-    if recording.info.is_stepwise and (earlier := [row for row in recording.faults if row.time < until_ns]):
-        what += f" after {earlier[-1].name}"
-    why = f"{what}, although chaosctl waited {(until_ns - outage.since_ns) / 1e9:.1f} s with no fault active."
+    alike = [gap for gap in gaps if gap.kind == worst.kind and gap.is_required == worst.is_required]
+    nodes = ", ".join(gap.node for gap in alike)
+    operation = f"the final {worst.kind}" if worst.is_final else worst.kind
+    waited_s = (until_ns - outage.since_ns) / 1e9
+    what = f"{nodes} did not serve {operation}{_step_text(recording, until_ns)}"
+    why = f"{what}, although chaosctl waited {waited_s:.1f} s with no fault active."
     evidence = [
         Evidence(f"{gap.kind} through {gap.node}: {gap.error[:MAX_ERROR_CHARS]}") for gap in gaps[:MAX_EVIDENCE_LINES]
     ]
@@ -137,6 +138,12 @@ def _outage(recording: Recording) -> CheckResult | None:
     # unless it is one of chaosctl's own servers.
     needs_ns, servers = outage.timeout_ns // 2, recording.info.server_nodes
     return overdue(why, *evidence, since_ns=outage.since_ns, waits_for=servers, needs_ns=needs_ns, until_ns=until_ns)
+
+
+def _step_text(recording: Recording, until_ns: int) -> str:
+    """Name the last fault before a time, in a run that applies its faults one after the other."""
+    earlier = [row for row in recording.faults if row.time < until_ns]
+    return f" after {earlier[-1].name}" if recording.info.is_stepwise and earlier else ""
 
 
 def _was_never_answered(recording: Recording, kind: str) -> bool:
@@ -158,6 +165,9 @@ def _overload_advice(recording: Recording) -> str:
 def _timeout_advice(recording: Recording) -> str:
     """Return advice if clients wait hardly longer than an answer takes. Then many operations fail without a fault."""
     took_ms = [(call.last.time - call.invoked.time) / 1e6 for call in calls_of(recording) if call.outcome == "ok"]
-    if not took_ms or (usual_ms := median(took_ms)) <= recording.info.timeout * 1e3 / 2:
+    if not took_ms:
+        return ""
+    usual_ms = median(took_ms)
+    if usual_ms <= recording.info.timeout * 1e3 / 2:
         return ""
     return f'An answer usually took {usual_ms:.0f} ms. Set workload.timeout = "{5 * usual_ms:.0f}ms".'

@@ -9,7 +9,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import ClassVar, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
 from msgspec.structs import replace
 
@@ -169,16 +169,24 @@ def _messages_of(calls: list[Call], *, keyed: bool) -> _Messages:
     """Index the calls of one queue. With `keyed`, values are `[queue, message]`."""
     messages = _Messages()
     for call in calls:
-        value = (call.result or [None, None])[1] if keyed else call.result
+        value = _message_in(call.result, keyed=keyed)
         if call.invoked.f == "enqueue":
-            messages.sent[hashable(call.invoked.value[1] if keyed else call.invoked.value)].append(call)
+            sent = _message_in(call.invoked.value, keyed=keyed)
+            messages.sent[hashable(sent)].append(call)
         elif call.invoked.f == "dequeue":
             _record_dequeue(messages, call, [] if value is None else [value])
-        else:
+        else:  # A drain returns a list of messages.
             _record_dequeue(messages, call, value or [])
     for dequeues in messages.received.values():
         dequeues.sort(key=lambda call: call.last.index)
     return messages
+
+
+def _message_in(value: Any, *, keyed: bool) -> Any:
+    """Return an argument or a result without the name of its queue. None if there is no result."""
+    if not keyed:
+        return value
+    return value[1] if value else None
 
 
 def _record_dequeue(messages: _Messages, call: Call, values: list[object]) -> None:
@@ -231,9 +239,12 @@ def _out_of_order(messages: _Messages) -> list[tuple[_Delivery, _Delivery]]:
 
 def _repeated(messages: _Messages) -> list[list[Call]]:
     """Return the dequeues of each message that came out more often than it was sent."""
-    return [
-        calls for value, calls in messages.received.items() if len(calls) > max(1, len(messages.sent.get(value, ())))
-    ]
+    repeated = []
+    for value, dequeues in messages.received.items():
+        times_sent = len(messages.sent.get(value, ()))
+        if len(dequeues) > max(1, times_sent):  # An initial message comes out once without being sent.
+            repeated.append(dequeues)
+    return repeated
 
 
 def _invented(received: Call) -> CheckResult:

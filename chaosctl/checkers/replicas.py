@@ -184,10 +184,14 @@ def _lost_elements(recording: Recording, finals: list[Call]) -> Iterator[_Loss]:
     removed = {key_of(call.invoked.value) for call in calls_of(recording, "remove") if call.outcome != "fail"}
     for add in answered(recording, "add"):
         key, element = add.invoked.value
-        lacking = (read for read in finals if read.result[0] == key and element not in (read.result[1] or ()))
-        if key_of([key, element]) not in removed and (read := next(lacking, None)):
-            added = f"{client_name(add.invoked)} added {value_text(element)} to key {value_text(key)}"
-            yield _Loss(add, add.last.time, f"{added}, but {read.invoked.node} does not return it")
+        if key_of([key, element]) in removed:
+            continue
+        for read in finals:
+            read_key, elements = read.result
+            if read_key == key and element not in (elements or ()):
+                added = f"{client_name(add.invoked)} added {value_text(element)} to key {value_text(key)}"
+                yield _Loss(add, add.last.time, f"{added}, but {read.invoked.node} does not return it")
+                break
 
 
 def _lost_writes(recording: Recording) -> Iterator[_Loss]:
@@ -239,7 +243,8 @@ def _confirmed_hints(recording: Recording) -> Iterator[MessageRow]:
 
 def _handoff_ns(recording: Recording) -> int:
     """Return how long a hint may take: until the next attempt, plus one timeout per node."""
-    options, nodes = recording.info.options, recording.info.nodes
+    options = recording.info.options
+    nodes = recording.info.nodes
     seconds: float = options.get("handoff_retry", 0) + len(nodes) * options.get("request_timeout", 0)
     return round(HANDOFF_MARGIN * seconds * 1e9)
 

@@ -3,6 +3,9 @@
 L. Lamport, "How to Make a Multiprocessor Computer That Correctly Executes Multiprocess Programs" (1979). Unlike
 linearizability, it allows stale reads and is not local, so all objects must be searched together. That is NP-complete
 (P. Gibbons and E. Korach, 1997). So the check first tries linearizability, which implies it.
+
+A *lane* is a sequence of operations that must keep its order, usually those of one process. A *configuration* says how
+far each lane has come, and which state each object has then. The search advances one lane at a time.
 """
 
 from collections.abc import Hashable, Iterator

@@ -45,7 +45,8 @@ class OrdersKept:
         lost_everywhere = _unlisted(orders, books)
         for book in books:
             if lost := lost_everywhere or _unlisted(orders, [book]):
-                answer, number = lost[0].last, lost[0].result["number"]
+                answer = lost[0].last
+                number = lost[0].result["number"]
                 finding = violated(
                     f"{len(lost)} of {len(orders)} acknowledged orders are lost, first order {number}.",
                     operation_evidence(answer, f"{answer.node} acknowledged order {number}"),

@@ -61,8 +61,9 @@ class _StateReport(RecordedEvent):
 
     @property
     def state(self) -> str:
-        suffix = (self.message or self.gid).partition("/")[2]
-        return " ".join(filter(None, (self.name, self.decision, suffix)))
+        """The state as the table names it. The event `committed` about "c1-7/back" gives "committed back"."""
+        _transfer, _, suffix = (self.message or self.gid).partition("/")
+        return " ".join(word for word in (self.name, self.decision, suffix) if word)
 
     @property
     def text(self) -> str:

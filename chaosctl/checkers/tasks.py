@@ -186,7 +186,8 @@ def _counted_runs(recording: Recording) -> Iterator[_CountedRun]:
         text = f"counted run {event.run} of task {event.task}"
         yield _CountedRun(str(event.task), event.run, event_evidence(event, text))
     for call in answered(recording, "task"):
-        task, run = str(call.invoked.value), str(call.result["run"])
+        task = str(call.invoked.value)
+        run = str(call.result["run"])
         text = f"the client of task {task} received the result of run {run}"
         yield _CountedRun(task, run, operation_evidence(call.last, text))
     for audit in answered(recording, "audit", final=True):

@@ -5,6 +5,9 @@ A participant that contradicts another one is a violation. One that has not foll
 The properties are from J. Gray and L. Lamport, "Consensus on Transaction Commit" (2006), section 2. Heuristic decisions
 are from X/Open, "Distributed Transaction Processing: The XA Specification" (1991): they may break atomicity, but the
 participant must report the damage.
+
+A `gid` is the ID of a transaction, and a *branch* is one participant's part of it. A branch is *in doubt* from its
+prepare until it commits or aborts. A *heuristic decision* ends that doubt without the coordinator.
 """
 
 from operator import attrgetter
@@ -196,7 +199,8 @@ def _partly_committed(recording: Recording, transaction: Transaction, missing: l
 
 
 def _unexplained_balances(replay: Replay) -> CheckResult:
-    actual, expected = replay.audit.balances, replay.expected
+    actual = replay.audit.balances
+    expected = replay.expected
     account = min(account for account in actual | expected if actual.get(account) != expected.get(account))
     related = [commit.event for commit in replay.commits if account in commit.effects]
     return violated(

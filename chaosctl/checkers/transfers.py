@@ -2,6 +2,9 @@
 
 Money is in transit between the first commit and the last (D. Pritchett, "BASE: An ACID Alternative", 2008). By the end
 of the grace period, each transfer must be complete, compensated or repaired.
+
+A transfer is named by its `gid`, such as "c1-7". Its compensation is the transaction "c1-7/back". Its *legs* are the
+changes that the client asked for, by account. The history has no `gid`, so requests are matched by their legs.
 """
 
 from collections import Counter, defaultdict

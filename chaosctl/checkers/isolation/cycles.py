@@ -13,6 +13,7 @@ a short example, so it never changes a verdict.
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import pairwise
 
 from chaosctl.checkers.isolation.anomalies import SUFFIXES, Anomaly, Edge, Level
 from chaosctl.checkers.isolation.graph import IS_RW, RW_KINDS, WW_KINDS, Graph, Kind, Order, PathFinder, View
@@ -113,7 +114,8 @@ def _shortest_cycle(view: View, cycle_type: _CycleType, budget: int, *, must_fin
 
     With `must_find`, the search exceeds its budget until it has found one.
     """
-    paths, best = PathFinder(view), None
+    paths = PathFinder(view)
+    best: list[Edge] | None = None
     for before, after, kind in view.edges(cycle_type.required):
         if paths.visited > budget and (best is not None or not must_find):
             break
@@ -138,5 +140,5 @@ def _classify(cycle: list[Edge]) -> str:
         return "G1c" if Kind.WR in kinds else "G0"
     if sum(rw) == 1:
         return "G-single"
-    has_adjacent_rw = any(current and following for current, following in zip(rw, [*rw[1:], rw[0]], strict=True))
+    has_adjacent_rw = any(current and following for current, following in pairwise([*rw, rw[0]]))
     return "G2-item" if has_adjacent_rw else "G-nonadjacent"

@@ -138,7 +138,9 @@ class View:
         return [edge for edge in self.graph.out[node] if kinds[edge & KIND_MASK] and edge >> KIND_BITS in positions]
 
     def _dependencies(self) -> Adjacency:
-        positions, kinds, out = self.positions, self.kinds, self.graph.out
+        positions = self.positions
+        kinds = self.kinds
+        out = self.graph.out
         if len(positions) == len(out):  # In a view of all transactions, a position equals its number.
             return [[edge >> KIND_BITS for edge in edges if kinds[edge & KIND_MASK]] for edges in out]
         return [[positions[edge >> KIND_BITS] for edge in self.edges_from(node)] for node in self.nodes]
@@ -275,7 +277,8 @@ class PathFinder:
             process, nodes = None, self.view.nodes
             start = bisect_right(self._begun, txn.ended)
         else:
-            process, nodes = txn.process, self._sessions[txn.process]
+            process = txn.process
+            nodes = self._sessions[txn.process]
             start = bisect_right(nodes, node)
         end = suffix_starts.get(process, len(nodes))
         suffix_starts[process] = min(start, end)

@@ -52,7 +52,8 @@ def link_conflicts(graph: Graph) -> None:
 
 def step_text(inference: Inference, edge: Edge) -> str:
     """Explain an edge of any kind, with {a} and {b} for its transactions."""
-    before, after = inference.txns[edge.before], inference.txns[edge.after]
+    before = inference.txns[edge.before]
+    after = inference.txns[edge.after]
     if edge.kind is Kind.CONFLICT:
         keys = before.written_keys() & after.written_keys()
         both = f"both wrote key {quote(min(keys, key=str))}: {{a}} must have ended before {{b}} started"
@@ -80,7 +81,8 @@ def is_lost_update(graph: Graph, cycle: list[Edge]) -> bool:
     if len(cycle) != 2 or any(edge.kind not in (Kind.WW, Kind.RW, Kind.CONFLICT) for edge in cycle):
         return False
     for edge in cycle:
-        reader, other = graph.txns[edge.before], graph.txns[edge.after]
+        reader = graph.txns[edge.before]
+        other = graph.txns[edge.after]
         first_use = {key: f for f, key, _value in reversed(reader.parts)}
         has_updated = any(first_use[key] == "r" for key in reader.written_keys() & other.written_keys())
         has_seen_other = edge.before in graph.successors(edge.after, Kind.WR)

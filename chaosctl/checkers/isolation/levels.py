@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 from chaosctl.checkers.check import count_text
 from chaosctl.checkers.isolation.anomalies import LEVELS, Anomaly, Level
 from chaosctl.checkers.isolation.cycles import cycles_of
-from chaosctl.checkers.isolation.graph import Kind
+from chaosctl.checkers.isolation.graph import IS_RW, Kind
 from chaosctl.checkers.isolation.inference import Inference, link_conflicts, step_text
 from chaosctl.checkers.isolation.list_append import ListAppend
 from chaosctl.checkers.isolation.rw_register import RwRegister
@@ -163,6 +163,7 @@ def _violation(inference: Inference, anomalies: list[Anomaly]) -> CheckResult:
         by_name.setdefault(anomaly.name, []).append(anomaly)
     examples = [min(group, key=lambda anomaly: (len(anomaly.txns), anomaly.txns)) for group in by_name.values()]
     examples.sort(key=lambda anomaly: anomaly.severity)
+
     worst, *others = examples
     evidence = _evidence(inference, worst)
     for anomaly in examples[1:MAX_EXPLAINED_ANOMALIES]:
@@ -186,7 +187,8 @@ def _evidence(inference: Inference, anomaly: Anomaly) -> list[Evidence]:
         lines.append(Evidence(text, operations=(call.invoked.index,), time_ns=call.invoked.time))
     lines += [Evidence(line.format_map(names)) for line in anomaly.lines]
     for edge in anomaly.edges[:MAX_SHOWN_TXNS]:
-        a, b = names[f"T{edge.before}"], names[f"T{edge.after}"]
+        a = names[f"T{edge.before}"]
+        b = names[f"T{edge.after}"]
         lines.append(Evidence(f"{a} < {b} ({_edge_label(edge.kind)}): {step_text(inference, edge).format(a=a, b=b)}"))
     return lines
 
@@ -195,10 +197,12 @@ def _cycle(inference: Inference, anomaly: Anomaly) -> Cycle:
     names = _names(anomaly)
     steps = []
     for edge in anomaly.edges:
-        a, b = names[f"T{edge.before}"], names[f"T{edge.after}"]
-        operations = [inference.txns[number].call.invoked.index for number in (edge.before, edge.after)]
+        a = names[f"T{edge.before}"]
+        b = names[f"T{edge.after}"]
+        before = inference.txns[edge.before]
+        after = inference.txns[edge.after]
         why = step_text(inference, edge).format(a=a, b=b)
-        steps.append(CycleStep(before=operations[0], after=operations[1], kind=_edge_label(edge.kind), why=why))
+        steps.append(CycleStep(before=before.begun, after=after.begun, kind=_edge_label(edge.kind), why=why))
     return Cycle(name=anomaly.name, meaning=anomaly.meaning, steps=steps)
 
 
@@ -209,4 +213,8 @@ def _names(anomaly: Anomaly) -> dict[str, str]:
 
 def _edge_label(kind: Kind) -> str:
     """Return ww, wr, rw or time."""
-    return {Kind.ORDER: "time", Kind.CONFLICT: "rw"}.get(kind, kind.name[:2].lower())
+    if kind is Kind.ORDER:
+        return "time"
+    if kind is Kind.CONFLICT or IS_RW[kind]:
+        return "rw"
+    return "wr" if kind is Kind.WR else "ww"

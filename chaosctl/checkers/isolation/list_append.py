@@ -111,14 +111,13 @@ class ListAppend:
         If the level allows lost updates, others may append before this transaction commits. Its private view is then no
         version of the list, so its own elements are removed.
         """
-        is_own_view = own and not self._forbids_lost_updates and elements[-len(own) :] == own
+        is_own_view = own and not self._forbids_lost_updates and _ends_with(elements, own)
         return elements[: -len(own)] if is_own_view else elements
 
     def _check_internal(self, txn: Txn, key: Key, elements: Version, known: Version | None, own: Version) -> None:
         """Check that a read agrees with the same transaction's earlier reads (`known`) and appends (`own`)."""
-        if known is None and (not own or elements[-len(own) :] == own):
-            return
-        if known is not None and elements == known:
+        is_consistent = _ends_with(elements, own) if known is None else elements == known
+        if is_consistent:
             return
         expected = f"a list that ends with {value_text(own)}" if known is None else value_text(known)
         line = f"{{T{txn.number}}} read key {quote(key)} as {quote(elements)}"
@@ -295,3 +294,7 @@ class ListAppend:
                 own[key].append(value)
             else:
                 yield key, self._external_version(self._elements(txn, value), own[key])
+
+
+def _ends_with(elements: Version, suffix: Version) -> bool:
+    return not suffix or elements[-len(suffix) :] == suffix

@@ -203,7 +203,8 @@ class RwRegister:
 
     def _link(self, register: _Register) -> None:
         """Add the wr, rw and ww edges of one key."""
-        link, readers = self.graph.link, register.readers
+        link = self.graph.link
+        readers = register.readers
         committed = {value: number for value, number in register.writers.items() if self._is_committed(number)}
         for value, numbers in readers.items():
             writer = committed.get(value)

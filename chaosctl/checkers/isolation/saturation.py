@@ -116,7 +116,8 @@ def _closure(view: View, count: int, *, is_serial: bool) -> _Closure | None:
         return None
     commits_before, visible_to = [], []
     for bits in halves[1 : 2 * count : 2]:
-        seen, missed = _even_bits(bits), _even_bits(bits >> 1)
+        seen = _even_bits(bits)
+        missed = _even_bits(bits >> 1)
         visible_to.append(seen)
         commits_before.append(seen | missed)
     return _Closure(commits_before, visible_to)
@@ -132,7 +133,8 @@ def _implied_edges(closure: _Closure, accesses: KeyAccesses, order: Order) -> It
     """Yield the edges that the reads of one key imply and the closure still lacks."""
     key, writers, readers = accesses
     ww, rw = WW_RW_KINDS[order]
-    commits_before, visible_to = closure.commits_before, closure.visible_to
+    commits_before = closure.commits_before
+    visible_to = closure.visible_to
     for version, writer in writers.items():
         version_readers = [number for number in readers.get(version, ()) if number != writer]
         reader_bits = sum(1 << number for number in version_readers)
