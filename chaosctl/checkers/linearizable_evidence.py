@@ -76,7 +76,7 @@ class _Diagnosis:
 
     def __init__(self, steps: list[Step], model: Model, result: SearchResult) -> None:
         self.model = model
-        self.invalid_prefix = shortest_invalid_prefix(steps, model, result)
+        self.invalid_prefix: list[Step] = shortest_invalid_prefix(steps, model, result)
         answered = [step for step in self.invalid_prefix if step.returned is not None]
         self.last = max(answered, key=_return_row)
         self.end_row = _return_row(self.last)

@@ -21,7 +21,7 @@ from chaosctl.node.messages import ErrorCode, RpcError
 from chaosctl.node.points import Point, Points
 from chaosctl.node.role import LockTimeout, Then
 from chaosctl.node.store import DATABASE_PREFIX, NodeStore
-from chaosctl.node.tables import Changes, Cursor, Row, Tables
+from chaosctl.node.tables import Changes, Cursor, Tables
 from chaosctl.node.wire import encode, value_decoder
 
 DEFAULT_LOCK_TIMEOUT_S = 1.0
@@ -183,7 +183,7 @@ class LocalTransaction:
         decode = value_decoder(kind)
         return {key: decode(value) for key, value in sorted(rows.items()) if value is not None}
 
-    async def changes(self, table: str, kind: type[Row], since: Cursor | None) -> Changes[Row]:  # noqa: ARG002 (for subclasses)
+    async def changes(self, table: str, kind: Any, since: Cursor | None) -> Changes[Any]:  # noqa: ARG002 (for subclasses)
         """Return the whole table, which is right for any cursor."""
         self._require_active()
         committed = await self.committed_rows(f"{table}/")
@@ -236,7 +236,7 @@ class EmbeddedTransaction(LocalTransaction):
     async def committed_rows(self, prefix: str) -> dict[str, bytes]:
         return self._rows.scan(prefix)
 
-    async def changes(self, table: str, kind: type[Row], since: Cursor | None) -> Changes[Row]:
+    async def changes(self, table: str, kind: Any, since: Cursor | None) -> Changes[Any]:
         self._require_active()
         cursor = self._rows.cursor(table)
         keys = self._rows.changed_keys(table, since)

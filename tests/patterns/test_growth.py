@@ -24,7 +24,8 @@ MAX_GROWTH = 18
 MIN_CALLS = 5000
 """Rarer functions can grow by chance."""
 
-ALWAYS_TESTED = ("outbox", "split-brain")
+ALWAYS_TESTED = ("outbox",)
+"""It also covers the database, and the checks and metrics of transfers."""
 CASES = [pytest.param(name, marks=() if name in ALWAYS_TESTED else pytest.mark.conformance) for name in PATTERNS]
 
 
