@@ -76,7 +76,7 @@ class _Diagnosis:
 
     def __init__(self, steps: list[Step], model: Model, result: SearchResult) -> None:
         self.model = model
-        self.invalid_prefix: list[Step] = shortest_invalid_prefix(steps, model, result)
+        self.invalid_prefix = shortest_invalid_prefix(steps, model, result)
         answered = [step for step in self.invalid_prefix if step.returned is not None]
         self.last = max(answered, key=_return_row)
         self.end_row = _return_row(self.last)
@@ -127,9 +127,9 @@ class _Diagnosis:
 
     def _writer_of(self, value: object) -> Step | None:
         """Return the update that produced a state, or None for the initial state."""
-        for step in reversed(self.invalid_prefix):
-            if _written_value(step) == value:
-                return step
+        writers = [step for step in self.invalid_prefix if _written_value(step) == value]
+        if writers:
+            return writers[-1]
 
         # An update such as an append does not name the state that it produces, but the valid order does.
         updates = {step.number: step for step in self.invalid_prefix if step.f not in self.model.reads}
