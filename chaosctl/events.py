@@ -1,6 +1,6 @@
 """Events: what a node reports, for checks, metrics and faults that wait for one.
 
-An event is a class beside the protocol that emits it, as a message is. Its name in `events.jsonl` is the class name in
+An event is a class beside the protocol that emits it, as a message is. Its name in the event log is the class name in
 snake case, or the class's `tag`. `self.emit(Voted(term=3, candidate="n2"))` becomes a row with the event `voted` and
 the fields `{"term": 3, "candidate": "n2"}`.
 

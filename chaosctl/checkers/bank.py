@@ -33,7 +33,7 @@ from chaosctl.history.balances import (
 )
 from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.event_types.transactions import Aborted, Committed
-from chaosctl.history.events import node_events
+from chaosctl.history.events import was_emitted
 from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import Transaction, settled_by_ns, transactions_of
 from chaosctl.verdict.advice import not_applicable, too_few
@@ -65,7 +65,7 @@ class AckTruth:
     needs: ClassVar[tuple[str, ...]] = ("operations", "complete")
 
     def judge(self, recording: Recording) -> CheckResult:
-        return _judge_commits(recording) if node_events(recording, "prepared") else _judge_balances(recording)
+        return _judge_commits(recording) if was_emitted(recording, "prepared") else _judge_balances(recording)
 
 
 def _audited_overdraft(audits: list[Call]) -> CheckResult | None:

@@ -15,7 +15,7 @@ from chaosctl.history.event_types.consensus import (
     SnapshotInstalled,
 )
 from chaosctl.history.event_types.elections import BecameLeader
-from chaosctl.history.events import events_of, key_of
+from chaosctl.history.events import events_of, iter_events, key_of
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.result import CheckResult, Evidence, passed, violated
 
@@ -28,8 +28,9 @@ class LogAgreement:
     def judge(self, recording: Recording) -> CheckResult:
         by_index: dict[int, CommandApplied] = {}
         last_applied: dict[tuple[str, int], int] = {}  # By node and incarnation: a restarted node replays its log.
-        events = events_of(recording, CommandApplied, SnapshotInstalled)
-        for event in events:
+        count = 0
+        for event in iter_events(recording, CommandApplied, SnapshotInstalled):
+            count += 1
             previous = last_applied.get((event.node, event.incarnation))
             last_applied[event.node, event.incarnation] = event.index
             if not isinstance(event, CommandApplied):
@@ -41,7 +42,7 @@ class LogAgreement:
             if previous is not None and event.index not in (previous, previous + 1):
                 why = f"{event.node} applied index {event.index} right after index {previous}."
                 return violated(why, _applied_evidence(event))
-        return passed("All nodes applied the same log.", indexes=len(by_index), applied=len(events))
+        return passed("All nodes applied the same log.", indexes=len(by_index), applied=count)
 
 
 class LogMatching:
@@ -51,14 +52,15 @@ class LogMatching:
 
     def judge(self, recording: Recording) -> CheckResult:
         entries: dict[tuple[int, int], EntryAppended] = {}
-        events = events_of(recording, EntryAppended)
-        for event in events:
+        count = 0
+        for event in iter_events(recording, EntryAppended):
+            count += 1
             first = entries.setdefault((event.index, event.term), event)
             # By induction, it is enough to compare the term of the previous entry.
             if key_of(first.command) != key_of(event.command) or first.before != event.before:
                 why = f"Two logs have entry {event.index} of term {event.term}, but their earlier entries differ."
                 return violated(why, _appended_evidence(first), _appended_evidence(event))
-        return passed("Logs with a common entry had equal earlier entries.", entries=len(entries), appended=len(events))
+        return passed("Logs with a common entry had equal earlier entries.", entries=len(entries), appended=count)
 
 
 class LeaderCompleteness:
@@ -86,7 +88,7 @@ class LeaderCompleteness:
 def _leader_without_entry(recording: Recording) -> CheckResult | None:
     """Find a leader whose log lacks an entry that was committed in an earlier term."""
     earliest: dict[tuple[int, int], EntryCommitted] = {}
-    for commit in events_of(recording, EntryCommitted):
+    for commit in iter_events(recording, EntryCommitted):
         entry = (commit.index, commit.term)
         if entry not in earliest or commit.by < earliest[entry].by:
             earliest[entry] = commit
@@ -112,7 +114,7 @@ def _premature_commit(recording: Recording, quorum: int) -> CheckResult | None:
         return None
     last_saved: defaultdict[int, Counter[str]] = defaultdict(Counter)  # The highest index, by term and node.
     commit_index = 0
-    for event in events_of(recording, EntryAppended, EntryCommitted):
+    for event in iter_events(recording, EntryAppended, EntryCommitted):
         match event:
             case EntryAppended():
                 last_saved[event.term][event.node] = max(event.index, last_saved[event.term][event.node])

@@ -19,7 +19,7 @@ from chaosctl.history.event_types.runner import (
     RunnerEvent,
     Started,
 )
-from chaosctl.history.events import events_of
+from chaosctl.history.events import events_of, last_event_ns
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import advice_on_failures, timeout_advice
 from chaosctl.verdict.liveness import suspected
@@ -103,7 +103,7 @@ def _hung_restart(recording: Recording) -> CheckResult | None:
         if event.incarnation > 0 and not _became_ready(recording, event):
             since_ns = max(start.time for start in events_of(recording, Started) if start.node == event.node)
             why = f"{event.node} could not start again: init got {event.why}."
-            return overdue(why, since_ns=since_ns, waits_for=(), until_ns=recording.events[-1].time)
+            return overdue(why, since_ns=since_ns, waits_for=(), until_ns=last_event_ns(recording))
     return None
 
 

@@ -25,7 +25,7 @@ from chaosctl.checkers.check import (
 )
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.event_types.storage import Discarded, HandedBack, Replaced, Stored
-from chaosctl.history.events import events_of, incarnation_of, key_of, node_events
+from chaosctl.history.events import events_of, incarnation_of, key_of, was_emitted
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import MessageRow
 from chaosctl.history.registers import KeyValue, final_values, kept_values, values_of
@@ -87,7 +87,7 @@ class NoLostUpdate:
             return no_answer(recording, "No final read was answered.")
         if not updates:
             return too_few(recording, "No update was acknowledged.")
-        if answered(recording, "write") and not node_events(recording, "replaced"):
+        if answered(recording, "write") and not was_emitted(recording, "replaced"):
             return not_applicable(recording, "The store does not report which values a write replaced.")
         losses = [*_lost_elements(recording, finals), *_lost_writes(recording), *_wrong_sums(recording, finals)]
         if not losses:

@@ -9,15 +9,15 @@ restores each node's own order.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
+from chaosctl.history.event_index import EventIndex, EventName
 from chaosctl.history.event_types import RecordedEvent
 from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import Event
-from chaosctl.node.messages import RUNNER
 
 E = TypeVar("E", bound=RecordedEvent)
 
@@ -29,21 +29,38 @@ def events_of(recording: Recording, *types: type[E]) -> list[E]:
         MalformedEventError: An event does not fit its type. To skip it could hide a violation.
 
     """
-    index = _index(recording)
-    events: dict[int, E] = {}
-    for kind in types:
-        for position in index.get((str(kind.__struct_config__.tag), kind.from_runner), ()):
-            row = recording.events[position]
-            if not kind.marker or kind.marker in row.fields:
-                events[position] = kind.from_row(row)
-    return [events[position] for position in sorted(events)]
+    return list(iter_events(recording, *types))
+
+
+def iter_events(recording: Recording, *types: type[E]) -> Iterator[E]:
+    """Like `events_of`, but one at a time. Use it for events that occur with every operation."""
+    by_name = {str(kind.__struct_config__.tag): kind for kind in types}
+    assert len(by_name) == len(set(types)), "the types read different event names"
+    for row in event_rows(recording, [EventName(name, kind.from_runner) for name, kind in by_name.items()]):
+        kind = by_name[row.event]
+        if not kind.marker or kind.marker in row.fields:
+            yield kind.from_row(row)
 
 
 def node_events(recording: Recording, *names: str) -> list[Event]:
     """Return the rows that nodes emitted under these names, each once. Use `events_of` to read their fields."""
-    index = _index(recording)
-    positions = {position for name in names for position in index.get((name, False), ())}
-    return [recording.events[position] for position in sorted(positions)]
+    return list(event_rows(recording, map(EventName, names)))
+
+
+def was_emitted(recording: Recording, *names: str) -> bool:
+    """Return whether a node emitted an event under one of these names."""
+    return any(event_rows(recording, map(EventName, names)))
+
+
+def event_rows(recording: Recording, names: Iterable[EventName]) -> Iterator[Event]:
+    """Yield the rows that have one of these names, each once."""
+    return _index(recording).rows(names)
+
+
+@cached_per_recording
+def last_event_ns(recording: Recording) -> int:
+    """Return the time of the last event, or 0 if there is none."""
+    return max((row.time for row in recording.events), default=0)
 
 
 def by_node(events: Iterable[E]) -> dict[str, list[E]]:
@@ -66,15 +83,8 @@ def key_of(value: Any) -> bytes:
 
 
 @cached_per_recording
-def _index(recording: Recording) -> dict[tuple[str, bool], list[int]]:
-    """Map (event name, whether the runner recorded it) to positions in `recording.events`, without repeats."""
-    index: dict[tuple[str, bool], list[int]] = {}
-    seen_ids: defaultdict[str, set[str]] = defaultdict(set)
-    for position, row in enumerate(recording.events):
-        if not row.id or row.id not in seen_ids[row.event]:
-            seen_ids[row.event].add(row.id)
-            index.setdefault((row.event, row.role == RUNNER), []).append(position)
-    return index
+def _index(recording: Recording) -> EventIndex:
+    return EventIndex(recording.events)
 
 
 def _in_emission_order(events: list[E]) -> list[E]:

@@ -9,7 +9,7 @@ import json
 import os
 import re
 import stat
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
@@ -23,16 +23,17 @@ from chaosctl.experiment.subject import APPLICATION_TEXT, service_text
 from chaosctl.history.event_types import MalformedEventError
 from chaosctl.history.event_types.runner import RunnerEvent
 from chaosctl.history.findings import BaselineComparison, Findings
+from chaosctl.history.log_files import is_torn
 from chaosctl.history.measurements import Measured, RunMetrics
 from chaosctl.history.recording import Recording, RunInfo
-from chaosctl.history.records import Event, FaultRow, MessageRow, Operation, is_torn, read_events, read_rows
+from chaosctl.history.records import Event, FaultRow, MessageRow, StoredRows, read_operations, read_rows
 from chaosctl.node.messages import RUNNER
 
 FORMAT = 1
 """The version of the folder's layout, stored as `format` in run.json."""
 
 EXPERIMENT, RUN, VERDICT, METRICS = "experiment.toml", "run.json", "verdict.json", "metrics.json"
-HISTORY, EVENTS, MESSAGES, FAULTS = "history.jsonl", "events.jsonl", "messages.jsonl", "faults.jsonl"
+HISTORY, EVENTS, MESSAGES, FAULTS = "history.jsonl", "events.jsonl.gz", "messages.jsonl.gz", "faults.jsonl"
 BASELINE = "baseline.json"
 HTML, JUNIT = "report.html", "junit.xml"
 LATEST = "latest"
@@ -206,11 +207,11 @@ def read_run(folder: Path) -> StoredRun:
 
 
 def read_recording(folder: Path, info: RunInfo) -> Recording:
-    """Read the rows of a run folder. The message log is read only on demand."""
+    """Read the rows of a run folder. Events and messages are read only on demand."""
     return Recording(
         info,
-        list(read_rows(folder / HISTORY, Operation)),
-        list(read_events(folder / EVENTS)),
+        list(read_operations(folder / HISTORY)),
+        StoredRows(folder / EVENTS, Event),
         list(read_rows(folder / FAULTS, FaultRow)),
         lambda: read_rows(folder / MESSAGES, MessageRow),
     )
@@ -357,7 +358,7 @@ def _start_order(run: Path) -> tuple[str, int]:
     return run.name.partition("Z-")[0], (run / RUN).lstat().st_mtime_ns
 
 
-def _validate_runner_events(file: Path, events: Sequence[Event]) -> None:
+def _validate_runner_events(file: Path, events: Iterable[Event]) -> None:
     """Raise BadInput if an event of the runner does not fit its type. Verdicts and reports rely on their fields."""
     types = RunnerEvent.subtypes()
     for line, row in enumerate(events, 1):

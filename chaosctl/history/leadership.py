@@ -14,10 +14,11 @@ import msgspec
 
 from chaosctl.events import LEADER_CONFIRMED, LEADER_SILENT
 from chaosctl.history.downtimes import NEVER
+from chaosctl.history.event_index import EventName
 from chaosctl.history.event_types import RecordedEvent
 from chaosctl.history.event_types.elections import LeaderClaim, LeaderSeen
 from chaosctl.history.event_types.runner import RunnerEvent
-from chaosctl.history.events import node_events
+from chaosctl.history.events import event_rows, node_events
 from chaosctl.history.phases import end_of
 from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.history.records import Event
@@ -136,11 +137,12 @@ def _changes(
         if claims.pop(row.node, None):
             changes.append(LeaderChange(row.time, claims))
 
-    for row in recording.events:
+    names = [EventName(name) for name in (*claim_types, recording.info.stepped_down_event) if name]
+    names += [EventName(name, from_runner=True) for name in ("killed", "exited")]
+    for row in event_rows(recording, names):
         if row.role == RUNNER:
-            if row.event in ("killed", "exited"):
-                ended.add((row.node, RunnerEvent.from_row(row).incarnation))
-                withdraw(row)
+            ended.add((row.node, RunnerEvent.from_row(row).incarnation))
+            withdraw(row)
         elif row.event in claim_types and (row.node, row.incarnation) not in ended:
             claim = claim_types[row.event].from_row(row)
             changes.append(LeaderChange(row.time, changes[-1].claims | {row.node: claim}))

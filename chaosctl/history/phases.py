@@ -15,6 +15,7 @@ from operator import itemgetter
 
 import msgspec
 
+from chaosctl.history.events import last_event_ns
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import FaultRow
 
@@ -129,8 +130,8 @@ def end_of(recording: Recording) -> int:
     planned_ns = recording.info.end_ns
     if recording.complete and planned_ns > 0:
         return planned_ns
-    files = (recording.operations, recording.events, recording.faults)
-    last_ns = max((rows[-1].time for rows in files if rows), default=0)
+    last_rows = (*recording.operations[-1:], *recording.faults[-1:])
+    last_ns = max([last_event_ns(recording), *(row.time for row in last_rows)])
     return min(planned_ns, last_ns) if planned_ns > 0 else max(last_ns, 0)
 
 

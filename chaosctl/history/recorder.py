@@ -13,14 +13,15 @@ import msgspec
 
 from chaosctl.errors import cannot_write
 from chaosctl.history.folder import EVENTS, FAULTS, HISTORY, MESSAGES, read_recording
+from chaosctl.history.log_files import stored_form
 from chaosctl.history.recording import Recording, RunInfo
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.history.seen_events import SeenEvents
 
 Row = TypeVar("Row")
 
-MAX_BUFFER_BYTES = 1 << 20
-"""A file's buffer is flushed when it reaches this size."""
+MAX_BUFFER_BYTES = 1 << 17
+"""A file's buffer is flushed when it reaches this size. The runner stands still while it is compressed."""
 
 ROWS_PER_BATCH = 32
 """Encoding rows in batches is about four times as fast as one by one."""
@@ -112,6 +113,7 @@ class RowsFile:
         except OSError as error:
             raise cannot_write(path, error) from error
         self._is_open = True
+        self._write(b"")  # An empty file is not valid gzip.
 
     def append(self, row: object) -> None:
         self._rows.append(row)
@@ -123,18 +125,10 @@ class RowsFile:
     def flush(self) -> None:
         """Write all rows out; raises RunError the first time that fails."""
         self._encode()
-        if not self._buffer:
-            return
-        data, self._buffer = self._buffer, bytearray()
-        if not self._is_open:
-            return
-        rest = memoryview(data)
-        try:
-            while rest:  # On a full disk, the first write is short and only the next one fails.
-                rest = rest[os.write(self._file, rest) :]
-        except OSError as error:
-            self.close()
-            raise cannot_write(self._path, error) from error
+        lines = bytes(self._buffer)
+        self._buffer.clear()
+        if lines and self._is_open:
+            self._write(lines)
 
     def close(self) -> None:
         """Close the file without flushing."""
@@ -145,6 +139,15 @@ class RowsFile:
     def _encode(self) -> None:
         self._buffer += self._encode_lines(self._rows)
         self._rows.clear()
+
+    def _write(self, lines: bytes) -> None:
+        rest = memoryview(stored_form(self._path, lines))
+        try:
+            while rest:  # On a full disk, the first write is short and only the next one fails.
+                rest = rest[os.write(self._file, rest) :]
+        except OSError as error:
+            self.close()
+            raise cannot_write(self._path, error) from error
 
 
 def _ignore(_row: MessageRow) -> None:

@@ -1,6 +1,6 @@
 """`Recording`, the input of every check and metric: the rows of a run, and facts about its experiment."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import wraps
 from typing import Any, TypeVar
@@ -97,11 +97,12 @@ class RunInfo(msgspec.Struct, frozen=True):
 
 @dataclass
 class Recording:
-    """The rows of one run, each list in order of time."""
+    """The rows of one run, each kind in order of time."""
 
     info: RunInfo
     operations: list[Operation] = field(default_factory=list)
-    events: list[Event] = field(default_factory=list)
+    events: Iterable[Event] = field(default_factory=list)
+    """Each iteration may read the whole file. `history.events` finds events by name."""
     faults: list[FaultRow] = field(default_factory=list)
     messages: Callable[[], Iterator[MessageRow]] = lambda: iter(())
     """Reads the message log from its start on each call, because it may not fit in memory."""

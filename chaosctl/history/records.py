@@ -3,15 +3,16 @@
 Times are nanoseconds since time 0, the moment when every node had answered `init` or timed out.
 """
 
-import os
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from sys import intern
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from chaosctl.errors import BadInput, Diagnostic, cannot_read
+from chaosctl.errors import BadInput, Diagnostic
+from chaosctl.history.log_files import read_lines
 from chaosctl.node.messages import INDEFINITE, OUTAGES, ErrorCode, error_name
 from chaosctl.text import shorten
 
@@ -24,7 +25,7 @@ NOT_SENT = "not-sent"
 Row = TypeVar("Row")
 
 
-class Operation(msgspec.Struct, kw_only=True, omit_defaults=True):
+class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     """A row of history.jsonl: the invocation or completion of an operation, as in Jepsen."""
 
     index: int
@@ -58,7 +59,7 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True):
 
 
 class Event(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """A row of events.jsonl: an event that a node emitted, or that the runner observed, such as a node's exit."""
+    """A row of events.jsonl.gz: an event that a node emitted, or that the runner observed, such as a node's exit."""
 
     time: int
     node: str
@@ -84,7 +85,7 @@ class Unserved(msgspec.Struct, frozen=True):
 
 
 class MessageRow(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):  # Millions of them, and none in a cycle.
-    """A row of messages.jsonl: the message `id` was sent, delivered or dropped.
+    """A row of messages.jsonl.gz: the message `id` was sent, delivered or dropped.
 
     Only `sent` rows have the fields from `process` to `body`. A duplicated message has several `delivered` rows.
     """
@@ -140,71 +141,39 @@ class FaultRow(msgspec.Struct, kw_only=True, omit_defaults=True):
         return self.phase == "healed" and not self.touched and self.kind in ("partition", "delay", "reset")
 
 
+@dataclass(frozen=True)
+class StoredRows(Generic[Row]):
+    """The rows of a file that may not fit in memory. Each iteration reads it again, as `read_rows` does."""
+
+    path: Path
+    kind: type[Row]
+
+    def __iter__(self) -> Iterator[Row]:
+        return read_rows(self.path, self.kind)
+
+
 def read_rows(path: Path, kind: type[Row]) -> Iterator[Row]:
     """Yield the rows of a file, or none if it does not exist. Raises BadInput for an invalid row.
 
     A truncated last line is skipped. Use `is_torn` to detect it.
     """
-    return _rows(path, msgspec.json.Decoder(kind).decode)
+    decode = msgspec.json.Decoder(kind).decode
+    for number, line in enumerate(read_lines(path), 1):
+        try:
+            row = decode(line)
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+            if not line.endswith(b"\n"):
+                return
+            raise BadInput([_not_a_row(path, number, line, error)]) from error
+        yield row
 
 
-def read_events(path: Path) -> Iterator[Event]:
-    """Like `read_rows`, but events with equal fields share one dict, which callers must not change.
-
-    This saves three quarters of the memory when 40 nodes report the same log entries.
-    """
-    decode, decode_fields = msgspec.json.Decoder(_EventLine).decode, msgspec.json.Decoder(dict[str, Any]).decode
-    shared: dict[bytes, dict[str, Any]] = {}
-
-    def event_of(line: bytes) -> Event:
-        row = decode(line)
-        raw = bytes(row.fields)
-        fields = shared.get(raw)
-        if fields is None:
-            fields = shared[raw] = decode_fields(raw)
-        node, event, role = intern(row.node), intern(row.event), intern(row.role)
-        return Event(
-            time=row.time, node=node, event=event, role=role, incarnation=row.incarnation, id=row.id, fields=fields
-        )
-
-    return _rows(path, event_of)
-
-
-def is_torn(path: Path) -> bool:
-    """Return whether the file ends in the middle of a line."""
-    try:
-        with path.open("rb") as file:
-            if file.seek(0, os.SEEK_END) == 0:
-                return False
-            file.seek(-1, os.SEEK_END)
-            return file.read(1) != b"\n"
-    except FileNotFoundError:
-        return False
-    except OSError as error:
-        raise cannot_read(path, error) from error
-
-
-class _EventLine(Event):
-    """An Event whose fields are not read yet."""
-
-    fields: msgspec.Raw = msgspec.Raw(b"{}")  # type: ignore[assignment]
-
-
-def _rows(path: Path, decode: Callable[[bytes], Row]) -> Iterator[Row]:
-    try:
-        with path.open("rb") as file:
-            for number, line in enumerate(file, 1):
-                try:
-                    row = decode(line)
-                except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-                    if not line.endswith(b"\n"):
-                        return
-                    raise BadInput([_not_a_row(path, number, line, error)]) from error
-                yield row
-    except FileNotFoundError:
-        return
-    except OSError as error:
-        raise cannot_read(path, error) from error
+def read_operations(path: Path) -> Iterator[Operation]:
+    """Like `read_rows`, but the rows share their names, which would otherwise take almost half of their memory."""
+    for row in read_rows(path, Operation):
+        row.type, row.f = intern(row.type), intern(row.f)
+        row.node, row.client = intern(row.node), intern(row.client)
+        yield row
 
 
 def _not_a_row(path: Path, number: int, line: bytes, error: Exception) -> Diagnostic:

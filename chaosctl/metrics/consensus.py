@@ -13,7 +13,7 @@ from chaosctl.history.event_types.consensus import (
     ProposalEvent,
     Proposed,
 )
-from chaosctl.history.events import events_of
+from chaosctl.history.events import events_of, was_emitted
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.metrics.metric import Observed
 
@@ -32,7 +32,7 @@ class PrematureBeliefs:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing without a quorum or a learned value."""
         quorum = observed.recording.info.quorum
-        if quorum is None or not observed.events("learned", "chosen_seen"):
+        if quorum is None or not was_emitted(observed.recording, "learned", "chosen_seen"):
             return []
         acceptors: defaultdict[tuple[int, Ballot], set[str]] = defaultdict(set)
         beliefs = premature = 0

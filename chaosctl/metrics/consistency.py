@@ -13,7 +13,7 @@ from chaosctl.history.deliveries import acknowledged_messages, lost_messages
 from chaosctl.history.effects import final_reading, final_traces
 from chaosctl.history.event_types.business import Settled
 from chaosctl.history.event_types.transactions import Damaged, Repaired
-from chaosctl.history.events import events_of
+from chaosctl.history.events import events_of, was_emitted
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import ALL
 from chaosctl.history.recording import Recording
@@ -197,7 +197,7 @@ def _partial_transfers(observed: Observed) -> list[Interval]:
 
 def _open_orders(observed: Observed) -> list[Interval]:
     settled = {event.order: event.time for event in events_of(observed.recording, Settled)}
-    orders = answered(observed.recording, "order") if observed.events("stocked", "settled") else []
+    orders = answered(observed.recording, "order") if was_emitted(observed.recording, "stocked", "settled") else []
     return [observed.interval(call.invoked.time, settled.get(call.result["number"])) for call in orders]
 
 

@@ -9,7 +9,7 @@ from typing import ClassVar, NamedTuple
 
 from chaosctl.history.calls import load_of
 from chaosctl.history.event_types.runner import Synced
-from chaosctl.history.events import events_of
+from chaosctl.history.events import iter_events
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.recording import Recording, cached_per_recording
 from chaosctl.metrics.metric import PHASES, Observed
@@ -39,11 +39,11 @@ class SyncsPerOperation:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a ratio per phase; nothing if chaosctl does not see the disks."""
-        syncs = events_of(observed.recording, Synced)
+        syncs_ns = [sync.time for sync in iter_events(observed.recording, Synced)]
         info = observed.recording.info
-        if not syncs and (not info.pattern or info.options.get("backend", "embedded") != "embedded"):
+        if not syncs_ns and (not info.pattern or info.options.get("backend", "embedded") != "embedded"):
             return []
-        return _per_operation(observed, Counter(phase for sync in syncs for phase in observed.phases_at(sync.time)))
+        return _per_operation(observed, Counter(phase for time in syncs_ns for phase in observed.phases_at(time)))
 
 
 class MessagesPerElection:

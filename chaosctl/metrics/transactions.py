@@ -12,7 +12,7 @@ from typing import ClassVar, NamedTuple
 
 from chaosctl.history.calls import Call, answered
 from chaosctl.history.event_types.transactions import Committed, Decided, HeuristicDecision, Presumed, StepRefused
-from chaosctl.history.events import events_of
+from chaosctl.history.events import events_of, was_emitted
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.transactions import transactions_of
 from chaosctl.metrics.metric import PHASES, Interval, Observed, longest, shares_by_phase
@@ -179,7 +179,7 @@ def _audits_before(observed: Observed, until: Callable[[Transfer], int | None]) 
         begun = bisect_right(windows[node], audit.invoked.time, key=lambda span: span[0])
         return begun > 0 and audit.ended_ns < latest_ends_ns[node][begun - 1]
 
-    audits = answered(observed.recording, "audit") if observed.events("committed", "decided") else []
+    audits = answered(observed.recording, "audit") if was_emitted(observed.recording, "committed", "decided") else []
     return shares_by_phase(
         observed, [(call.invoked.time, is_inside(call)) for call in audits if not call.invoked.final]
     )

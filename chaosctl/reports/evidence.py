@@ -176,12 +176,13 @@ def _transcript_command(run: StoredRun, begin_ns: int, last_ns: int) -> str:
 
 
 class _RowIndex:
-    """Looks up a run's rows by ID. The message log is large, so only messages that the findings name are kept."""
+    """Looks up a run's rows by ID. The logs are large, so only events and messages that the findings name are kept."""
 
     def __init__(self, run: StoredRun, symbols: Symbols, findings: list[Evidence]) -> None:
         self._symbols = symbols
         self._operations = {row.index: call for call in calls_of(run.recording) for row in (call.invoked, call.last)}
-        self._events = {event.id: event for event in run.recording.events if event.id}
+        named = {event_id for finding in findings for event_id in finding.events}
+        self._events = {event.id: event for event in run.recording.events if event.id in named} if named else {}
         self._faults: dict[int, list[FaultRow]] = {}
         for fault in run.recording.faults:
             self._faults.setdefault(fault.occurrence, []).append(fault)

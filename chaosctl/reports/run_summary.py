@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from operator import itemgetter
 from typing import NamedTuple
 
+from chaosctl.history.events import node_events, was_emitted
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import LeaderTerm, known_until_ns, leader_at, terms_of
 from chaosctl.history.measurements import MeasuredValue
@@ -191,7 +192,8 @@ def _led_until(term: LeaderTerm, terms: list[LeaderTerm]) -> int:
 def _stepped_down(run: StoredRun, term: LeaderTerm) -> bool:
     """Return whether a leader ended its term itself: it was not killed, and did not begin another term."""
     event = run.recording.info.stepped_down_event
-    return any(row.event == event and (row.node, row.time) == (term.node, term.end_ns) for row in run.recording.events)
+    rows = node_events(run.recording, event) if event else []
+    return any((row.node, row.time) == (term.node, term.end_ns) for row in rows)
 
 
 def _outages(run: StoredRun, phases: Phases) -> Iterator[str]:
@@ -254,9 +256,9 @@ def _losses(run: StoredRun, phases: Phases) -> Iterator[str]:
         return
     count = int(lost.value)
     what = f"{count} acknowledged {plural(count, 'write')}"
-    discards = [event for event in run.recording.events if event.event == "discarded"]
+    discards = node_events(run.recording, "discarded")
     if not discards:
-        is_replaced = any(event.event == "replaced" for event in run.recording.events)
+        is_replaced = was_emitted(run.recording, "replaced")
         why = ", because concurrent writes replaced them" if is_replaced else ""
         yield f"{what} {'was' if count == 1 else 'were'} lost{why}."
         return

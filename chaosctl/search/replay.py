@@ -8,11 +8,12 @@ from dataclasses import dataclass
 from itertools import zip_longest
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, BinaryIO
+from typing import Any
 
 from chaosctl.catalogue import load_workload, pattern_of
-from chaosctl.errors import BadInput, cannot_read
+from chaosctl.errors import BadInput
 from chaosctl.history.folder import EVENTS, FAULTS, HISTORY, MESSAGES, METRICS, RUN, read_run
+from chaosctl.history.log_files import read_lines
 from chaosctl.runner.plan import make_plan
 from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.recorded import recorded_experiment
@@ -66,19 +67,11 @@ def replay(folder: Path) -> Replay:
 
 
 def _first_divergence(name: str, recorded: Path, replayed: Path) -> Divergence | None:
-    with _open(recorded / name) as old_file, _open(replayed / name) as new_file:
-        for number, (old, new) in enumerate(zip_longest(old_file, new_file, fillvalue=b""), 1):
-            if old != new:
-                return Divergence(name, number, _text(old), _text(new))
+    pairs = zip_longest(read_lines(recorded / name), read_lines(replayed / name), fillvalue=b"")
+    for number, (old, new) in enumerate(pairs, 1):
+        if old != new:
+            return Divergence(name, number, _text(old), _text(new))
     return None
-
-
-def _open(path: Path) -> BinaryIO:
-    """Open a file of a run, or raise BadInput."""
-    try:
-        return path.open("rb")
-    except OSError as error:
-        raise cannot_read(path, error) from error
 
 
 def _text(line: bytes) -> str:

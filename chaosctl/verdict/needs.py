@@ -1,6 +1,6 @@
 """Whether a recording has what a check needs. `Check.needs` describes the notation."""
 
-from chaosctl.history.events import node_events
+from chaosctl.history.events import was_emitted
 from chaosctl.history.recording import Recording
 from chaosctl.verdict.advice import not_applicable, too_few, unmatched_answers
 from chaosctl.verdict.result import CheckResult
@@ -32,7 +32,7 @@ def _why_missing(recording: Recording, kind: str, names: list[str]) -> str:
             why = "" if has_succeeded else f"No {' or '.join(names)} succeeded{unmatched_answers(recording)}."
         case "events":
             quoted = " or ".join(f'"{name}"' for name in names)
-            why = "" if node_events(recording, *names) else f"No node reported the event {quoted}."
+            why = "" if was_emitted(recording, *names) else f"No node reported the event {quoted}."
         case "messages":
             why = "The run kept no messages." if next(recording.messages(), None) is None else ""
         case "quorum":

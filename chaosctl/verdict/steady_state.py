@@ -8,7 +8,7 @@ from math import ceil
 
 from chaosctl.checkers.check import at
 from chaosctl.history.calls import Call, calls_of
-from chaosctl.history.events import events_of, node_events
+from chaosctl.history.events import events_of, was_emitted
 from chaosctl.history.leadership import leading_between
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import ORDINARY_REFUSALS
@@ -62,7 +62,7 @@ def _never_worked(recording: Recording) -> Iterator[str]:
     if not any(row.type == "ok" for row in recording.operations):
         yield f"No operation succeeded in the whole run. {advice_on_failures(recording)}".strip()
     leader_event = recording.info.leader_event
-    if leader_event is not None and not node_events(recording, leader_event):
+    if leader_event is not None and not was_emitted(recording, leader_event):
         yield "No node became leader in the whole run. Start the faults later."
 
 

@@ -17,6 +17,7 @@ from chaosctl import cli
 from chaosctl.errors import BadInput, RunError, explained
 from chaosctl.node.messages import RUNNER
 from tests.conftest import SHORT_PAXOS
+from tests.logs import read_log, write_log
 
 PLANT_EXCEPTION = """from chaosctl.patterns.split_brain import Account
 
@@ -147,14 +148,14 @@ def test_damaged_run_is_an_input_error(file, chaosctl, tmp_path):
 def test_malformed_runner_event_is_an_input_error(event, fields, chaosctl, tmp_path):
     (tmp_path / "ask.toml").write_text(SHORT_PAXOS)
     chaosctl("run", "--simulate", tmp_path / "ask.toml", "--results", tmp_path)
-    (file,) = tmp_path.glob("ask/*Z-*/events.jsonl")
-    lines = file.read_text().splitlines()
+    (file,) = tmp_path.glob("ask/*Z-*/events.jsonl.gz")
+    lines = read_log(file).decode().splitlines()
     lines.append(json.dumps({"time": 1, "node": "n1", "role": RUNNER, "event": event, "fields": fields}))
-    file.write_text("\n".join(lines) + "\n")
+    write_log(file, "\n".join([*lines, ""]).encode())
     for command in ("check", "report"):
         code, _, stderr = chaosctl(command, file.parent)
         assert code == 2, command
-        assert f"events.jsonl:{len(lines)}:" in stderr
+        assert f"events.jsonl.gz:{len(lines)}:" in stderr
         assert event in stderr
 
 

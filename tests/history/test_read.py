@@ -11,6 +11,7 @@ from chaosctl.history.folder import find_runs, read_run
 from chaosctl.history.recorder import Recorder
 from chaosctl.history.records import Event, MessageRow, Operation
 from tests.checkers.stories import declare
+from tests.logs import read_log, write_log
 
 DECLARED = declare(nodes=2, placement={"voter": ("n1",)})
 
@@ -84,14 +85,14 @@ def test_an_interrupted_run_is_marked(tmp_path):
     assert recording.notes
 
 
-@pytest.mark.parametrize("file", ["history.jsonl", "events.jsonl", "faults.jsonl", "messages.jsonl"])
+@pytest.mark.parametrize("file", ["history.jsonl", "events.jsonl.gz", "faults.jsonl", "messages.jsonl.gz"])
 @pytest.mark.parametrize(
     "line", [b"{]", b"\xff\xfe", b"[1]", b'{"time":"soon"}', b"", b"null", b'{"time":0,"fields":{"a":' + b"[" * 100_000]
 )
 def test_an_invalid_row_is_reported_with_its_line(run, file, line):
     path = run / file
-    good = path.read_bytes().splitlines(keepends=True)
-    path.write_bytes(b"".join([*good, line + b"\n", *good]))
+    good = read_log(path).splitlines(keepends=True)
+    write_log(path, b"".join([*good, line + b"\n", *good]))
     found = read_error(run)
     assert (found.file, found.line) == (str(path), len(good) + 1)
     assert file in found.what
@@ -143,7 +144,7 @@ def test_an_unreadable_file_is_bad_input(run):
 
 
 def test_a_missing_file_has_no_rows(run):
-    (run / "messages.jsonl").unlink()
+    (run / "messages.jsonl.gz").unlink()
     assert list(read_run(run).recording.messages()) == []
 
 

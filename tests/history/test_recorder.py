@@ -13,6 +13,7 @@ from chaosctl.history.recorder import ROWS_PER_BATCH, Recorder, RowsFile
 from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.history.seen_events import MAX_REMEMBERED_IDS, SeenEvents
 from tests.checkers.stories import declare
+from tests.logs import read_log
 
 DECLARED = declare(nodes=1)
 
@@ -34,7 +35,7 @@ def message(number=0, **row):
 
 
 def lines(path):
-    return path.read_bytes().splitlines()
+    return read_log(path).splitlines()
 
 
 def test_folder_and_memory_give_the_same_recording(tmp_path):
@@ -44,7 +45,7 @@ def test_folder_and_memory_give_the_same_recording(tmp_path):
         recorder.fault(FaultRow(time=3, occurrence=0, name="split", kind="partition", phase="applied", groups=[["n1"]]))
         recorder.message(message(7, faults=[0]))
     stored, kept = on_disk.recording(DECLARED), in_memory.recording(DECLARED)
-    assert (stored.operations, stored.events, stored.faults) == (kept.operations, kept.events, kept.faults)
+    assert (stored.operations, list(stored.events), stored.faults) == (kept.operations, kept.events, kept.faults)
     assert msgspec.json.encode(list(stored.messages())) == msgspec.json.encode(list(kept.messages()))
     assert len(stored.operations) == len(list(stored.messages())) == 1
     assert list(kept.messages()), "the log can be read more than once"
@@ -67,7 +68,7 @@ def test_batching_keeps_bytes_and_order(tmp_path):
     for row in rows:
         recorder.message(row)
     recorder.close()
-    assert lines(tmp_path / "messages.jsonl") == [msgspec.json.encode(row) for row in rows]
+    assert lines(tmp_path / "messages.jsonl.gz") == [msgspec.json.encode(row) for row in rows]
 
 
 def test_faults_are_written_immediately(tmp_path):
@@ -81,7 +82,7 @@ def test_a_full_buffer_is_flushed(tmp_path, monkeypatch):
     recorder = Recorder.to_folder(tmp_path)
     for number in range(100):
         recorder.message(message(number))
-    assert 90 <= len(lines(tmp_path / "messages.jsonl")) <= 100
+    assert 90 <= len(lines(tmp_path / "messages.jsonl.gz")) <= 100
 
 
 def test_messages_can_be_omitted(make_recorder):
@@ -136,7 +137,7 @@ def test_a_failed_write_raises_once_and_keeps_earlier_rows(tmp_path, monkeypatch
     recorder.event(Event(time=1, node="n1", event="voted"))
     recorder.close()
     assert len(lines(tmp_path / "history.jsonl")) == 1
-    assert len(lines(tmp_path / "events.jsonl")) == 1, "the other files go on"
+    assert len(lines(tmp_path / "events.jsonl.gz")) == 1, "the other files go on"
 
 
 def test_a_partial_write_is_continued(tmp_path, monkeypatch):

@@ -177,7 +177,7 @@ def test_missing_rows_are_ignored(store):
 
 def test_a_damaged_message_log_hides_no_verdict(store):
     run = store(*failed_run())
-    (run.folder / "messages.jsonl").write_bytes(b"{]\n")
+    (run.folder / "messages.jsonl.gz").write_bytes(b"{]\n")
     text = unwrapped(terminal_report(read_run(run.folder), width=200))
     assert "FAIL" in text
     assert "invalid row" in text

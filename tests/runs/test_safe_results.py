@@ -14,6 +14,7 @@ from chaosctl import masking
 from chaosctl.cli.app import app
 from chaosctl.errors import BadInput
 from chaosctl.experiment.credentials import hide_secrets
+from tests.logs import read_log
 
 CREDENTIAL = 'made-up/4711 "{key}" and more'
 
@@ -79,10 +80,10 @@ def test_secrets_reach_the_service_but_not_the_results(tmp_path):
     assert "secrets.toml:5: the environment variable MINE is not set" in chaosctl("run", "secrets.toml")
     os.environ["MINE"] = CREDENTIAL
     assert "made-up" not in chaosctl("run", "secrets.toml") + chaosctl("report", "--html", "--junit")
-    files = {path.name: path.read_text() for path in (tmp_path / "results").rglob("*") if path.is_file()}
+    files = {path.name: read_log(path).decode() for path in (tmp_path / "results").rglob("*") if path.is_file()}
     assert [name for name, text in files.items() if "made-up" in text] == []
     assert '"type":"ok"' in files["history.jsonl"]
-    assert all("${MINE}" in files[name] for name in ("stderr.log", "events.jsonl", "experiment.toml", "report.html"))
+    assert all("${MINE}" in files[name] for name in ("stderr.log", "events.jsonl.gz", "experiment.toml", "report.html"))
 
 
 @pytest.mark.parametrize(

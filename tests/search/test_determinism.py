@@ -33,10 +33,10 @@ def differences(text, seeds, trace=None):
 @pytest.mark.parametrize(
     ("leak", "place"),
     [
-        ("set", "events.jsonl, number"),
+        ("set", "events.jsonl.gz, number"),
         ("draws", "draw of node/n"),
-        ("address", "events.jsonl, number"),
-        ("runs", "events.jsonl, number"),
+        ("address", "events.jsonl.gz, number"),
+        ("runs", "events.jsonl.gz, number"),
     ],
 )
 def test_planted_leak_is_located(leak, place):

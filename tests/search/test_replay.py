@@ -11,6 +11,7 @@ from chaosctl.runner.run import run_in_simulation
 from chaosctl.search.replay import replay
 from chaosctl.search.trial import Trial, keep_trial
 from tests.conftest import plan_of, text_of
+from tests.logs import read_log, write_log
 
 
 @pytest.fixture
@@ -45,8 +46,8 @@ def test_earliest_divergence_is_reported(recorded):
 
 
 def test_a_truncated_recording_diverges_at_its_end(recorded):
-    lines = (recorded / EVENTS).read_bytes().splitlines(keepends=True)
-    (recorded / EVENTS).write_bytes(b"".join(lines[:-1]))
+    lines = read_log(recorded / EVENTS).splitlines(keepends=True)
+    write_log(recorded / EVENTS, b"".join(lines[:-1]))
     divergence = replay(recorded).divergence
     assert (divergence.line, divergence.recorded) == (len(lines), "nothing more")
 
@@ -83,11 +84,11 @@ def test_a_replay_does_not_modify_the_recording(recorded):
 
 def change_line(path, number, key, value):
     """Give one row another value, and return the row."""
-    lines = path.read_text().splitlines()
+    lines = read_log(path).decode().splitlines()
     row = json.loads(lines[number - 1])
     assert key in row
     lines[number - 1] = msgspec.json.encode(row | {key: json.loads(value)}).decode()
-    path.write_text("".join(f"{line}\n" for line in lines))
+    write_log(path, "".join(f"{line}\n" for line in lines).encode())
     return lines[number - 1]
 
 

@@ -1,4 +1,4 @@
-"""The types as which checks and metrics read the rows of events.jsonl, one module per subject.
+"""The types as which checks and metrics read the rows of events.jsonl.gz, one module per subject.
 
 A type here is the reader's contract: the fields that an event must have, whichever program emitted it. It is separate
 from the classes that patterns emit, because several patterns, real servers and users' programs share one event name and
@@ -59,5 +59,5 @@ class RecordedEvent(msgspec.Struct, gc=False, tag_field="event", tag=snake_case)
 
     @staticmethod
     def normalize(fields: dict[str, Any]) -> dict[str, Any]:
-        """Override this if protocols spell a field in different ways. Rows share `fields`, so change only a copy."""
+        """Override this if protocols spell a field in different ways. Readers share `fields`, so change only a copy."""
         return fields

@@ -22,7 +22,7 @@ class RunnerEvent(RecordedEvent, kw_only=True):
 
     @classmethod
     def event_name(cls) -> str:
-        """Return the name of this type in events.jsonl."""
+        """Return the name of this type in events.jsonl.gz."""
         return str(cls.__struct_config__.tag)
 
     @classmethod

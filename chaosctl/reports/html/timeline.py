@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from chaosctl.history.downtimes import downtimes_of
+from chaosctl.history.event_index import EventName
+from chaosctl.history.events import event_rows
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import terms_of
 from chaosctl.history.phases import Occurrence, Phases
@@ -107,8 +109,8 @@ def nodes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
             mark = _mark(scale, term.start_ns, term.end_ns, "leader", text, f"{term.term}")
             lanes[term.node].marks.append(mark)
     ticks: defaultdict[str, set[float]] = defaultdict(set)
-    for event in run.recording.events:
-        if event.event in DECISION_EVENTS and event.node in lanes and event.role != "runner":
+    for event in event_rows(run.recording, map(EventName, DECISION_EVENTS)):
+        if event.node in lanes:
             ticks[event.node].add(round(scale.x(event.time)))
     for node, places in ticks.items():
         lanes[node].paths["decided"] = "".join(f"M{x:g} 19v6" for x in sorted(places))

@@ -22,7 +22,7 @@ from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.trial_file import trial_file
 from chaosctl.history.effects import final_traces
 from chaosctl.history.event_types.runner import UnlabelledTraffic
-from chaosctl.history.events import events_of
+from chaosctl.history.events import events_of, last_event_ns
 from chaosctl.history.exploration import EXPLORATION, Exploration, Finding
 from chaosctl.history.folder import VERDICT, below, safe_name, write_json, write_text
 from chaosctl.history.trials import TrialEnded, symptom_of
@@ -62,7 +62,7 @@ def explore_application(subject: Subject, breadth: Breadth, results: Path, progr
     progress.say("Starting the application, and watching it without faults.")
     run = run_on_processes(plan, results, search=search.run)
     assert run.folder is not None, "a run on processes has a folder"
-    end_ns = max((event.time for event in run.recording.events), default=0)
+    end_ns = last_event_ns(run.recording)
     if traces := final_traces(run.recording):
         search.review(traces, end_ns)
 

@@ -1,0 +1,86 @@
+"""The bytes of a run's logs: lines, which are compressed if the file's name ends in .gz.
+
+A compressed log is a series of gzip members (RFC 1952, section 2.2), one for each flush. So it is a valid file after
+every write, and `zcat` also reads the log of a run that was killed.
+"""
+
+import gzip
+import zlib
+from collections.abc import Iterator
+from contextlib import suppress
+from io import BytesIO
+from pathlib import Path
+
+from chaosctl.errors import BadInput, cannot_read
+
+COMPRESSION_LEVEL = 4
+"""Leaves about a twelfth of a message log. Higher levels delay the runner, and save little more."""
+
+MAX_EXPANSION = 100
+"""A file that expands to more than this multiple of its size, plus one chunk, is rejected as a decompression bomb."""
+
+MAX_LINE_BYTES = 64 << 20
+CHUNK_BYTES = 1 << 18
+
+
+def stored_form(path: Path, lines: bytes) -> bytes:
+    """Return the bytes that append these lines to a log. The same lines always give the same bytes."""
+    if not _is_compressed(path):
+        return lines
+    member = gzip.compress(lines, COMPRESSION_LEVEL, mtime=0)
+    looks_like_bomb = len(lines) > MAX_EXPANSION * len(member)
+    return gzip.compress(lines, zlib.Z_NO_COMPRESSION, mtime=0) if looks_like_bomb else member
+
+
+def read_lines(path: Path) -> Iterator[bytes]:
+    """Yield the lines of a log with their line ends, or none if it does not exist. Raises BadInput if it is damaged.
+
+    A truncated log is read as far as it goes. Use `is_torn` to detect it.
+    """
+    unfinished = bytearray()
+    with suppress(EOFError):
+        for chunk in _chunks(path):
+            lines, newline, rest = chunk.rpartition(b"\n")
+            if newline:
+                yield from BytesIO(unfinished + lines + newline)
+                unfinished.clear()
+            unfinished += rest
+            if len(unfinished) > MAX_LINE_BYTES:
+                raise BadInput(f"{path}: invalid run file: a line is longer than {MAX_LINE_BYTES >> 20} MiB.")
+    if unfinished:
+        yield bytes(unfinished)
+
+
+def is_torn(path: Path) -> bool:
+    """Return whether a log ends in the middle of a write."""
+    is_inside_line = False
+    try:
+        for chunk in _chunks(path):
+            is_inside_line = not chunk.endswith(b"\n")
+    except EOFError:
+        return True
+    except BadInput:
+        return False  # `read_lines` reports other damage, so it does not stop a report that needs no line of this log.
+    return is_inside_line
+
+
+def _chunks(path: Path) -> Iterator[bytes]:
+    """Yield the content of a log in pieces. Raises EOFError if it ends inside a gzip member."""
+    try:
+        allowed_bytes = MAX_EXPANSION * path.stat().st_size + CHUNK_BYTES
+        with gzip.open(path) if _is_compressed(path) else path.open("rb") as file:
+            while chunk := file.read1(CHUNK_BYTES):  # `read` would drop what precedes a truncation.
+                allowed_bytes -= len(chunk)
+                if allowed_bytes < 0:
+                    raise BadInput(f"{path}: invalid run file: it expands to over {MAX_EXPANSION} times its size.")
+                yield chunk
+    except FileNotFoundError:
+        return
+    except (gzip.BadGzipFile, zlib.error) as error:
+        raise BadInput(f"{path}: invalid run file: {error}") from error
+    except OSError as error:
+        raise cannot_read(path, error) from error
+
+
+def _is_compressed(path: Path) -> bool:
+    return path.suffix == ".gz"
