@@ -17,12 +17,15 @@ from tests.conftest import EXPERIMENTS, SHIPPED_PATTERNS, text_of
 ROOT = Path(__file__).parent.parent
 SOURCE = ROOT / "chaosctl"
 
+IMPORTED_ANYWHERE = {"errors", "registry", "events", "masking", "text", "progress"}
+
 ALLOWED_IMPORTS = {
     "errors": set(),
     "registry": set(),
     "events": set(),
     "masking": set(),
     "text": set(),
+    "progress": set(),
     "traffic": set(),
     "node": set(),
     "experiment": {"node"},
@@ -91,7 +94,7 @@ def test_a_module_imports_downwards_only() -> None:
     wrong = {}
     for path, tree in trees().items():
         package = path.relative_to(SOURCE).parts[0].removesuffix(".py")
-        allowed = ALLOWED_IMPORTS.get(package, set()) | {package, "errors", "registry", "events", "masking", "text"}
+        allowed = ALLOWED_IMPORTS.get(package, set()) | {package} | IMPORTED_ANYWHERE
         if str(path.relative_to(ROOT)) in PATTERN_LOADERS:
             allowed |= {"patterns", "runtimes"}
         if package in ALLOWED_IMPORTS and not imports_of(tree) <= allowed:

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from chaosctl.cli.histories import HistoryOptions, check_history, show_history
 from chaosctl.cli.options import Recorded
 from chaosctl.cli.output import print_json
+from chaosctl.cli.progress import showing_steps
 from chaosctl.errors import BadInput, Diagnostic, ExitCode, cannot_write
 from chaosctl.history.findings import CheckResult, Findings
 from chaosctl.history.folder import METRICS, VERDICT, StoredRun, find_runs, read_run, write_json
@@ -121,6 +122,7 @@ def _check_run(name: str, results: Path, *, write: bool) -> tuple[StoredRun, Fin
     return run, run.verdict
 
 
+@showing_steps()
 def _reevaluate(folder: Path) -> StoredRun:
     """Read a run and recompute its metrics and verdict. Raises BadInput if it cannot be read."""
     from chaosctl.catalogue import pattern_of  # noqa: PLC0415 - slow to import.

@@ -11,6 +11,7 @@ import typer
 
 from chaosctl.catalogue import catalogue, load_workload, pattern_of
 from chaosctl.cli.programs import resolve_programs
+from chaosctl.cli.progress import showing_steps
 from chaosctl.errors import BadInput, ChaosctlError, Diagnostic
 from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load_file
@@ -68,6 +69,7 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
     return plan
 
 
+@showing_steps()
 def run_one(
     plan: Plan, results: Path, *, simulate: bool, verbose: bool = False, slowdown: float | None = None
 ) -> RunResult:

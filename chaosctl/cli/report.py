@@ -7,8 +7,10 @@ from typing import Annotated
 import msgspec
 import typer
 
+from chaosctl import progress
 from chaosctl.cli.options import Recorded, seconds_of
 from chaosctl.cli.output import print_comparison, print_json, stdout_symbols, terminal_width
+from chaosctl.cli.progress import showing_steps
 from chaosctl.errors import BadInput
 from chaosctl.history.exploration import Exploration, read_exploration
 from chaosctl.history.folder import HTML, JUNIT, StoredRun, create, find_runs, last_command, read_run, write_text
@@ -68,6 +70,7 @@ def report(
             print_run(folder, as_json=as_json, as_markdown=as_markdown, show_all=show_all)
 
 
+@showing_steps()
 def print_run(
     folder: Path, *, as_json: bool = False, as_markdown: bool = False, quiet: bool = False, show_all: bool = False
 ) -> None:
@@ -87,6 +90,7 @@ def print_run(
         _print_text(run, quiet=quiet, show_all=show_all)
 
 
+@showing_steps()
 def write_files(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
     """Write reports into the run folders and print their paths. Raises RunError if one cannot be written."""
     from chaosctl.reports import junit  # noqa: PLC0415 - slow to import.
@@ -97,7 +101,8 @@ def write_files(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
     for folder in folders:
         run = read_run(folder)
         for name, render in renderers.items():
-            write_text(folder / name, render(run))
+            with progress.step(f"Writing {name}"):
+                write_text(folder / name, render(run))
             typer.echo(str(folder / name))
 
 

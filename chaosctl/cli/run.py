@@ -64,7 +64,7 @@ def run(
         codes: list[ExitCode] = []
         for name, plan in zip(experiments, plans, strict=True):
             try:
-                result = run_one(plan, results, simulate=simulate, verbose=verbose, slowdown=slowdown)
+                result = run_one(plan, results, simulate=simulate, verbose=verbose, slowdown=slowdown).without_rows()
             except ChaosctlError as error:
                 # The other experiments still run, so that one CI job reports on all of them.
                 typer.echo(str(error), err=True)
@@ -72,7 +72,6 @@ def run(
                 command.errors[name] = str(error)
                 output.outcomes.append(screen.Outcome.without_run(name, "see the error above"))
                 continue
-            assert result.folder is not None, "a recorded run has a folder"
             command.add(result.folder)
             codes.append(result.exit_code)
 

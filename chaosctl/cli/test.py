@@ -136,8 +136,7 @@ def _run_once(
 ) -> ExitCode:
     path = Path("chaosctl-test")
     plan = plan_of(load(text, catalogue(), file=str(path)), path, seed=seed, simulate=False)
-    result = run_one(plan, results, simulate=False, verbose=verbose)
-    assert result.folder is not None, "a recorded run has a folder"
+    result = run_one(plan, results, simulate=False, verbose=verbose).without_rows()
     command.add(result.folder)
     print_run(result.folder, as_json=as_json)
     return result.exit_code

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
+from chaosctl import progress
 from chaosctl.history.event_index import EventIndex, EventName
 from chaosctl.history.event_types import RecordedEvent
 from chaosctl.history.recording import Recording, cached_per_recording
@@ -84,7 +85,8 @@ def key_of(value: Any) -> bytes:
 
 @cached_per_recording
 def _index(recording: Recording) -> EventIndex:
-    return EventIndex(recording.events)
+    with progress.step("Reading events"):
+        return EventIndex(recording.events)
 
 
 def _in_emission_order(events: list[E]) -> list[E]:

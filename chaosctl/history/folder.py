@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 import msgspec
 import tomli
 
+from chaosctl import progress
 from chaosctl.errors import BadInput, Diagnostic, cannot_read, cannot_write
 from chaosctl.experiment.subject import APPLICATION_TEXT, service_text
 from chaosctl.history.event_types import MalformedEventError
@@ -182,6 +183,7 @@ def last_lines(log: Path) -> list[str]:
         return []
 
 
+@progress.step("Reading the run")
 def read_run(folder: Path) -> StoredRun:
     """Read a run folder. For an interrupted run, `recording.complete` is false and its notes say what is missing."""
     for name in (EXPERIMENT, RUN, VERDICT, METRICS, BASELINE, HISTORY, EVENTS, MESSAGES, FAULTS):
@@ -206,6 +208,7 @@ def read_run(folder: Path) -> StoredRun:
     )
 
 
+@progress.step("Reading operations")
 def read_recording(folder: Path, info: RunInfo) -> Recording:
     """Read the rows of a run folder. Events and messages are read only on demand."""
     return Recording(

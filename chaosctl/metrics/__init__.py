@@ -6,7 +6,7 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, cast
 
-from chaosctl import registry
+from chaosctl import progress, registry
 from chaosctl.history.measurements import Measured, RunMetrics
 
 if TYPE_CHECKING:
@@ -87,7 +87,8 @@ def measure_all(recording: "Recording", own: Sequence[str] = ()) -> RunMetrics:
     for name in (*METRICS, *own):
         metric = load(name)
         try:
-            values = metric.measure(observed)
+            with progress.step(f"Measuring {name}"):
+                values = metric.measure(observed)
         except MalformedEventError:
             continue  # A value from the remaining events could look better than the truth.
         if values:

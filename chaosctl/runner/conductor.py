@@ -7,6 +7,7 @@ The verdict is derived from the recording afterwards.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from chaosctl import progress
 from chaosctl.errors import RunError
 from chaosctl.faults.schedule import Schedule
 from chaosctl.node.seeds import stream
@@ -187,6 +188,8 @@ class Conductor:
     def _flush_periodically(self) -> None:
         if not self._is_closed:
             self.journal.recorder.flush()
+            planned_s = self.plan.experiment.duration + self.plan.grace
+            progress.advance(f"{self.clock.now_ns() / 1e9:.0f} of {planned_s:.0f} s")
             self.clock.call_at(self.clock.now_ns() + FLUSH_INTERVAL_NS, self._flush_periodically)
 
     def _why_not_ready(self) -> str:

@@ -4,6 +4,7 @@
 `run_slow_enough` and `simulate_to_verdict` repeat a run whose verdict is unknown only for lack of time.
 """
 
+import gc
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from functools import partial
@@ -12,6 +13,7 @@ from pathlib import Path
 import msgspec
 import trio
 
+from chaosctl import progress
 from chaosctl.errors import ExitCode, require_linux
 from chaosctl.history.measurements import RunMetrics
 from chaosctl.history.recorder import Recorder
@@ -31,8 +33,19 @@ from chaosctl.verdict.machine import slowdown_needed
 MAX_EXTENSIONS = 3
 """How often a suspected run is extended. A system that is still recovering may need more than one extension."""
 
+LONG_RUN_NS = 60_000_000_000
+"""After a shorter simulation, a full garbage collection is not worth its time."""
+
 Watcher = Callable[[Conductor], Awaitable[None]]
 """Displays a run while it is in progress, and is cancelled at its end."""
+
+
+class SavedRun(msgspec.Struct, frozen=True):
+    """Where a run was written, and how it ended."""
+
+    folder: Path
+    exit_code: ExitCode
+    interrupted: bool
 
 
 class RunResult(msgspec.Struct, frozen=True):
@@ -49,6 +62,11 @@ class RunResult(msgspec.Struct, frozen=True):
     @property
     def exit_code(self) -> ExitCode:
         return ExitCode.INTERRUPTED if self.interrupted else ExitCode(self.verdict.exit_code)
+
+    def without_rows(self) -> SavedRun:
+        """Return what a command keeps. Reports read the folder, so the rows would be in memory twice."""
+        assert self.folder is not None, "a recorded run has a folder"
+        return SavedRun(self.folder, self.exit_code, self.interrupted)
 
 
 def run_on_processes(
@@ -84,7 +102,10 @@ def run_in_simulation(
     folder = RunFolder(plan, results, "simulation")
     recorder = Recorder.to_folder(folder.path, messages_wanted=messages_wanted)
     with folder.saving_on_error(recorder, ending):
-        host_in_simulation(conduct, plan, recorder, ending, is_interruptible=True)
+        with progress.step("Simulating"):
+            host_in_simulation(conduct, plan, recorder, ending, is_interruptible=True)
+        if ending.end_ns >= LONG_RUN_NS:
+            gc.collect()  # The nodes are in reference cycles, and the checks need their memory.
         return _conclude(plan, folder, recorder, ending)
 
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from chaosctl import progress
 from chaosctl.checkers import load
 from chaosctl.checkers.linearizable_models import Model
 from chaosctl.errors import ExitCode
@@ -38,8 +39,11 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
     Checks that `expect` names are judged whether `check_names` has them or not.
     """
     names = dict.fromkeys([*check_names, *expect.checks, *expect.violates])
+    checks = {}
     with _gc_paused():
-        checks = {name: _run_check(name, recording, must_fail=name in expect.violates) for name in names}
+        for number, name in enumerate(names, 1):
+            with progress.step(f"Checking {name} ({number} of {len(names)})"):
+                checks[name] = _run_check(name, recording, must_fail=name in expect.violates)
     enough_for_all_s = time_needed_s(checks.values())
     checks = {name: with_time_advice(check, enough_for_all_s) for name, check in checks.items()}
     thresholds = judge_thresholds(expect.thresholds, metrics, recording)

@@ -1,0 +1,41 @@
+"""Lets slow work say what it is doing. Nothing is shown unless a command asks for it with `reported_to`."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+Display = Callable[[str], None]
+"""Receives the text of the current step, or "" when there is none."""
+
+_display: ContextVar[Display] = ContextVar("display", default=lambda _text: None)
+_step: ContextVar[str] = ContextVar("step", default="")
+
+
+@contextmanager
+def reported_to(display: Display) -> Iterator[None]:
+    """Send the steps inside the block to `display`."""
+    token = _display.set(display)
+    try:
+        yield
+    finally:
+        _display.reset(token)
+
+
+@contextmanager
+def step(text: str) -> Iterator[None]:
+    """Show a text such as "Checking linearizable" during the block, which must not print. Steps may be nested."""
+    display = _display.get()
+    token = _step.set(text)
+    try:
+        display(text)
+        yield
+    finally:
+        _step.reset(token)
+        display(_step.get())
+
+
+def advance(position: str) -> None:
+    """Show how far the current step has come, such as "12 of 60 s". Outside of a step, do nothing."""
+    if text := _step.get():
+        display = _display.get()
+        display(f"{text}: {position}")
