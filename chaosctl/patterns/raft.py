@@ -476,6 +476,9 @@ class Leadership:
 # Log replication (paper, 5.3 and 5.4).
 
 
+MAX_CHOSEN_COMMANDS = 1_000  # In one message. A restarted node commits its whole log at once.
+
+
 class Replica(Voter):
     """A server with a log. On disk: the log, besides the term and the vote. Indexes begin at 1.
 
@@ -695,8 +698,9 @@ class Replica(Voter):
         self.commit_index = max(self.commit_index, index)
         for slot in newly_committed:
             self.emit(Committed(index=slot, term=self.term_at(slot), by=self.current_term))
-        if newly_committed:
-            chosen = Chosen(commands=[(slot, self.log[slot - 1].command) for slot in newly_committed])
+        commands = [(slot, self.log[slot - 1].command) for slot in newly_committed]
+        for first in range(0, len(commands), MAX_CHOSEN_COMMANDS):
+            chosen = Chosen(commands=commands[first : first + MAX_CHOSEN_COMMANDS])
             own = [self.node_id] if self.node_id in self.placement["store"] else []
             for node in own + (self.learners if self.state == LEADER else []):
                 await self.send(node, chosen)
@@ -725,6 +729,12 @@ class ReplicatedStore(ReadIndexStore):
 
     def keep(self, slot: int, command: Command) -> None:
         """Do nothing: after a restart, the voter on this node commits its log again from the first entry on."""
+
+    async def apply_chosen(self) -> None:
+        """Apply chosen commands, then forget them. Only a store without a voter would ask for them again."""
+        await super().apply_chosen()
+        if all(node in self.placement["voter"] for node in self.placement["store"]):
+            self.chosen = {slot: command for slot, command in self.chosen.items() if slot > self.machine.slot}
 
 
 # The two patterns: options, checks, and what else a run needs to know.
