@@ -7,6 +7,7 @@ neither a slow node nor a dropped answer counts as silence.
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass
+from sys import intern
 from typing import ClassVar
 
 from chaosctl.checkers.check import MAX_EXAMPLES, at, count_text, event_evidence
@@ -93,7 +94,7 @@ def silence_in_simulation(recording: Recording) -> CheckResult | None:
     return _silence(recording, ignored, "it was running") if ignored else None
 
 
-@dataclass
+@dataclass(slots=True)
 class _Request:
     """A client's request to a node, as the message log shows it."""
 
@@ -108,7 +109,7 @@ def _delivered_requests(recording: Recording) -> list[_Request]:
     """Return the requests of clients that reached a node, each with the time of its first answer."""
     nodes = set(recording.info.nodes)
     in_transit: dict[int, _Request] = {}
-    by_msg_id: dict[tuple[str, int | None], _Request] = {}
+    unanswered: dict[tuple[str, int | None], _Request] = {}
     delivered: list[_Request] = []
     for row in recording.messages():
         if row.status == "delivered" and row.id in in_transit:
@@ -117,8 +118,9 @@ def _delivered_requests(recording: Recording) -> list[_Request]:
         elif row.status != "sent" or (row.dest in nodes and row.process in nodes):
             continue  # Neither a request nor an answer.
         elif row.dest in nodes and row.in_reply_to is None:
-            by_msg_id[row.process, row.msg_id] = in_transit[row.id] = _Request(row.dest, row.type, row.time)
-        elif (request := by_msg_id.get((row.dest, row.in_reply_to))) and request.answered_ns is None:
+            sent = _Request(intern(row.dest), intern(row.type), row.time)  # Shared names halve the memory.
+            unanswered[row.process, row.msg_id] = in_transit[row.id] = sent
+        elif request := unanswered.pop((row.dest, row.in_reply_to), None):
             request.answered_ns = row.time  # Any node may answer, because requests can be forwarded.
     return delivered
 

@@ -83,6 +83,8 @@ def evidence(run: StoredRun, symbols: Symbols) -> list[Explanation]:
     failures = {name: check for name, check in checks.items() if check.valid == "fail"}
     failed = in_report_order(failures, run.experiment.expect.violates)
     names = [*failed, *(name for name, check in checks.items() if check.valid not in ("pass", "fail"))]
+    if not names:
+        return []
     index = _RowIndex(run, symbols, [finding for name in names for finding in checks[name].evidence])
     return [_explain(run, name, checks[name], index) for name in names]
 
