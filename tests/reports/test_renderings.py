@@ -12,6 +12,7 @@ from chaosctl.errors import BadInput
 from chaosctl.history.folder import read_run
 from chaosctl.reports import document, junit, markdown, terminal
 from chaosctl.reports.html import page
+from tests.logs import write_log
 from tests.metrics.written import Written
 from tests.reports.samples import failed_run
 
@@ -177,7 +178,7 @@ def test_missing_rows_are_ignored(store):
 
 def test_a_damaged_message_log_hides_no_verdict(store):
     run = store(*failed_run())
-    (run.folder / "messages.jsonl.gz").write_bytes(b"{]\n")
+    write_log(run.folder / "messages.jsonl.gz", b"{]\n")
     text = unwrapped(terminal_report(read_run(run.folder), width=200))
     assert "FAIL" in text
     assert "invalid row" in text
