@@ -3,8 +3,10 @@
 `demand.py` decides which operations count, in which phase, and with which weight.
 """
 
+from array import array
 from bisect import bisect_left
 from collections import Counter
+from collections.abc import Sequence
 from itertools import accumulate
 from typing import ClassVar, NamedTuple
 
@@ -122,15 +124,17 @@ class LatencyMax(LatencyP50):
 
 
 class _Latencies(NamedTuple):
-    sorted_ns: list[int]
-    cumulative_weights: list[int]
+    sorted_ns: Sequence[float]
+    cumulative_weights: Sequence[float]
 
     @classmethod
     def of(cls, samples: list[Sample]) -> "_Latencies":
         answers = sorted((sample.call.latency_ns, sample.weight) for sample in samples if sample.call.is_answered)
-        return cls([latency_ns for latency_ns, _ in answers], list(accumulate(weight for _, weight in answers)))
+        # Each operation is in many slices, and an array takes a fifth of the memory of a list.
+        sorted_ns = array("d", (latency_ns for latency_ns, _ in answers))
+        return cls(sorted_ns, array("d", accumulate(weight for _, weight in answers)))
 
-    def percentile(self, percent: int) -> int:
+    def percentile(self, percent: int) -> float:
         """Return the percentile by nearest rank, so that it is always a latency that was measured."""
         return self.sorted_ns[bisect_left(self.cumulative_weights, percent * self.cumulative_weights[-1] / 100)]
 
