@@ -11,6 +11,7 @@ from chaosctl.cli.github import file_for_github, in_github, report_to_github
 from chaosctl.cli.options import Experiments, Overrides, Results, WithBaseline
 from chaosctl.cli.output import exit_code_of, print_comparison, stdout_symbols
 from chaosctl.cli.plans import load_plans, recorded_command, run_one
+from chaosctl.cli.progress import showing_steps
 from chaosctl.cli.report import print_run
 from chaosctl.errors import BadInput, ChaosctlError, ExitCode
 from chaosctl.experiment.library import find
@@ -97,6 +98,7 @@ class _Output:
     show_all: bool
     outcomes: list[screen.Outcome] = field(default_factory=list)
 
+    @showing_steps()
     def show(self, name: str, folder: Path, comparison: BaselineComparison | None) -> None:
         if self.as_json or self.quiet or self.show_all:
             print_run(folder, as_json=self.as_json, quiet=self.quiet, show_all=self.show_all)
