@@ -1,4 +1,8 @@
-"""Damage in an application's own terms: entries and money of an account, and runs of tasks."""
+"""Damage in an application's own terms: entries and money of an account, and runs of tasks.
+
+An *entry* is a deposit or a withdrawal. The node that acknowledges it reports its *place*: its line number in the
+account's statement. Two leaders at once can give out the same place, and can each pay out the same money.
+"""
 
 from collections import Counter
 from typing import ClassVar
@@ -22,8 +26,11 @@ class ConflictingWrites:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing if no entry was acknowledged."""
         entries = [*answered(observed.recording, "deposit"), *answered(observed.recording, "withdraw")]
-        places = Counter(call.result["place"] for call in entries)
-        return [MeasuredValue(sum(count for count in places.values() if count > 1), len(entries))] if entries else []
+        if not entries:
+            return []
+        entries_by_place = Counter(call.result["place"] for call in entries)
+        conflicting = sum(count for count in entries_by_place.values() if count > 1)
+        return [MeasuredValue(conflicting, samples=len(entries))]
 
 
 class Overdrawn:
@@ -38,12 +45,14 @@ class Overdrawn:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the amount; nothing if the opening balance is unknown. Unanswered deposits count as paid in."""
         opening = observed.recording.info.int_option("opening")
-        deposits, withdrawals = (calls_of(observed.recording, f) for f in ("deposit", "withdraw"))
+        deposits = calls_of(observed.recording, "deposit")
+        withdrawals = calls_of(observed.recording, "withdraw")
         if opening is None or not (deposits or withdrawals):
             return []
         paid_in = sum(call.invoked.value["amount"] for call in deposits if call.outcome != "fail")
         paid_out = sum(call.invoked.value["amount"] for call in withdrawals if call.outcome == "ok")
-        return [MeasuredValue(max(0, paid_out - opening - paid_in), len(deposits) + len(withdrawals))]
+        overdrawn = max(0, paid_out - opening - paid_in)
+        return [MeasuredValue(overdrawn, samples=len(deposits) + len(withdrawals))]
 
 
 class TasksRepeated:
@@ -57,9 +66,13 @@ class TasksRepeated:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no task was started."""
         runs = events_of(observed.recording, TaskStarted)
-        first = {run.task: run for run in reversed(runs)}
-        repeated = [run.time for run in runs if run is not first[run.task]]
-        return counts_by_phase(observed, repeated, len(runs))
+        started_tasks = set()
+        repeats_ns = []
+        for run in runs:
+            if run.task in started_tasks:
+                repeats_ns.append(run.time)
+            started_tasks.add(run.task)
+        return counts_by_phase(observed, repeats_ns, samples=len(runs))
 
 
 class TasksRecovered:

@@ -1,6 +1,7 @@
 """What clients saw: availability, latency and throughput. Every run has these metrics, whatever the system.
 
-`demand.py` decides which operations count, in which phase, and with which weight.
+`demand.py` decides which operations count, in which phase, and with which weight. Each metric has one value per
+*slice*: a selection of operations by phase, side of a partition, kind of operation (`f`) and node.
 """
 
 from array import array
@@ -13,7 +14,7 @@ from typing import ClassVar, NamedTuple
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import ALL
 from chaosctl.history.recording import Recording, cached_per_recording
-from chaosctl.metrics.demand import Sample, Slice, demand_of, slices_of
+from chaosctl.metrics.demand import Demand, Sample, Slice, demand_of, slices_of
 from chaosctl.metrics.metric import Observed
 
 
@@ -33,7 +34,8 @@ class Availability:
         values = []
         for part, samples in demand_of(observed.recording).by_slice.items():
             available = sum(sample.weight for sample in samples if sample.is_available(part))
-            values.append(MeasuredValue(available / sum(sample.weight for sample in samples), len(samples), *part))
+            due = sum(sample.weight for sample in samples)
+            values.append(MeasuredValue(available / due, len(samples), *part))
         return values
 
 
@@ -49,6 +51,7 @@ class Operations:
         """Return three counts for each slice in which an operation was due."""
         values = []
         for part, samples in demand_of(observed.recording).by_slice.items():
+            # An operation may be split into several samples, but counts once.
             outcomes = {sample.call.invoked.index: sample.call.outcome for sample in samples}
             counts = Counter(outcomes.values())
             values += [MeasuredValue(counts[kind], len(outcomes), *part, {"type": kind}) for kind in self.types]
@@ -65,23 +68,14 @@ class Throughput:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a rate for each slice in which an operation was due."""
         demand = demand_of(observed.recording)
-        phases = observed.phases
-        groups = Counter(
-            (call.ended_ns < phases.duration_ns, phases.phase(call.ended_ns), call.invoked.f, call.invoked.node)
-            for call in demand.calls
-            if call.outcome == "ok" and call.ended_ns < phases.end_ns
-        )
-        completed = Counter[Slice]()
-        for (is_in_duration, phase, f, node), count in groups.items():
-            counted_in = (ALL, phase) if is_in_duration else (phase,)
-            for part in set(slices_of(counted_in, side="", f=f, node=node)):
-                completed[part] += count
-
+        successes = _successes_by_slice(demand)
         values = []
         for part, samples in demand.by_slice.items():
-            length_ns = sum(end - max(start, demand.started_ns) for start, end in phases.spans(part.phase))
+            spans = observed.phases.spans(part.phase)
+            length_ns = sum(end - max(start, demand.started_ns) for start, end in spans)
             if length_ns > 0 and not part.side:
-                values.append(MeasuredValue(completed[part] * 1e9 / length_ns, len(samples), *part))
+                per_second = successes[part] * 1e9 / length_ns
+                values.append(MeasuredValue(per_second, len(samples), *part))
         return values
 
 
@@ -123,20 +117,45 @@ class LatencyMax(LatencyP50):
     percent: ClassVar[int] = 100
 
 
+def _successes_by_slice(demand: Demand) -> Counter[Slice]:
+    """Count the successful operations of each slice, in the phase in which they completed."""
+    phases = demand.phases
+    # Count alike operations first, so that their slices are listed once and not for each operation.
+    groups = Counter[tuple[tuple[str, ...], str, str]]()
+    for call in demand.calls:
+        if call.outcome == "ok" and call.ended_ns < phases.end_ns:
+            phase = phases.phase(call.ended_ns)
+            counted_in = (ALL, phase) if call.ended_ns < phases.duration_ns else (phase,)
+            groups[counted_in, call.invoked.f, call.invoked.node] += 1
+
+    successes = Counter[Slice]()
+    for (group_phases, f, node), count in groups.items():
+        for part in set(slices_of(group_phases, side="", f=f, node=node)):
+            successes[part] += count
+    return successes
+
+
 class _Latencies(NamedTuple):
+    """A weighted distribution: `cumulative_weights[i]` is the weight of all answers up to `sorted_ns[i]`."""
+
     sorted_ns: Sequence[float]
     cumulative_weights: Sequence[float]
 
     @classmethod
     def of(cls, samples: list[Sample]) -> "_Latencies":
-        answers = sorted((sample.call.latency_ns, sample.weight) for sample in samples if sample.call.is_answered)
+        answered = [sample for sample in samples if sample.call.is_answered]
+        answered.sort(key=lambda sample: sample.call.latency_ns)
         # Each operation is in many slices, and an array takes a fifth of the memory of a list.
-        sorted_ns = array("d", (latency_ns for latency_ns, _ in answers))
-        return cls(sorted_ns, array("d", accumulate(weight for _, weight in answers)))
+        return cls(
+            sorted_ns=array("d", (sample.call.latency_ns for sample in answered)),
+            cumulative_weights=array("d", accumulate(sample.weight for sample in answered)),
+        )
 
     def percentile(self, percent: int) -> float:
         """Return the percentile by nearest rank, so that it is always a latency that was measured."""
-        return self.sorted_ns[bisect_left(self.cumulative_weights, percent * self.cumulative_weights[-1] / 100)]
+        total_weight = self.cumulative_weights[-1]
+        rank = bisect_left(self.cumulative_weights, percent * total_weight / 100)
+        return self.sorted_ns[rank]
 
 
 @cached_per_recording

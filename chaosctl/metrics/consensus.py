@@ -1,4 +1,8 @@
-"""Paxos ballots: how many decided nothing, and how often a node took a value for chosen too early."""
+"""Paxos ballots: how many decided nothing, and how often a node took a value for chosen too early.
+
+A *ballot* is one attempt of a proposer to get a value chosen. A *slot* is a position in the log of Multi-Paxos;
+single-decree Paxos has only slot 0. A value is chosen once a quorum of acceptors has accepted it in one ballot.
+"""
 
 from collections import defaultdict
 from typing import ClassVar
@@ -41,7 +45,8 @@ class PrematureBeliefs:
                 acceptors[event.slot, event.ballot].add(event.node)
             elif isinstance(event, Learned) and event.ballot:
                 beliefs += 1
-                premature += len(acceptors[event.slot, event.ballot]) < quorum
+                if len(acceptors[event.slot, event.ballot]) < quorum:
+                    premature += 1
         return [MeasuredValue(premature, beliefs)] if beliefs else []
 
 
@@ -55,13 +60,16 @@ class BallotsWasted:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing if no decision names its ballot. Samples are decided slots."""
-        recording = observed.recording
-        decisive = {(event.slot, event.ballot) for event in events_of(recording, Learned, ChosenSeen) if event.ballot}
+        decisions = events_of(observed.recording, Learned, ChosenSeen)
+        decisive = {(event.slot, event.ballot) for event in decisions if event.ballot}
         if not decisive:
             return []
-        slots = {slot for slot, _ in decisive}
+        decided_slots = {slot for slot, _ in decisive}
+
         steps: list[Promised | ProposalEvent | BallotRefused] = events_of(
-            recording, Promised, Proposed, Accepted, BallotRefused
+            observed.recording, Promised, Proposed, Accepted, BallotRefused
         )
         begun = {(step.slot or 0, step.ballot) for step in steps}
-        return [MeasuredValue(sum(slot in slots for slot, _ in begun - decisive), len(slots))]
+        # In a slot that is still open, a ballot may yet decide.
+        wasted = [ballot for slot, ballot in begun - decisive if slot in decided_slots]
+        return [MeasuredValue(len(wasted), samples=len(decided_slots))]

@@ -2,10 +2,14 @@
 
 `history/visibility/` compares reads with writes, in the same way for patterns, programs and servers. Events of the
 nodes add what no read can show: messages that a broker dropped, and the steps of transfers and orders.
+
+A *final read* is made after the faults and the grace period. A read *misses* a write that was acknowledged before the
+read began and that it does not show. The *lag* of a write is the interval in which it was not yet visible everywhere.
 """
 
 from collections import defaultdict
 from collections.abc import Iterator
+from itertools import chain
 from typing import ClassVar
 
 from chaosctl.history.calls import Call, answered
@@ -23,7 +27,10 @@ from chaosctl.metrics.metric import PHASES, Interval, Observed, counts_by_phase,
 from chaosctl.metrics.transactions import transfers_of
 
 READ_AT_THE_END = "|".join(f"workload:{name}" for name in DATA_TYPES)
+"""For `needs`: any workload with final reads."""
+
 READ_UNDER_LOAD = "|".join(f"workload:{name}" for name in DATA_TYPES if name != "tasks")
+"""For `needs`: any workload that also reads while it writes."""
 
 
 class LostWrites:
@@ -62,11 +69,17 @@ class StaleReads:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a share for each phase and side with reads."""
-        by_side: defaultdict[str, list[tuple[int, bool]]] = defaultdict(list)
-        for call, is_stale in _reads(observed.recording):
-            for side in {"", observed.phases.side(call.invoked.node, call.invoked.time) or ""}:
-                by_side[side].append((call.invoked.time, is_stale))
-        return [value for side in sorted(by_side) for value in shares_by_phase(observed, by_side[side], side)]
+        samples_by_side: defaultdict[str, list[tuple[int, bool]]] = defaultdict(list)
+        for call, is_stale in chain(_value_reads(observed.recording), _stock_reads(observed.recording)):
+            sample = (call.invoked.time, is_stale)
+            samples_by_side[""].append(sample)  # All sides together.
+            if side := observed.phases.side(call.invoked.node, call.invoked.time):
+                samples_by_side[side].append(sample)
+
+        values = []
+        for side, samples in sorted(samples_by_side.items()):
+            values += shares_by_phase(observed, samples, side)
+        return values
 
 
 class ConvergenceTime:
@@ -94,12 +107,16 @@ class ConvergenceTime:
         hidden = _hidden_writes(observed.recording)
         values = []
         for phase in PHASES:
-            if parts := _parts_in(phase, lags, observed):
-                value = longest(parts, phase=phase)
-                may_be_longer = any(part.seconds > (value.value or 0) for part in _parts_in(phase, hidden, observed))
-                if may_be_longer or any(part.is_open for part in _parts_in(phase, unseen, observed)):
-                    value.extra["at_least"] = True
-                values.append(value)
+            parts = _parts_in(phase, lags, observed)
+            if not parts:
+                continue
+            value = longest(parts, phase=phase)
+            longest_s = value.value or 0
+            may_hide_longer = any(part.seconds > longest_s for part in _parts_in(phase, hidden, observed))
+            never_converged = any(part.is_open for part in _parts_in(phase, unseen, observed))
+            if may_hide_longer or never_converged:
+                value.extra["at_least"] = True
+            values.append(value)
         return values
 
 
@@ -143,18 +160,27 @@ def _lost_values(observed: Observed) -> list[MeasuredValue]:
     return counts_by_phase(observed, times, samples, at_least=not visibility.is_exact)
 
 
-def _reads(recording: Recording) -> Iterator[tuple[Call, bool]]:
-    """Yield each operation of the load that read something, and whether any part of its answer was stale."""
+def _value_reads(recording: Recording) -> Iterator[tuple[Call, bool]]:
+    """Yield each operation that read values, and whether any of them was stale. Final reads are left out."""
     reads = [read for read in visibility_of(recording).reads if not read.call.invoked.final]
-    stale = {read.call.invoked.index for read in reads if read.missed}
-    for index, call in {read.call.invoked.index: read.call for read in reads}.items():
-        yield call, index in stale
+    # One operation can read several keys.
+    calls_by_index = {read.call.invoked.index: read.call for read in reads}
+    stale_indexes = {read.call.invoked.index for read in reads if read.missed}
+    for index, call in calls_by_index.items():
+        yield call, index in stale_indexes
+
+
+def _stock_reads(recording: Recording) -> Iterator[tuple[Call, bool]]:
+    """Yield each `browse` of a shop, and whether it showed a level that a stock did not have during the call."""
     levels = stock_levels(recording)
     if not levels:
         return
     for call in answered(recording, "browse"):
-        shown = [(levels.get((stock, call.result["item"]), []), left) for stock, left in call.result["left"].items()]
-        yield call, not all(had_level(history, left, call.invoked.time, call.ended_ns) for history, left in shown)
+        is_current = all(
+            had_level(levels.get((stock, call.result["item"]), []), left, call.invoked.time, call.ended_ns)
+            for stock, left in call.result["left"].items()
+        )
+        yield call, not is_current
 
 
 def _unseen_writes(recording: Recording) -> list[Interval]:
@@ -162,14 +188,23 @@ def _unseen_writes(recording: Recording) -> list[Interval]:
     visibility = visibility_of(recording)
     if all(read.call.invoked.final for read in visibility.reads):
         return []
-    last_miss_ns = {write: read.call.invoked.time for read in visibility.reads for write in read.missed + read.unmerged}
-    finals = {(read.call.invoked.node, read.key): read for read in visibility.reads if read.call.invoked.final}
-    never_seen = {write for read in finals.values() for write in read.missed}
-    return [
-        Interval(write.call.ended_ns, last_miss_ns.get(write, write.call.ended_ns), is_open=write in never_seen)
-        for write in visibility.writes
-        if write.call.outcome == "ok"
-    ]
+
+    last_miss_ns = {}
+    last_final_reads = {}
+    for read in visibility.reads:
+        for write in read.missed + read.unmerged:
+            last_miss_ns[write] = read.call.invoked.time
+        if read.call.invoked.final:
+            last_final_reads[read.call.invoked.node, read.key] = read
+    never_seen = {write for read in last_final_reads.values() for write in read.missed}
+
+    lags = []
+    for write in visibility.writes:
+        if write.call.outcome == "ok":
+            acknowledged_ns = write.call.ended_ns
+            until_ns = last_miss_ns.get(write, acknowledged_ns)
+            lags.append(Interval(acknowledged_ns, until_ns, is_open=write in never_seen))
+    return lags
 
 
 def _hidden_writes(recording: Recording) -> list[Interval]:
@@ -188,20 +223,27 @@ def _parts_in(phase: str, lags: list[Interval], observed: Observed) -> list[Inte
     spans = observed.phases.spans(phase)
     if not spans:
         return []
-    return [max((lag.within(*span) for span in spans), key=lambda part: part.seconds) for lag in lags]
+    longest_parts = []
+    for lag in lags:
+        parts = [lag.within(*span) for span in spans]
+        longest_parts.append(max(parts, key=lambda part: part.seconds))
+    return longest_parts
 
 
 def _partial_transfers(observed: Observed) -> list[Interval]:
+    """Return for each transfer the time from its first commit to its last."""
     return [transfer.partial for transfer in transfers_of(observed)]
 
 
 def _open_orders(observed: Observed) -> list[Interval]:
+    """Return for each order of a shop the time from its request until it was settled."""
     settled = {event.order: event.time for event in events_of(observed.recording, Settled)}
     orders = answered(observed.recording, "order") if was_emitted(observed.recording, "stocked", "settled") else []
     return [observed.interval(call.invoked.time, settled.get(call.result["number"])) for call in orders]
 
 
 def _discrepancies(observed: Observed) -> list[Interval]:
+    """Return for each piece of damaged data the time until it was repaired."""
     repaired_ns = {event.subject: event.time for event in events_of(observed.recording, Repaired)}
     damage = events_of(observed.recording, Damaged)
     return [observed.interval(event.time, repaired_ns.get(event.subject)) for event in damage]

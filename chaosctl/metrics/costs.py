@@ -7,7 +7,6 @@ counts are exact, so they make stable thresholds. A message from a node to itsel
 from collections import Counter
 from typing import ClassVar, NamedTuple
 
-from chaosctl.history.calls import load_of
 from chaosctl.history.event_types.runner import Synced
 from chaosctl.history.events import iter_events
 from chaosctl.history.measurements import MeasuredValue
@@ -41,9 +40,10 @@ class SyncsPerOperation:
         """Return a ratio per phase; nothing if chaosctl does not see the disks."""
         syncs_ns = [sync.time for sync in iter_events(observed.recording, Synced)]
         info = observed.recording.info
-        if not syncs_ns and (not info.pattern or info.options.get("backend", "embedded") != "embedded"):
+        sees_disks = info.pattern and info.options.get("backend", "embedded") == "embedded"
+        if not syncs_ns and not sees_disks:
             return []
-        return _per_operation(observed, Counter(phase for time in syncs_ns for phase in observed.phases_at(time)))
+        return _per_operation(observed, _count_by_phase(observed, syncs_ns))
 
 
 class MessagesPerElection:
@@ -61,13 +61,18 @@ class MessagesPerElection:
         """Return the ratio over the whole run, the start included; nothing without a message log or a winner."""
         types = observed.recording.info.election_messages
         won = len(observed.terms)
-        if not types or not won or (traffic := _traffic(observed.recording)) is None:
+        if not types or not won:
+            return []
+        traffic = _traffic(observed.recording)
+        if traffic is None:
             return []
         sent = {kind: traffic.by_type[kind] for kind in types}
         return [MeasuredValue(sum(sent.values()) / won, won, extra={"sent": sent})]
 
 
 class _Traffic(NamedTuple):
+    """How many messages the nodes sent to each other."""
+
     by_phase: Counter[str]
     by_type: Counter[str]
 
@@ -81,7 +86,8 @@ def _traffic(recording: Recording) -> _Traffic | None:
     has_log = False
     for row in recording.messages():
         has_log = True
-        if row.status == "sent" and row.process != row.dest and row.process in nodes and row.dest in nodes:
+        is_between_nodes = row.process != row.dest and row.process in nodes and row.dest in nodes
+        if row.status == "sent" and is_between_nodes:
             traffic.by_type[row.type] += 1
             for phase in observed.phases_at(row.time):
                 traffic.by_phase[phase] += 1
@@ -90,6 +96,11 @@ def _traffic(recording: Recording) -> _Traffic | None:
 
 def _per_operation(observed: Observed, counts: Counter[str]) -> list[MeasuredValue]:
     """Divide each phase's count by the number of operations that succeeded in that phase."""
-    times = [call.ended_ns for call in load_of(observed.recording) if call.outcome == "ok"]
-    done = Counter(phase for time in times for phase in observed.phases_at(time))
-    return [MeasuredValue(counts[phase] / done[phase], done[phase], phase) for phase in PHASES if done[phase]]
+    successes_ns = [call.ended_ns for call in observed.calls if call.outcome == "ok"]
+    successes = _count_by_phase(observed, successes_ns)
+    phases = [phase for phase in PHASES if successes[phase]]
+    return [MeasuredValue(counts[phase] / successes[phase], successes[phase], phase) for phase in phases]
+
+
+def _count_by_phase(observed: Observed, times_ns: list[int]) -> Counter[str]:
+    return Counter(phase for time_ns in times_ns for phase in observed.phases_at(time_ns))

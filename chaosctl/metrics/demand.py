@@ -8,6 +8,9 @@ All availability and latency numbers, in metrics and in charts, are computed fro
 - An answer after the end of a fault is no success during the fault, unless the node gave answers of that latency all
   along.
 - The start of a cluster is no outage: operations that failed before its first answer are left out.
+
+An operation is *due* when the workload's schedule says to send it, even if its client is still busy. It is *affected*
+if it got no answer in time, or a slow one. A *side* is the majority or the minority of a partition.
 """
 
 from bisect import bisect_left, bisect_right
@@ -55,7 +58,10 @@ class Sample(NamedTuple):
 
     def is_available(self, part: Slice) -> bool:
         """Return whether it counts as a success in a slice. A side exists only during its fault."""
-        return self.call.in_time and not (self.outlasted_fault and (part.phase == FAULTS or part.side))
+        is_about_fault = part.phase == FAULTS or bool(part.side)
+        if is_about_fault and self.outlasted_fault:
+            return False
+        return self.call.in_time
 
 
 class Demand:
@@ -69,11 +75,13 @@ class Demand:
         """When the system had started. 0 if no operation failed before that."""
         self.calls = [call for call in load if call.in_time or call.due_ns >= self.started_ns]
         """The operations that count, in the order in which they were due."""
+
         self._slow_ns = _slow_latencies(self.calls, self.phases)
         self._fault_starts = sorted(fault.start_ns for fault in self.phases.occurrences)
         self._fault_ends = sorted(fault.end_ns for fault in self.phases.occurrences if fault.start_ns < fault.end_ns)
         self._edges = sorted({*self._fault_starts, *self._fault_ends, self.phases.duration_ns})
         self._slowest_in_fault = self._slowest_answers_in_faults()
+
         self.samples = [sample for call in self.calls for sample in self._samples_of(call)]
         self.by_slice = self._sliced()
 
@@ -90,7 +98,8 @@ class Demand:
         fault_ns = _next_after(self._fault_starts, call.due_ns)
         if fault_ns is None or fault_ns > call.ended_ns or not self.is_affected(call):
             return call.due_ns
-        return fault_ns if fault_ns - call.due_ns <= self._slow_ns[call.invoked.f] else call.due_ns
+        was_already_slow = fault_ns - call.due_ns > self._slow_ns[call.invoked.f]
+        return call.due_ns if was_already_slow else fault_ns
 
     def _samples_of(self, call: Call) -> Iterator[Sample]:
         """Yield one sample. Without a rate, an affected operation is split wherever a fault starts or ends."""
@@ -104,7 +113,9 @@ class Demand:
                 yield self._sample(call, from_ns, max(1, until_ns - from_ns))
 
     def _sample(self, call: Call, time_ns: int, weight: int) -> Sample:
-        node, counted_at_ns, outlasted_fault = call.invoked.node, time_ns, False
+        """Return the sample for the part of an operation that starts at `time_ns`, with its phase and side."""
+        counted_at_ns = time_ns
+        outlasted_fault = False
         end_ns = self._fault_end_after(time_ns)
         if end_ns is not None and self._may_have_waited_for(call, end_ns):
             if self.is_affected(call):
@@ -112,7 +123,7 @@ class Demand:
             else:
                 counted_at_ns = end_ns  # It was due so late that it says nothing about the fault.
         phase = self.phases.phase(counted_at_ns)
-        side = self.phases.side(node, counted_at_ns)
+        side = self.phases.side(call.invoked.node, counted_at_ns)
         return Sample(call, time_ns, weight, phase, side or "", outlasted_fault)
 
     def _may_have_waited_for(self, call: Call, fault_end_ns: int) -> bool:
@@ -131,7 +142,8 @@ class Demand:
         for call in self.calls:
             end_ns = self._fault_end_after(call.due_ns)
             if end_ns is not None and call.in_time and call.ended_ns < end_ns:
-                slowest[call.invoked.node, end_ns] = max(slowest[call.invoked.node, end_ns], call.latency_ns)
+                key = (call.invoked.node, end_ns)
+                slowest[key] = max(slowest[key], call.latency_ns)
         return slowest
 
     def _sliced(self) -> dict[Slice, list[Sample]]:
@@ -158,8 +170,14 @@ def demand_of(recording: Recording) -> Demand:
 
 def slices_of(phases: Sequence[str], side: str, f: str, node: str) -> list[Slice]:
     """Return the slices that contain an operation, the widest first."""
-    places = dict.fromkeys([("", ""), ("", node), (side, "")])
-    return [Slice(phase, side, kind, node) for phase in phases for side, node in places for kind in ("", f)]
+    slices = []
+    for phase in phases:
+        slices += [Slice(phase), Slice(phase, f=f)]
+        if node:
+            slices += [Slice(phase, node=node), Slice(phase, f=f, node=node)]
+        if side:
+            slices += [Slice(phase, side=side), Slice(phase, side=side, f=f)]
+    return slices
 
 
 @dataclass(frozen=True)
@@ -174,19 +192,33 @@ class Window:
 def availability_windows(recording: Recording, count: int, side: str = "", node: str = "") -> list[Window]:
     """Return the availability over time in `count` equal windows: of the whole system, one side or one node."""
     demand = demand_of(recording)
-    end_ns = max(demand.phases.end_ns, 1)
-    edges = [number * end_ns // count for number in range(count + 1)]
-    due, available = [0] * count, [0] * count
+    run_ns = max(demand.phases.end_ns, 1)
+    edges = [number * run_ns // count for number in range(count + 1)]
+
+    due = [0] * count
+    available = [0] * count
     for sample in demand.samples:
         if side not in ("", sample.side) or node not in ("", sample.call.invoked.node):
             continue
-        until_ns = sample.time_ns + sample.weight
-        for number in range(bisect_right(edges, sample.time_ns) - 1, min(count, bisect_left(edges, until_ns))):
-            overlap = min(until_ns, edges[number + 1]) - max(sample.time_ns, edges[number])
-            due[number] += overlap
+        for number, weight in _weights_by_window(sample, edges):
+            due[number] += weight
             if sample.is_available(Slice(sample.phase)):
-                available[number] += overlap
-    return [Window(edges[i], edges[i + 1], available[i] / due[i] if due[i] else None) for i in range(count)]
+                available[number] += weight
+
+    windows = []
+    for number, (start_ns, end_ns) in enumerate(pairwise(edges)):
+        share = available[number] / due[number] if due[number] else None
+        windows.append(Window(start_ns, end_ns, share))
+    return windows
+
+
+def _weights_by_window(sample: Sample, edges: Sequence[int]) -> Iterator[tuple[int, int]]:
+    """Yield the number of each window that a sample overlaps, and how much of its weight lies there."""
+    until_ns = sample.time_ns + sample.weight
+    first = bisect_right(edges, sample.time_ns) - 1
+    stop = min(len(edges) - 1, bisect_left(edges, until_ns))
+    for number in range(first, stop):
+        yield number, min(until_ns, edges[number + 1]) - max(sample.time_ns, edges[number])
 
 
 def _started_ns(calls: Sequence[Call], phases: Phases) -> int:

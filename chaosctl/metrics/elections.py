@@ -1,4 +1,8 @@
-"""Leadership as the nodes reported it: elections, times with two leaders, and the return to one leader."""
+"""Leadership as the nodes reported it: elections, times with two leaders, and the return to one leader.
+
+A *term* is the time in which one node considered itself the leader (`history/leadership.py`). Terms can overlap:
+a leader that is partitioned off does not learn at once that the others have elected a new one.
+"""
 
 from dataclasses import replace
 from typing import ClassVar, NotRequired, TypedDict
@@ -72,8 +76,10 @@ class LeaderConvergenceTime:
             return []
         convergences = [_convergence(observed, partition) for partition in healed]
         slowest = max(convergences, key=lambda convergence: convergence["seconds"])
-        at_least = {"at_least": True} if slowest.get("at_least") else {}
-        return [MeasuredValue(slowest["seconds"], len(convergences), extra={"each": convergences} | at_least)]
+        value = MeasuredValue(slowest["seconds"], len(convergences), extra={"each": convergences})
+        if slowest.get("at_least"):
+            value.extra["at_least"] = True
+        return [value]
 
 
 def _dual_leader_ns(terms: list[LeaderTerm], run: Span, spans: list[Span]) -> int:
@@ -94,13 +100,17 @@ class _Convergence(TypedDict):
 
 def _convergence(observed: Observed, partition: Occurrence) -> _Convergence:
     """Return how long after a partition one leader remained, which one, and which nodes stepped down."""
-    terms, healed_ns = observed.terms, partition.end_ns
+    terms = observed.terms
+    healed_ns = partition.end_ns
     until_ns = _next_disruption_ns(observed, healed_ns)
     spans = leaders_between(terms, healed_ns, until_ns)
     converged_ns = max((end for _, end, leaders in spans if leaders != 1), default=healed_ns)
+
     stepped_down = {term.node for term in terms if term.is_over and healed_ns < term.end_ns <= converged_ns}
     entry = _Convergence(
-        fault=partition.row.name, seconds=(converged_ns - healed_ns) / 1e9, stepped_down=sorted(stepped_down)
+        fault=partition.row.name,
+        seconds=(converged_ns - healed_ns) / 1e9,
+        stepped_down=sorted(stepped_down),
     )
     if converged_ns == until_ns:
         entry["at_least"] = True

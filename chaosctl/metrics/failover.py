@@ -2,6 +2,9 @@
 
 Each change of leader is charged to one fault at most. The metrics of failure detectors follow Chen, Toueg and Aguilera,
 "On the Quality of Service of Failure Detectors" (2002). To suspect a paused or partitioned node is a mistake there.
+
+A fault *hits* a leader if it targets it or leaves it without a majority. A *term* is the time in which one node led.
+A *monitor* is a node that watches others, and *suspects* those that it believes to have crashed.
 """
 
 from collections.abc import Iterator
@@ -15,6 +18,9 @@ from chaosctl.history.phases import Occurrence
 from chaosctl.history.records import FaultRow
 from chaosctl.history.suspicions import overlaps, watches_of
 from chaosctl.metrics.metric import PHASES, Interval, Observed, longest
+
+SILENCING_FAULTS = ("crash", "pause", "partition")
+"""The kinds of fault that stop all of a leader's heartbeats."""
 
 
 class DetectTime:
@@ -32,7 +38,8 @@ class DetectTime:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time; nothing if there was nothing to detect."""
         if crashes := list(_crash_detections(observed)):
-            return [longest(crashes, mean_s=sum(crash.seconds for crash in crashes) / len(crashes))]
+            mean_s = sum(crash.seconds for crash in crashes) / len(crashes)
+            return [longest(crashes, mean_s=mean_s)]
         return _slowest(list(_leader_detections(observed)))
 
 
@@ -104,7 +111,8 @@ def _leader_detections(observed: Observed) -> Iterator[_Reaction]:
             if takeover is not None and takeover.fault is fault:
                 until_ns = takeover.interval.end_ns
             else:  # A fault that the leader survived can be detected only while it is the latest one and active.
-                until_ns = min([fault.end_ns, *(later.start_ns for later in faults if later.start_ns > fault.start_ns)])
+                later_starts = [other.start_ns for other in faults if other.start_ns > fault.start_ns]
+                until_ns = min([fault.end_ns, *later_starts])
             if detected := [time for time in times if fault.start_ns < time <= until_ns]:
                 yield _Reaction(fault, Interval(fault.start_ns, min(detected)))
 
@@ -114,7 +122,9 @@ def _faults_by_term(observed: Observed) -> Iterator[tuple[LeaderTerm, list[Occur
     nodes = observed.recording.info.nodes
     faults = [(fault, leader_at(observed.terms, fault.start_ns)) for fault in observed.phases.occurrences]
     for term in observed.terms:
-        if hits := [fault for fault, current in faults if current is term and _hits(fault.row, term.node, nodes)]:
+        during_term = [fault for fault, current_term in faults if current_term is term]
+        hits = [fault for fault in during_term if _hits(fault.row, term.node, nodes)]
+        if hits:
             yield term, hits
 
 
@@ -131,35 +141,45 @@ def _hits(row: FaultRow, leader: str, nodes: tuple[str, ...]) -> bool:
 
 
 def _takeover(observed: Observed, term: LeaderTerm, faults: list[Occurrence]) -> _Reaction | None:
-    """Return the fault that ended a term, with the time until the next leader; None if none of these did.
-
-    That is the first crash, pause or partition that was still active. Otherwise it is the last fault, if it was active
-    or had only just ended: an election that it set off may finish later.
-    """
-    next_ns = min((other.start_ns for other in observed.terms if other.start_ns > faults[0].start_ns), default=None)
-    if next_ns is None and not term.is_over:
+    """Return the fault that ended a term, with the time until the next leader; None if none of these did."""
+    later_starts = [other.start_ns for other in observed.terms if other.start_ns > faults[0].start_ns]
+    if not later_starts and not term.is_over:
         return None
-    ended_ns = term.end_ns if next_ns is None else min(term.end_ns, next_ns)
-    earlier = [fault for fault in faults if fault.start_ns <= ended_ns]
-    active = [fault for fault in earlier if ended_ns <= fault.end_ns]
-    silencing = [fault for fault in active if fault.row.kind in ("crash", "pause", "partition")]
-    cause = silencing[0] if silencing else earlier[-1]
-    is_superseded = any(cause.end_ns < other.start_ns <= ended_ns for other in observed.phases.occurrences)
-    if is_superseded or ended_ns > cause.end_ns + observed.recording.info.timeout * 1e9:
-        if not active:
-            return None
-        cause = active[-1]
-    return _Reaction(cause, observed.interval(cause.start_ns, next_ns))
+    cause = _fault_that_ended_term(observed, faults, ended_ns=min([term.end_ns, *later_starts]))
+    if cause is None:
+        return None
+    next_leader_ns = min(later_starts, default=None)
+    return _Reaction(cause, observed.interval(cause.start_ns, next_leader_ns))
+
+
+def _fault_that_ended_term(observed: Observed, faults: list[Occurrence], ended_ns: int) -> Occurrence | None:
+    """Return which of the faults that hit a leader explains the end of its term, if any."""
+    started = [fault for fault in faults if fault.start_ns <= ended_ns]
+    active = [fault for fault in started if ended_ns <= fault.end_ns]
+    for fault in active:
+        if fault.row.kind in SILENCING_FAULTS:
+            return fault
+
+    # The latest fault counts even if it has just ended: an election that it set off may finish later.
+    latest = started[-1]
+    is_recent = ended_ns <= latest.end_ns + observed.recording.info.timeout * 1e9
+    is_superseded = any(latest.end_ns < other.start_ns <= ended_ns for other in observed.phases.occurrences)
+    if is_recent and not is_superseded:
+        return latest
+    return active[-1] if active else None
 
 
 def _slowest(reactions: list[_Reaction]) -> list[MeasuredValue]:
     """Return the longest reaction time, with all reactions in `extra.each`."""
-    entries = [
-        {"fault": fault.row.name, "occurrence": fault.row.occurrence, "seconds": interval.seconds}
-        | ({"at_least": True} if interval.is_open else {})
-        for fault, interval in reactions
-    ]
-    return [longest([reaction.interval for reaction in reactions], each=entries)] if reactions else []
+    if not reactions:
+        return []
+    entries = []
+    for fault, interval in reactions:
+        entry = {"fault": fault.row.name, "occurrence": fault.row.occurrence, "seconds": interval.seconds}
+        if interval.is_open:
+            entry["at_least"] = True
+        entries.append(entry)
+    return [longest([reaction.interval for reaction in reactions], each=entries)]
 
 
 def _crash_detections(observed: Observed) -> Iterator[Interval]:
@@ -184,6 +204,7 @@ class _Accuracy(NamedTuple):
 
 
 def _accuracies(observed: Observed) -> Iterator[_Accuracy]:
+    """Yield the sums of each phase in which a monitor watched a running node."""
     watches = watches_of(observed.recording)
     for phase in PHASES:
         watched_ns = wrong_ns = mistakes = 0

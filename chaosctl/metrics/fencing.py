@@ -1,5 +1,8 @@
 """What a shared resource did with the writes of old leaders: refused them by their fencing token, or accepted them.
 
+A *fencing token* is a number that grows with each new leader, and that the leader sends with every write. A resource
+that remembers the highest token can refuse a leader that has been replaced and does not know it yet.
+
 M. Kleppmann, "How to do distributed locking" (2016).
 """
 
@@ -21,8 +24,8 @@ class FencedWrites:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return a count per phase; nothing if no write reached the resource."""
-        times = [event.time for event in observed.events("fenced")]
-        return counts_by_phase(observed, times, len(observed.events("written", "fenced")))
+        times_ns = [event.time for event in observed.events("fenced")]
+        return counts_by_phase(observed, times_ns, len(observed.events("written", "fenced")))
 
 
 class DamagingWrites:
@@ -37,9 +40,10 @@ class DamagingWrites:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return per phase how many writes followed one with a higher fencing token."""
         writes = sorted(events_of(observed.recording, WorkWritten), key=lambda event: event.position)
-        highest, times = 0, []
+        highest = 0
+        times_ns = []
         for write in writes:
             if write.token < highest:
-                times.append(write.time)
+                times_ns.append(write.time)
             highest = max(highest, write.token)
-        return counts_by_phase(observed, times, len(writes))
+        return counts_by_phase(observed, times_ns, len(writes))

@@ -1,4 +1,8 @@
-"""The price of at-least-once delivery in outboxes and brokers: redeliveries, duplicates and dead letters."""
+"""The price of at-least-once delivery in outboxes and brokers: redeliveries, duplicates and dead letters.
+
+A sender that gets no acknowledgement *redelivers* its message. If the first copy had arrived, the consumer must
+*absorb* the second: recognise it and do nothing. A message that the sender gives up on becomes a *dead letter*.
+"""
 
 from typing import ClassVar
 
@@ -52,9 +56,8 @@ class DeadLetters:
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the count; nothing if no message was stored."""
         stored = {event.message for event in final_message_states(observed.recording)}
-        ever = {event.message for event in events_of(observed.recording, DeadLettered, Parked)}
-        return (
-            [MeasuredValue(len(dead_letters(observed.recording)), len(stored), extra={"ever": len(ever)})]
-            if stored
-            else []
-        )
+        if not stored:
+            return []
+        dead_at_end = dead_letters(observed.recording)
+        ever_dead = {event.message for event in events_of(observed.recording, DeadLettered, Parked)}
+        return [MeasuredValue(len(dead_at_end), samples=len(stored), extra={"ever": len(ever_dead)})]

@@ -1,8 +1,13 @@
-"""The `Metric` protocol with its input and its values, and the usual ways to count, share and time by phase."""
+"""The `Metric` protocol with its input and its values, and the usual ways to count, share and time by phase.
+
+A metric returns one `MeasuredValue` for each part of the run that it can measure. The *phases* are `before` the first
+fault, during `faults`, `after` them, and `all`. The *samples* of a value are the observations that it rests on.
+A value with `extra.at_least` is a lower bound: the run ended before the true value was known.
+"""
 
 from collections import Counter
 from functools import cached_property
-from typing import Any, ClassVar, NamedTuple, Protocol
+from typing import ClassVar, NamedTuple, Protocol
 
 from chaosctl.history.calls import Call, load_of
 from chaosctl.history.events import node_events
@@ -57,7 +62,10 @@ class Observed:
 
     def interval(self, start_ns: int, end_ns: int | None) -> "Interval":
         """Return the interval between two times. Without an end, it is open and lasts as long as the run."""
-        return Interval(start_ns, max(start_ns, self.phases.end_ns if end_ns is None else end_ns), end_ns is None)
+        is_open = end_ns is None
+        if end_ns is None:
+            end_ns = self.phases.end_ns
+        return Interval(start_ns, max(start_ns, end_ns), is_open)
 
     def events(self, *names: str) -> list[Event]:
         """Return the rows that nodes emitted under these names, to count them. `events_of` reads their fields."""
@@ -78,33 +86,49 @@ class Interval(NamedTuple):
 
     def within(self, start_ns: int, end_ns: int) -> "Interval":
         """Return the part between two times, which may be empty."""
-        start_ns, end_ns = max(start_ns, self.start_ns), min(end_ns, self.end_ns)
-        return Interval(start_ns, max(start_ns, end_ns), self.is_open and start_ns < end_ns)
+        start_ns = max(start_ns, self.start_ns)
+        end_ns = min(end_ns, self.end_ns)
+        if start_ns >= end_ns:
+            return Interval(start_ns, start_ns)
+        return Interval(start_ns, end_ns, self.is_open)
 
 
-def longest(intervals: list[Interval], phase: str = ALL, node: str = "", **extra: Any) -> MeasuredValue:
+def longest(intervals: list[Interval], phase: str = ALL, node: str = "", **extra: object) -> MeasuredValue:
     """Return the longest interval in seconds. An open one is a lower bound, which cannot meet a `max` threshold."""
-    seconds, is_open = max((interval.seconds, interval.is_open) for interval in intervals)
-    return MeasuredValue(
-        seconds, len(intervals), phase, node=node, extra=extra | ({"at_least": True} if is_open else {})
-    )
+    worst = max(intervals, key=lambda interval: (interval.seconds, interval.is_open))
+    if worst.is_open:
+        extra["at_least"] = True
+    return MeasuredValue(worst.seconds, len(intervals), phase, node=node, extra=extra)
 
 
 def counts_by_phase(
     observed: Observed, times_ns: list[int], samples: int, *, at_least: bool = False
 ) -> list[MeasuredValue]:
     """Return how many times fall into each phase; nothing without samples. `all` covers the whole run."""
-    counts = Counter(map(observed.phases.phase, times_ns))
+    if not samples:
+        return []
+    counts = Counter(observed.phases.phase(time_ns) for time_ns in times_ns)
     counts[ALL] = len(times_ns)
-    return [
-        MeasuredValue(counts[phase], samples, phase, extra={"at_least": True} if at_least else {})
-        for phase in PHASES
-        if samples and (counts[phase] or observed.phases.spans(phase))
-    ]
+
+    values = []
+    for phase in PHASES:
+        if counts[phase] or observed.phases.spans(phase):
+            extra = {"at_least": True} if at_least else {}
+            values.append(MeasuredValue(counts[phase], samples, phase, extra=extra))
+    return values
 
 
 def shares_by_phase(observed: Observed, samples: list[tuple[int, bool]], side: str = "") -> list[MeasuredValue]:
-    """Return the share of true samples for each phase that has samples. Each comes with its time in nanoseconds."""
-    total = Counter(phase for time_ns, _ in samples for phase in observed.phases_at(time_ns))
-    true = Counter(phase for time_ns, is_true in samples if is_true for phase in observed.phases_at(time_ns))
-    return [MeasuredValue(true[phase] / total[phase], total[phase], phase, side) for phase in PHASES if total[phase]]
+    """Return the share of hits for each phase that has samples.
+
+    A sample is a time in nanoseconds, and whether it is a hit: for example, whether the read at that time was stale.
+    """
+    totals = Counter[str]()
+    hits = Counter[str]()
+    for time_ns, is_hit in samples:
+        for phase in observed.phases_at(time_ns):
+            totals[phase] += 1
+            if is_hit:
+                hits[phase] += 1
+    phases = [phase for phase in PHASES if totals[phase]]
+    return [MeasuredValue(hits[phase] / totals[phase], totals[phase], phase, side) for phase in phases]

@@ -3,11 +3,13 @@
 An outage of a group of operations starts when the first one is due that fails or hangs. It ends with the group's next
 answer. Each kind of operation and each side of each partition is a group of its own. Otherwise reads that work would
 hide writes that do not, and one side would hide the other.
+
+`demand.py` defines when an operation is *due* or *affected*, and what a *slice* is.
 """
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import ClassVar, NamedTuple
 
 from chaosctl.history.calls import Call
@@ -59,21 +61,23 @@ class RecoveryTime:
         """Return the longest time; no value without faults."""
         demand = demand_of(observed.recording)
         faults = demand.phases.fault_spans
-        groups = [
-            calls for (f, node), calls in _by_operation_and_node(demand.calls).items() if _serves(demand, f, node)
-        ]
+        all_groups = _by_operation_and_node(demand.calls)
+        groups = [calls for (f, node), calls in all_groups.items() if _serves(demand, f, node)]
         if not faults or not groups:
             return []
-        next_starts = [*(start_ns for start_ns, _ in faults[1:]), None]
-        recoveries = [
-            _recovery(demand, calls, end_ns, next_ns)
-            for (_, end_ns), next_ns in zip(faults, next_starts, strict=True)
-            for calls in groups
-        ]
-        _, last_fault_end_ns = faults[-1]
-        is_unobserved = demand.calls[-1].due_ns < last_fault_end_ns
-        extra = {"at_least": True} if is_unobserved or not all(recovery.is_over for recovery in recoveries) else {}
-        return [MeasuredValue(max(recovery.length_ns for recovery in recoveries) / 1e9, len(faults), extra=extra)]
+
+        starts_ns = [start_ns for start_ns, _ in faults]
+        ends_ns = [end_ns for _, end_ns in faults]
+        recoveries = []
+        for end_ns, next_start_ns in zip(ends_ns, [*starts_ns[1:], None], strict=True):
+            recoveries += [_recovery(demand, calls, end_ns, next_start_ns) for calls in groups]
+
+        longest_ns = max(recovery.length_ns for recovery in recoveries)
+        value = MeasuredValue(longest_ns / 1e9, samples=len(faults))
+        is_unobserved = demand.calls[-1].due_ns < ends_ns[-1]
+        if is_unobserved or not all(recovery.is_over for recovery in recoveries):
+            value.extra["at_least"] = True
+        return [value]
 
 
 def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Span]]:
@@ -83,27 +87,40 @@ def _outages_by_slice(demand: Demand) -> defaultdict[Slice, list[Span]]:
     for (f, node), calls in by_node.items():
         outages[Slice(f=f, node=node)] = _outages(demand, calls)
         outages[Slice(node=node)] += outages[Slice(f=f, node=node)]
+
     for f in dict.fromkeys(f for f, _ in by_node):
         calls = [call for call in demand.calls if call.invoked.f == f]
         outages[Slice(f=f)] = _outages(demand, calls)
-        groups = {side.nodes for side in demand.phases.sides}
-        of_group = {nodes: _outages(demand, [call for call in calls if call.invoked.node in nodes]) for nodes in groups}
-        for side in demand.phases.sides:
-            of_side = _caused_by(side, of_group[side.nodes], demand.phases)
+        for side, side_outages in _outages_by_side(demand, calls):
             for part in (Slice(f=f, side=side.name), Slice(side=side.name), Slice(f=f)):
-                outages[part] += of_side
+                outages[part] += side_outages
         outages[Slice()] += outages[Slice(f=f)]
     return outages
+
+
+def _outages_by_side(demand: Demand, calls: Sequence[Call]) -> Iterator[tuple[Side, list[Span]]]:
+    """Yield each side of each partition, with the outages of the operations that were sent to its nodes."""
+    outages_by_nodes = {}  # A repeated partition often has the same sides.
+    for side in demand.phases.sides:
+        if side.nodes not in outages_by_nodes:
+            side_calls = [call for call in calls if call.invoked.node in side.nodes]
+            outages_by_nodes[side.nodes] = _outages(demand, side_calls)
+        yield side, _caused_by(side, outages_by_nodes[side.nodes], demand.phases)
 
 
 def _outages(demand: Demand, calls: Sequence[Call]) -> list[Span]:
     """Return the outages of one group, whose operations are in the order in which they were due.
 
     The answers cut the run into gaps. Each gap has at most one outage: from its first affected operation to its end.
+
+        answers      |   |                  |   |
+        affected            x    x    x
+        outage              [---------------]
     """
     answers_ns = sorted(call.ended_ns for call in calls if call.is_answered)
-    gave_up_ns = min(max((call.ended_ns for call in calls), default=0), demand.phases.end_ns)
-    ends_ns = [*answers_ns, gave_up_ns]
+    gave_up_ns = max((call.ended_ns for call in calls), default=0)
+    ends_ns = [*answers_ns, min(gave_up_ns, demand.phases.end_ns)]
+
     starts_by_end: dict[int, int] = {}
     for call in filter(demand.is_affected, calls):
         due_ns = max(demand.charged_at(call), demand.started_ns)
@@ -124,6 +141,8 @@ def _caused_by(side: Side, outages: list[Span], phases: Phases) -> list[Span]:
 
 
 class _Recovery(NamedTuple):
+    """How long operations were affected after a fault. Unless it `is_over`, the length is a lower bound."""
+
     length_ns: int
     is_over: bool
 
@@ -131,8 +150,10 @@ class _Recovery(NamedTuple):
 def _recovery(demand: Demand, calls: list[Call], fault_end_ns: int, next_fault_ns: int | None) -> _Recovery:
     """Return for how long (ns) one operation at one node was affected after a fault, and whether that ended."""
     until_ns = demand.phases.end_ns + 1 if next_fault_ns is None else next_fault_ns
-    first, last = (bisect_left(calls, time_ns, key=lambda call: call.due_ns) for time_ns in (fault_end_ns, until_ns))
-    after = [call for call in calls[first:last] if demand.charged_at(call) < until_ns]
+    first = bisect_left(calls, fault_end_ns, key=lambda call: call.due_ns)
+    stop = bisect_left(calls, until_ns, key=lambda call: call.due_ns)
+    after = [call for call in calls[first:stop] if demand.charged_at(call) < until_ns]
+
     failed = [call for call in after if not call.in_time]
     recovered_ns = failed[-1].due_ns if failed else fault_end_ns
     # A node that is still starting lets operations wait: it has recovered with its first answer.

@@ -2,6 +2,9 @@
 
 Fractured reads are defined in Bailis et al., "Scalable Atomic Visibility with RAMP Transactions" (2014), section 3.1.
 Dirty reads are P1 in Berenson et al., "A Critique of ANSI SQL Isolation Levels" (1995).
+
+A *transfer* moves money between accounts on different nodes, and an *audit* reads the balances. A *compensation* is a
+later transaction that undoes a committed part of a transfer. `gid` is the global ID of a transaction.
 """
 
 from bisect import bisect_right
@@ -47,17 +50,21 @@ class InDoubtTime:
 
     def measure(self, observed: Observed) -> list[MeasuredValue]:
         """Return the longest time overall and per node; nothing if no transaction was prepared."""
-        by_node: defaultdict[str, list[Interval]] = defaultdict(list)
+        doubts_by_node: defaultdict[str, list[Interval]] = defaultdict(list)
         for transaction in transactions_of(observed.recording).values():
             for node, branch in transaction.branches.items():
-                if branch.doubt is not None:
-                    prepared, ended = branch.doubt
-                    for name in ("", node):
-                        by_node[name].append(observed.interval(prepared.time, ended.time if ended else None))
-        return [
-            longest(times, node=node, total=sum(time.end_ns - time.start_ns for time in times) / 1e9)
-            for node, times in sorted(by_node.items())
-        ]
+                if branch.doubt is None:
+                    continue
+                prepared, ended = branch.doubt
+                doubt = observed.interval(prepared.time, ended.time if ended else None)
+                doubts_by_node[node].append(doubt)
+                doubts_by_node[""].append(doubt)  # All nodes together.
+
+        values = []
+        for node, doubts in sorted(doubts_by_node.items()):
+            total_ns = sum(doubt.end_ns - doubt.start_ns for doubt in doubts)
+            values.append(longest(doubts, node=node, total=total_ns / 1e9))
+        return values
 
 
 class AbortRate:
@@ -84,7 +91,8 @@ class AbortRate:
         for phase in PHASES:
             counts = Counter(cause for time_ns, cause in decisions if phase in observed.phases_at(time_ns))
             if total := counts.total():
-                values.append(MeasuredValue((total - counts[""]) / total, total, phase))
+                aborted = sum(counts[cause] for cause in causes)
+                values.append(MeasuredValue(aborted / total, total, phase))
                 for cause in causes:
                     extra = {"type": cause, "transactions": counts[cause]}
                     values.append(MeasuredValue(counts[cause] / total, total, phase, extra=extra))
@@ -130,14 +138,20 @@ def transfers_of(observed: Observed) -> Iterator[Transfer]:
     """Yield each transfer that a node committed. The compensation of `g` is the transaction `g/back`."""
     transactions = transactions_of(observed.recording)
     for gid, transaction in transactions.items():
-        if "/" in gid or not (commits := transaction.all(Committed)):
+        commits = transaction.all(Committed)
+        if "/" in gid or not commits:
             continue
-        back = transactions.get(f"{gid}/back")
-        undone = back.all(Committed) if back else []
-        times = [event.time for event in commits + undone]
-        is_complete = undone or transaction.participants <= {event.node for event in commits}
-        partial = observed.interval(min(times), max(times) if is_complete else None)
-        yield Transfer(commits + undone, partial, min((event.time for event in undone), default=None))
+        compensation = transactions.get(f"{gid}/back")
+        undone = compensation.all(Committed) if compensation else []
+
+        times_ns = [event.time for event in commits + undone]
+        is_committed_everywhere = transaction.participants <= {event.node for event in commits}
+        completed_ns = max(times_ns) if undone or is_committed_everywhere else None
+        yield Transfer(
+            commits=commits + undone,
+            partial=observed.interval(min(times_ns), completed_ns),
+            undone_ns=min((event.time for event in undone), default=None),
+        )
 
 
 class _Decision(NamedTuple):
@@ -154,7 +168,8 @@ def _decisions(observed: Observed) -> list[_Decision]:
         cause = (event.cause or NO_CAUSE) if event.decision == "abort" else ""
         decisions.setdefault(event.gid, _Decision(event.time, cause))
     for refusal in events_of(recording, StepRefused):
-        if (decision := decisions.get(refusal.gid)) and not decision.cause:
+        decision = decisions.get(refusal.gid)
+        if decision is not None and not decision.cause:
             decisions[refusal.gid] = decision._replace(cause=refusal.cause or NO_CAUSE)
     return list(decisions.values())
 
@@ -180,6 +195,5 @@ def _audits_before(observed: Observed, until: Callable[[Transfer], int | None]) 
         return begun > 0 and audit.ended_ns < latest_ends_ns[node][begun - 1]
 
     audits = answered(observed.recording, "audit") if was_emitted(observed.recording, "committed", "decided") else []
-    return shares_by_phase(
-        observed, [(call.invoked.time, is_inside(call)) for call in audits if not call.invoked.final]
-    )
+    samples = [(audit.invoked.time, is_inside(audit)) for audit in audits if not audit.invoked.final]
+    return shares_by_phase(observed, samples)

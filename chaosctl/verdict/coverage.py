@@ -1,6 +1,6 @@
 """Whether a run tested anything: operations succeeded, faults had an effect, and the system worked before them.
 
-A run that did not cannot pass, whatever its checks say. It can still fail.
+Each reason to doubt this is a *gap*. A run with a gap cannot pass, whatever its checks say. It can still fail.
 """
 
 from collections import defaultdict
@@ -69,11 +69,14 @@ def coverage_gaps(recording: Recording) -> list[CoverageGap]:
     ]
     if not untested:
         untested = _gaps("never-succeeded", _never_succeeded(recording))
-    busy = busy_machine(recording) if problems or (untested and _may_be_delayed(recording)) else ""
+
+    machine_may_explain = problems or (untested and _may_be_delayed(recording))
+    busy = busy_machine(recording) if machine_may_explain else ""
+    failed_commands = dict.fromkeys(event.why for event in events_of(recording, CommandFailed))
     return [
         *_gaps("own-bug", _own_bugs(recording)),
         *_gaps("bypassed-network", _bypassed_network(recording)),
-        *_gaps("command-failed", dict.fromkeys(event.why for event in events_of(recording, CommandFailed))),
+        *_gaps("command-failed", failed_commands),
         *_gaps(BUSY_MACHINE, [busy] if busy else []),
         *problems,
         *_gaps("incomplete", _incomplete(recording)),
@@ -99,6 +102,7 @@ def _not_started(recording: Recording) -> Iterator[str]:
 
 
 def _nothing_finished(recording: Recording) -> Iterator[str]:
+    """Yield a reason if the clients sent nothing, or got no definite answer."""
     load = [row for row in recording.operations if not row.final]
     if not load:
         rate = ceil(MIN_TRIES * 1e9 / max(recording.info.load_end_ns, 1))
@@ -106,14 +110,12 @@ def _nothing_finished(recording: Recording) -> Iterator[str]:
         yield f"Clients sent no operation.{hint}"
     elif not any(row.type in ("ok", "fail") for row in load):
         unmatched = unmatched_answers(recording)
-        yield f"No operation finished{unmatched}. {REPLY_TO_REQUEST if unmatched else timeout_advice(recording)}"
+        advice = REPLY_TO_REQUEST if unmatched else timeout_advice(recording)
+        yield f"No operation finished{unmatched}. {advice}"
 
 
 def _ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
     """Yield a reason for each fault that never started, or had no effect in any of its occurrences."""
-    rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
-    for row in recording.faults:
-        rows_by_fault[row.name or row.kind].append(row)
     any_applied = any(row.phase == "applied" for row in recording.faults)
     any_effect = any(row.touched for row in recording.faults)
     if recording.info.is_service and any_applied and not any_effect:
@@ -121,12 +123,18 @@ def _ineffective_faults(recording: Recording) -> Iterator[CoverageGap]:
         text = 'The faults had no effect: they affected no node and no connection. Add a fault with kind = "crash".'
         yield CoverageGap("no-effect", text)
         return
+
+    rows_by_fault: dict[str, list[FaultRow]] = defaultdict(list)
+    for row in recording.faults:
+        rows_by_fault[row.name or row.kind].append(row)
     for name, rows in rows_by_fault.items():
-        if not any(row.phase == "applied" for row in rows):
+        has_started = any(row.phase == "applied" for row in rows)
+        had_effect = any(row.touched for row in rows if row.phase == "healed")
+        if not has_started:
             why = next((row.why for row in rows if row.phase == "never" and row.why), "its time did not come")
             text = f'Fault "{name}" did not start: {why}. Change its time or target.'
             yield CoverageGap(f"not-started/{name}", text)
-        elif not any(row.touched for row in rows if row.phase == "healed") and not _may_have_no_effect(recording, rows):
+        elif not had_effect and not _may_have_no_effect(recording, rows):
             advice = rows[-1].why or "Check its target and time"
             text = f'Fault "{name}" had no effect: it affected no node and no message. {advice}.'
             yield CoverageGap(f"no-effect/{name}", text)
@@ -152,7 +160,9 @@ def _may_have_no_effect(recording: Recording, rows: list[FaultRow]) -> bool:
 def _never_succeeded(recording: Recording) -> Iterator[str]:
     """Yield a reason for each kind of operation that never succeeded, so that no check has seen it work."""
     calls = calls_of(recording)
-    for f in sorted({call.invoked.f for call in calls} - {call.invoked.f for call in calls if call.outcome == "ok"}):
+    sent = {call.invoked.f for call in calls}
+    succeeded = {call.invoked.f for call in calls if call.outcome == "ok"}
+    for f in sorted(sent - succeeded):
         tries = calls_of(recording, f)
         if len(tries) < MIN_TRIES and recording.info.pattern:  # A script may send only what a fault must hit.
             continue
@@ -165,9 +175,12 @@ def _never_succeeded(recording: Recording) -> Iterator[str]:
 
 def _advice_on_tries(recording: Recording, tries: Sequence[Call]) -> str:
     """Advise how to make an operation succeed of which all these tries failed."""
-    f, error = tries[0].invoked.f, tries[0].error
+    f = tries[0].invoked.f
+    error = tries[0].error
     if len(tries) < MIN_TRIES and error != "not-supported":
-        return f'Set duration = "{ceil(recording.info.load_end_ns / 1e9 * 2 * MIN_TRIES / len(tries))}s".'
+        duration_s = recording.info.load_end_ns / 1e9
+        needed_s = ceil(duration_s * 2 * MIN_TRIES / len(tries))  # Twice the minimum: operations are random.
+        return f'Set duration = "{needed_s}s".'
     if error == "net-timeout":
         return timeout_advice(recording)
     return f"Repair {f}, or leave it out in workload.options (chaosctl test: --without {f})."
@@ -203,6 +216,7 @@ def _bypassed_network(recording: Recording) -> Iterator[str]:
 
 
 def _problems(recording: Recording) -> Iterator[str]:
+    """Yield a reason for the first time that each node had each of PROBLEMS."""
     for problem, (why, advice) in PROBLEMS.items():
         first = {event.node: event for event in reversed(events_of(recording, problem))}
         for node, event in sorted(first.items()):

@@ -2,6 +2,9 @@
 
 `fail` outranks `unknown`, and `unknown` outranks `pass`. An expected failure (`verdict = "fail"`) is as expected if
 every check that it names has failed.
+
+*Coverage* is whether the run tested anything (`coverage.py`). A *disturbance* is a sentence about how a busy machine
+changed a result (`machine.py`). A *suspected* result is unknown, but may be a bug (`liveness.py`).
 """
 
 import gc
@@ -38,28 +41,19 @@ def judge(recording: Recording, expect: Expect, check_names: Sequence[str], metr
 
     Checks that `expect` names are judged whether `check_names` has them or not.
     """
-    names = dict.fromkeys([*check_names, *expect.checks, *expect.violates])
-    checks = {}
-    with _gc_paused():
-        for number, name in enumerate(names, 1):
-            with progress.step(f"Checking {name} ({number} of {len(names)})"):
-                checks[name] = _run_check(name, recording, must_fail=name in expect.violates)
-    enough_for_all_s = time_needed_s(checks.values())
-    checks = {name: with_time_advice(check, enough_for_all_s) for name, check in checks.items()}
+    checks = _run_checks(recording, expect, check_names)
     thresholds = judge_thresholds(expect.thresholds, metrics, recording)
     reasons = _coverage_reasons(recording)
     if not checks and not thresholds:
-        reasons.insert(
-            0, _Reason("Nothing was checked. Name checks or thresholds in [expect].", cause="nothing-checked")
-        )
+        text = "Nothing was checked. Name checks or thresholds in [expect]."
+        reasons.insert(0, _Reason(text, cause="nothing-checked"))
 
-    verdict = Verdict.worst(
-        [
-            *(result.valid for result in checks.values()),
-            *(Verdict(threshold.valid) for threshold in thresholds),
-            *(Verdict.UNKNOWN for _ in reasons),
-        ]
-    )
+    verdicts = [check.valid for check in checks.values()]
+    verdicts += [Verdict(threshold.valid) for threshold in thresholds]
+    if reasons:
+        verdicts.append(Verdict.UNKNOWN)
+    verdict = Verdict.worst(verdicts)
+
     ordered = {name: checks[name] for name in in_report_order(checks, expect.violates)}
     if verdict is Verdict.UNKNOWN and (cause := _main_cause(recording, ordered)):
         reasons.insert(0, cause)
@@ -92,7 +86,20 @@ def judge_check(name: str, recording: Recording, model: Model | None = None) -> 
     return with_time_advice(result, result.more_time_s)
 
 
+def _run_checks(recording: Recording, expect: Expect, check_names: Sequence[str]) -> dict[str, CheckResult]:
+    """Return the result of each check. Those that lacked time all give the same advice, which is enough for all."""
+    names = dict.fromkeys([*check_names, *expect.checks, *expect.violates])
+    checks = {}
+    with _gc_paused():
+        for number, name in enumerate(names, 1):
+            with progress.step(f"Checking {name} ({number} of {len(names)})"):
+                checks[name] = _run_check(name, recording, must_fail=name in expect.violates)
+    enough_for_all_s = time_needed_s(checks.values())
+    return {name: with_time_advice(check, enough_for_all_s) for name, check in checks.items()}
+
+
 def _run_check(name: str, recording: Recording, model: Model | None = None, *, must_fail: bool = False) -> CheckResult:
+    """Run one check, and decide about what it found overdue. `must_fail` is set if the experiment expects that."""
     check = load(name, model)
     if missing := missing_need(recording, check.needs):
         return missing
@@ -105,10 +112,11 @@ def _run_check(name: str, recording: Recording, model: Model | None = None, *, m
             recording, f"This check does not fit what was recorded ({type(error).__name__}: {error})."
         )
     result = replace(decide_overdue(result, recording), rank=getattr(check, "rank", Rank.PROTOCOL))
-    if must_fail and result.valid is Verdict.PASS and (busy := busy_machine(recording)):
+
+    if must_fail and result.valid is Verdict.PASS:
         # A broken variant may need an exact order of events to show its bug.
-        is_sensitive = recording.info.pattern or is_disturbed(recording)
-        if is_sensitive:
+        busy = busy_machine(recording)
+        if busy and (recording.info.pattern or is_disturbed(recording)):
             return replace(untested(busy, Evidence(result.why)), disturbance=busy)
     return result
 
@@ -127,8 +135,11 @@ def _reason(label: str, result: CheckResult | ThresholdResult) -> _Reason:
 
 
 def _coverage_reasons(recording: Recording) -> list[_Reason]:
-    gaps = coverage_gaps(recording)
-    return [_Reason(gap.text, gap.text if gap.cause == BUSY_MACHINE else "", gap.cause) for gap in gaps]
+    reasons = []
+    for gap in coverage_gaps(recording):
+        disturbance = gap.text if gap.cause == BUSY_MACHINE else ""
+        reasons.append(_Reason(gap.text, disturbance, gap.cause))
+    return reasons
 
 
 def _main_cause(recording: Recording, checks: Mapping[str, CheckResult]) -> _Reason | None:
@@ -161,9 +172,12 @@ def _compare_with_expectation(
     expect: Expect, verdict: Verdict, checks: Mapping[str, CheckResult], thresholds: Sequence[ThresholdResult]
 ) -> tuple[ExitCode, _Reason]:
     """Return the exit code, and a remark if the expectation was not met."""
-    failed = [name for name, result in checks.items() if result.valid is Verdict.FAIL]
-    if (expected := Verdict(expect.verdict)) is not Verdict.FAIL:
+    expected = Verdict(expect.verdict)
+    if expected is not Verdict.FAIL:
         return exit_code_for(verdict, expected), _Reason("")
+
+    # A failure is expected: some check must have failed, and so must each one that the experiment names.
+    failed = [name for name, result in checks.items() if result.valid is Verdict.FAIL]
     if not failed:
         exit_code = ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
         return exit_code, _Reason("A failure was expected.")
@@ -171,6 +185,8 @@ def _compare_with_expectation(
         return ExitCode.REGRESSED, _Reason(f"{', '.join(missed)} should have failed, but did not.")
     if undecided := [name for name in expect.violates if checks[name].valid is Verdict.UNKNOWN]:
         return ExitCode.UNKNOWN, _reason(f"{undecided[0]} should have failed too", checks[undecided[0]])
+
+    # The checks failed as expected. The thresholds must still be met.
     others = [name for name in failed if expect.violates and name not in expect.violates]
     remark = f"Also failed: {', '.join(others)}." if others else ""
     threshold_verdict = Verdict.worst([Verdict(threshold.valid) for threshold in thresholds])
@@ -180,6 +196,7 @@ def _compare_with_expectation(
 
 
 def exit_code_for(verdict: Verdict, expected: Verdict) -> ExitCode:
+    """Return the exit code of a run with this verdict. An unexpected `unknown` is no regression."""
     if verdict is expected:
         return ExitCode.PASSED
     return ExitCode.UNKNOWN if verdict is Verdict.UNKNOWN else ExitCode.REGRESSED
@@ -200,5 +217,9 @@ def _why(
         case Verdict.UNKNOWN:
             return [*reasons, *of_checks, *of_thresholds][0]
         case _:
-            counted = ((len(checks), "check", "passed"), (len(thresholds), "threshold", "met"))
-            return _Reason(", ".join(f"{count} {plural(count, noun)} {verb}" for count, noun, verb in counted if count))
+            parts = []
+            if checks:
+                parts.append(f"{len(checks)} {plural(len(checks), 'check')} passed")
+            if thresholds:
+                parts.append(f"{len(thresholds)} {plural(len(thresholds), 'threshold')} met")
+            return _Reason(", ".join(parts))

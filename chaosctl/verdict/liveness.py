@@ -1,5 +1,6 @@
 """Decides whether the nodes had enough undisturbed time for an overdue finding.
 
+A finding is *overdue* if something that must happen in the end, such as an election, has not happened yet.
 A finite run cannot show that something never happens, only that it took longer than the system may need. The time
 counts from the real end of the last fault, without the measured delays of the machine. If it was enough, the check
 fails. Otherwise it is unknown and *suspected*, and its reason names the change that gives a verdict.
@@ -35,7 +36,8 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
 
     If the run was too short, the result has `more_time_s`, which `with_time_advice` puts into words.
     """
-    finding, info = result.overdue, recording.info
+    info = recording.info
+    finding = result.overdue
     if finding is None:
         return result
     until_ns = info.end_ns if finding.until_ns is None else finding.until_ns
@@ -46,8 +48,10 @@ def decide_overdue(result: CheckResult, recording: Recording) -> CheckResult:
     allowed_ns = recovery_ns if finding.needs_ns is None else finding.needs_ns
     down = down_at(recording, until_ns).intersection(finding.waits_for) | _servers_down(recording)
     if down:
-        reason = f"{', '.join(sorted(down))} {'was' if len(down) == 1 else 'were'} down at the end."
-        return _ended_early(result, reason, _more_time(recording, until_ns, RESTART_NS + max(allowed_ns, recovery_ns)))
+        verb = "was" if len(down) == 1 else "were"
+        reason = f"{', '.join(sorted(down))} {verb} down at the end."
+        missing_ns = RESTART_NS + max(allowed_ns, recovery_ns)
+        return _ended_early(result, reason, _more_time(recording, until_ns, missing_ns))
 
     healed_ns = max(_fault_ends_ns(recording, finding, until_ns), default=0)
     limits = [_TimeLimit(max(healed_ns, finding.since_ns), allowed_ns)]
@@ -83,7 +87,8 @@ def time_needed_s(results: Iterable[CheckResult]) -> dict[str, float]:
 
 def time_advice(more_time_s: Mapping[str, float]) -> str:
     """Return a sentence such as `Set grace = "2s".`."""
-    return "Set " + " and ".join(f'{key} = "{seconds:g}s"' for key, seconds in more_time_s.items()) + "."
+    settings = [f'{key} = "{seconds:g}s"' for key, seconds in more_time_s.items()]
+    return f"Set {' and '.join(settings)}."
 
 
 def short_timeouts(recording: Recording) -> str:
@@ -112,7 +117,8 @@ def _apply_time_limits(
             return _ended_early(result, reason, more_time)
         # If chaosctl itself falls behind, short delays add up: it carries each request several times.
         min_delay_ns = 0 if recording.info.pattern or rate_not_kept(recording) else MIN_DELAY_SHARE * needs_ns
-        if had_ns - lost_ns(recording, start_ns, until_ns, min_delay_ns) < MIN_TIME_SHARE * needs_ns:
+        undisturbed_ns = had_ns - lost_ns(recording, start_ns, until_ns, min_delay_ns)
+        if undisturbed_ns < MIN_TIME_SHARE * needs_ns:
             return suspected_on_busy_machine(result, recording)
     return result
 
@@ -125,8 +131,10 @@ def _more_time(recording: Recording, until_ns: int, missing_ns: int) -> dict[str
     """Return the period to extend, with its new length in seconds. Final reads need time without new writes."""
     info = recording.info
     if until_ns > info.end_ns:
-        return {"settle": math.ceil((until_ns - info.end_ns + missing_ns) / 1e9)}
-    return {"grace": math.ceil(max(info.recovery, (info.end_ns - info.load_end_ns + missing_ns) / 1e9))}
+        settle_ns = until_ns - info.end_ns + missing_ns
+        return {"settle": math.ceil(settle_ns / 1e9)}
+    grace_ns = info.end_ns - info.load_end_ns + missing_ns
+    return {"grace": math.ceil(max(info.recovery, grace_ns / 1e9))}
 
 
 def _fault_ends_ns(recording: Recording, finding: Overdue, until_ns: int) -> Iterator[int]:
@@ -135,9 +143,11 @@ def _fault_ends_ns(recording: Recording, finding: Overdue, until_ns: int) -> Ite
     for fault in occurrences(recording, recording.info.load_end_ns):
         if fault.start_ns <= until_ns:  # Trials go on after an outage.
             yield max(fault.end_ns, fault.start_ns + stalls.get(fault.row.occurrence, 0))
+
+    restarts_ns = [event.time for event in events_of(recording, ServerStarted)]
     for node in finding.waits_for:
-        yield from (down.ready_ns for down in downtimes_of(recording).get(node, ()) if 0 < down.ready_ns <= until_ns)
-    yield from (event.time for event in events_of(recording, ServerStarted) if 0 < event.time <= until_ns)
+        restarts_ns += [downtime.ready_ns for downtime in downtimes_of(recording).get(node, ())]
+    yield from (time_ns for time_ns in restarts_ns if 0 < time_ns <= until_ns)
 
 
 def _servers_down(recording: Recording) -> set[str]:

@@ -33,7 +33,11 @@ SCRIPT = "workload.script"
 
 def lost_ns(recording: Recording, start_ns: int, end_ns: int, min_delay_ns: float = 0) -> int:
     """Return how much of an interval was disturbed by delays that were longer than a timeout and `min_delay_ns`."""
-    return sum(max(0, min(end, end_ns) - max(start, start_ns)) for start, end in _disturbed(recording, min_delay_ns))
+    total_ns = 0
+    for disturbed_from_ns, disturbed_until_ns in _disturbed(recording, min_delay_ns):
+        overlap_ns = min(disturbed_until_ns, end_ns) - max(disturbed_from_ns, start_ns)
+        total_ns += max(0, overlap_ns)
+    return total_ns
 
 
 def metric_margin(recording: Recording, value: float, unit: str, better: str, phase: str) -> float | None:
@@ -48,11 +52,14 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
     disturbed_ns = sum(lost_ns(recording, *span, min_delay_ns) for span in spans)
     disturbed_share = disturbed_ns / max(1, sum(end - start for start, end in spans))
 
-    late_ns = MAX_SERIAL_MESSAGES * max((event.mean_ns for event in events_of(recording, MessagesLate)), default=0)
+    message_delay_ns = max((event.mean_ns for event in events_of(recording, MessagesLate)), default=0)
+    late_ns = MAX_SERIAL_MESSAGES * message_delay_ns
+
     lag_ns = 0.0
     for lag in events_of(recording, RateNotKept):  # There is at most one.
         lag_ns = lag.lag_ns
-        disturbed_share += lag.late / lag.due * min(1, DELAY_COST * lag_ns / (info.timeout * 1e9))
+        share_of_timeout = min(1, DELAY_COST * lag_ns / (info.timeout * 1e9))
+        disturbed_share += lag.late / lag.due * share_of_timeout
 
     # Late messages make the transactions of a pattern collide. Your own programs have far longer timeouts.
     served_share = MIN_SERVED_SHARE if late_ns and info.pattern else 1
@@ -70,6 +77,7 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
             return value * (disturbed_share / (1 - disturbed_share) + collision_share)
         case "1/s" | "row s" | "operations" if late_ns:
             return None
+    # Any other metric is a count, such as of elections. One long delay can change it by any amount.
     return None if lag_ns or events_of(recording, MachineBusy) else 0
 
 
@@ -87,10 +95,12 @@ def busy_machine(recording: Recording) -> str:
         return ""
     event = events[0]
     who = "chaosctl" if event.process == event.node else event.process
-    timeout, key = f"{event.timeout_ns / 1e6:g} ms", event.timeout_key
-    is_assumed = key in (None, "", SCRIPT)
-    compared = f"and {timeout} can change the result" if is_assumed else f"but {key} is {timeout}"
-    return _busy(recording, f"{who} waited {event.delay_ns / 1e6:.0f} ms, {compared}")
+    timeout = f"{event.timeout_ns / 1e6:g} ms"
+    if event.timeout_key and event.timeout_key != SCRIPT:
+        compared = f"but {event.timeout_key} is {timeout}"
+    else:
+        compared = f"and {timeout} can change the result"
+    return _busy_text(recording, f"{who} waited {event.delay_ns / 1e6:.0f} ms, {compared}")
 
 
 def rate_not_kept(recording: Recording) -> str:
@@ -99,10 +109,9 @@ def rate_not_kept(recording: Recording) -> str:
     if not events:
         return ""
     event = events[0]
-    late, due, lag_ms = event.late, event.due, event.lag_ns / 1e6
     return (
-        f"chaosctl could not keep the rate: {late} of {due} operations were late, by up to {lag_ms:.0f} ms. "
-        "Reduce workload.rate, or stop other programs."
+        f"chaosctl could not keep the rate: {event.late} of {event.due} operations were late, "
+        f"by up to {event.lag_ns / 1e6:.0f} ms. Reduce workload.rate, or stop other programs."
     )
 
 
@@ -112,7 +121,7 @@ def late_messages(recording: Recording) -> str:
     if not events:
         return ""
     event = events[0]
-    return _busy(recording, f"it delayed each message by {event.mean_ns / 1e6:.1f} ms on average")
+    return _busy_text(recording, f"it delayed each message by {event.mean_ns / 1e6:.1f} ms on average")
 
 
 def disturbance(recording: Recording) -> str:
@@ -143,7 +152,7 @@ def _disturbed(recording: Recording, min_delay_ns: float = 0) -> list[tuple[int,
     )
 
 
-def _busy(recording: Recording, what: str) -> str:
+def _busy_text(recording: Recording, what: str) -> str:
     factor = slowdown_advised(recording)
     repeat = f"Repeat with `chaosctl run --slowdown {factor:g}`." if factor else "Stop other programs and repeat."
     return f"The machine was busy: {what}. {repeat}"

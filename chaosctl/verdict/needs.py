@@ -1,4 +1,7 @@
-"""Whether a recording has what a check needs. `Check.needs` describes the notation."""
+"""Whether a recording has what a check needs. `Check.needs` describes the notation.
+
+A need is a kind, and for some kinds a list of alternatives: "ok:read|txn" is met if a read or a txn succeeded.
+"""
 
 from chaosctl.history.events import was_emitted
 from chaosctl.history.recording import Recording
@@ -10,8 +13,10 @@ def missing_need(recording: Recording, needs: tuple[str, ...]) -> CheckResult | 
     """Return an untested result if the recording lacks something that a check needs."""
     for need in needs:
         kind, _, names = need.partition(":")
-        if not (why := _why_missing(recording, kind, names.split("|"))):
+        why = _why_missing(recording, kind, names.split("|"))
+        if not why:
             continue
+        # A longer run brings more operations, and more events of a pattern. It cannot bring these.
         if kind in ("messages", "quorum") or (kind == "events" and not recording.info.pattern):
             return not_applicable(recording, why)
         return too_few(recording, why)

@@ -64,7 +64,7 @@ def most_severe(results: Iterable[CheckResult | None]) -> CheckResult | None:
         since_ns = result.overdue.since_ns if result.overdue else -math.inf
         return result.valid is not Verdict.FAIL, result.valid is Verdict.PASS, since_ns
 
-    return min(filter(None, results), key=mildness, default=None)
+    return min((result for result in results if result is not None), key=mildness, default=None)
 
 
 def in_report_order(checks: Mapping[str, CheckResult], named: Sequence[str]) -> list[str]:

@@ -1,4 +1,9 @@
-"""Thresholds: limits from the experiment file, compared with the measured metrics."""
+"""Thresholds: limits from the experiment file, compared with the measured metrics.
+
+A threshold selects one value of a metric by phase, side, operation (`f`) and type, and gives it a `min` or a `max`.
+The result is unknown if the run has no such value, if it has only a lower bound that decides nothing, or if the value
+is within the *margin* of the threshold: the amount by which a busy machine may have moved it.
+"""
 
 import math
 from collections.abc import Sequence
@@ -39,13 +44,19 @@ def _is_within_margin(result: ThresholdResult, recording: Recording) -> bool:
     high = math.inf if result.max is None else result.max
     if not depends_on_time(result.metric):
         return result.value < low  # Delays do no damage, but a demonstration may not have reached its damage.
+
     margin = metric_margin(recording, result.value, metric.unit, metric.better, result.phase)
     if result.valid == Verdict.FAIL:
         return margin is None or low - margin <= result.value <= high + margin
+
     # Delays make metrics worse. So they only help to meet a threshold that asks for a bad value.
+    margin = margin or 0
     if metric.better == "higher":
-        return min(result.value + (margin or 0), 1 if metric.unit == "share" else math.inf) > high
-    return metric.better == "lower" and max(0, result.value - (margin or 0)) < low
+        ceiling = 1 if metric.unit == "share" else math.inf
+        return min(result.value + margin, ceiling) > high
+    if metric.better == "lower":
+        return max(result.value - margin, 0) < low
+    return False
 
 
 def _judge(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:
@@ -65,7 +76,8 @@ def _judge(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:
         result.why = f"This selection has {len(selected)} values. Add phase, side, f or type."
         return result
     measured = selected[0] if selected else MeasuredValue(value=None)
-    result.value, result.samples = measured.value, measured.samples
+    result.value = measured.value
+    result.samples = measured.samples
     if result.value is None or not result.samples:
         result.why = _no_value(threshold)
         return result
@@ -83,7 +95,8 @@ def _judge(threshold: Threshold, metrics: RunMetrics) -> ThresholdResult:
 def _of_slice(threshold: Threshold, metrics: RunMetrics) -> list[MeasuredValue]:
     """Return the metric's values for this slice, of all types."""
     place = threshold.side or ""
-    side, node = (place, "") if place in SIDES else ("", place)
+    side = place if place in SIDES else ""
+    node = "" if place in SIDES else place
     wanted = threshold.phase, side, node, threshold.f or ""
     values = metrics.values_of(threshold.metric)
     return [value for value in values if (value.phase, value.side, value.node, value.f) == wanted]
