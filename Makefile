@@ -58,7 +58,7 @@ versions: $(VENV)/.developer  ## Check that the interpreters in PYTHONS simulate
 		$(BIN)/pytest -n 2 tests/runtimes/test_simulation_reproducible.py
 
 violations: $(VENV)/.developer  ## Check that every broken variant and mutant fails, in its own experiment and in a blind search (BLIND).
-	$(BIN)/python benchmarks/first_violation.py --check $(BLIND)
+	$(BIN)/python -m tests.mutants.first_violation --check $(BLIND)
 
 .PHONY: mutation
 mutation: $(VENV)/.developer  ## Count random mutations of the patterns that go undetected (MUTANTS="--seed 7 --count 100").

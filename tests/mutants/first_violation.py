@@ -11,10 +11,7 @@ import statistics
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
-from pathlib import Path
 from typing import Any
-
-sys.path.insert(0, str(Path(__file__).parent.parent))
 
 from chaosctl.search.pool import Died, Pool
 from tests.mutants.hunt import Hunt, Report, SearchLimit, SearchResult, Subject, hunt, subjects
