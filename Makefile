@@ -14,6 +14,7 @@ REAL_TIME_AT_ONCE := 6
 TESTS := not thorough and not conformance
 PYTHONS := python3.12 python3.13
 BLIND := --seeds 1000 --seconds 20
+SIZE := normal
 MUTANTS := --seed 1 --count 50
 
 # Tests start hundreds of processes. Without cached bytecode, each would compile the package again.
@@ -76,8 +77,8 @@ servers:  ## Install databases and brokers on Debian. Without them, their tests 
 		postgresql mariadb-server redis-server etcd-server >/dev/null; } || \
 		{ echo "not installed: needs root and Debian: apt-get install postgresql mariadb-server redis-server etcd-server"; exit 1; }
 
-bench: $(VENV)/.developer  ## Run the benchmarks.
-	for file in $(filter-out %/measuring.py %/ping_pong.py,$(wildcard benchmarks/*.py)); do $(BIN)/python $$file || exit 1; done
+bench: $(VENV)/.developer  ## Run the benchmarks and write their table. ONLY=growth selects some, SIZE=long measures more.
+	$(BIN)/python -m benchmarks --size $(SIZE) $(ONLY)
 
 setup: $(VENV)/.developer
 

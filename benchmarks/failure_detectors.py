@@ -1,166 +1,81 @@
-"""Three failure detectors under the same load, measured in simulation beside the closed form of Chen's NFD-S.
+"""How often does a failure detector suspect a healthy node?
 
-    python benchmarks/failure_detectors.py --heartbeats 100000      # some minutes
-
-W. Chen, S. Toueg, M. K. Aguilera, "On the Quality of Service of Failure Detectors" (2002), theorem 5: one watched
-node, one monitor, a heartbeat every `PERIOD`, each lost with probability `LOSS`, else late by an exponential time of
-mean `DELAY`. As there, detectors are compared at one bound on the time to detect a crash: NFD-S with shift delta has
-delta + period for a bound. A fixed timeout has none but the delay's own: it is set to the same sum. Phi accrual's
-threshold is what it is set by, so its rows stand at the detection time that came of it.
-
-Mistakes are measured in one long run without a crash, detection in runs that end with one, at a time drawn from a
-period. A recurrence of few mistakes is a rough number: how many there were stands beside it.
+Wei Chen, Sam Toueg and Marcos Aguilera, "On the Quality of Service of Failure Detectors" (2002), theorem 5. One node
+sends heartbeats to a monitor and never crashes, but heartbeats are late or lost. The paper's detector NFD-S waits for
+each heartbeat until a fixed time after it was sent, the shift. A longer shift makes fewer mistakes, and detects a crash
+later.
 """
 
-import argparse
 import math
+from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
+from statistics import fmean
 
-from chaosctl.catalogue import catalogue, load_pattern, load_workload
-from chaosctl.experiment.load import load
-from chaosctl.metrics import measure_all
-from chaosctl.runner.plan import make_plan
-from chaosctl.runner.run import judge_in_simulation
+from benchmarks.rows import Row, Size, near
+from benchmarks.simulating import simulate
 
-PERIOD, LOSS, DELAY = 0.1, 0.05, 0.01
-"""Seconds between heartbeats, the share that is lost, and the mean of the delay of the others."""
+PERIOD_S = 0.1
+MEAN_DELAY_S = 0.01
+LOSS = 0.05
 
-STEPS = 10_000
-"""Into so many the integral over a period is cut."""
+EXPERIMENT = f"""
+name = "failure-detectors"
+grace = "1ms"
+workload = {{ clients = 1, script = [{{ at = "0ms", node = "n1", f = "suspects" }}] }}
 
-NAMES = ("mistake-rate", "query-accuracy", "detect-time")
+[system]
+pattern = "failure-detector"
+nodes = 2
+roles = {{ monitor = ["n1"], watched = ["n2"] }}
+options = {{ detector = "nfd-s", heartbeat = "{PERIOD_S}s" }}
 
+[network]
+latency = {{ distribution = "exponential", mean = "{MEAN_DELAY_S}s" }}
+links = [{{ message = "heartbeat", loss = {LOSS} }}]
+"""
 
-@dataclass(frozen=True)
-class Setting:
-    """A detector and how it is set; `shift_ms` where the closed form speaks of it."""
-
-    detector: str
-    option: str
-    shift_ms: float | None = None
-
-
-SETTINGS = (
-    *(Setting("nfd-s", f'shift = "{ms}ms"', ms) for ms in (25, 50, 75, 110, 150)),
-    *(Setting("fixed", f'suspect = "{100 + ms}ms"') for ms in (25, 50, 75, 110, 150)),
-    *(Setting("phi-accrual", f"phi = {phi}") for phi in (1.0, 2.0, 4.0, 8.0)),
-)
+HEARTBEATS = {Size.TINY: 100, Size.NORMAL: 8000, Size.LONG: 30_000}
+INTEGRATION_STEPS = 10_000
 
 
 @dataclass(frozen=True)
 class Quality:
-    """Time between mistakes, how long one takes (s), and the share of time in which the monitor is right."""
+    """The mean time from one mistake to the next, and the mean time until a mistake is corrected."""
 
-    recurrence: float
-    duration: float
-    accuracy: float
-
-
-def closed_form(shift: float) -> Quality:
-    """Return what theorem 5 says of NFD-S with this shift (s)."""
-
-    def late(after: float) -> float:
-        """Return the chance that a heartbeat takes longer than that, or never comes."""
-        return LOSS + (1 - LOSS) * (math.exp(-after / DELAY) if after > 0 else 1.0)
-
-    def wrong(since: float) -> float:
-        """Return u(x): the chance that no good heartbeat is here so long after a freshness point."""
-        heartbeats = range(math.ceil(shift / PERIOD) + 1)
-        return math.prod(late(shift + since - number * PERIOD) for number in heartbeats)
-
-    begins = (1 - late(shift + PERIOD)) * wrong(0)
-    width = PERIOD / STEPS
-    area = math.fsum(wrong((step + 0.5) * width) for step in range(STEPS)) * width
-    return Quality(PERIOD / begins, area / begins, 1 - area / PERIOD)
+    recurrence_s: float
+    duration_s: float
 
 
-def experiment(setting: Setting, seconds: float, fault: str = "") -> str:
-    """Return a run of one pair as an experiment file."""
-    return f"""name = "failure-detectors"
-duration = "{seconds:g}s"
-grace = "1ms"
-[system]
-pattern = "failure-detector"
-nodes = 2
-[system.roles]
-monitor = ["n1"]
-watched = ["n2"]
-[system.options]
-detector = "{setting.detector}"
-heartbeat = "{PERIOD * 1000:g}ms"
-{setting.option}
-[network]
-latency = {{ distribution = "exponential", mean = "{DELAY * 1000:g}ms" }}
-[[network.links]]
-message = "heartbeat"
-loss = {LOSS}
-[workload]
-clients = 1
-script = [{{ at = "0ms", node = "n1", f = "suspects" }}]
-{fault}
-"""
+def measure(size: Size) -> Iterator[Row]:
+    near_theorem = partial(near, unit="s", tolerance=0.15, source="theorem 5")
+    for shift_s in (0.025, 0.075):
+        ours, theorem = simulated(shift_s, HEARTBEATS[size]), closed_form(shift_s)
+        detector = f"shift of {shift_s * 1000:g} ms"
+        yield near_theorem(f"{detector}: time between mistakes", ours.recurrence_s, expected=theorem.recurrence_s)
+        yield near_theorem(f"{detector}: duration of a mistake", ours.duration_s, expected=theorem.duration_s)
 
 
-CRASH = f"""[[faults]]
-kind = "crash"
-target = "n2"
-at = {{ random = ["3s", "{3 + PERIOD:g}s"] }}
-"""
+def simulated(shift_s: float, heartbeats: int) -> Quality:
+    """Return what chaosctl's metrics say of NFD-S. The run must be long enough for a mistake."""
+    run = simulate(EXPERIMENT, f"duration={heartbeats * PERIOD_S:g}s", f"system.options.shift={shift_s}s")
+    recurrence_s = 1 / run.metrics.value("mistake-rate")
+    return Quality(recurrence_s, (1 - run.metrics.value("query-accuracy")) * recurrence_s)
 
 
-@dataclass(frozen=True)
-class Measured:
-    """A metric of a whole run."""
+def closed_form(shift_s: float) -> Quality:
+    """Return what theorem 5 says of NFD-S."""
 
-    value: float
-    extra: dict[str, int]
+    def missing(after_s: float) -> float:
+        """Return the probability that a heartbeat has not arrived this long after it was sent."""
+        return LOSS + (1 - LOSS) * math.exp(-max(after_s, 0) / MEAN_DELAY_S)
 
+    def suspects(after_s: float) -> float:
+        """Return u(x): the probability that all fresh heartbeats are missing this long after one was due."""
+        fresh = range(math.ceil(shift_s / PERIOD_S) + 1)
+        return math.prod(missing(shift_s + after_s - number * PERIOD_S) for number in fresh)
 
-def measure(text: str, seed: int) -> dict[str, Measured]:
-    """Return the metrics of a whole run that the table is made of, by name."""
-    plan = make_plan(load(text, catalogue()), seed, load_pattern("failure-detector"), load_workload)
-    measured = measure_all(judge_in_simulation(plan, messages_wanted=False)[0])
-    rows = {name: measured[name].values[0] for name in NAMES if name in measured}
-    return {name: Measured(row.value, row.extra) for name, row in rows.items() if row.value is not None}
-
-
-def mistakes(setting: Setting, heartbeats: int) -> tuple[Quality, int]:
-    """Return what one long run without a crash says, and on how many mistakes that rests."""
-    found = measure(experiment(setting, heartbeats * PERIOD), seed=1)
-    rate, count = found["mistake-rate"].value, found["mistake-rate"].extra["mistakes"]
-    duration = (1 - found["query-accuracy"].value) / rate if count else math.nan
-    return Quality(1 / rate if rate else math.inf, duration, found["query-accuracy"].value), count
-
-
-def detections(setting: Setting, trials: int) -> list[float]:
-    """Return how long it took the monitor to suspect for good, for so many crashes."""
-    text = experiment(setting, 3 + 10 * PERIOD + 1, CRASH)
-    return [measure(text, seed)["detect-time"].value for seed in range(trials)]
-
-
-def main() -> None:
-    """Print the table: a row a detector and setting, what was measured beside what the theorem says."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--heartbeats", type=int, default=100_000, help="for each row (default %(default)s)")
-    parser.add_argument("--trials", type=int, default=200, help="crashes for each row (default %(default)s)")
-    arguments = parser.parse_args()
-    print("| detector | detected after, mean / worst (bound) ms | mistakes | between two, s (formula)", end="")
-    print(" | one takes, ms (formula) | query accuracy (formula) |\n|---|---:|---:|---:|---:|---:|")
-    for setting in SETTINGS:
-        took = detections(setting, arguments.trials)
-        measured, count = mistakes(setting, arguments.heartbeats)
-        formula = None if setting.shift_ms is None else closed_form(setting.shift_ms / 1000)
-        bound = "" if setting.shift_ms is None else f" ({PERIOD * 1000 + setting.shift_ms:g})"
-        cells = (
-            f"{setting.detector}, {setting.option}",
-            f"{sum(took) / len(took) * 1000:.0f} / {max(took) * 1000:.0f}{bound}",
-            str(count),
-            f"{measured.recurrence:.3g}" + (f" ({formula.recurrence:.3g})" if formula else ""),
-            f"{measured.duration * 1000:.1f}" + (f" ({formula.duration * 1000:.1f})" if formula else ""),
-            f"{measured.accuracy:.6f}" + (f" ({formula.accuracy:.6f})" if formula else ""),
-        )
-        print("| " + " | ".join(cells) + " |", flush=True)
-
-
-if __name__ == "__main__":
-    main()
+    mistakes_per_period = (1 - missing(shift_s + PERIOD_S)) * suspects(0)
+    recurrence_s = PERIOD_S / mistakes_per_period
+    midpoints_s = [(step + 0.5) / INTEGRATION_STEPS * PERIOD_S for step in range(INTEGRATION_STEPS)]
+    return Quality(recurrence_s, fmean(map(suspects, midpoints_s)) * recurrence_s)

@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from benchmarks.failure_detectors import Setting, closed_form, mistakes
+from benchmarks.failure_detectors import closed_form, simulated
 from chaosctl.patterns.failure_detector import (
     FixedTimeout,
     Heartbeat,
@@ -79,19 +79,18 @@ async def test_monitor_suspects_a_silent_node_until_its_next_heartbeat():
 
 
 def test_nfd_s_metrics_match_the_closed_form():
-    measured, count = mistakes(Setting("nfd-s", 'shift = "50ms"', 50), heartbeats=3_000)
-    formula = closed_form(0.05)
-    assert count > 100
-    assert measured.recurrence == pytest.approx(formula.recurrence, rel=0.2)
-    assert measured.duration == pytest.approx(formula.duration, rel=0.1)
-    assert measured.accuracy == pytest.approx(formula.accuracy, abs=0.01)
+    measured, formula = simulated(0.05, heartbeats=3_000), closed_form(0.05)  # About 160 mistakes.
+    assert measured.recurrence_s == pytest.approx(formula.recurrence_s, rel=0.2)
+    assert measured.duration_s == pytest.approx(formula.duration_s, rel=0.1)
+    share_wrong = measured.duration_s / measured.recurrence_s
+    assert share_wrong == pytest.approx(formula.duration_s / formula.recurrence_s, abs=0.01)
 
 
 def test_closed_form_matches_a_hand_calculation():
     formula = closed_form(0.15)  # A mistake begins where two of two heartbeats are missing.
     missing = 0.05 + 0.95 * math.exp(-5)
     begins = (1 - 0.05 - 0.95 * math.exp(-25)) * missing * (0.05 + 0.95 * math.exp(-15))
-    assert formula.recurrence == pytest.approx(0.1 / begins, rel=1e-3)
+    assert formula.recurrence_s == pytest.approx(0.1 / begins, rel=1e-3)
 
 
 def test_detection_time_is_within_its_bound(simulate):

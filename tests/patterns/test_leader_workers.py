@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from benchmarks.leader_bottleneck import throughput_and_latency
+from benchmarks.leader_bottleneck import throughput
 from tests.patterns.runs import sent_messages
 
 DURATION_NS = 1_100_000_000  # The duration of ONE_TASK.
@@ -78,9 +78,8 @@ def test_only_a_cold_standby_takes_time_to_start_and_to_load_its_tasks(standby, 
 
 @pytest.mark.conformance
 def test_batching_lifts_the_leaders_throughput_limit():
-    nodes, work = "system.nodes=18", 'system.options.work="80ms"'  # 16 workers: 200 tasks a second at most.
-    slow = 'system.options.assign_cost="10ms"'  # 100 assignments a second.
-    unbatched, _ = throughput_and_latency(nodes, work, slow)
-    batched, _ = throughput_and_latency(nodes, work, slow, "system.options.batch=4")
+    # The workers can finish 200 tasks a second, and the leader can make 100 assignments.
+    unbatched = throughput(workers=16, batch=1, work_ms=80, assign_ms=10)
+    batched = throughput(workers=16, batch=4, work_ms=80, assign_ms=10)
     assert unbatched == pytest.approx(100, rel=0.05)
     assert batched == pytest.approx(200, rel=0.05)

@@ -1,0 +1,18 @@
+"""Runs the experiments of the benchmarks in simulation."""
+
+from pathlib import Path
+
+from chaosctl.catalogue import catalogue, load_workload, pattern_of
+from chaosctl.experiment.load import load
+from chaosctl.runner.plan import make_plan
+from chaosctl.runner.run import RunResult, run_in_simulation
+
+
+def simulate(toml: str, *overrides: str, seed: int = 1, results: Path | None = None) -> RunResult:
+    """Simulate, check and measure an experiment. It stays in memory unless `results` names a folder.
+
+    `overrides` are arguments of `--set`, such as `workload.clients=16`.
+    """
+    experiment = load(toml, catalogue(), overrides=overrides)
+    plan = make_plan(experiment, seed, pattern_of(experiment), load_workload)
+    return run_in_simulation(plan, results)

@@ -1,0 +1,91 @@
+"""The Markdown table at the end of README.md. Each script has a heading in it, followed by its rows."""
+
+import math
+import os
+import platform
+import re
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+
+from benchmarks.rows import Row
+
+SCRIPTS = (
+    "application",
+    "growth",
+    "linearizability",
+    "long_histories",
+    # These come last: a simulation tunes the garbage collector of this process, which would change the times above.
+    "election_timeout",
+    "failure_detectors",
+    "staleness",
+    "transactions",
+    "leader_bottleneck",
+)
+
+HEADER = "| Measurement | Value | Goal | Result | Details |\n|---|---:|---|---|---|\n"
+HEADING = re.compile(r"\| \*\*\[(?P<script>\w+)\]")
+
+
+def replace_rows(page: str, script: str, lines: Sequence[str]) -> str:
+    """Return the page with new lines for one script. The other scripts keep theirs."""
+    introduction, _, table = page.partition(HEADER)
+    sections = _lines_by_script(table) | {script: list(lines)}
+    body = "".join(f"{line}\n" for name in SCRIPTS for line in sections.get(name, ()))
+    return introduction + HEADER + body
+
+
+def format_heading(script: str, question: str) -> str:
+    """Return the line above a script's rows, with today's date and this machine."""
+    return _line(f"**[{script}]({script}.py): {question}**", "", "", "", f"{datetime.now(UTC).date()}, {_machine()}")
+
+
+def format_row(row: Row) -> str:
+    value = "" if row.value is None else f"{_number(row.value)} {row.unit}"
+    result = "**missed**" if row.result == "missed" else row.result
+    return _line(row.what, value, _goal(row), result, row.note)
+
+
+def _lines_by_script(table: str) -> dict[str, list[str]]:
+    sections: dict[str, list[str]] = {}
+    script = ""
+    for line in table.splitlines():
+        if heading := HEADING.match(line):
+            script = heading["script"]
+        sections.setdefault(script, []).append(line)
+    return sections
+
+
+def _goal(row: Row) -> str:
+    if row.at_least is not None and row.at_most is not None:
+        return f"{_number(row.at_least)} to {_number(row.at_most)}"
+    if row.at_least is not None:
+        return f"at least {_number(row.at_least)}"
+    if row.at_most is not None:
+        return f"at most {_number(row.at_most)}"
+    return ""
+
+
+def _number(value: float) -> str:
+    if value == math.inf:
+        return "∞"
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
+
+
+def _line(*cells: str) -> str:
+    # A note may quote a program, and a line break or a bar in it would end the cell.
+    escaped = [" ".join(cell.split()).replace("|", r"\|") for cell in cells]
+    return f"| {' | '.join(escaped)} |"
+
+
+def _machine() -> str:
+    load, _, _ = os.getloadavg()
+    software = f"{platform.system()}, Python {platform.python_version()}"
+    return f"{os.cpu_count()} cores of {_processor()}, load {load:.1f}, {software}"
+
+
+def _processor() -> str:
+    cpuinfo = Path("/proc/cpuinfo")  # On Linux, `platform` knows only the architecture.
+    if cpuinfo.exists() and (model := re.search(r"model name\s*: (.+)", cpuinfo.read_text("utf-8"))):
+        return model[1]
+    return platform.machine()

@@ -1,0 +1,71 @@
+"""Every benchmark runs, and the table says what was measured."""
+
+import math
+
+import pytest
+from typer.testing import CliRunner
+
+from benchmarks.__main__ import app
+from benchmarks.rows import Row
+from benchmarks.table import SCRIPTS
+
+
+@pytest.fixture(autouse=True)
+def page(tmp_path, monkeypatch):
+    file = tmp_path / "README.md"
+    file.write_text("Introduction\n")
+    monkeypatch.setattr("benchmarks.__main__.PAGE", file)
+    return file
+
+
+@pytest.fixture
+def bench(monkeypatch):
+    """Run the command for a script that yields these rows, and return its exit code."""
+
+    def run(script, rows):
+        monkeypatch.setattr(f"benchmarks.{script}.measure", lambda _size: rows)
+        return CliRunner().invoke(app, [script]).exit_code
+
+    return run
+
+
+@pytest.mark.thorough
+@pytest.mark.processes
+@pytest.mark.parametrize("script", SCRIPTS)
+def test_tiny_run_prints_rows_and_leaves_the_page_alone(script, page):
+    result = CliRunner().invoke(app, [script, "--size=tiny"], catch_exceptions=False)
+    assert result.exit_code == 0
+    assert len(result.stdout.splitlines()) > 1
+    assert page.read_text("utf-8") == "Introduction\n"
+
+
+@pytest.mark.parametrize(
+    ("value", "result"),
+    [
+        (1, "met"),
+        (2, "met"),
+        (0.99, "**missed**"),
+        (2.01, "**missed**"),
+        (math.nan, "**missed**"),
+        (None, "not measured"),
+    ],
+)
+def test_result_follows_from_value_and_bounds(bench, page, value, result):
+    assert bench("staleness", [Row("reads", value, at_least=1, at_most=2)]) == 0
+    assert f"| 1 to 2 | {result} |" in page.read_text("utf-8")
+
+
+def test_script_replaces_only_its_own_rows(bench, page):
+    bench("staleness", [Row("before", 1)])
+    bench("transactions", [Row("other", 2)])
+    expected = page.read_text("utf-8").splitlines()[-2:]
+    bench("staleness", [Row("after", 3)])
+    introduction, _header, _rule, _heading, row, *others = page.read_text("utf-8").splitlines()
+    assert introduction == "Introduction"
+    assert row.startswith("| after | 3 |")
+    assert others == expected
+
+
+def test_crashing_script_fails_the_command_and_writes_nothing(bench, page):
+    assert bench("staleness", (Row("reads", 1 / count) for count in (1, 0))) != 0
+    assert page.read_text("utf-8") == "Introduction\n"
