@@ -21,8 +21,8 @@ workload = {{ rate = 100 }}
 TIMES_AS_LONG = 6
 MAX_GROWTH = 18
 """Linear work grows 6 times, quadratic work 36 times."""
-MIN_CALLS = 5000
-"""Rarer functions can grow by chance."""
+MIN_CALLS = 10_000
+"""Rarer functions can grow by chance, or from zero: an index of the run is built only if a request was refused."""
 
 ALWAYS_TESTED = ("outbox",)
 """It also covers the database, and the checks and metrics of transfers."""
