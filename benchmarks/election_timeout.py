@@ -42,7 +42,7 @@ check_quorum = false
 behind = ["n4", "n5"]
 """
 
-TRIALS = {Size.TINY: 1, Size.NORMAL: 40, Size.LONG: 1000}
+TRIALS = {Size.TINY: 1, Size.NORMAL: 100, Size.LONG: 1000}
 SETTLED_MS = 300
 """By this time the first leader is elected."""
 
@@ -51,16 +51,13 @@ def measure(size: Size) -> Iterator[Row]:
     trials = TRIALS[size]
     near_paper = partial(near, tolerance=0.25, source="the paper")
 
-    downtimes = _downtimes_ms(150, 150, trials, wait_ms=10_000)
-    percent = 100 * downtimes.count(math.inf) / trials
-    yield Row("always 150 ms: no leader after 10 s", percent, "%", at_least=90, note='the paper: "consistently"')
+    long_trials = math.ceil(trials / 10)
+    downtimes = _downtimes_ms(150, 150, long_trials, wait_ms=10_000)
+    what = f"always 150 ms: share of {long_trials} trials without a leader after 10 s"
+    yield Row(what, 100 * downtimes.count(math.inf) / long_trials, "%", at_least=90, note='the paper: "consistently"')
 
     downtimes = _downtimes_ms(150, 155, trials, wait_ms=2000)
     yield near_paper(f"150 to 155 ms: median of {trials} trials", median(downtimes), "ms", expected=287)
-
-    # No goal: the worst case grows with the number of trials.
-    downtimes = _downtimes_ms(150, 200, trials, wait_ms=2000)
-    yield Row(f"150 to 200 ms: worst of {trials} trials", max(downtimes), "ms", note="the paper: 513 ms in 1,000")
 
     downtimes = _downtimes_ms(12, 24, trials, wait_ms=500)
     yield near_paper(f"12 to 24 ms: mean of {trials} trials", mean(downtimes), "ms", expected=35)

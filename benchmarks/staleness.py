@@ -35,7 +35,7 @@ def measure(size: Size) -> Iterator[Row]:
         run = simulate(EXPERIMENT, f"duration={DURATION[size]}", f"system.options.r={r}", f"system.options.w={w}")
         reads = reads_of(run.recording)
         miss_probability = comb(REPLICAS - w, r) / comb(REPLICAS, r)
-        for k in (1, 3):
+        for k in (1, 2):
             what = f"R = {r}, W = {w}: reads within k = {k} versions"
             percent = 100 * fmean(read.behind < k for read in reads)
             expected = 100 * (1 - miss_probability**k)

@@ -20,7 +20,6 @@ SCRIPTS = (
     "failure_detectors",
     "staleness",
     "transactions",
-    "leader_bottleneck",
 )
 
 HEADER = "| Measurement | Value | Goal | Result | Details |\n|---|---:|---|---|---|\n"

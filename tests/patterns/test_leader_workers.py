@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from benchmarks.leader_bottleneck import throughput
+from chaosctl.history.calls import answered
 from tests.patterns.runs import sent_messages
 
 DURATION_NS = 1_100_000_000  # The duration of ONE_TASK.
@@ -77,9 +77,10 @@ def test_only_a_cold_standby_takes_time_to_start_and_to_load_its_tasks(standby, 
 
 
 @pytest.mark.conformance
-def test_batching_lifts_the_leaders_throughput_limit():
-    # The workers can finish 200 tasks a second, and the leader can make 100 assignments.
-    unbatched = throughput(workers=16, batch=1, work_ms=80, assign_ms=10)
-    batched = throughput(workers=16, batch=4, work_ms=80, assign_ms=10)
-    assert unbatched == pytest.approx(100, rel=0.05)
-    assert batched == pytest.approx(200, rel=0.05)
+@pytest.mark.parametrize(("batch", "tasks_per_s"), [(1, 100), (4, 200)])
+def test_batching_lifts_the_leaders_throughput_limit(simulate, batch, tasks_per_s):
+    workers = ["system.nodes=18", "system.options.work=80ms"]  # 16 workers: 200 tasks a second at most.
+    leader = ["system.options.assign_cost=10ms", f"system.options.batch={batch}"]  # 100 assignments a second.
+    run = simulate("leader-workers/bottleneck", overrides=["duration=3s", *workers, *leader])
+    after_warm_up = [task for task in answered(run.finished.recording, "task") if 1e9 <= task.ended_ns < 3e9]
+    assert len(after_warm_up) / 2 == pytest.approx(tasks_per_s, rel=0.05)
