@@ -130,8 +130,8 @@ def end_of(recording: Recording) -> int:
     planned_ns = recording.info.end_ns
     if recording.complete and planned_ns > 0:
         return planned_ns
-    last_rows = (*recording.operations[-1:], *recording.faults[-1:])
-    last_ns = max([last_event_ns(recording), *(row.time for row in last_rows)])
+    files = (recording.operations, recording.faults)
+    last_ns = max([last_event_ns(recording), *(rows[-1].time for rows in files if rows)])
     return min(planned_ns, last_ns) if planned_ns > 0 else max(last_ns, 0)
 
 

@@ -7,7 +7,7 @@ dropped, duplicated, delayed, or duplicated with a late copy. "Late" means after
 
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import NamedTuple
@@ -166,7 +166,7 @@ def places_of(recording: Recording, occurrences: int) -> list[tuple[int, Place]]
     """
     end_ns = recording.info.load_end_ns
     reached_ns: dict[Place, int] = {}
-    for time_ns, place in (*_points(recording.events), *_messages(recording.messages())):
+    for time_ns, place in (*_points(list(recording.events)), *_messages(recording.messages())):
         reached_ns.setdefault(place, time_ns)  # A point that stalls is recorded twice.
     counts: Counter[str] = Counter()
     places = []
@@ -214,7 +214,7 @@ def _fixed(seconds: float) -> Range:
     return Range(seconds, seconds)
 
 
-def _points(events: Iterable[Event]) -> Iterator[tuple[int, Place]]:
+def _points(events: Sequence[Event]) -> Iterator[tuple[int, Place]]:
     """Yield the points that were reached after every node had been ready for the first time."""
     last_start = max((i for i, event in enumerate(events) if _is_first_start(event)), default=-1)
     for event in events[last_start + 1 :]:
