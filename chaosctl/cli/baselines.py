@@ -2,8 +2,10 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 import typer
+from msgspec.structs import replace
 
 from chaosctl.cli.plans import load_plan
 from chaosctl.errors import BadInput, Diagnostic
@@ -23,9 +25,10 @@ class SavedBaseline:
     experiment: Experiment
     measurements: Baseline
 
-    def compare(self) -> BaselineComparison:
-        """Repeat the baseline's simulations and return the differences."""
-        return baseline.compared(self.measurements, self.experiment, self.name, cores())
+    def compare(self, results: Path) -> BaselineComparison:
+        """Repeat the baseline's simulations and return the differences. Suggested commands will use `results`."""
+        comparison = baseline.compared(self.measurements, self.experiment, self.name, cores())
+        return replace(comparison, results=str(results))
 
 
 def save_baselines(names: Sequence[str]) -> None:

@@ -78,7 +78,7 @@ def run(
 
             comparison = None
             if baseline and not result.interrupted:
-                comparison = baselines[name].compare()
+                comparison = baselines[name].compare(results)
                 write_json(result.folder / BASELINE, comparison)
                 codes.append(exit_code_of(comparison))
             output.show(name, result.folder, comparison)

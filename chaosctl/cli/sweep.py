@@ -69,7 +69,7 @@ def sweep(
     limit_s = None if seconds is None else seconds_of("--time", seconds)
     worker_count = workers or cores()
 
-    comparisons = [saved.compare() for saved in baselines]
+    comparisons = [saved.compare(results) for saved in baselines]
     deferred = _report_regressions(comparisons, as_json=as_json)
     codes = [exit_code_of(comparison) for comparison in comparisons]
 

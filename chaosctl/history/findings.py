@@ -213,6 +213,8 @@ class BaselineComparison(msgspec.Struct, kw_only=True):
     experiment: str
     file: str
     """The experiment as the user named it."""
+    results: str = "results"
+    """The results folder as the user named it."""
     worse: int
     """Number of metrics that got worse, plus one if the verdict did."""
     changes: list[Change]

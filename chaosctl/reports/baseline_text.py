@@ -1,9 +1,11 @@
 """A comparison with a baseline as text: what got worse, by how much, and what to do next."""
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import NamedTuple
 
 from chaosctl.history.findings import BaselineComparison, Change
+from chaosctl.reports.commands import run_command
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import PHASES, SLICES, amount
 from chaosctl.text import align_table, plural, printable, shell_argument
@@ -85,10 +87,12 @@ def not_shown(comparison: BaselineComparison) -> list[str]:
 
 def next_steps(comparison: BaselineComparison) -> list[Step]:
     """Return the commands that help to understand the change, or to accept it."""
-    file, change = shell_argument(comparison.file), _main_regression(comparison)
+    change = _main_regression(comparison)
+    repeat = run_command(comparison.file, "--simulate", "--seed", str(change.seed), results=Path(comparison.results))
+    accept = f"chaosctl report --save-baseline {shell_argument(comparison.file)}"
     return [
-        Step(_aim(change), f"chaosctl run --simulate --seed {change.seed} {file}"),
-        Step("If you intended this change, save and commit a new baseline", f"chaosctl report --save-baseline {file}"),
+        Step(_aim(change), repeat),
+        Step("If you intended this change, save and commit a new baseline", accept),
     ]
 
 

@@ -5,9 +5,10 @@ from textwrap import fill
 
 from chaosctl.errors import ExitCode
 from chaosctl.history.search_documents import ExploreDocument
+from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import Headline, search_headline
-from chaosctl.text import printable, shell_argument
+from chaosctl.text import printable
 
 MAX_COUNTEREXAMPLES, MAX_SITES, MAX_REASONS = 5, 10, 5
 
@@ -74,7 +75,7 @@ def _counterexamples(document: ExploreDocument, width: int) -> Iterator[str]:
         yield f"  {printable(example['why'], width - 2)}"
         yield f"  failed  {', '.join(example['violates'])}"
         if example["file"]:
-            yield f"  next    chaosctl run --simulate {shell_argument(example['file'])}"
+            yield f"  next    {rerun_command(example['file'], '--simulate')}"
     if len(examples) > MAX_COUNTEREXAMPLES:
         yield from ("", f"{len(examples) - MAX_COUNTEREXAMPLES:,} more failures: --json")
 

@@ -6,10 +6,11 @@ from textwrap import fill
 
 from chaosctl.checkers.check import count_text
 from chaosctl.history.exploration import Exploration, Finding
+from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.request_text import request_lines
 from chaosctl.reports.symbols import Symbols
 from chaosctl.reports.words import Headline, search_headline
-from chaosctl.text import printable, shell_argument
+from chaosctl.text import printable
 
 MAX_OTHER_FAULTS, MAX_GAPS = 3, 8
 
@@ -53,7 +54,8 @@ def explanation(finding: Finding) -> Iterator[str]:
 
 
 def command(finding: Finding) -> str:
-    return f"chaosctl run {shell_argument(finding.file)}"
+    """Return the command that runs the regression test of a finding."""
+    return rerun_command(finding.file)
 
 
 def _first(lines: list[str], limit: int) -> list[str]:

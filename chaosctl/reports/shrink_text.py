@@ -3,16 +3,26 @@
 from collections.abc import Iterator
 
 from chaosctl.history.search_documents import ShrinkDocument
-from chaosctl.text import printable, shell_argument
+from chaosctl.reports.commands import rerun_command
+from chaosctl.text import printable
 
 MAX_ENTRIES = 6
 
 
 def render(document: ShrinkDocument) -> str:
-    return "\n".join(_lines(document))
+    """Return the report as paragraphs, without a final newline."""
+    is_simulated = document["confirmed"] is None  # Only the result of a real system needs confirming.
+    options = ["--simulate"] if is_simulated else []
+
+    lines = list(_failure(document))
+    if reductions := list(_reductions(document)):
+        lines += ["", *reductions]
+    lines += ["", f"  {rerun_command(document['file'], *options)}"]
+    return "\n".join(lines)
 
 
-def _lines(document: ShrinkDocument) -> Iterator[str]:
+def _failure(document: ShrinkDocument) -> Iterator[str]:
+    """Say how the smallest experiment fails, and how many runs it took to find it."""
     violated = ", ".join(document["violates"])
     confirmed = document["confirmed"]
     fails = "still fails" if confirmed is None or confirmed["failed"] else "seldom fails"
@@ -22,8 +32,10 @@ def _lines(document: ShrinkDocument) -> Iterator[str]:
     yield f"  {document['runs']:,} runs, {document['wall_s']:.1f} s{stopped}"
     if confirmed:
         yield f"  The smaller experiment failed like this in {confirmed['failed']} of {confirmed['runs']} more runs."
-    if document["removed"] or document["lowered"]:
-        yield ""
+
+
+def _reductions(document: ShrinkDocument) -> Iterator[str]:
+    """List the entries that were removed from the experiment, and the values that were lowered."""
     for list_name, entries in document["removed"].items():
         yield f"  {list_name}: {len(entries):,} removed"
         yield from (f"      {printable(entry)}" for entry in entries[:MAX_ENTRIES])
@@ -31,5 +43,3 @@ def _lines(document: ShrinkDocument) -> Iterator[str]:
             yield f"      and {len(entries) - MAX_ENTRIES:,} more"
     for key, values in document["lowered"].items():
         yield f"  {key}: {printable(values['before'])} -> {printable(values['after'])}"
-    option = "" if confirmed else "--simulate "
-    yield f"\n  chaosctl run {option}{shell_argument(document['file'])}"

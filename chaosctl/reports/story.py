@@ -5,7 +5,6 @@ It is derived here once, as plain text. The terminal, HTML and Markdown reports 
 
 from collections import Counter
 from collections.abc import Iterator
-from pathlib import Path
 
 import msgspec
 
@@ -16,6 +15,7 @@ from chaosctl.history.records import NOT_SENT
 from chaosctl.metrics import depends_on_time
 from chaosctl.metrics.demand import demand_of
 from chaosctl.reports.causes import causes
+from chaosctl.reports.commands import DEFAULT_RESULTS, rerun_command
 from chaosctl.reports.run_summary import happened, value_of
 from chaosctl.reports.steps import HEADINGS, StepRow, not_tried, step_rows
 from chaosctl.reports.words import as_expected, bounds, brief, time_text
@@ -97,7 +97,7 @@ def run_argument(run: StoredRun) -> str:
     experiment = run.folder.parent
     if (experiment / LATEST).resolve() != run.folder.resolve():
         return shell_argument(run.folder)
-    return shell_argument(experiment.name if experiment.parent == Path("results") else experiment)
+    return shell_argument(experiment.name if experiment.parent == DEFAULT_RESULTS else experiment)
 
 
 def _expectation(findings: Findings | None) -> str:
@@ -313,9 +313,9 @@ def _unit(run: StoredRun, metric: str) -> str:
 
 def _next_command(run: StoredRun, view: str) -> str:
     """Return the command that repeats a disturbed run more slowly, or else shows more of the report."""
-    if run.verdict is not None and run.verdict.verdict == "unknown" and (factor := slowdown_advised(run.recording)):
-        results = run.folder.parent.parent
-        elsewhere = [] if results == Path("results") else ["--results", str(results)]
-        arguments = " ".join(map(shell_argument, [*elsewhere, run.folder / EXPERIMENT]))
-        return f"chaosctl run --slowdown {factor:g} {arguments}"
-    return " ".join(filter(None, ["chaosctl report", view, run_argument(run)]))
+    if run.verdict is not None and run.verdict.verdict == "unknown":
+        factor = slowdown_advised(run.recording)
+        if factor:
+            return rerun_command(run.folder / EXPERIMENT, "--slowdown", f"{factor:g}")
+    command = f"chaosctl report {view}" if view else "chaosctl report"
+    return f"{command} {run_argument(run)}"

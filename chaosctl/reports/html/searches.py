@@ -22,6 +22,7 @@ from chaosctl.history.search_documents import (
     label_text,
 )
 from chaosctl.reports import compare_text, explore_text, sweep_text
+from chaosctl.reports.commands import rerun_command
 from chaosctl.reports.html.page import fill, render, tone_of
 from chaosctl.reports.html.plots import BOTTOM_Y
 from chaosctl.reports.html.timeline import Band, Scale, bands
@@ -192,9 +193,7 @@ def explore_page(document: ExploreDocument) -> str:
         (printable(entry["faults"]), ", ".join(map(printable, entry["violates"])), printable(entry["why"]))
         for entry in examples
     ]
-    commands = [
-        f"chaosctl run --simulate {shell_argument(entry['file'])}" if entry["file"] else "" for entry in examples
-    ]
+    commands = [rerun_command(entry["file"], "--simulate") if entry["file"] else "" for entry in examples]
     tried = [Bar(printable(entry["site"]), entry["schedules"], axis_end, f"{entry['schedules']:,}") for entry in sites]
     bad = [
         _bar(printable(entry["site"]), entry["counterexamples"], entry["schedules"], is_bad=True)

@@ -1,0 +1,47 @@
+"""A suggested `chaosctl run` can be pasted into a shell, and writes to the folder that --results named."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from chaosctl.cli.app import app
+from chaosctl.experiment.library import find
+
+
+def assert_suggestion_keeps_the_folder(command):
+    output = CliRunner().invoke(app, [*command.split(), "--results", "my runs"]).output
+    assert "chaosctl run " in output, output
+    arguments = output.partition("chaosctl run ")[2].splitlines()[0]
+    earlier = set(Path().rglob("verdict.json"))
+
+    CliRunner().invoke(app, ["run", *shlex.split(arguments)])
+
+    written = set(Path().rglob("verdict.json")) - earlier
+    assert {path.parts[0] for path in written} == {"my runs"}
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "explore two-phase-commit/explore --set system.broken=no-retry --limit 10 --workers 1",
+        "shrink paxos/one-accepts --tries 1",
+    ],
+)
+def test_after_a_search(command, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert_suggestion_keeps_the_folder(command)
+
+
+@pytest.mark.conformance
+def test_after_a_regression(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("one.toml").write_bytes(find("two-phase-commit/explore").read_bytes())
+    CliRunner().invoke(app, ["report", "--save-baseline", "one.toml"])
+    file = Path("one.baseline.json")
+    baseline = json.loads(file.read_text())
+    baseline["metrics"]["throughput/all"] = [1e6] * len(baseline["seeds"])
+    file.write_text(json.dumps(baseline))
+    assert_suggestion_keeps_the_folder("run --simulate --baseline one.toml")
