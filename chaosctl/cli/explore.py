@@ -52,7 +52,7 @@ def explore(
 
     chaosctl crashes or stalls a node at each named point, and drops, delays or duplicates each message. Use an
     experiment with few operations. chaosctl ignores its thresholds and its faults, except those of kind "operator". It
-    writes an experiment file for each failure.
+    writes an experiment file for each failure. If --limit or --time leaves faults untried, the verdict is never pass.
 
     For your application, it repeats one request with a reset, a crash or a delay at each of its messages.
 

@@ -108,6 +108,8 @@ class ExploreDocument(TypedDict):
     expected: str
     exit_code: int
     is_interrupted: bool
+    is_cut_short: bool
+    """Whether `--limit`, `--time` or Ctrl-C left schedules untried. Such an exploration cannot pass."""
     without_faults: dict[str, str]
     """The `verdict` and `why` of the run without any schedule."""
     singles: dict[str, int]

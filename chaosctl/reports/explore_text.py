@@ -47,6 +47,8 @@ def summary(document: ExploreDocument) -> Iterator[str]:
     yield f"chaosctl tried {_coverage(document)}: {outcomes}."
     if document["is_interrupted"]:
         yield "Interrupted."
+    elif document["is_cut_short"] and not document["counterexamples"]:
+        yield "No verdict: --limit or --time ended the search, and an untried fault may fail."
 
 
 def tested(document: ExploreDocument) -> str:
@@ -65,7 +67,9 @@ def _overall_verdict(document: ExploreDocument) -> str:
         return "broken"
     if document["counterexamples"] or document["without_faults"]["verdict"] == "fail":
         return "fail"
-    return "pass" if document["passed"] and document["exit_code"] != ExitCode.UNKNOWN else "unknown"
+    if document["is_cut_short"] or not document["passed"] or document["exit_code"] == ExitCode.UNKNOWN:
+        return "unknown"
+    return "pass"
 
 
 def _counterexamples(document: ExploreDocument, width: int) -> Iterator[str]:

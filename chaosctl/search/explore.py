@@ -6,6 +6,8 @@ tried in one order only, and only if neither fault fails alone.
 
 A failing schedule is written as an experiment file that reproduces it. Thresholds are ignored, because they describe
 the experiment's own faults.
+
+Any untried schedule may be the one that fails. So an exploration that is cut short can fail, but it cannot pass.
 """
 
 import time
@@ -13,7 +15,6 @@ from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import asdict, dataclass, field
-from itertools import islice
 from pathlib import Path
 from typing import Protocol
 
@@ -115,6 +116,8 @@ class Exploration:
     wall_s: float = 0.0
     cpu_s: float = 0.0
     is_interrupted: bool = False
+    is_cut_short: bool = False
+    """Whether a limit or Ctrl-C left schedules untried. These may be pairs that `pairs.total` does not count yet."""
 
     @property
     def tried(self) -> int:
@@ -127,21 +130,23 @@ class Exploration:
             return ExitCode.INTERRUPTED
         if self.died:
             return ExitCode.RUN_ERROR
+
         failures = [example.violated for example in self.counterexamples]
         if self.baseline.violated:
             failures.append(self.baseline.violated)
+
         expect = self.experiment.expect
         if expect.verdict == "fail":
             if any(set(expect.violates) <= set(violated) for violated in failures):
                 return ExitCode.PASSED
-            return ExitCode.UNKNOWN if self.suspected else ExitCode.REGRESSED
+            return ExitCode.UNKNOWN if self.suspected or self.is_cut_short else ExitCode.REGRESSED
         if failures:
             return ExitCode.REGRESSED
         return ExitCode.PASSED if self._is_conclusive() else ExitCode.UNKNOWN
 
     def _is_conclusive(self) -> bool:
         """Return whether finding no counterexample counts as a pass."""
-        if not self.passed or self.suspected or self.baseline.is_suspected:
+        if self.is_cut_short or not self.passed or self.suspected or self.baseline.is_suspected:
             return False
         return self.unknown.total() <= MAX_UNKNOWN_SHARE * self.tried
 
@@ -212,6 +217,7 @@ def explore(
         try:
             _Search(exploration, breadth, workers, progress).run()
         except KeyboardInterrupt:
+            exploration.is_cut_short = True
             exploration.is_interrupted = True
         exploration.sort()
     return exploration
@@ -244,6 +250,7 @@ def as_document(exploration: Exploration, files: Mapping[Schedule, Path]) -> Exp
         "expected": exploration.experiment.expect.verdict,
         "exit_code": int(exploration.exit_code),
         "is_interrupted": exploration.is_interrupted,
+        "is_cut_short": exploration.is_cut_short,
         "without_faults": {"verdict": exploration.baseline.verdict, "why": exploration.baseline.why},
         "singles": asdict(exploration.singles),
         "pairs": asdict(exploration.pairs),
@@ -290,54 +297,72 @@ class _Search:
         self._started = time.perf_counter()
 
     def run(self) -> None:
-        """Try singles, then pairs."""
+        """Try single faults, then pairs."""
         exploration = self._exploration
-        singles = self._shuffled([(fault,) for _, place in exploration.baseline.places for fault in faults_at(place)])
+        faults = [fault for _, place in exploration.baseline.places for fault in faults_at(place)]
+        singles = self._shuffled((fault,) for fault in faults)
         exploration.singles.total = len(singles)
         self._try_all(singles)
-        if self._breadth.pairs and not self._is_over():
-            pairs = self._pairs([first for (first,) in singles if first not in exploration.excluded_from_pairs])
+
+        if self._breadth.pairs:
+            survived = [single for single in singles if exploration.excluded_from_pairs.isdisjoint(single)]
+            pairs = self._pairs(survived)
             exploration.pairs.total = len(pairs)
             self._try_all(pairs)
 
-    def _try_all(self, schedules: Iterable[Schedule]) -> None:
-        for schedule, outcome in self._outcomes(schedules, occurrences=0):
+    def _try_all(self, schedules: Sequence[Schedule]) -> None:
+        limit = self._breadth.limit
+        remaining = None if limit is None else limit - self._exploration.tried
+        for schedule, outcome in self._outcomes(schedules, limit=remaining):
             self._exploration.take(schedule, outcome)
             self._progress(self._exploration)
 
-    def _outcomes(self, schedules: Iterable[Schedule], occurrences: int) -> Iterator[tuple[Schedule, Outcome | Died]]:
-        """Run schedules within the bounds. With `occurrences`, runs only collect places and use none of the limit."""
-        exploration, limit = self._exploration, self._breadth.limit
-        remaining = None if limit is None or occurrences else max(0, limit - exploration.tried)
-        jobs = (
+    def _outcomes(
+        self, schedules: Sequence[Schedule], *, limit: int | None = None, occurrences: int = 0
+    ) -> Iterator[tuple[Schedule, Outcome | Died]]:
+        """Run up to `limit` schedules in the time that is left, and record whether any remain.
+
+        Each outcome lists the first `occurrences` of the sites that its run reached.
+        """
+        exploration = self._exploration
+        attempts = (
             Attempt(exploration.text, exploration.seed, schedule, occurrences)
-            for schedule in islice(schedules, remaining)
+            for schedule in schedules[:limit]
             if not self._is_over()
         )
-        seconds = self._breadth.seconds
-        if seconds is not None:
-            seconds = max(0.0, seconds - (time.perf_counter() - self._started))
-        with closing(self._workers.run(jobs, seconds)) as results:
-            for job, outcome in results:
-                exploration.wall_s = time.perf_counter() - self._started
-                yield job.schedule, outcome
+        finished = 0
+        if not self._is_over():
+            with closing(self._workers.run(attempts, self._seconds_left())) as outcomes:
+                for attempt, outcome in outcomes:
+                    finished += 1
+                    exploration.wall_s = time.perf_counter() - self._started
+                    yield attempt.schedule, outcome
+        if finished < len(schedules):
+            exploration.is_cut_short = True
+
+    def _seconds_left(self) -> float | None:
+        if self._breadth.seconds is None:
+            return None
+        elapsed_s = time.perf_counter() - self._started
+        return max(0.0, self._breadth.seconds - elapsed_s)
 
     def _is_over(self) -> bool:
-        limit, seconds = self._breadth.limit, self._breadth.seconds
-        is_late = seconds is not None and time.perf_counter() - self._started > seconds
-        return is_late or (limit is not None and self._exploration.tried >= limit)
+        return self._seconds_left() == 0 or self._exploration.tried == self._breadth.limit
 
-    def _pairs(self, firsts: list[PlacedFault]) -> list[Schedule]:
-        """Pair each fault with those that can follow it in its own run."""
-        reached = {place: time_ns for time_ns, place in self._exploration.baseline.places}
-        pairs: dict[frozenset[PlacedFault], Schedule] = {}
-        for (first,), outcome in self._outcomes([(first,) for first in firsts], occurrences=self._breadth.occurrences):
-            if isinstance(outcome, Outcome):
-                for second in _second_faults(first, outcome.places, reached[first.place]):
-                    if second not in self._exploration.excluded_from_pairs:
-                        key = frozenset((first, second))
-                        pairs[key] = min(pairs.get(key, (first, second)), (first, second))
-        return self._shuffled(pairs.values())
+    def _pairs(self, singles: Sequence[Schedule]) -> list[Schedule]:
+        """Run each single fault again, and pair it with the faults that can follow it in that run."""
+        reached_ns = {place: time_ns for time_ns, place in self._exploration.baseline.places}
+        pairs: set[Schedule] = set()
+        for (first,), outcome in self._outcomes(singles, occurrences=self._breadth.occurrences):
+            if isinstance(outcome, Died):
+                continue
+            for second in _second_faults(first, outcome.places, reached_ns[first.place]):
+                if second not in self._exploration.excluded_from_pairs:
+                    pairs.add((first, second))
+
+        # Both orders of two faults give the same experiment.
+        mirrored = {(first, second) for first, second in pairs if second < first and (second, first) in pairs}
+        return self._shuffled(pairs - mirrored)
 
     def _shuffled(self, schedules: Iterable[Schedule]) -> list[Schedule]:
         """Shuffle the schedules, so that a search that stops early has still sampled the whole run."""

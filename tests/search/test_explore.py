@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -57,6 +58,12 @@ def explore_file(name: str, breadth: Breadth) -> Exploration:
     return explore(experiment, experiment.seed or 0, breadth, InlinePool())
 
 
+def assert_sample_passes(exploration: Exploration) -> None:
+    """Assert that only the untried schedules keep an exploration from passing."""
+    assert exploration.counterexamples == []
+    assert replace(exploration, is_cut_short=False).exit_code == ExitCode.PASSED, exploration.baseline.why
+
+
 def violated_by(exploration: Exploration) -> set[str]:
     return {name for counterexample in exploration.counterexamples for name in counterexample.violated}
 
@@ -80,7 +87,7 @@ def test_pairs_pass_and_reach_recovery() -> None:
     exploration = explore_two_phase_commit(breadth=Breadth(pairs=True, limit=500), pool=pool)
     assert exploration.pairs.tried == 500 - exploration.singles.total
     assert exploration.pairs.total > 10_000
-    assert (exploration.counterexamples, exploration.exit_code) == ([], ExitCode.PASSED)
+    assert_sample_passes(exploration)
     second_faults = [attempt.schedule[1] for attempt in pool.ran if len(attempt.schedule) == 2]
     assert {fault.place.nth for fault in second_faults if fault.place.name == f"{MANAGER}.starts:pre"} == {2}
 
@@ -98,7 +105,7 @@ EXPLORE_EXPERIMENTS = sorted(name for name in EXPERIMENTS if "/explore" in name)
 )
 def test_correct_patterns_survive_single_faults(name: str) -> None:
     exploration = explore_file(name, Breadth(limit=60))
-    assert (exploration.counterexamples, exploration.exit_code) == ([], ExitCode.PASSED), exploration.baseline.why
+    assert_sample_passes(exploration)
 
 
 def test_only_operator_commands_are_kept() -> None:
@@ -166,6 +173,40 @@ def test_limit_is_respected_and_reported() -> None:
     text = explore_text.render(as_document(exploration, {}), ASCII)
     assert exploration.tried == 5
     assert f"chaosctl tried 5 of {exploration.singles.total} single faults: 0 failed, 5 passed." in text
+    assert "UNKNOWN" in text
+    assert "--limit" in text
+
+
+class PassingPool(InlinePool):
+    """Passes attempts without running them. The user presses Ctrl-C after `interrupt_after` of them."""
+
+    def __init__(self, interrupt_after: int | None = None) -> None:
+        self.interrupt_after = interrupt_after
+
+    def run(self, jobs: Iterable[Attempt], _seconds: float | None = None) -> Iterator[tuple[Attempt, Outcome | Died]]:
+        for number, job in enumerate(jobs):
+            if number == self.interrupt_after:
+                raise KeyboardInterrupt
+            yield job, Outcome("pass", "")
+
+
+def test_only_an_exploration_that_tried_everything_passes() -> None:
+    def exit_code(breadth: Breadth, *overrides: str) -> ExitCode:
+        return explore_two_phase_commit(*overrides, breadth=breadth, pool=PassingPool()).exit_code
+
+    total = explore_two_phase_commit(pool=PassingPool()).singles.total
+    assert exit_code(Breadth(limit=total)) == ExitCode.PASSED
+    assert exit_code(Breadth(limit=total - 1)) == ExitCode.UNKNOWN
+    assert exit_code(Breadth(limit=total, pairs=True)) == ExitCode.UNKNOWN
+
+    expects_failure = ("expect.verdict=fail", 'expect.violates=["atomic-commit"]')
+    assert exit_code(Breadth(), *expects_failure) == ExitCode.REGRESSED
+    assert exit_code(Breadth(limit=4), *expects_failure) == ExitCode.UNKNOWN
+
+
+def test_interrupted_exploration_is_unknown() -> None:
+    exploration = explore_two_phase_commit(pool=PassingPool(interrupt_after=4))
+    assert explore_text.headline(as_document(exploration, {}), ASCII).verdict == "unknown"
 
 
 def test_an_experiment_that_fails_without_faults_is_not_explored() -> None:
