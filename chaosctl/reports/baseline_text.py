@@ -1,4 +1,8 @@
-"""A comparison with a baseline as text: what got worse, by how much, and what to do next."""
+"""A comparison with a baseline as text: what got worse, by how much, and what to do next.
+
+A baseline holds the saved results of fixed seeds (`search/baseline.py`). A `Change` is a metric or a seed's verdict
+that differs from it. A regression is a change for the worse that neither the tolerance nor chance explains.
+"""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -7,7 +11,7 @@ from typing import NamedTuple
 from chaosctl.history.findings import BaselineComparison, Change
 from chaosctl.reports.commands import run_command
 from chaosctl.reports.symbols import Symbols
-from chaosctl.reports.words import PHASES, SLICES, amount
+from chaosctl.reports.words import PHASES, SLICES, amount, join_nonempty
 from chaosctl.text import align_table, plural, printable, shell_argument
 
 MAX_METRICS = 10
@@ -19,6 +23,15 @@ MAX_KEYS = 5
 COLUMNS = ("metric (median)", "baseline", "now", "change")
 
 
+class Row(NamedTuple):
+    """The cells of one metric, in the order of COLUMNS."""
+
+    metric: str
+    before: str
+    now: str
+    difference: str
+
+
 class Step(NamedTuple):
     """A suggested next step: its purpose and the command."""
 
@@ -28,15 +41,18 @@ class Step(NamedTuple):
 
 def render(comparison: BaselineComparison, symbols: Symbols, *, quiet: bool = False) -> str:
     """Return the text for a terminal. With `quiet`, return only the headline."""
-    sign, word = (symbols.verdicts["fail"], "FAIL") if comparison.worse else (symbols.verdicts["pass"], "PASS")
-    lines = [f"{sign} {word}  {title(comparison)}"]
-    if comparison.worse and not quiet:
-        lines += [f"  {what_got_worse(comparison)}", "", *table(comparison)]
-        lines += [f"  {note}" for note in not_shown(comparison)]
-        lines += ["", *(f"  {step.aim}: {step.command}" for step in next_steps(comparison))]
-    elif not quiet:
-        lines += [*_tolerated(comparison), *(f"  {note}" for note in not_shown(comparison))]
-    return "\n".join(lines)
+    verdict = "fail" if comparison.worse else "pass"
+    headline = f"{symbols.verdicts[verdict]} {verdict.upper()}  {title(comparison)}"
+    if quiet:
+        return headline
+
+    caveats = [f"  {caveat}" for caveat in not_shown(comparison)]
+    if not comparison.worse:
+        return "\n".join([headline, *_tolerated(comparison), *caveats])
+
+    reason = f"  {what_got_worse(comparison)}"
+    steps = [f"  {step.aim}: {step.command}" for step in next_steps(comparison)]
+    return "\n".join([headline, reason, "", *table(comparison), *caveats, "", *steps])
 
 
 def title(comparison: BaselineComparison) -> str:
@@ -46,14 +62,16 @@ def title(comparison: BaselineComparison) -> str:
 
 def what_got_worse(comparison: BaselineComparison, *, briefly: bool = False) -> str:
     """Describe the most important regression, and count the others."""
-    first = _main_regression(comparison)
-    count = sum(change.what != "verdict" for change in _regressions(comparison))
-    if briefly:
-        others = count - (first.what != "verdict")
-        more = f" {others} other {plural(others, 'metric')} got worse." if others else ""
-    else:
-        more = f" In total, {count} metrics got worse." if count > 1 else ""
-    return f"{_sentence(first)}{more}"
+    main = _main_regression(comparison)
+    metrics = _metric_regressions(comparison)
+    others = sum(change is not main for change in metrics)
+
+    text = _sentence(main)
+    if briefly and others:
+        text += f" {others} other {plural(others, 'metric')} got worse."
+    elif len(metrics) > 1:
+        text += f" In total, {len(metrics)} metrics got worse."
+    return text
 
 
 def table(comparison: BaselineComparison) -> list[str]:
@@ -61,18 +79,22 @@ def table(comparison: BaselineComparison) -> list[str]:
     return [f"  {line}" for line in align_table([COLUMNS, *rows(comparison)])]
 
 
-def rows(comparison: BaselineComparison) -> list[tuple[str, str, str, str]]:
-    """Return one row of COLUMNS per regressed metric, the worst first."""
+def rows(comparison: BaselineComparison) -> list[Row]:
+    """Return one row per regressed metric, the worst first."""
     return [
-        (_name(change), _amount(change.before, change.unit), _amount(change.now, change.unit), _difference(change))
-        for change in _regressions(comparison)
-        if change.what != "verdict"
-    ][:MAX_METRICS]
+        Row(
+            metric=_name(change),
+            before=_amount(change.before, change.unit),
+            now=_amount(change.now, change.unit),
+            difference=_difference(change),
+        )
+        for change in _metric_regressions(comparison)[:MAX_METRICS]
+    ]
 
 
 def not_shown(comparison: BaselineComparison) -> list[str]:
     """Return notes on omitted metrics, and on edits to the experiment that were not compared."""
-    more = sum(change.what != "verdict" for change in _regressions(comparison)) - MAX_METRICS
+    more = len(_metric_regressions(comparison)) - MAX_METRICS
     notes = [f"{more} more {plural(more, 'metric')} got worse: --json shows all."] if more > 0 else []
     if comparison.not_compared:
         keys = ", ".join(comparison.not_compared[:MAX_KEYS])
@@ -108,10 +130,15 @@ def _aim(change: Change) -> str:
 
 def _main_regression(comparison: BaselineComparison) -> Change:
     """Return the change that a reader should know first: a verdict, availability, or else what changed most."""
-    metrics = _regressions(comparison)
-    return next(
-        (change for change in metrics if change.what in ("verdict", "availability") and not change.side), metrics[0]
-    )
+    regressions = _regressions(comparison)
+    for change in regressions:
+        if change.what in ("verdict", "availability") and not change.side:
+            return change
+    return regressions[0]
+
+
+def _metric_regressions(comparison: BaselineComparison) -> list[Change]:
+    return [change for change in _regressions(comparison) if change.what != "verdict"]
 
 
 def _regressions(comparison: BaselineComparison) -> list[Change]:
@@ -142,16 +169,20 @@ def _amount(value: float | None, unit: str) -> str:
 def _name(change: Change) -> str:
     """Return a label such as "availability (during faults, minority side)"."""
     phase = "" if change.phase == "all" else PHASES.get(change.phase, change.phase)
-    scope = ", ".join(filter(None, (phase, SLICES.get(change.side, change.side))))
+    scope = join_nonempty(", ", phase, SLICES.get(change.side, change.side))
     return printable(f"{change.what} ({scope})" if scope else change.what)
 
 
 def _difference(change: Change) -> str:
+    """Format a change in percentage points for a share, otherwise in percent of the baseline."""
     if change.before is None or change.now is None:
         return printable(change.why)
+    difference = change.now - change.before
     if change.unit == "share":
-        return f"{100 * (change.now - change.before):+.3g} points"
-    return f"{100 * (change.now - change.before) / abs(change.before):+.3g} %" if change.before else "was 0"
+        return f"{100 * difference:+.3g} points"
+    if change.before == 0:
+        return "was 0"
+    return f"{100 * difference / abs(change.before):+.3g} %"
 
 
 def _tolerated(comparison: BaselineComparison) -> Iterator[str]:

@@ -19,7 +19,7 @@ from chaosctl.history.search_documents import (
 )
 from chaosctl.reports.markdown import escape
 from chaosctl.reports.symbols import UNICODE, Symbols
-from chaosctl.reports.words import PHASES, SLICES, Headline, amount, with_deadline
+from chaosctl.reports.words import PHASES, SLICES, Headline, amount, join_nonempty, with_deadline
 from chaosctl.text import printable
 
 COMMON = (
@@ -94,6 +94,11 @@ class Cell:
     def parts(self) -> tuple[str, str, str, str]:
         return self.value, self.difference, self.interval, self.rating
 
+    @property
+    def text(self) -> str:
+        """All parts on one line, without alignment."""
+        return join_nonempty(" ", *self.parts)
+
 
 @dataclass(frozen=True)
 class Row:
@@ -119,7 +124,9 @@ def render(
     for block in _blocks(table, keys, heads, width, repeated=[0] if details else []):
         lines += ["", *_table(table, keys, heads, block)]
     legend = LEGEND if details else f"{short_legend(document, table)} {DETAILS_HINT}"
-    lines += ["", *_wrapped(legend, width), *(line for why in column_notes(document) for line in _wrapped(why, width))]
+    lines.append("")
+    for paragraph in (legend, *column_notes(document)):
+        lines += wrap(paragraph, width, subsequent_indent="  ")
     return "\n".join(line.rstrip() for line in lines)
 
 
@@ -132,7 +139,7 @@ def render_markdown(document: CompareDocument, metrics: Collection[str] = (), *,
     for row in table:
         if row.cells:
             label = f"{row.title}, {row.label}" if row.title else row.label
-            cells = " | ".join(escape(" ".join(filter(None, cell.parts))) for cell in row.cells)
+            cells = " | ".join(escape(cell.text) for cell in row.cells)
             lines.append(f"| {escape(label)} | {cells} |")
     legend = LEGEND if details else short_legend(document, table)
     return "\n".join([*lines, "", escape(legend), *(f"\n- {escape(why)}" for why in column_notes(document))])
@@ -153,9 +160,7 @@ def short_rows(document: CompareDocument, metrics: Collection[str]) -> Iterator[
         if in_phase:
             yield Row(title)
         for measured in in_phase:
-            deadlines = {column["deadline"] for column in columns if not measured["slice"]}
-            name = with_deadline(printable(measured["metric"]), deadlines)
-            label = ", ".join([name, *(SLICES.get(part, printable(part)) for part in measured["slice"])])
+            label = _short_label(measured, columns)
             cells = (_median_cell(value, measured["unit"], document["seeds"]) for value in measured["values"])
             yield Row(label, tuple(cells), title)
 
@@ -176,9 +181,11 @@ def short_legend(document: CompareDocument, table: Sequence[Row]) -> str:
 
 
 def is_worth_showing(measured: ComparedMetric) -> bool:
-    """Return whether a metric is worth a row: it is a common one, or its medians differ."""
-    medians = {_median(value) for value in measured["values"]}
-    return medians != {None} and (len(medians) > 1 or len(measured["values"]) == 1 or measured["metric"] in COMMON)
+    """Return whether a metric is worth a row: it is a common one, its medians differ, or there is only one column."""
+    medians = [_median(value) for value in measured["values"]]
+    if all(median is None for median in medians):
+        return False
+    return measured["metric"] in COMMON or len(set(medians)) > 1 or len(medians) == 1
 
 
 def headline(document: CompareDocument, symbols: Symbols) -> Headline:
@@ -224,21 +231,14 @@ def rows(document: CompareDocument, symbols: Symbols, metrics: Collection[str]) 
 
 
 def shown(measurements: Sequence[ComparedMetric], metrics: Collection[str]) -> Iterator[ComparedMetric]:
-    """Select the measurements to show: all slices of `metrics`, or else the main slice of each default metric."""
+    """Select the measurements to show: all slices of `metrics`, or else the main slices of each default metric."""
     if metrics:
-        named = (measured for measured in measurements if measured["metric"] in metrics)
-        yield from (measured for measured in named if set(measured["slice"]) <= SIDES | OUTCOMES)
-        return
-    phased = {measured["metric"] for measured in measurements if measured["phase"] == "faults"} & DURING_FAULTS
-    order = COMMON + SPECIFIC
-    usual = [
-        measured
-        for measured in measurements
-        if measured["metric"] in order
-        and measured["phase"] == ("faults" if measured["metric"] in phased else "all")
-        and (not measured["slice"] or (measured["metric"] == "availability" and {*measured["slice"]} <= SIDES))
-    ]
-    yield from sorted(usual, key=lambda row: order.index(row["metric"]))
+        for measured in measurements:
+            if measured["metric"] in metrics and set(measured["slice"]) <= SIDES | OUTCOMES:
+                yield measured
+    else:
+        for metric in COMMON + SPECIFIC:
+            yield from _main_slices(metric, measurements)
 
 
 def cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:
@@ -247,6 +247,26 @@ def cell(value: ColumnValue | None, unit: str, seeds: int) -> Cell:
     if value is None or "difference" not in value:
         return median
     return replace(median, difference=_difference(value, unit), interval=_interval(value, unit), rating=value["rating"])
+
+
+def _main_slices(metric: str, measurements: Sequence[ComparedMetric]) -> Iterator[ComparedMetric]:
+    """Yield a metric's total in its main phase. Availability also has each side of a partition."""
+    candidates = [measured for measured in measurements if measured["metric"] == metric]
+    has_faults = any(measured["phase"] == "faults" for measured in candidates)
+    phase = "faults" if has_faults and metric in DURING_FAULTS else "all"
+    slices = SIDES if metric == "availability" else set()
+    for measured in candidates:
+        if measured["phase"] == phase and slices.issuperset(measured["slice"]):
+            yield measured
+
+
+def _short_label(measured: ComparedMetric, columns: Sequence[ColumnSummary]) -> str:
+    """Return "availability in 0.5 s" or "availability, minority side"."""
+    metric = printable(measured["metric"])
+    if not measured["slice"]:
+        return with_deadline(metric, {column["deadline"] for column in columns})
+    slices = [SLICES.get(part, printable(part)) for part in measured["slice"]]
+    return ", ".join([metric, *slices])
 
 
 def _verdict_rows(columns: Sequence[ColumnSummary]) -> Iterator[Row]:
@@ -385,19 +405,25 @@ def _blocks(
 def _table(
     rows: Sequence[Row], keys: Sequence[str], heads: Sequence[Sequence[str]], block: Sequence[int]
 ) -> Iterator[str]:
-    label, gap = _label_width(rows, keys), " " * GAP
+    """Yield the header lines and the rows, for the column indexes in `block`."""
+    gap = " " * GAP
+    label_width = _label_width(rows, keys)
     widths = [_column_width(rows, heads, column) for column in block]
-    alignment = "<" if any(cell.difference for row in rows for cell in row.cells) else ">"
-    for line, key in enumerate(keys):
-        parts = [heads[column][line] if line < len(heads[column]) else "" for column in block]
-        yield f"{key:<{label}}" + "".join(
-            f"{gap}{part:{alignment}{width}}" for part, width in zip(parts, widths, strict=True)
-        )
+    has_differences = any(cell.difference for row in rows for cell in row.cells)
+    pad = str.ljust if has_differences else str.rjust
+
+    def line(label: str, cells: Sequence[str]) -> str:
+        return gap.join([label.ljust(label_width), *map(pad, cells, widths)])
+
+    block_heads = [heads[column] for column in block]
+    for number, key in enumerate(keys):
+        yield line(key, [head[number] if number < len(head) else "" for head in block_heads])
     for row in rows:
-        parts = [_aligned(row.cells[column], _part_widths(rows, column)) for column in block] if row.cells else []
-        name = gap + row.label if row.title else row.label
-        cells = zip(parts, widths, strict=False)
-        yield f"{name:<{label}}" + "".join(f"{gap}{part:{alignment}{width}}" for part, width in cells)
+        label = gap + row.label if row.title else row.label
+        if row.cells:
+            yield line(label, [_aligned(row.cells[column], _part_widths(rows, column)) for column in block])
+        else:
+            yield label
 
 
 def _label_width(rows: Sequence[Row], keys: Sequence[str]) -> int:
@@ -410,14 +436,15 @@ def _column_width(rows: Sequence[Row], heads: Sequence[Sequence[str]], column: i
 
 
 def _part_widths(rows: Sequence[Row], column: int) -> list[int]:
-    return [max(len(row.cells[column].parts[part]) for row in rows if row.cells) for part in range(4)]
+    """Return the width that each of `Cell.parts` needs in a column."""
+    cells = [row.cells[column].parts for row in rows if row.cells]
+    return [max(map(len, texts)) for texts in zip(*cells, strict=True)]
 
 
 def _aligned(cell: Cell, widths: Sequence[int]) -> str:
-    value, difference, interval, rating = cell.parts
-    parts = (f"{value:>{widths[0]}}", f"{difference:>{widths[1]}}", f"{interval:<{widths[2]}}", rating)
-    return " ".join(part for part, width in zip(parts, widths, strict=True) if width).rstrip()
-
-
-def _wrapped(text: str, width: int) -> list[str]:
-    return wrap(text, width, subsequent_indent="  ")
+    """Pad the parts of a cell, so that they line up with those above and below."""
+    value_width, difference_width, interval_width, _ = widths
+    value = cell.value.rjust(value_width)
+    difference = cell.difference.rjust(difference_width)
+    interval = cell.interval.ljust(interval_width)
+    return join_nonempty(" ", value, difference, interval, cell.rating).rstrip()

@@ -7,10 +7,9 @@ arrow leads back to the first box, which shows that no serial order exists.
 from html import escape
 
 from chaosctl.checkers.isolation.txns import parts_text
-from chaosctl.history.calls import calls_of
+from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.findings import Cycle, CycleStep
 from chaosctl.history.recording import Recording
-from chaosctl.history.records import Operation
 from chaosctl.text import printable
 
 MAX_TRANSACTIONS = 12
@@ -25,15 +24,22 @@ CHAR_WIDTH = 7
 MIN_WIDTH = 640
 
 COLOURS = {"ww": "#6a1b9a", "wr": "#1565c0", "rw": "#c62828", "time": "#5f6368"}
-"""The colour of each kind of edge."""
+"""The colour of each kind of edge.
+
+The second transaction overwrote a write of the first (ww), read it (wr), overwrote what the first had read (rw), or
+began after the first had ended (time).
+"""
 
 
 def draw(recording: Recording, cycle: Cycle) -> str:
     """Return the SVG. A cycle with more than MAX_TRANSACTIONS is truncated, with a note."""
     steps = cycle.steps[:MAX_TRANSACTIONS]
     texts = _box_labels(recording, {step.before for step in steps})
-    numbers = {index: position for position, index in enumerate(dict.fromkeys(step.before for step in cycle.steps), 1)}
-    longest = max(len(text) for text in [*texts.values(), *(_edge_label(step) for step in cycle.steps), cycle.meaning])
+    transactions = dict.fromkeys(step.before for step in cycle.steps)
+    numbers = {transaction: number for number, transaction in enumerate(transactions, 1)}
+
+    labels = [*texts.values(), *map(_edge_label, cycle.steps), cycle.meaning]
+    longest = max(map(len, labels))
     width = max(MIN_WIDTH, LEFT + 60 + CHAR_WIDTH * min(longest, MAX_LABEL_CHARS))
     bottom = TOP + len(steps) * (BOX_HEIGHT + GAP) - GAP
     height = bottom + 50
@@ -78,16 +84,16 @@ def _edge_back(step: CycleStep, bottom: int, transactions: int) -> list[str]:
 
 def _box_labels(recording: Recording, wanted: set[int]) -> dict[int, str]:
     """Describe the `wanted` transactions, which are identified by the index of their invocation."""
-    labels: dict[int, str] = {}
-    for call in calls_of(recording):
-        if call.invoked.index in wanted:
-            outcome = f" ({call.outcome if call.completed else 'no answer'})" if call.outcome != "ok" else ""
-            labels[call.invoked.index] = _transaction_text(call.last) + outcome
-    return labels
+    calls = (call for call in calls_of(recording) if call.invoked.index in wanted)
+    return {call.invoked.index: _transaction_text(call) for call in calls}
 
 
-def _transaction_text(row: Operation) -> str:
-    return f"{row.client or f'process {row.process}'}: {parts_text(row.value or ())}"
+def _transaction_text(call: Call) -> str:
+    client = call.last.client or f"process {call.last.process}"
+    text = f"{client}: {parts_text(call.last.value or ())}"
+    if call.completed is None:
+        return f"{text} (no answer)"
+    return text if call.outcome == "ok" else f"{text} ({call.outcome})"
 
 
 def _edge_label(step: CycleStep) -> str:

@@ -1,6 +1,9 @@
 """Explain a check that did not pass: the expectation, the evidence, the active fault, and the next step.
 
 Checks refer to operations, events, messages and faults by ID. This module looks them up and formats them.
+
+A finding is one `Evidence` of a check. The decisive finding is the last one before the final reads: those only reveal
+damage that was done earlier.
 """
 
 import inspect
@@ -125,37 +128,48 @@ def _abridged(findings: list[Evidence]) -> list[Evidence]:
 
 
 def _expected(name: str, check: CheckResult) -> str:
-    """Return the answers that would have been correct, or else the summary line of the check's docstring."""
-    if check.contradiction and (instead := check.contradiction.instead):
-        return printable(
-            " or ".join(instead[:MAX_EXPECTED_ANSWERS]) + (" or ..." if len(instead) > MAX_EXPECTED_ANSWERS else "")
-        )
-    text = inspect.getdoc(type(load(name))) if name in CHECKS else ""
-    return " ".join((text or "").split("\n\n")[0].split())
+    """Return the answers that would have been correct, or else the first paragraph of the check's docstring."""
+    if check.contradiction and check.contradiction.instead:
+        answers = check.contradiction.instead
+        text = " or ".join(answers[:MAX_EXPECTED_ANSWERS])
+        if len(answers) > MAX_EXPECTED_ANSWERS:
+            text += " or ..."
+        return printable(text)
+
+    if name not in CHECKS:
+        return ""
+    docstring = inspect.getdoc(type(load(name))) or ""
+    first_paragraph, _, _ = docstring.partition("\n\n")
+    return " ".join(first_paragraph.split())
 
 
 def _decisive_ns(run: StoredRun, findings: Sequence[Evidence]) -> int:
-    times = sorted(finding.time_ns for finding in findings if finding.time_ns is not None)
-    return max((time_ns for time_ns in times if time_ns < run.recording.info.end_ns), default=max(times, default=0))
+    times_ns = [finding.time_ns for finding in findings if finding.time_ns is not None]
+    before_final_reads = [time_ns for time_ns in times_ns if time_ns < run.recording.info.end_ns]
+    return max(before_final_reads or times_ns, default=0)
 
 
 def _active_faults(run: StoredRun, findings: Sequence[Evidence], last_ns: int, dropped_by: int | None) -> str:
-    """Describe the faults that the findings name, else those active at `last_ns`, else the last one before it."""
+    """Describe the faults that the findings name, else those active at `last_ns`, else the last one before it.
+
+    `dropped_by` is the fault occurrence that dropped a relevant message. It counts as named.
+    """
     phases = Phases.of(run.recording)
+    nodes = run.recording.info.nodes
+
     named = {number for finding in findings for number in finding.faults}
     if dropped_by is not None:
         named.add(dropped_by)
-    if not phases.occurrences or not (last_ns or named):
-        return ""
     if named:
-        active = [occurrence for occurrence in phases.occurrences if occurrence.row.occurrence in named]
-        if not active:
-            return ""
-    else:
-        begun = [occurrence for occurrence in phases.occurrences if occurrence.start_ns <= last_ns]
-        ongoing = [occurrence for occurrence in begun if occurrence.end_ns >= last_ns]
-        active = ongoing or sorted(begun, key=attrgetter("end_ns"))[-1:]
-    return fault_line(active, run.recording.info.nodes, phases.end_ns)
+        faults = [fault for fault in phases.occurrences if fault.row.occurrence in named]
+        return fault_line(faults, nodes, phases.end_ns) if faults else ""
+
+    if not phases.occurrences or not last_ns:
+        return ""
+    begun = [fault for fault in phases.occurrences if fault.start_ns <= last_ns]
+    active = [fault for fault in begun if fault.end_ns >= last_ns]
+    ended_last = sorted(begun, key=attrgetter("end_ns"))[-1:]
+    return fault_line(active or ended_last, nodes, phases.end_ns)
 
 
 def _next_command(run: StoredRun, check: CheckResult, index: "_RowIndex", last_ns: int) -> str:
@@ -173,8 +187,11 @@ def _next_command(run: StoredRun, check: CheckResult, index: "_RowIndex", last_n
 
 
 def _transcript_command(run: StoredRun, begin_ns: int, last_ns: int) -> str:
-    begin_ms = max(0, min(last_ns - 1, begin_ns) // 1_000_000)
-    return f"chaosctl report --transcript --from {begin_ms}ms --to {last_ns // 1_000_000 + 1}ms {run_argument(run)}"
+    """Return the command that shows a time span, widened to whole milliseconds."""
+    begin_ns = max(0, min(begin_ns, last_ns - 1))
+    from_ms = begin_ns // 1_000_000
+    to_ms = last_ns // 1_000_000 + 1
+    return f"chaosctl report --transcript --from {from_ms}ms --to {to_ms}ms {run_argument(run)}"
 
 
 class _RowIndex:
@@ -193,7 +210,11 @@ class _RowIndex:
 
     def begin_ns(self, operations: Sequence[int], default: int) -> int:
         """Return when the first of these operations was invoked, or `default` if there is none."""
-        return min((self._operations[i].invoked.time for i in operations if i in self._operations), default=default)
+        return min((call.invoked.time for call in self._calls(operations)), default=default)
+
+    def _calls(self, indexes: Iterable[int]) -> list[Call]:
+        """Return the call of each row in the history. A damaged run may lack some."""
+        return [self._operations[index] for index in indexes if index in self._operations]
 
     @cached_property
     def _lost(self) -> list[LostMessage]:
@@ -201,7 +222,7 @@ class _RowIndex:
 
     def lost(self, findings: Sequence[Evidence]) -> LostMessage | None:
         """Return a dropped message that carried one of the updates in these findings."""
-        calls = [self._operations[i] for finding in findings for i in finding.operations if i in self._operations]
+        calls = self._calls(index for finding in findings for index in finding.operations)
         updates = [call.invoked for call in calls if call.outcome == "ok" and _is_update(call.invoked)]
         return lost_message(self._lost, updates, calls[-1].last) if updates else None
 
@@ -213,16 +234,19 @@ class _RowIndex:
 
     def step(self, finding: Evidence) -> Step:
         """Format a finding and its rows. The time has its own column."""
-        when = "" if finding.time_ns is None else time_text(finding.time_ns)
-        calls = [self._operations[i] for i in finding.operations if i in self._operations]
-        operations = {call.invoked.index: call for call in calls}
-        rows = [
-            *_truncate(_operation_text(call, self._symbols) for call in operations.values()),
-            *_truncate(_event_text(self._events[i]) for i in finding.events if i in self._events),
-            *_truncate(self._message_text(self._messages[i]) for i in finding.messages if i in self._messages),
-            *_truncate(_fault_text(self._faults[i]) for i in finding.faults if i in self._faults),
-        ]
-        return Step(when, printable(finding.untimed_text or finding.text), rows)
+        # A finding may name both the invocation and the completion of a call.
+        calls = {call.invoked.index: call for call in self._calls(finding.operations)}
+        events = [self._events[key] for key in finding.events if key in self._events]
+        messages = [self._messages[key] for key in finding.messages if key in self._messages]
+        faults = [self._faults[key] for key in finding.faults if key in self._faults]
+
+        rows = _truncate(_operation_text(call, self._symbols) for call in calls.values())
+        rows += _truncate(map(_event_text, events))
+        rows += _truncate(map(self._message_text, messages))
+        rows += _truncate(map(_fault_text, faults))
+
+        time = "" if finding.time_ns is None else time_text(finding.time_ns)
+        return Step(time, printable(finding.untimed_text or finding.text), rows)
 
     def _message_text(self, rows: list[MessageRow]) -> str:
         sent = next((row for row in rows if row.status == "sent"), None)
@@ -254,16 +278,23 @@ def _message_rows(run: StoredRun, wanted: set[int]) -> dict[int, list[MessageRow
 
 
 def _operation_text(call: Call, symbols: Symbols) -> str:
-    invoked, completed = call.invoked, call.completed
-    begin = f"operation {invoked.index}: {time_text(invoked.time)} {invoked.client} at {invoked.node}: {invoked.f}"
-    argument = "" if invoked.value is None else f" {printable_json(invoked.value)}"
+    """Return "operation 4: 0.100 s c1 at n2: read -> ok 7 at 0.104 s"."""
+    invoked = call.invoked
+    request = f"{time_text(invoked.time)} {invoked.client} at {invoked.node}: {invoked.f}"
+    if invoked.value is not None:
+        request += f" {printable_json(invoked.value)}"
+    return printable(f"operation {invoked.index}: {request} {symbols.arrow} {_answer_text(call.completed)}")
+
+
+def _answer_text(completed: Operation | None) -> str:
     if completed is None:
-        return printable(f"{begin}{argument} {symbols.arrow} no answer")
-    result = "" if completed.value is None or completed.type != "ok" else f" {printable_json(completed.value)}"
-    error = f" {printable_json(completed.error)}" if completed.error else ""
-    return printable(
-        f"{begin}{argument} {symbols.arrow} {completed.type}{result}{error} at {time_text(completed.time)}"
-    )
+        return "no answer"
+    text: str = completed.type
+    if completed.type == "ok" and completed.value is not None:
+        text += f" {printable_json(completed.value)}"
+    if completed.error:
+        text += f" {printable_json(completed.error)}"
+    return f"{text} at {time_text(completed.time)}"
 
 
 def _event_text(event: Event) -> str:

@@ -1,4 +1,8 @@
-"""Render an exploration's document as text: the verdict and coverage, the failures, and a table by place."""
+"""Render an exploration's document as text: the verdict and coverage, the failures, and a table by place.
+
+A schedule is one fault, or a pair, that `explore` tried in a run of its own. A counterexample is a schedule that
+failed. A site is where a fault hit: a named point in a node's code, or a type of message on one link.
+"""
 
 from collections.abc import Iterator
 from textwrap import fill
@@ -15,15 +19,13 @@ MAX_COUNTEREXAMPLES, MAX_SITES, MAX_REASONS = 5, 10, 5
 
 def render(document: ExploreDocument, symbols: Symbols, width: int = 100) -> str:
     """Return the report, wrapped to about `width` columns."""
-    return "\n".join(
-        [
-            str(headline(document, symbols)),
-            *(f"  {line}" for line in [*summary(document), tested(document)]),
-            *_counterexamples(document, width),
-            *_without_verdict(document, width),
-            *_sites(document),
-        ]
-    )
+    lines = [str(headline(document, symbols))]
+    lines += [f"  {sentence}" for sentence in summary(document)]
+    lines.append(f"  {tested(document)}")
+    lines += _counterexamples(document, width)
+    lines += _without_verdict(document, width)
+    lines += _sites(document)
+    return "\n".join(lines)
 
 
 def headline(document: ExploreDocument, symbols: Symbols) -> Headline:
@@ -79,7 +81,8 @@ def _counterexamples(document: ExploreDocument, width: int) -> Iterator[str]:
         yield f"  {printable(example['why'], width - 2)}"
         yield f"  failed  {', '.join(example['violates'])}"
         if example["file"]:
-            yield f"  next    {rerun_command(example['file'], '--simulate')}"
+            command = rerun_command(example["file"], "--simulate")
+            yield f"  next    {command}"
     if len(examples) > MAX_COUNTEREXAMPLES:
         yield from ("", f"{len(examples) - MAX_COUNTEREXAMPLES:,} more failures: --json")
 
@@ -97,15 +100,19 @@ def _without_verdict(document: ExploreDocument, width: int) -> Iterator[str]:
 
 
 def _sites(document: ExploreDocument) -> Iterator[str]:
-    """Yield a table of the places where a fault caused a failure, the worst first."""
-    sites = sorted(
-        (site for site in document["sites"] if site["counterexamples"]), key=lambda site: -site["counterexamples"]
-    )
+    """Yield a table of the sites where a fault caused a failure, the worst first."""
+    sites = [site for site in document["sites"] if site["counterexamples"]]
     if not sites:
         return
-    width = max(18, *(len(site["site"]) for site in sites[:MAX_SITES]))
-    yield from ("", f"{'place of the fault':<{width}}{'tried':>9}{'failed':>9}")
-    for site in sites[:MAX_SITES]:
-        yield f"{printable(site['site']):<{width}}{site['schedules']:>9,}{site['counterexamples']:>9,}"
+    sites.sort(key=lambda site: site["counterexamples"], reverse=True)
+    shown = sites[:MAX_SITES]
+
+    heading = "place of the fault"
+    width = max(len(heading), *(len(site["site"]) for site in shown))
+    yield ""
+    yield f"{heading:<{width}}{'tried':>9}{'failed':>9}"
+    for site in shown:
+        name = printable(site["site"]).ljust(width)
+        yield f"{name}{site['schedules']:>9,}{site['counterexamples']:>9,}"
     if len(sites) > MAX_SITES:
         yield f"{len(sites) - MAX_SITES:,} more places: --json"

@@ -5,6 +5,7 @@ and `leader` is the node that led when the fault started.
 """
 
 from collections.abc import Iterable, Sequence
+from itertools import product
 from typing import Any
 
 from chaosctl.history.phases import Occurrence
@@ -139,55 +140,71 @@ def _clause(row: FaultRow, nodes: Sequence[str], leader: str | None = None) -> s
         case "delay" | "loss" | "duplicate" | "reorder" | "bandwidth":
             text = _messages(row, nodes, leader)
         case "reset":
-            text = f"connections{_between(row, nodes, leader)} were reset" + " at random" * (
-                "probability" in row.details
-            )
+            how = "reset at random" if "probability" in details else "reset"
+            text = f"connections{_between(row, nodes, leader)} were {how}"
         case _:
             text = f'the fault "{row.name or row.kind}" was active'
     return printable(text)
 
 
 def _clock(row: FaultRow, were: str) -> str:
-    offset, drift = row.details.get("offset") or 0.0, row.details.get("drift") or 0.0
-    parts = [f"{were} {abs(offset):g} s {'ahead' if offset > 0 else 'behind'}"] if offset else []
-    parts += [f"ran {abs(drift) * 100:g} % {'fast' if drift > 0 else 'slow'}"] if drift else []
-    return " and ".join(parts) or f"{were} wrong"
+    """Return "was 2 s ahead and ran 10 % slow". `were` is that verb in the right number."""
+    errors = []
+    if offset_s := row.details.get("offset"):
+        direction = "ahead" if offset_s > 0 else "behind"
+        errors.append(f"{were} {abs(offset_s):g} s {direction}")
+    if drift := row.details.get("drift"):
+        pace = "fast" if drift > 0 else "slow"
+        errors.append(f"ran {abs(drift) * 100:g} % {pace}")
+    return " and ".join(errors) or f"{were} wrong"
 
 
 def _partition(row: FaultRow, nodes: Sequence[str], leader: str | None = None, subject: str = "partition") -> str:
     """Describe a partition of any shape, such as "partition isolated n2"."""
     shape = str(row.details.get("shape", ""))
     if shape in SHAPES:
-        return f"{subject} {SHAPES[shape].format(names(row.targets[:1]))}"
+        centre = names(row.targets[:1])
+        return f"{subject} {SHAPES[shape].format(centre)}"
+
     groups = sorted(row.groups or _sides(row, nodes), key=len)
-    if len(groups) == 2 and len(groups[0]) == 1 < len(groups[1]):
-        return f"{subject} isolated {names(groups[0], leader)}"
     if len(groups) == 2:
-        return f"{subject} separated {', '.join(groups[0])} from {', '.join(groups[1])}"
+        smaller, larger = groups
+        if len(smaller) == 1 and len(larger) > 1:
+            return f"{subject} isolated {names(smaller, leader)}"
+        return f"{subject} separated {', '.join(smaller)} from {', '.join(larger)}"
     if groups:
-        return f"{subject} split the nodes into {' | '.join(', '.join(group) for group in groups)}"
+        sides = [", ".join(group) for group in groups]
+        return f"{subject} split the nodes into {' | '.join(sides)}"
+
     if shape == "one-way" and row.cuts:
-        senders, receivers = (_sorted({link[end] for link in row.cuts}, nodes) for end in (0, 1))
+        senders = _sorted({source for source, _ in row.cuts}, nodes)
+        receivers = _sorted({dest for _, dest in row.cuts}, nodes)
         return f"one-way {subject} blocked all messages{_direction(senders, receivers, nodes, leader)}"
-    return f"{subject} blocked {len({frozenset(link) for link in row.cuts})} links"
+    undirected_links = {frozenset(link) for link in row.cuts}
+    return f"{subject} blocked {len(undirected_links)} links"
 
 
 def _sides(row: FaultRow, nodes: Sequence[str]) -> list[list[str]]:
     """Return two groups if the blocked links are exactly those between them. Other nodes may still reach both."""
-    links = {(link[0], link[1]) for link in row.cuts}
-    left = _sorted({source for source, dest in links if dest == max(links)[1]}, nodes)
-    right = _sorted({dest for source, dest in links if source in left}, nodes)
-    crossing = {(a, b) for a in left for b in right} | {(b, a) for a in left for b in right}
-    return [left, right] if links and links == crossing else []
+    blocked = {(source, dest) for source, dest in row.cuts}
+    if not blocked:
+        return []
+    # Take any node. If there are two groups, those who cannot reach it are the other group.
+    _, any_node = max(blocked)
+    left = _sorted({source for source, dest in blocked if dest == any_node}, nodes)
+    right = _sorted({dest for source, dest in blocked if source in left}, nodes)
+    crossing = {*product(left, right), *product(right, left)}
+    return [left, right] if blocked == crossing else []
 
 
 def _direction(senders: Sequence[str], receivers: Sequence[str], nodes: Sequence[str], leader: str | None) -> str:
     """Return " from n1 to n2". An end that consists of all other nodes is omitted."""
-    others_receive = set(nodes) - set(senders) <= set(receivers)
-    others_send = set(nodes) - set(receivers) <= set(senders)
-    source = f" from {names(senders, leader)}" if senders and not (others_send and len(receivers) == 1) else ""
-    dest = f" to {names(receivers, leader)}" if receivers and not (others_receive and len(senders) == 1) else ""
-    return f"{source}{dest}"
+    involves_all = set(nodes) <= {*senders, *receivers}
+    is_from_all_others = involves_all and len(receivers) == 1
+    is_to_all_others = involves_all and len(senders) == 1
+    source = "" if is_from_all_others else f" from {names(senders, leader)}"
+    dest = "" if is_to_all_others else f" to {names(receivers, leader)}"
+    return source + dest
 
 
 def _messages(row: FaultRow, nodes: Sequence[str], leader: str | None) -> str:
@@ -210,7 +227,9 @@ def _messages(row: FaultRow, nodes: Sequence[str], leader: str | None) -> str:
 
 def _between(row: FaultRow, nodes: Sequence[str], leader: str | None) -> str:
     """Return who sends and receives the messages of a fault: " from n1 to the leader", " between nodes"."""
-    source, dest = (row.details.get(end) or (row.details.get("match") or {}).get(end) for end in ("from", "to"))
+    match = row.details.get("match") or {}
+    source = row.details.get("from") or match.get("from")
+    dest = row.details.get("to") or match.get("to")
     if isinstance(source, list) and isinstance(dest, list) and {*source} == {*dest}:
         return " between nodes" if {*source} == {*nodes} else f" between {names(source)}"
     if source or dest:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from chaosctl.errors import BadInput, ChaosctlError, Diagnostic
 from chaosctl.experiment.toml_positions import locate
-from chaosctl.history.findings import BaselineComparison
+from chaosctl.history.findings import BaselineComparison, Findings
 from chaosctl.history.folder import StoredRun
 from chaosctl.reports import baseline_text, summary
 from chaosctl.reports.story import story_of
@@ -21,24 +21,8 @@ def annotations(run: StoredRun, file: str, text: str) -> Iterator[str]:
     """
     if run.baseline is not None and run.is_worse:
         yield worse_than_baseline(run.baseline, file)
-    if run.verdict is None or run.verdict.as_expected:
-        return
-    keys = locate(text).keys
-    expect_line = keys[("expect",)].line if ("expect",) in keys else 1
-    count = 0
-    for number, threshold in enumerate(run.verdict.thresholds):
-        place = keys.get(("expect", "thresholds", number))
-        if threshold.valid != "pass":
-            (statement,) = summary.thresholds_of(run, [threshold])
-            line = place.line if place is not None else expect_line
-            yield command(threshold.valid, file, line, statement.name, statement.text)
-            count += 1
-    for name, check in run.verdict.checks.items():
-        if check.valid != "pass":
-            yield command(check.valid, file, expect_line, printable(name), printable(check.why))
-            count += 1
-    if not count:
-        yield command("fail", file, expect_line, story_of(run).name, story_of(run).expectation)
+    if run.verdict is not None and not run.verdict.as_expected:
+        yield from _unmet_expectations(run, run.verdict, file, text)
 
 
 def worse_than_baseline(comparison: BaselineComparison, file: str) -> str:
@@ -61,6 +45,27 @@ def command(valid: str, file: str, line: int, title: str, message: str) -> str:
     level = "error" if valid == "fail" else "warning"
     place = f"file={_escape_property(file)},line={line},title={_escape_property(title)}"
     return f"::{level} {place}::{_escape_data(message)}"
+
+
+def _unmet_expectations(run: StoredRun, findings: Findings, file: str, text: str) -> list[str]:
+    positions = locate(text).keys
+    expect = positions.get(("expect",))
+    expect_line = 1 if expect is None else expect.line
+
+    commands = []
+    for number, threshold in enumerate(summary.thresholds_of(run, findings.thresholds)):
+        if threshold.valid != "pass":
+            position = positions.get(("expect", "thresholds", number))
+            line = expect_line if position is None else position.line
+            commands.append(command(threshold.valid, file, line, threshold.name, threshold.text))
+    for name, check in findings.checks.items():
+        if check.valid != "pass":
+            commands.append(command(check.valid, file, expect_line, printable(name), printable(check.why)))
+
+    if not commands:  # For example, everything passed although a failure was expected.
+        story = story_of(run)
+        commands.append(command("fail", file, expect_line, story.name, story.expectation))
+    return commands
 
 
 def _escape_data(text: str) -> str:

@@ -48,9 +48,8 @@ def render_errors(errors: Mapping[str, str]) -> str:
     suite = SubElement(suites, "testsuite", counts, name="not-run")
     for name, why in errors.items():
         case = SubElement(suite, "testcase", classname=printable(name), name="verdict")
-        _set_text(
-            SubElement(case, "error", message="not run", type="verdict"), [printable(line) for line in why.splitlines()]
-        )
+        error = SubElement(case, "error", message="not run", type="verdict")
+        _set_text(error, [printable(line) for line in why.splitlines()])
     return _document(suites)
 
 
@@ -63,16 +62,19 @@ def _add_verdict_case(suite: Element, run: StoredRun) -> None:
     """Add the test case for the run as a whole."""
     story = story_of(run)
     case = SubElement(suite, "testcase", classname=story.name, name="verdict")
-    message = f"{story.word}: {story.expectation}"
     lines = [*story.reasons, *summary.problems(run), story.tested]
-    is_conclusive = run.verdict is not None and run.verdict.verdict != "unknown" and run.recording.complete
+
     if run.baseline is not None and run.is_worse:
-        is_conclusive, message = True, f"fail: {baseline_text.title(run.baseline)}"
-        lines = [baseline_text.render(run.baseline, UNICODE), *lines]
-    elif run.verdict is not None and run.verdict.as_expected and run.recording.complete:
-        _set_text(SubElement(case, "system-out"), lines)
-        return
-    _set_text(SubElement(case, "failure" if is_conclusive else "error", message=message, type="verdict"), lines)
+        message = f"fail: {baseline_text.title(run.baseline)}"
+        result = SubElement(case, "failure", message=message, type="verdict")
+        lines.insert(0, baseline_text.render(run.baseline, UNICODE))
+    elif run.recording.complete and story.is_expected:
+        result = SubElement(case, "system-out")
+    else:
+        is_conclusive = run.recording.complete and story.word in ("pass", "fail")
+        tag = "failure" if is_conclusive else "error"
+        result = SubElement(case, tag, message=f"{story.word}: {story.expectation}", type="verdict")
+    _set_text(result, lines)
 
 
 def _add_case(suite: Element, run: StoredRun, group: str, result: Statement, lines: list[str]) -> None:

@@ -2,6 +2,8 @@
 
 The horizontal axis shows the order of the history's rows, not time. Rows are spaced so that labels fit, which preserves
 overlaps. Bars are numbered in the longest valid order, and tooltips give the resulting state.
+
+A `Contradiction` says where that order ends: the "stuck" operation cannot come next, because of those "involved".
 """
 
 from bisect import bisect_left
@@ -94,21 +96,22 @@ class Picture:
 def picture_of(recording: Recording, contradiction: Contradiction, max_operations: int = MAX_OPERATIONS) -> Picture:
     """Select and label the operations that show a contradiction."""
     calls = _select(list(_calls(recording, contradiction)), contradiction, max_operations)
-    rows = sorted({row.index: row.time for call in calls for row in (call.invoked, call.last)}.items())
-    places = {index: position for position, (index, _time) in enumerate(rows)}
-    effects = {effect.operation: (position, effect) for position, effect in enumerate(contradiction.order, 1)}
+    rows = {row.index: row for call in calls for row in (call.invoked, call.last)}
+    positions = {index: position for position, index in enumerate(sorted(rows))}
+    times_ns = [rows[index].time for index in positions]
+
     lanes: dict[str, list[Bar]] = {}
-    for invoked, completed, _ in calls:
-        end = places[completed.index] if completed is not None and completed.type == "ok" else None
-        number, effect = effects.get(invoked.index, (0, None))
-        text = _text(invoked, completed, contradiction.key)
-        note = text + (f" leaves {effect.state}" if effect is not None else ", not in the last order that worked")
-        role = _role(invoked, contradiction)
-        bar = Bar(places[invoked.index], end, f"{number}. {text}" if number else text, role, note)
-        lanes.setdefault(invoked.client or f"process {invoked.process}", []).append(bar)
-    times = [time for _index, time in rows]
-    title = f"Operations on {contradiction.key}: no order explains the one in red"
-    return Picture(title, lanes, list(_faults(recording, times)), times, list(_legend(contradiction)))
+    for call in calls:
+        client = call.invoked.client or f"process {call.invoked.process}"
+        lanes.setdefault(client, []).append(_bar_of(call, contradiction, positions))
+
+    return Picture(
+        title=f"Operations on {contradiction.key}: no order explains the one in red",
+        lanes=lanes,
+        faults=list(_faults(recording, times_ns)),
+        times_ns=times_ns,
+        lines=list(_legend(contradiction)),
+    )
 
 
 def draw(picture: Picture) -> str:
@@ -129,6 +132,18 @@ def draw(picture: Picture) -> str:
     for number, line in enumerate(picture.lines, 2):  # The axis is line 1.
         parts.append(_label(MARGIN, bottom + LINE_HEIGHT * number, line, limit=width // CHAR_WIDTH))
     return "\n".join([*parts, "</svg>"]) + "\n"
+
+
+def _bar_of(call: Call, contradiction: Contradiction, positions: dict[int, int]) -> Bar:
+    """Return the bar of a call. `positions` maps a row's index in the history to its position on the axis."""
+    begin = positions[call.invoked.index]
+    end = positions[call.last.index] if call.last.type == "ok" else None
+    text = _text(call.invoked, call.completed, contradiction.key)
+    role = _role(call.invoked, contradiction)
+    for number, effect in enumerate(contradiction.order, 1):
+        if effect.operation == call.invoked.index:
+            return Bar(begin, end, f"{number}. {text}", role, f"{text} leaves {effect.state}")
+    return Bar(begin, end, text, role, f"{text}, not in the last order that worked")
 
 
 def _legend(contradiction: Contradiction) -> Iterator[str]:
@@ -181,7 +196,12 @@ def _text(invoked: Operation, completed: Operation | None, key: str) -> str:
 
 
 def _without_key(value: object, key: str) -> object:
-    return value[1] if isinstance(value, list | tuple) and len(value) == 2 and str(value[0]) == key else value
+    """Unwrap `[key, content]`. Any other value stays as it is."""
+    match value:
+        case [first, content] if str(first) == key:
+            return content
+        case _:
+            return value
 
 
 def _fault_bands(picture: Picture, places: list[int], bottom: int) -> Iterator[str]:

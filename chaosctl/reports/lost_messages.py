@@ -30,23 +30,10 @@ class LostMessage(NamedTuple):
 
 def lost_messages(run: StoredRun) -> list[LostMessage]:
     """Return the messages between nodes that a fault dropped."""
-    nodes = {*run.recording.info.nodes}
-    dropped: dict[int, int] = {}
-    lost = []
     try:
-        for row in run.recording.messages():
-            if row.status == "dropped" and row.faults and len(dropped) < MAX_DROPPED_MESSAGES:
-                dropped[row.id] = row.faults[-1]
-        if not dropped:
-            return []
-        for row in run.recording.messages():
-            if row.status == "sent" and row.id in dropped and row.process in nodes and row.dest in nodes:
-                body = msgspec.json.decode(row.body)
-                carried = {key: value for key, value in body.items() if key not in ENVELOPE}
-                lost.append(LostMessage(row, {*_scalars(carried)}, dropped[row.id]))
+        return list(_read_lost_messages(run))
     except (BadInput, msgspec.DecodeError):  # A damaged log must not hide the verdict that was reached.
         return []
-    return lost
 
 
 def lost_message(lost: Sequence[LostMessage], updates: Sequence[Operation], last: Operation) -> LostMessage | None:
@@ -62,6 +49,24 @@ def lost_message(lost: Sequence[LostMessage], updates: Sequence[Operation], last
         if values and values <= message.scalars and time_ns <= message.sent.time <= last.time
     ]
     return min(carriers, key=lambda message: (message.sent.dest != last.node, message.sent.time), default=None)
+
+
+def _read_lost_messages(run: StoredRun) -> Iterator[LostMessage]:
+    """Read the log twice: a message's body is in its "sent" row, which comes before the row that says "dropped"."""
+    fault_by_message: dict[int, int] = {}
+    for row in run.recording.messages():
+        if row.status == "dropped" and row.faults and len(fault_by_message) < MAX_DROPPED_MESSAGES:
+            fault_by_message[row.id] = row.faults[-1]
+    if not fault_by_message:
+        return
+
+    nodes = set(run.recording.info.nodes)
+    for row in run.recording.messages():
+        is_between_nodes = row.process in nodes and row.dest in nodes
+        if row.status == "sent" and row.id in fault_by_message and is_between_nodes:
+            body = msgspec.json.decode(row.body)
+            payload = [value for key, value in body.items() if key not in ENVELOPE]
+            yield LostMessage(row, set(_scalars(payload)), fault_by_message[row.id])
 
 
 def _scalars(value: Any) -> Iterator[float | str]:

@@ -1,7 +1,7 @@
 """Render a run as Markdown, for a pull request or the summary of a CI job. Untrusted text is escaped."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from chaosctl.history.findings import BaselineComparison
 from chaosctl.history.folder import StoredRun
@@ -50,22 +50,40 @@ def escape(text: str) -> str:
 
 
 def _report(run: StoredRun) -> str:
+    blocks = [
+        *_opening(run),
+        *_evidence(run),
+        _timeline(run),
+        *_metrics(run),
+        *_statements("Thresholds", summary.thresholds(run)),
+        *_statements("Checks", summary.checks(run)),
+        *_problems(run),
+    ]
+    return "\n\n".join(blocks) + "\n"
+
+
+def _opening(run: StoredRun) -> Iterator[str]:
+    """Yield the story of a run as blocks: a heading, paragraphs and tables."""
     story = story_of(run)
-    blocks = [f"## {UNICODE.verdicts.get(story.word, '!')} {story.label}: {escape(story.name)} ({story.expectation})"]
-    blocks.append("  \n".join(map(escape, [*story.reasons, f"Tested: {story.tested}"])))
+    sign = UNICODE.verdicts.get(story.word, "!")
+    yield f"## {sign} {story.label}: {escape(story.name)} ({story.expectation})"
+    sentences = [*story.reasons, f"Tested: {story.tested}"]
+    yield "  \n".join(map(escape, sentences))  # Two trailing spaces force a line break.
+
     if flow := failed_request(run):
-        blocks.append(_code_block(request_lines(flow, UNICODE)))
-    blocks += [escape(text) for text in (story.description, story.happened) if text]
+        yield _code_block(request_lines(flow, UNICODE))
+    for paragraph in (story.description, story.happened):
+        if paragraph:
+            yield escape(paragraph)
+
     if story.steps:
         headings, *steps = map(_table_row, story.steps)
-        blocks.append("\n".join([headings, "|---|---:|---|---|", *steps]))
-    blocks += map(escape, story.not_tried)
+        yield "\n".join([headings, "|---|---:|---|---|", *steps])
+    yield from map(escape, story.not_tried)
+
     if story.metrics:
         rows = [_table_row([metric.name, metric.value, metric.note]) for metric in story.metrics]
-        blocks.append("\n".join(["| Metric | Value | |", "|---|---:|---|", *rows]))
-    blocks += [*_evidence(run), _timeline(run), *_metrics(run)]
-    blocks += _statements("Thresholds", summary.thresholds(run)) + _statements("Checks", summary.checks(run))
-    return "\n\n".join([*blocks, *_problems(run)]) + "\n"
+        yield "\n".join(["| Metric | Value | |", "|---|---:|---|", *rows])
 
 
 def _table_row(cells: Iterable[str]) -> str:
@@ -114,6 +132,7 @@ def _evidence(run: StoredRun) -> list[str]:
     return sections
 
 
-def _problems(run: StoredRun) -> list[str]:
-    problems = summary.problems(run)
-    return ["\n".join(["### Problems", "", *(f"- {escape(problem)}" for problem in problems)])] if problems else []
+def _problems(run: StoredRun) -> Iterator[str]:
+    items = [f"- {escape(problem)}" for problem in summary.problems(run)]
+    if items:
+        yield "\n".join(["### Problems", "", *items])

@@ -44,7 +44,10 @@ class _Log:
                 new = log.read(MAX_READ_BYTES)
         except FileNotFoundError:  # The node has not started yet.
             return
-        whole = new if len(new) == MAX_READ_BYTES and b"\n" not in new else new[: new.rfind(b"\n") + 1]
-        self._offset += len(whole)
-        for line in whole.decode("utf-8", "replace").splitlines():
+
+        end = new.rfind(b"\n") + 1
+        if end == 0 and len(new) == MAX_READ_BYTES:  # No later read would reach the newline either.
+            end = len(new)
+        self._offset += end
+        for line in new[:end].decode("utf-8", "replace").splitlines():
             print(f"{self._node}:", escape_controls(line, keep="\t"), file=sys.stderr)

@@ -6,6 +6,9 @@
     worker → db   INSERT payments    again
 
 The sequence diagram of the HTML page has the same rows, and room for more of them.
+
+A step is a message (a `Hop`) or a fault. A long path is cut down to the steps around its anchors: the faults, and the
+commits that happened again. A mark is the remark to the right of a message.
 """
 
 from collections.abc import Sequence
@@ -62,7 +65,7 @@ def request_lines(flow: RequestFlow, symbols: Symbols, limit: int = MAX_STEPS) -
 def rows_of(flow: RequestFlow, limit: int, symbols: Symbols) -> list[Hop | Note]:
     """Return about `limit` steps without the routine ones, and a note wherever others are left out."""
     steps = [step for step in flow.steps if not (isinstance(step, Hop) and step.is_routine)]
-    shown = _most_telling(steps, limit)
+    shown = _near_anchors(steps, limit)
     rows: list[Hop | Note] = []
     for is_shown, positions in groupby(range(len(steps)), key=lambda position: position in shown):
         group = [steps[position] for position in positions]
@@ -84,9 +87,9 @@ def mark(hop: Hop, symbols: Symbols) -> str:
     return printable(f"{symbols.verdicts['fail']} {what}", MAX_MARK_CHARS)
 
 
-def _most_telling(steps: Sequence[Step], limit: int) -> set[int]:
+def _near_anchors(steps: Sequence[Step], limit: int) -> set[int]:
     """Return the positions of the steps closest to the first faults and repeated commits, or else to the end."""
-    anchors = [position for position, step in enumerate(steps) if _is_telling(step)]
+    anchors = [position for position, step in enumerate(steps) if _is_anchor(step)]
     anchors = anchors[: limit // STEPS_PER_ANCHOR] or [len(steps)]
 
     def distance(position: int) -> int:
@@ -95,7 +98,7 @@ def _most_telling(steps: Sequence[Step], limit: int) -> set[int]:
     return set(sorted(range(len(steps)), key=distance)[:limit])
 
 
-def _is_telling(step: Step) -> bool:
+def _is_anchor(step: Step) -> bool:
     return isinstance(step, Occurrence) or step.fault is not None or (step.is_repeated and step.commits)
 
 

@@ -1,6 +1,11 @@
 """Narrate a run in a few sentences: the faults, the changes of leader, and the effect on clients.
 
 Everything is derived from the recording and its metrics. A sentence is omitted if the run has no data for it.
+
+    n1, the leader, was killed at 1.000 s. n3 took over after 212 ms. n1 restarted at 2.000 s.
+
+A takeover is the time from a fault that hits the leader until a node leads again. An outage is a time in which clients
+get no successful answer.
 """
 
 from collections import Counter
@@ -8,11 +13,12 @@ from collections.abc import Iterator
 from operator import itemgetter
 from typing import NamedTuple
 
-from chaosctl.history.events import node_events, was_emitted
+from chaosctl.history.events import node_events
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.leadership import LeaderTerm, known_until_ns, leader_at, terms_of
 from chaosctl.history.measurements import MeasuredValue
 from chaosctl.history.phases import FAULTS, MAJORITY, Occurrence, Phases
+from chaosctl.history.records import Event
 from chaosctl.reports.fault_text import counted, fault_clause, names, timed_clause
 from chaosctl.reports.words import span_text, time_text
 from chaosctl.text import plural, printable
@@ -37,11 +43,9 @@ def happened(run: StoredRun) -> str:
     if not phases.occurrences:
         return "No fault was active."
     if len(phases.occurrences) > MAX_NARRATED_FAULTS or _is_repeated(run, phases):
-        sentences = [*_faults_counted(run, phases), *_takeovers_counted(run), *_outages(run, phases)]
-        sentences += _final_restarts(run, phases)
+        sentences = _overview(run, phases)
     else:
-        timed = [*_faults(run, phases), *((_worst_outage_end(run, phases), text) for text in _outages(run, phases))]
-        sentences = [text for _time_ns, text in sorted(timed, key=itemgetter(0))]
+        sentences = _chronicle(run, phases)
     return " ".join([*sentences, *_losses(run, phases)])
 
 
@@ -52,12 +56,26 @@ def value_of(run: StoredRun, metric: str, phase: str = "all", side: str = "") ->
     return None if found is None or found.value is None else found
 
 
+def _overview(run: StoredRun, phases: Phases) -> Iterator[str]:
+    """Count the faults, and give only their worst effects."""
+    yield from _faults_counted(run, phases)
+    yield from _takeovers_counted(run)
+    yield from _outages(run, phases)
+    yield from _final_restarts(run, phases)
+
+
+def _chronicle(run: StoredRun, phases: Phases) -> Iterator[str]:
+    """Describe each fault and its effects in the order in which they happened."""
+    timed = list(_faults(run, phases))
+    timed += [(_worst_outage_end(run, phases), text) for text in _outages(run, phases)]
+    for _time_ns, text in sorted(timed, key=itemgetter(0)):
+        yield text
+
+
 def _is_repeated(run: StoredRun, phases: Phases) -> bool:
     """Return whether the run had only one fault, repeated at least three times on the same nodes."""
-    return (
-        len(phases.occurrences) > 2
-        and len({fault_clause(fault.row, run.recording.info.nodes) for fault in phases.occurrences}) == 1
-    )
+    descriptions = {fault_clause(fault.row, run.recording.info.nodes) for fault in phases.occurrences}
+    return len(descriptions) == 1 and len(phases.occurrences) > 2
 
 
 def _faults_counted(run: StoredRun, phases: Phases) -> Iterator[str]:
@@ -81,23 +99,32 @@ def _takeovers_counted(run: StoredRun) -> Iterator[str]:
 
 
 def _faults(run: StoredRun, phases: Phases) -> Iterator[TimedSentence]:
-    """Describe each fault, the takeover that followed it, and the restart after a crash."""
-    takeovers, terms = _takeovers(run), terms_of(run.recording)
+    """Describe each fault, or say that it had no effect."""
+    takeovers = _takeovers(run)
     ineffective = {row.occurrence for row in run.recording.faults if row.phase == "healed" and not row.touched}
     for fault in phases.occurrences:
         if fault.row.occurrence in ineffective:
             yield fault.start_ns, printable(f'Fault "{fault.row.name}" had no effect.')
-            continue
-        term = leader_at(terms, fault.start_ns)
-        text = timed_clause(fault, run.recording.info.nodes, phases.end_ns, term.node if term else None)
-        is_restarted = fault.row.kind == "crash" and (run.recording.complete or fault.end_ns < phases.end_ns)
-        if is_restarted and fault.row.occurrence not in takeovers:
-            text += f" and {_restart(fault, phases)}"
-        yield fault.start_ns, f"{text}."
-        if term is not None and fault.row.occurrence in takeovers:
-            yield from _succession(run, phases, fault, term, takeovers[fault.row.occurrence])
-        if is_restarted and fault.row.occurrence in takeovers:
-            yield fault.end_ns, f"{names(fault.row.targets)} {_restart(fault, phases)}."
+        else:
+            yield from _fault(run, phases, fault, takeovers.get(fault.row.occurrence))
+
+
+def _fault(run: StoredRun, phases: Phases, fault: Occurrence, takeover: "_Takeover | None") -> Iterator[TimedSentence]:
+    """Describe a fault, the takeover that followed it, and the restart after a crash."""
+    term = leader_at(terms_of(run.recording), fault.start_ns)
+    leader = term.node if term else None
+    clause = timed_clause(fault, run.recording.info.nodes, phases.end_ns, leader)
+    has_ended = run.recording.complete or fault.end_ns < phases.end_ns
+    is_restarted = fault.row.kind == "crash" and has_ended
+
+    if is_restarted and takeover is None:  # Nothing to tell between the crash and the restart.
+        yield fault.start_ns, f"{clause} and {_restart(fault, phases)}."
+        return
+    yield fault.start_ns, f"{clause}."
+    if term is not None and takeover is not None:
+        yield from _succession(run, phases, fault, term, takeover)
+    if is_restarted:
+        yield fault.end_ns, f"{names(fault.row.targets)} {_restart(fault, phases)}."
 
 
 def _restart(crash: Occurrence, phases: Phases) -> str:
@@ -213,26 +240,32 @@ def _outages(run: StoredRun, phases: Phases) -> Iterator[str]:
         return
     sides = {side: _longest_outage_s(run, "all", side) for side in phases.named_sides}
     if sides and overall_s <= max(sides.values()):
-        noticed = {side: span_text(seconds) for side, seconds in sides.items() if seconds > noticeable_s}
-        outages = [f"for up to {span} on the {side} side" for side, span in noticed.items()]
-        if len(outages) > len({*noticed.values()}):
-            outages = [f"for up to {noticed[MAJORITY]} on both sides"]
-        if outages:
-            yield f"Clients got no successful answer{_worst_operation(run)} {' and '.join(outages)}."
+        spans = {side: span_text(seconds) for side, seconds in sides.items() if seconds > noticeable_s}
+        if spans:
+            yield f"Clients got no successful answer{_worst_operation(run)} {_by_side(spans)}."
     elif overall_s > noticeable_s:
         yield f"Clients got no successful answer{_worst_operation(run)} for up to {span_text(overall_s)}."
 
 
+def _by_side(spans: dict[str, str]) -> str:
+    """Turn {"minority": "2 s"} into "for up to 2 s on the minority side"."""
+    sides_agree = len(set(spans.values())) < len(spans)
+    if sides_agree:
+        return f"for up to {spans[MAJORITY]} on both sides"
+    return " and ".join(f"for up to {span} on the {side} side" for side, span in spans.items())
+
+
 def _worst_operation(run: StoredRun) -> str:
-    """Return " to write" if another kind of operation had a far shorter outage; else nothing."""
-    values = run.metrics.values_of("longest-unavailability") if run.metrics else []
-    by_f = {
-        entry.f: entry.value or 0
-        for entry in values
-        if entry.f and (entry.phase, entry.side, entry.node) == ("all", "", "")
-    }
-    worst = [f for f, seconds in by_f.items() if 2 * seconds >= max(by_f.values())]
-    return printable(f" to {' or '.join(sorted(worst))}") if len(worst) < len(by_f) else ""
+    """Return " to write" if another kind of operation had less than half the outage; else nothing."""
+    outages = run.metrics.values_of("longest-unavailability") if run.metrics else []
+    overall = [outage for outage in outages if outage.phase == "all" and not outage.side and not outage.node]
+    seconds_by_operation = {outage.f: outage.value or 0 for outage in overall if outage.f}
+
+    longest_s = max(seconds_by_operation.values(), default=0)
+    worst = sorted(name for name, seconds in seconds_by_operation.items() if seconds >= longest_s / 2)
+    if len(worst) == len(seconds_by_operation):
+        return ""
+    return printable(f" to {' or '.join(worst)}")
 
 
 def _longest_outage_s(run: StoredRun, phase: str, side: str = "") -> float:
@@ -250,24 +283,32 @@ def _worst_outage_end(run: StoredRun, phases: Phases) -> int:
 
 
 def _losses(run: StoredRun, phases: Phases) -> Iterator[str]:
-    """Yield how many acknowledged writes are missing in the end, and which nodes discarded them."""
+    """Yield how many acknowledged writes are missing in the end, and why if the nodes reported that."""
     lost = value_of(run, "lost-writes")
     if lost is None or not lost.value:
         return
     count = int(lost.value)
-    what = f"{count} acknowledged {plural(count, 'write')}"
-    discards = node_events(run.recording, "discarded")
-    if not discards:
-        is_replaced = was_emitted(run.recording, "replaced")
-        why = ", because concurrent writes replaced them" if is_replaced else ""
-        yield f"{what} {'was' if count == 1 else 'were'} lost{why}."
-        return
-    after = [
-        fault for fault in phases.occurrences if fault.row.kind == "partition" and fault.end_ns <= discards[0].time
-    ]
-    when = "After the partition, " if len(phases.occurrences) == len(after) == 1 else ""
+    writes = f"{count} acknowledged {plural(count, 'write')}"
+    were = "was" if count == 1 else "were"
+
+    discards = [event for event in run.recording.events if event.event == "discarded"]
+    if discards:
+        yield f"{_who_adopted_data(discards, phases)} and discarded {writes}."
+    elif any(event.event == "replaced" for event in run.recording.events):
+        yield f"{writes} {were} lost, because concurrent writes replaced them."
+    else:
+        yield f"{writes} {were} lost."
+
+
+def _who_adopted_data(discards: list[Event], phases: Phases) -> str:
+    """Return "n1 adopted the data of another node". A partition is named if it was the only fault."""
+    first = discards[0]
     # Other nodes that discarded the same are replicas of the first one.
-    nodes = [discards[0].node, *(event.node for event in discards if event.fields != discards[0].fields)]
-    who = names(list(dict.fromkeys(nodes)))
-    other = "the other side" if when and after[0].row.groups else "another node"
-    yield f"{when}{who} adopted the data of {other} and discarded {what}."
+    others = [event.node for event in discards if event.fields != first.fields]
+    who = names(list(dict.fromkeys([first.node, *others])))
+
+    fault, *other_faults = phases.occurrences
+    if other_faults or fault.row.kind != "partition" or fault.end_ns > first.time:
+        return f"{who} adopted the data of another node"
+    source = "the other side" if fault.row.groups else "another node"
+    return f"After the partition, {who} adopted the data of {source}"

@@ -1,4 +1,8 @@
-"""The fault table of a stepwise run, which applies one fault at a time and waits for the system to recover."""
+"""The fault table of a stepwise run, which applies one fault at a time and waits for the system to recover.
+
+fault      at      clients saw        afterwards
+crash n1   2.0 s   31 ok, 4 failed    recovered within 1.2 s
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
@@ -40,13 +44,11 @@ def step_rows(recording: Recording) -> Iterator[StepRow]:
         if end is None or fault.row.name in ineffective:
             continue
         calls = [call for call in demand.calls if fault.start_ns <= demand.charged_at(call) < end.time]
-        counts = Counter(map(_result, calls))
-        results = [f"{counts[word]} {word}" for word in RESULTS if counts[word]]
         yield StepRow(
-            printable(fault.row.name),
-            f"{fault.start_ns / 1e9:.1f} s",
-            ", ".join(results) or "no operation",
-            _recovery_text(end, fault.end_ns, unreadable_ns),
+            fault=printable(fault.row.name),
+            at=f"{fault.start_ns / 1e9:.1f} s",
+            clients=_results_text(calls),
+            recovery=_recovery_text(end, fault.end_ns, unreadable_ns),
         )
 
 
@@ -86,12 +88,22 @@ def _unreadable_since_ns(recording: Recording) -> int:
             failures.pop(request, None)
         elif call.invoked.node in nodes:
             failures[request].append(call)
-    return min((calls[0].invoked.time for calls in failures.values() if calls[-1].invoked.final), default=NEVER)
+
+    failed_to_the_end = [calls for calls in failures.values() if calls[-1].invoked.final]
+    return min((calls[0].invoked.time for calls in failed_to_the_end), default=NEVER)
 
 
 def _without_traffic(recording: Recording) -> list[str]:
     """Return the names of the faults that met no traffic."""
     return [row.name for row in recording.faults if recording.info.is_stepwise and row.met_no_traffic]
+
+
+def _results_text(calls: list[Call]) -> str:
+    """Count calls by their result: "31 ok, 4 failed"."""
+    if not calls:
+        return "no operation"
+    counts = Counter(map(_result, calls))
+    return ", ".join(f"{counts[result]} {result}" for result in RESULTS if counts[result])
 
 
 def _result(call: Call) -> str:

@@ -1,6 +1,9 @@
 """The opening of every run report: verdict, reasons, system under test, summary, key metrics, and next step.
 
 It is derived here once, as plain text. The terminal, HTML and Markdown reports only lay it out.
+
+A metric can be limited to a phase (before, during or after the faults), and to the majority or minority side of a
+partition. A run is disturbed if a busy machine changed its timing.
 """
 
 from collections import Counter
@@ -18,7 +21,7 @@ from chaosctl.reports.causes import causes
 from chaosctl.reports.commands import DEFAULT_RESULTS, rerun_command
 from chaosctl.reports.run_summary import happened, value_of
 from chaosctl.reports.steps import HEADINGS, StepRow, not_tried, step_rows
-from chaosctl.reports.words import as_expected, bounds, brief, time_text
+from chaosctl.reports.words import as_expected, bounds, brief, join_nonempty, time_text
 from chaosctl.text import plural, printable, shell_argument
 from chaosctl.verdict.machine import slowdown_advised
 from chaosctl.verdict.result import in_report_order
@@ -115,26 +118,42 @@ def _reasons(run: StoredRun) -> Iterator[str]:
     if findings is None:
         yield from map(printable, run.recording.notes)
         return
+
+    must_fail = run.experiment.expect.violates
     failed = {name: check for name, check in findings.checks.items() if check.valid == "fail"}
-    unmet = [name for name in run.experiment.expect.violates if name not in failed]
-    missed = [name for name in unmet if findings.checks[name].valid == "pass"]
-    if findings.expected == "fail" and (missed or findings.verdict == "pass"):
-        yield printable(f"{', '.join(missed) or 'A check'} should have failed, but did not.")
-    elif findings.verdict == "fail" and unmet:
-        yield printable(f"{unmet[0]} should have failed too: {findings.checks[unmet[0]].why}")
+    yield from _missing_failures(findings, [name for name in must_fail if name not in failed])
+
     match findings.verdict:
         case "fail":
-            yield from _failures(run, in_report_order(failed, run.experiment.expect.violates))
+            yield from _failures(run, in_report_order(failed, must_fail))
         case "unknown":
-            yield from map(printable, findings.reasons[:MAX_REASONS] or [findings.why])
-            if (more := len(findings.reasons) - MAX_REASONS) > 0:
-                yield f"{more} more {plural(more, 'reason')} in verdict.json."
+            yield from _why_unknown(findings)
         case _:
             yield _passed(findings)
     yield from map(printable, causes(run))
-    is_shown = findings.why_cites_disturbance or findings.disturbance in findings.reasons[:MAX_REASONS]
-    if findings.disturbance and not is_shown:
+
+    is_mentioned = findings.why_cites_disturbance or findings.disturbance in findings.reasons[:MAX_REASONS]
+    if findings.disturbance and not is_mentioned:
         yield printable(f"Metrics are disturbed: they describe this machine. {findings.disturbance}")
+
+
+def _missing_failures(findings: Findings, not_failed: list[str]) -> Iterator[str]:
+    """Say that the experiment expects a failure which did not happen. `not_failed` are the checks that it names."""
+    passed = [name for name in not_failed if findings.checks[name].valid == "pass"]
+    if findings.expected == "fail" and (passed or findings.verdict == "pass"):
+        subject = ", ".join(passed) or "A check"
+        yield printable(f"{subject} should have failed, but did not.")
+    elif findings.verdict == "fail" and not_failed:
+        name = not_failed[0]
+        yield printable(f"{name} should have failed too: {findings.checks[name].why}")
+
+
+def _why_unknown(findings: Findings) -> Iterator[str]:
+    reasons = findings.reasons or [findings.why]
+    yield from map(printable, reasons[:MAX_REASONS])
+    more = len(reasons) - MAX_REASONS
+    if more > 0:
+        yield f"{more} more {plural(more, 'reason')} in verdict.json."
 
 
 def _failures(run: StoredRun, failed: list[str]) -> Iterator[str]:
@@ -172,42 +191,56 @@ def _passed(findings: Findings) -> str:
 
 def _tested(run: StoredRun) -> str:
     """Return "split-brain (rule none), 5 nodes, simulation, seed 1"."""
+    seed = run.about.get("seed", "?")
+    return printable(join_nonempty(", ", _system(run), _runtime(run), f"seed {seed}"))
+
+
+def _system(run: StoredRun) -> str:
+    """Name the system under test with its options and size. A known server also gets its version."""
     info, system = run.recording.info, run.experiment.system
     subject, options = info.pattern or system.yours, system.options
     if system.service is not None and system.service.kind:
         versions = run.about.get("versions")
         version = versions.get("system", "") if isinstance(versions, dict) else ""
         subject, options = f"{subject} {version}".rstrip(), system.service.options
-    tested = system_text(subject, system.broken, options, len(info.nodes))
-    runtime = str(run.about.get("runtime", ""))
-    if runtime == "processes":
-        runtime = "real processes"
-    if (mechanism := run.about.get("mechanism")) in ("streams", "packets"):
-        runtime = f"{runtime} over {mechanism}"
+    return system_text(subject, system.broken, options, len(info.nodes))
+
+
+def _runtime(run: StoredRun) -> str:
+    """Return "simulation", or "real processes over packets, 4 times slower than real time"."""
+    text = str(run.about.get("runtime", ""))
+    if text == "processes":
+        text = "real processes"
+    mechanism = run.about.get("mechanism")
+    if mechanism in ("streams", "packets"):
+        text += f" over {mechanism}"
     slowdown = float(run.about.get("slowdown") or 1)
-    slower = f"{slowdown:g} times slower than real time" if slowdown > 1 else ""
-    return printable(
-        ", ".join(part for part in (tested, runtime, slower, f"seed {run.about.get('seed', '?')}") if part)
-    )
+    if slowdown > 1:
+        text += f", {slowdown:g} times slower than real time"
+    return text
 
 
 def _first_paragraph(text: str) -> str:
     return printable(" ".join(text.strip().partition("\n\n")[0].split()))
 
 
-def _highlights(run: StoredRun) -> Iterator[Highlight]:
-    """Yield the key metrics: availability, those with a threshold, and those in the experiment's `highlight`."""
+def _highlights(run: StoredRun) -> list[Highlight]:
+    """Return the key metrics: availability, those with a threshold, and those in the experiment's `highlight`."""
     thresholds = run.verdict.thresholds if run.verdict else []
-    whole = {threshold.metric: threshold for threshold in thresholds if _scope(threshold) == ""}
-    names = dict.fromkeys([*whole, *run.experiment.highlight])
-    candidates = [_highlight(run, "availability", whole.get("availability")), _not_sent(run), _stable_latency(run)]
-    candidates += [
-        _highlight(run, threshold.metric, threshold)
-        for threshold in thresholds
-        if _scope(threshold) and not _is_by_phase(threshold)
+    for_whole_run = {threshold.metric: threshold for threshold in thresholds if not _scope(threshold)}
+
+    candidates = [
+        _highlight(run, "availability", for_whole_run.get("availability")),
+        _not_sent(run),
+        _stable_latency(run),
     ]
-    candidates += [_highlight(run, name, whole.get(name)) for name in names if name != "availability"]
-    yield from [highlight for highlight in candidates if highlight is not None][:MAX_METRICS]
+    scoped = [threshold for threshold in thresholds if _scope(threshold) and not _is_by_phase(threshold)]
+    candidates += [_highlight(run, threshold.metric, threshold) for threshold in scoped]
+    names = dict.fromkeys([*for_whole_run, *run.experiment.highlight])
+    candidates += [_highlight(run, name, for_whole_run.get(name)) for name in names if name != "availability"]
+
+    measured = [highlight for highlight in candidates if highlight is not None]
+    return measured[:MAX_METRICS]
 
 
 def _highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> Highlight | None:
@@ -233,12 +266,12 @@ def _highlight(run: StoredRun, name: str, threshold: ThresholdResult | None) -> 
 
 def _not_sent(run: StoredRun) -> Highlight | None:
     """Return how many operations were due but not sent, with the most frequent reason."""
-    reasons = Counter(str(row.error[-1]) for row in run.recording.operations if row.error and row.error[0] == NOT_SENT)
+    errors = [row.error for row in run.recording.operations if row.error]
+    reasons = Counter(str(error[-1]) for error in errors if error[0] == NOT_SENT)
     if not reasons:
         return None
-    return Highlight(
-        "not sent", str(reasons.total()), printable(f"counted as unavailable: {reasons.most_common(1)[0][0]}")
-    )
+    reason, _count = reasons.most_common(1)[0]
+    return Highlight("not sent", str(reasons.total()), printable(f"counted as unavailable: {reason}"))
 
 
 def _stable_latency(run: StoredRun) -> Highlight | None:
@@ -270,34 +303,44 @@ def _is_by_phase(threshold: ThresholdResult) -> bool:
 
 
 def _by_phase(run: StoredRun) -> str:
-    """Describe availability by phase, or by side if there was a partition, with the matching thresholds."""
-    thresholds = run.verdict.thresholds if run.verdict else []
-    required = {
-        (threshold.phase, threshold.side or ""): bounds(threshold.min, threshold.max, "share")
-        for threshold in thresholds
-        if _is_by_phase(threshold)
-    }
-    sides = [("majority side", "faults", "majority"), ("minority side", "faults", "minority")]
-    phases = [("before", "before", ""), ("during faults", "faults", ""), ("after", "after", "")]
-    has_sides = all(value_of(run, "availability", phase, side) for _name, phase, side in sides)
-    parts = []
-    for name, phase, side in sides if has_sides else phases:
-        value = value_of(run, "availability", phase, side)
-        if value is None or value.value is None:
-            continue
-        bound = required.get((phase, side))
-        if side and not bound:
-            bound = required.get(("all", side))
-        notes = []
-        if phase == "before" and (start := _start(run)):
-            notes.append(start)
-        if bound:
-            notes.append(f"threshold: {bound}")
-        text = f"{name} {brief(value.value, 'share')}"
-        parts.append(f"{text} ({', '.join(notes)})" if notes else text)
-    if len(parts) < 2:
+    """Describe availability by phase, or by side if there was a partition. Return "" if there is only one value."""
+    majority = _availability(run, "majority side", "faults", side="majority")
+    minority = _availability(run, "minority side", "faults", side="minority")
+    if majority and minority:
+        return f"during faults: {majority}, {minority}"
+
+    phases = [
+        _availability(run, "before", "before"),
+        _availability(run, "during faults", "faults"),
+        _availability(run, "after", "after"),
+    ]
+    measured = [text for text in phases if text]
+    return ", ".join(measured) if len(measured) > 1 else ""
+
+
+def _availability(run: StoredRun, label: str, phase: str, side: str = "") -> str:
+    """Return "after 98.2 % (threshold: at least 95 %)", or "" if that availability was not measured."""
+    share = value_of(run, "availability", phase, side)
+    if share is None or share.value is None:
         return ""
-    return ("during faults: " if has_sides else "") + ", ".join(parts)
+
+    required = _required_availability(run, phase, side)
+    if side and not required:  # A side exists only during faults, so its threshold needs no phase.
+        required = _required_availability(run, "all", side)
+    start = _start(run) if phase == "before" else ""
+    remarks = join_nonempty(", ", start, required)
+
+    text = f"{label} {brief(share.value, 'share')}"
+    return f"{text} ({remarks})" if remarks else text
+
+
+def _required_availability(run: StoredRun, phase: str, side: str) -> str:
+    """Describe the last threshold for exactly this phase and side, or return ""."""
+    thresholds = run.verdict.thresholds if run.verdict else []
+    for threshold in reversed(thresholds):
+        if _is_by_phase(threshold) and threshold.phase == phase and (threshold.side or "") == side:
+            return f"threshold: {bounds(threshold.min, threshold.max, 'share')}"
+    return ""
 
 
 def _start(run: StoredRun) -> str:

@@ -1,4 +1,8 @@
-"""The content of a report after its opening: checks, thresholds, metrics by phase, and problems."""
+"""The content of a report after its opening: checks, thresholds, metrics by phase, and problems.
+
+A slice is the part of a metric for one side of a partition, or for one type, such as failed operations. The metrics
+table has a row per slice and a column per phase. All text is printable, but not yet escaped for HTML or Markdown.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -11,7 +15,7 @@ from chaosctl.history.findings import ThresholdResult
 from chaosctl.history.folder import StoredRun
 from chaosctl.history.measurements import Measured, MeasuredValue, RunMetrics
 from chaosctl.metrics import METRICS
-from chaosctl.reports.words import SLICES, amount, bounds, time_text, with_deadline
+from chaosctl.reports.words import SLICES, amount, bounds, join_nonempty, time_text, with_deadline
 from chaosctl.text import printable
 
 PHASES = ("before", "faults", "after", "all")
@@ -96,9 +100,13 @@ def metrics_title(run: StoredRun) -> str:
 def main_metrics(run: StoredRun) -> list[str]:
     """Return the metrics that a report shows by default: those of its opening first."""
     measured = run.metrics or RunMetrics()
-    bounded = [threshold.metric for threshold in (run.verdict.thresholds if run.verdict else [])]
-    first = ["availability", *bounded, *run.experiment.highlight, *DEFAULT_METRICS]
-    return [name for name in dict.fromkeys([*first, *_all_metrics(measured)]) if name in measured][:MAX_METRICS]
+    by_importance = ["availability"]
+    if run.verdict is not None:
+        by_importance += [threshold.metric for threshold in run.verdict.thresholds]
+    by_importance += [*run.experiment.highlight, *DEFAULT_METRICS, *_all_metrics(measured)]
+
+    available = [name for name in dict.fromkeys(by_importance) if name in measured]
+    return available[:MAX_METRICS]
 
 
 def thresholds_beside(run: StoredRun) -> dict[tuple[str, str], list[Statement]]:
@@ -140,7 +148,9 @@ def _metric_rows(
 
 
 def _all_metrics(measured: RunMetrics) -> list[str]:
-    return [*(name for name in METRICS if name in measured), *sorted(set(measured) - set(METRICS))]
+    built_in = [name for name in METRICS if name in measured]
+    user_defined = sorted(name for name in measured if name not in METRICS)
+    return built_in + user_defined
 
 
 def _row_name(run: StoredRun, metric: str, *slices: str | None) -> str:
@@ -184,9 +194,11 @@ def _cell(metric: Measured, value: MeasuredValue | None) -> str:
 
 
 def _threshold_name(threshold: ThresholdResult) -> str:
-    slices = [threshold.phase if threshold.phase != "all" else "", threshold.side or "", threshold.f or ""]
-    inside, named = ", ".join(part for part in slices if part), f"{threshold.metric} {threshold.type or ''}".strip()
-    return printable(f"{named} ({inside})" if inside else named)
+    """Return "availability", or with a scope "availability (faults, minority, write)"."""
+    metric = join_nonempty(" ", threshold.metric, threshold.type)
+    phase = "" if threshold.phase == "all" else threshold.phase
+    scope = join_nonempty(", ", phase, threshold.side, threshold.f)
+    return printable(f"{metric} ({scope})" if scope else metric)
 
 
 def _threshold_text(run: StoredRun, threshold: ThresholdResult) -> str:

@@ -1,4 +1,8 @@
-"""Render a sweep's document as text: the verdict and failure rate, the failures, and the spread of the metrics."""
+"""Render a sweep's document as text: the verdict and failure rate, the failures, and the spread of the metrics.
+
+A sweep runs one experiment with many seeds. With `--swarm`, each seed also draws its own faults and options. Metrics
+are keyed by name, phase and slice, such as "availability/faults/majority".
+"""
 
 from collections.abc import Collection, Iterator, Mapping
 from textwrap import fill
@@ -16,6 +20,9 @@ QUANTILES = ("min", "p5", "median", "p95", "max")
 
 NARROW_QUANTILES = ("min", "median", "max")
 """The columns of the metrics table if not all fit."""
+
+CELL_WIDTH = 13
+NARROW_CELL_WIDTH = 11
 
 MAX_REASONS = 8
 """Groups of unknown seeds, or of run errors, that the text lists."""
@@ -42,7 +49,13 @@ def render(document: SweepDocument, symbols: Symbols, width: int = 100) -> str:
 def determinism(document: Mapping[str, Any], symbols: Symbols, width: int = 100) -> str:
     """Return the report of `--check-determinism`: how many seeds were repeatable, and the first difference."""
     differ, name = document["differ"], printable(document["experiment"])
-    word = "fail" if differ else "pass" if document["seeds"] else "unknown"
+    if differ:
+        word = "fail"
+    elif document["seeds"]:
+        word = "pass"
+    else:
+        word = "unknown"
+
     same = f"{document['seeds'] - len(differ):,} of {document['seeds']:,} seeds gave the same result twice"
     lines = [f"{symbols.verdicts[word]} {word.upper()}  {name}: {same}"]
     if differ:
@@ -80,10 +93,14 @@ def summary(document: SweepDocument) -> Iterator[str]:
 
 def tested(document: SweepDocument) -> str:
     """Name the system under test, the runtime and the seeds."""
-    faults = " with random faults" if document["swarm"] else ""
-    earlier = f", {document['earlier']:,} of them earlier" if document["earlier"] else ""
-    speed = f", {document['seeds_per_s']:,.1f} seeds per second" if (document["seeds_per_s"] or 0) >= 0.1 else ""
-    seeds = f"seeds from {document['first_seed']}{faults}{earlier}{speed}"
+    seeds = f"seeds from {document['first_seed']}"
+    if document["swarm"]:
+        seeds += " with random faults"
+    if document["earlier"]:
+        seeds += f", {document['earlier']:,} of them earlier"
+    speed = document["seeds_per_s"]
+    if speed is not None and speed >= 0.1:
+        seeds += f", {speed:,.1f} seeds per second"
     return f"Tested: {printable(document['system'])}, {document['runtime']}, {seeds}"
 
 
@@ -162,24 +179,30 @@ def _worker_crashes(died: Mapping[str, str], width: int) -> Iterator[str]:
         yield f"  seed {seed}: {printable(why, width - 10)}"
 
 
-def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], room: int) -> Iterator[str]:
-    """Yield a table with the quantiles of the main metrics."""
+def _metrics_table(metrics: Mapping[str, Mapping[str, Any]], width: int) -> Iterator[str]:
+    """Yield a table of the main metrics. Each entry of `metrics` has a "unit" and a value for each of QUANTILES."""
     shown = main_metrics(metrics)
     if not shown:
         return
+    label_width = max(len("metrics"), *(len(label(name)) for name in shown))
+    is_narrow = label_width + CELL_WIDTH * len(QUANTILES) > width
+    quantiles = NARROW_QUANTILES if is_narrow else QUANTILES
+    cell_width = NARROW_CELL_WIDTH if is_narrow else CELL_WIDTH
+
+    def line(title: str, cells: Collection[str]) -> str:
+        return title.ljust(label_width) + "".join(cell.rjust(cell_width) for cell in cells)
+
     yield ""
-    width = max(len("metrics"), *(len(label(name)) for name in shown))
-    quantiles, column = (QUANTILES, 13) if width + 13 * len(QUANTILES) <= room else (NARROW_QUANTILES, 11)
-    yield f"{'metrics':<{width}}" + "".join(f"{quantile:>{column}}" for quantile in quantiles)
+    yield line("metrics", quantiles)
     for name in shown:
-        values = "".join(
-            f"{amount(metrics[name][quantile], metrics[name]['unit']):>{column}}" for quantile in quantiles
-        )
-        yield f"{label(name):<{width}}{values}"
+        metric = metrics[name]
+        yield line(label(name), [amount(metric[quantile], metric["unit"]) for quantile in quantiles])
+
     more = sum(name.endswith("/all") for name in metrics) - len(shown)
     if more:
         yield f"{more} more metrics: --json or --html"
 
 
 def _percent(share: float) -> str:
-    return f"{100 * share:.{2 if share < 0.995 else 3}g} %"
+    digits = 2 if share < 0.995 else 3  # With two digits, 100 would be 1e+02.
+    return f"{100 * share:.{digits}g} %"

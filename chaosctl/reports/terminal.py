@@ -177,11 +177,16 @@ def _checks(run: StoredRun, symbols: Symbols, width: int, *, is_whole: bool) -> 
         parts.append("")
     passed = [check.name for check in summary.checks(run) if check.valid == "pass"]
     if passed:
-        sign = Text(f"{symbols.verdicts['pass']} ", style=STYLES["pass"])
-        row = Table.grid()
-        row.add_row(sign, Text("\n".join(wrap(f"passed: {', '.join(passed)}", width - 2, break_on_hyphens=False))))
-        parts += [row, ""]
+        parts += [_passed_checks(passed, symbols, width), ""]
     return Group(*parts)
+
+
+def _passed_checks(names: Sequence[str], symbols: Symbols, width: int) -> RenderableType:
+    sign = Text(f"{symbols.verdicts['pass']} ", style=STYLES["pass"])
+    lines = wrap(f"passed: {', '.join(names)}", width - 2, break_on_hyphens=False)
+    row = Table.grid()
+    row.add_row(sign, Text("\n".join(lines)))
+    return row
 
 
 def _statement(valid: str, name: str, text: str, style: str, symbols: Symbols, width: int) -> RenderableType:
@@ -240,18 +245,25 @@ def _colour_levels(text: Text, offset: int, signs: str, symbols: Symbols) -> Non
 def _metrics(run: StoredRun, width: int, *, is_whole: bool) -> RenderableType:
     """Return the metrics by phase: the main ones, or all."""
     phases, rows = summary.metric_table(run, is_whole=is_whole)
-    values = zip(*([phases] + [row.values for row in rows]), strict=True)
-    room = max(12, width - sum(1 + max(map(len, column)) for column in values) - 1)
+    value_columns = zip(phases, *(row.values for row in rows), strict=True)
+    values_width = sum(1 + max(map(len, column)) for column in value_columns)
+    name_width = max(12, width - values_width - 1)
+
     table = Table.grid(padding=(0, 1, 0, 0))
     table.add_column(overflow="fold", ratio=1)
     for _ in phases:
         table.add_column(justify="right", overflow="fold")
-    table.add_row(_title(summary.metrics_title(run)), *(_title(phase if len(phases) > 1 else "") for phase in phases))
+    headings = phases if len(phases) > 1 else ("",)
+    table.add_row(_title(summary.metrics_title(run)), *map(_title, headings))
     for row in rows:
-        table.add_row(Text("\n".join(wrap(row.name, room))), *(Text(value) for value in row.values))
+        name = "\n".join(wrap(row.name, name_width))
+        table.add_row(Text(name), *map(Text, row.values))
+
     more = len(run.metrics or {}) - summary.MAX_METRICS
-    hint = f"{more} more metrics: chaosctl report --all {run_argument(run)}" if more > 0 and not is_whole else ""
-    return Group(table, *([unbroken(hint, "dim")] if hint else []), Text(""))
+    if is_whole or more <= 0:
+        return Group(table, "")
+    hint = unbroken(f"{more} more metrics: chaosctl report --all {run_argument(run)}", "dim")
+    return Group(table, hint, "")
 
 
 def _problems(run: StoredRun) -> RenderableType:

@@ -44,20 +44,22 @@ def timeline(run: StoredRun, width: int, symbols: Symbols) -> list[Row]:
     phases = Phases.of(run.recording)
     faults = _by_kind(phases.occurrences)
     sides = {f"{side} side": side for side in phases.named_sides}
+
     labels = ["availability", "leader", *sides, *(label for label, _ in faults)]
-    label_width = min(max(len(label) for label in labels), MAX_LABEL_CHARS, max(8, width // 3))
-    axis = Axis(max(10, width - label_width - 2), max(1, phases.end_ns))
-    windows = availability_windows(run.recording, axis.columns)
-    rows = [Row("availability", "".join(symbols.level(window.share) for window in windows), "availability")]
-    rows += [
-        Row(label, _side_availability(run, phases, side, axis, symbols), "availability")
-        for label, side in sides.items()
-    ]
-    rows += [Row(label, _bar(occurrences, axis, symbols), "fault") for label, occurrences in faults]
+    longest_label = max(map(len, labels))
+    label_width = min(longest_label, MAX_LABEL_CHARS, max(8, width // 3))
+    axis = Axis(columns=max(10, width - label_width - 2), end_ns=max(1, phases.end_ns))
+
+    levels = [symbols.level(window.share) for window in availability_windows(run.recording, axis.columns)]
+    rows = [Row("availability", "".join(levels), kind="availability")]
+    for label, side in sides.items():
+        rows.append(Row(label, _side_availability(run, phases, side, axis, symbols), kind="availability"))
+    for label, occurrences in faults:
+        rows.append(Row(label, _bar(occurrences, axis, symbols), kind="fault"))
     if run.recording.info.leader_event is not None:
-        terms = terms_of(run.recording)
-        rows.append(Row("leader", _leaders(terms, axis, symbols), "leader"))
-    rows.append(Row("", _ticks(axis), "axis"))
+        rows.append(Row("leader", _leaders(terms_of(run.recording), axis, symbols), kind="leader"))
+    rows.append(Row("", _ticks(axis), kind="axis"))
+
     return [Row(_fit(row.label, label_width), row.signs, row.kind) for row in rows]
 
 
@@ -70,11 +72,13 @@ def legend(symbols: Symbols, *, has_leader: bool) -> str:
 def _side_availability(run: StoredRun, phases: Phases, side: str, axis: Axis, symbols: Symbols) -> str:
     """Draw the availability of one side of the partitions. The row is blank outside them."""
     windows = availability_windows(run.recording, axis.columns, side)
-    spans = [(axis.column(span.start_ns), axis.column(span.end_ns - 1)) for span in phases.sides if span.name == side]
-    partitioned = [any(first <= column <= last for first, last in spans) for column in range(axis.columns)]
-    return "".join(
-        symbols.level(window.share) if is_shown else " " for window, is_shown in zip(windows, partitioned, strict=True)
-    )
+    signs = [" "] * axis.columns
+    for span in phases.sides:
+        if span.name == side:
+            last = axis.column(span.end_ns - 1)
+            for column in range(axis.column(span.start_ns), last + 1):
+                signs[column] = symbols.level(windows[column].share)
+    return "".join(signs)
 
 
 def _by_kind(occurrences: tuple[Occurrence, ...]) -> list[tuple[str, list[Occurrence]]]:

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from heapq import merge
 from itertools import groupby
 from textwrap import wrap
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 
@@ -23,6 +23,7 @@ from chaosctl.history.records import Event, FaultRow, MessageRow, Operation
 from chaosctl.node.messages import RUNNER
 from chaosctl.reports.fault_text import affected_nodes, name_and_kind
 from chaosctl.reports.story import story_of
+from chaosctl.reports.words import join_nonempty
 from chaosctl.text import printable, printable_json
 
 Row = Operation | Event | MessageRow | FaultRow
@@ -154,7 +155,7 @@ class _Formatter:
     def _cause(self, row: MessageRow) -> str:
         names = dict.fromkeys(self._faults.get(fault, str(fault)) for fault in row.faults)
         by = f"by {', '.join(names)}" if names else ""
-        return _spaced(" ".join(filter(None, (row.why, by))))
+        return _spaced(join_nonempty(" ", row.why, by))
 
 
 def _operation(row: Operation) -> _Entry:
@@ -184,11 +185,11 @@ def _body(row: MessageRow) -> str:
     return _fields({key: value for key, value in body.items() if key not in _HEADER})
 
 
-def _fields(fields: Mapping[str, Any]) -> str:
+def _fields(fields: Mapping[str, object]) -> str:
     return printable(", ".join(f"{key} {printable_json(value)}" for key, value in fields.items()), MAX_VALUE_CHARS)
 
 
-def _value(value: Any) -> str:
+def _value(value: object) -> str:
     return "" if value is None else f" {printable_json(value, MAX_VALUE_CHARS)}"
 
 

@@ -43,6 +43,11 @@ def as_expected(verdict: str) -> str:
     return "as expected, exit code 0" if verdict == "fail" else "as expected"
 
 
+def join_nonempty(separator: str, *parts: str | None) -> str:
+    """Join the parts that have any text."""
+    return separator.join(part for part in parts if part)
+
+
 def with_deadline(metric: str, deadlines: Collection[float]) -> str:
     """Return a metric's label. Availability includes the client timeout in seconds, if there is only one."""
     has_deadline = metric == "availability" and len(deadlines) == 1
@@ -59,7 +64,7 @@ def amount(value: float | None, unit: str) -> str:
     if value is None:
         return "no value"
     if unit == "share":
-        percent = math.floor(round(value * 1e6) / 100) / 100
+        percent = _percent_rounded_down(value, decimals=2)
         return f"{percent:g} %"
     digits = number(value)
     return f"{digits} {unit}" if unit in {"s", "ms", "1/s"} else digits
@@ -67,7 +72,10 @@ def amount(value: float | None, unit: str) -> str:
 
 def exact(bound: float, unit: str) -> str:
     """Format a threshold's bound. Unlike `amount`, this does not round a share down."""
-    return f"{float(f'{bound * 100:.10g}'):g} %" if unit == "share" else amount(bound, unit)
+    if unit != "share":
+        return amount(bound, unit)
+    percent = float(f"{bound * 100:.10g}")  # Drops the rounding error of the multiplication.
+    return f"{percent:g} %"
 
 
 def bounds(minimum: float | None, maximum: float | None, unit: str) -> str:
@@ -96,7 +104,7 @@ def span_text(seconds: float) -> str:
 def brief(value: float, unit: str) -> str:
     """Format a metric's value for a sentence, with three significant digits."""
     if unit == "share":
-        percent = math.floor(round(value * 1e6) / 1000) / 10
+        percent = _percent_rounded_down(value, decimals=1)
         return f"{percent:.0f} %" if percent in {0, 100} else f"{percent:.1f} %"
     if unit == "s" and 0 < value < 0.1:
         return f"{_three_digits(value * 1000)} ms"
@@ -104,6 +112,15 @@ def brief(value: float, unit: str) -> str:
 
 
 def _three_digits(value: float) -> str:
+    """Format a number with at least three significant digits, and never with an exponent."""
     if value == int(value):
         return str(int(value))
-    return f"{value:.{max(0, 2 - math.floor(math.log10(abs(value))))}f}"
+    magnitude = math.floor(math.log10(abs(value)))
+    decimals = max(0, 2 - magnitude)
+    return f"{value:.{decimals}f}"
+
+
+def _percent_rounded_down(share: float, decimals: int) -> float:
+    millionths = round(share * 1e6)  # Rounded first: as floats, 0.29 * 100 is less than 29.
+    steps_per_percent: int = 10**decimals
+    return (millionths * steps_per_percent // 10_000) / steps_per_percent

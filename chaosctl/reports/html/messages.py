@@ -6,9 +6,10 @@ context, those closest in time first.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from heapq import nsmallest
 from statistics import median
+from typing import NamedTuple
 
 from chaosctl.errors import BadInput
 from chaosctl.history.calls import Call, calls_of
@@ -75,10 +76,10 @@ class Lamport:
     names: list[tuple[str, float]]
     bands: list[Band]
     ticks: list[tuple[float, str]]
-    arrows: list[Arrow] = field(default_factory=list)
-    labels: list[Label] = field(default_factory=list)
-    spots: list[Spot] = field(default_factory=list)
-    notes: list[str] = field(default_factory=list)
+    arrows: list[Arrow]
+    labels: list[Label]
+    spots: list[Spot]
+    notes: list[str]
 
     @property
     def kinds(self) -> set[str]:
@@ -119,26 +120,38 @@ def lamports(run: StoredRun, check: CheckResult, phases: Phases, decisive_ns: in
 
 
 def _picture(run: StoredRun, named: _EvidenceRows, moments: list[int], phases: Phases) -> Lamport:
+    """Return the diagram around `moments`, the times in nanoseconds of one cluster of evidence."""
     scale = _window(moments, phases.end_ns)
-    wanted, total = _context_messages(run, scale, named, moments)
-    messages = _message_rows(run, wanted | named.messages)
-    inside = {number: rows for number, rows in messages.items() if scale.start_ns <= rows[0].time <= scale.end_ns}
-    calls = {i: call for i, call in named.operations.items() if _is_inside(call, scale)}
-    lanes = _lanes(run, inside, calls)
-    picture = Lamport(
-        TOP + LANE_HEIGHT * len(lanes) + 10,
-        [(printable(name, 14), y) for name, y in lanes.items()],
-        bands(phases, scale),
-        list(scale.ticks()),
+    context, candidates = _context_messages(run, scale, named, moments)
+    messages = {
+        number: rows
+        for number, rows in _message_rows(run, context | named.messages).items()
+        if scale.start_ns <= rows[0].time <= scale.end_ns
+    }
+    calls = {index: call for index, call in named.operations.items() if _is_inside(call, scale)}
+
+    lanes = _lanes(run, messages, calls)
+    arrows = list(_arrows(messages, lanes, scale, named))
+    notes = []
+    if candidates > len(context):
+        notes.append(f"{len(context):,} of {candidates:,} other messages are shown, those closest to the evidence")
+
+    return Lamport(
+        height=TOP + LANE_HEIGHT * len(lanes) + 10,
+        names=[(printable(name, 14), y) for name, y in lanes.items()],
+        bands=bands(phases, scale),
+        ticks=list(scale.ticks()),
+        arrows=arrows,
+        labels=_labels(arrows),
+        spots=[*_operations(calls, lanes, scale), *_events(run, lanes, scale, named)],
+        notes=notes,
     )
-    picture.arrows = list(_arrows(inside, lanes, scale, named))
-    labelled = (arrow for arrow in picture.arrows if arrow.is_named or len(picture.arrows) <= MAX_LABELLED_ARROWS)
-    picture.labels = list(placed((arrow.x1, arrow.y1, arrow.x2, arrow.y2, arrow.type) for arrow in labelled))
-    picture.spots = [*_operations(calls, lanes, scale), *_events(run, lanes, scale, named)]
-    if total > len(wanted):
-        text = f"{len(wanted):,} of {total:,} other messages are shown, those closest to the evidence"
-        picture.notes.append(text)
-    return picture
+
+
+def _labels(arrows: list[Arrow]) -> list[Label]:
+    if len(arrows) > MAX_LABELLED_ARROWS:
+        arrows = [arrow for arrow in arrows if arrow.is_named]
+    return list(placed((arrow.x1, arrow.y1, arrow.x2, arrow.y2, arrow.type) for arrow in arrows))
 
 
 def _clusters(moments: list[int]) -> list[list[int]]:
@@ -221,26 +234,45 @@ def _lanes(run: StoredRun, messages: dict[int, list[MessageRow]], calls: dict[in
 def _arrows(
     messages: dict[int, list[MessageRow]], lanes: dict[str, float], scale: Scale, named: _EvidenceRows
 ) -> Iterator[Arrow]:
-    delays = [row.time - rows[0].time for rows in messages.values() for row in rows if row.status == "delivered"]
-    late_ns = LATE_FACTOR * median(delays) if delays else 0
-    for number, (sent, *rest) in messages.items():
-        y1, y2 = lanes[sent.process], lanes[sent.dest]
+    """Yield an arrow for each copy of each message. The rows of a message begin with the one that says "sent"."""
+    delays_ns = []
+    for sent, *later in messages.values():
+        delays_ns += [row.time - sent.time for row in later if row.status == "delivered"]
+    late_ns = LATE_FACTOR * median(delays_ns) if delays_ns else 0
+    under_way = _ArrowEnd(scale.end_ns, "under-way", "not delivered before the run ended")
+
+    for number, (sent, *later) in messages.items():
         route = f"message {number}: {sent.type} from {sent.process} to {sent.dest}, sent {time_text(sent.time)}"
-        is_named = number in named.messages
-        steps: list[MessageRow | None] = [*rest] or [None]  # A duplicated message has several ends.
-        for row in steps:
-            if row is None:
-                end_ns, status, end = scale.end_ns, "under-way", "not delivered before the run ended"
-            elif row.status == "dropped":
-                end_ns, status = row.time, "lost"
-                end = f"lost at {time_text(row.time)}: {row.why}"
-            else:
-                status = "late" if row.time - sent.time > late_ns else "delivered"
-                end_ns, end = row.time, f"{status} {time_text(row.time)}"
-            left, right = scale.x(sent.time), scale.x(end_ns)
-            if status == "lost":  # A message that was dropped at once still needs a visible arrow.
+        ends = [_arrow_end(sent, row, late_ns) for row in later]
+        for end in ends or [under_way]:
+            left, right = scale.x(sent.time), scale.x(end.time_ns)
+            if end.status == "lost":  # A message that was dropped at once still needs a visible arrow.
                 right = max(right, left + 14)
-            yield Arrow(left, y1, right, y2, status, is_named, printable(sent.type, 16), printable(f"{route}, {end}"))
+            yield Arrow(
+                x1=left,
+                y1=lanes[sent.process],
+                x2=right,
+                y2=lanes[sent.dest],
+                status=end.status,
+                is_named=number in named.messages,
+                type=printable(sent.type, 16),
+                text=printable(f"{route}, {end.text}"),
+            )
+
+
+class _ArrowEnd(NamedTuple):
+    """What became of one copy of a message. `status` is as in `Arrow`."""
+
+    time_ns: int
+    status: str
+    text: str
+
+
+def _arrow_end(sent: MessageRow, row: MessageRow, late_ns: float) -> _ArrowEnd:
+    if row.status == "dropped":
+        return _ArrowEnd(row.time, "lost", f"lost at {time_text(row.time)}: {row.why}")
+    status = "late" if row.time - sent.time > late_ns else "delivered"
+    return _ArrowEnd(row.time, status, f"{status} {time_text(row.time)}")
 
 
 def _operations(calls: dict[int, Call], lanes: dict[str, float], scale: Scale) -> Iterator[Spot]:

@@ -5,9 +5,10 @@ The point plot follows Jepsen's latency-raw.png (jepsen.checker.perf). Coordinat
 
 import math
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby
+from typing import NamedTuple
 
 from chaosctl.history.calls import Call, load_of
 from chaosctl.history.recording import Recording
@@ -70,32 +71,27 @@ class Step:
 
 def latency_plot(recording: Recording, scale: Scale) -> LatencyPlot:
     """Return the workload's operations as points, on a logarithmic latency axis of whole decades."""
-    by_result: defaultdict[str, list[Call]] = defaultdict(list)
-    for call in load_of(recording):
-        by_result[_result(call)].append(call)
-    latencies_ns = [call.latency_ns for call in load_of(recording) if call.error != NOT_SENT and call.latency_ns > 0]
-    low = math.floor(math.log10(min(latencies_ns, default=10**6)))
-    high = max(low + 1, math.ceil(math.log10(max(latencies_ns, default=10**6))))
+    calls = load_of(recording)
+    axis = _LatencyAxis.around(calls)
 
-    def y(latency_ns: float) -> float:
-        decades = math.log10(max(latency_ns, 10**low)) - low
-        return round(BOTTOM_Y - decades / (high - low) * (BOTTOM_Y - TOP_Y), 1)
+    by_result: defaultdict[str, list[_Point]] = defaultdict(list)
+    for call in calls:
+        result = _result(call)
+        y = NOT_SENT_Y if result == "not-sent" else axis.y(call.latency_ns)
+        by_result[result].append(_Point(scale.x(call.due_ns), y, call))
 
     groups = []
     for result, label in RESULTS.items():
-        if calls := by_result[result]:
-            points = [
-                (scale.x(call.due_ns), NOT_SENT_Y if result == "not-sent" else y(call.latency_ns), call)
-                for call in calls
-            ]
-            drawn = [(left, top, operation_text(call.invoked, call.completed)) for left, top, call in _thinned(points)]
-            groups.append(Points(result, label, len(calls), drawn))
-    decades_ns = [10**power for power in range(low, high + 1)]
-    ticks = [(y(ns), f"{ns / 1e6:g} ms" if ns < 10**9 else f"{ns / 1e9:g} s") for ns in decades_ns]
+        if points := by_result[result]:
+            drawn = [(x, y, operation_text(call.invoked, call.completed)) for x, y, call in _thinned(points)]
+            groups.append(Points(result, label, len(points), drawn))
+
+    ticks = list(axis.ticks())
     if by_result["not-sent"]:
         ticks.append((NOT_SENT_Y, "not sent"))
     timeout_ns = recording.info.timeout * 1e9
-    return LatencyPlot(groups, ticks, y(timeout_ns) if timeout_ns <= 10**high else None)
+    timeout_y = axis.y(timeout_ns) if timeout_ns <= 10**axis.high else None
+    return LatencyPlot(groups, ticks, timeout_y)
 
 
 def availability_rows(recording: Recording, scale: Scale) -> list[tuple[str, list[Step]]]:
@@ -111,6 +107,39 @@ def availability_rows(recording: Recording, scale: Scale) -> list[tuple[str, lis
         rows.sort(key=lambda row: _unavailable_area(row[1]), reverse=True)
     whole = [("all nodes", _steps(availability_windows(recording, count), scale))] if len(rows) != 1 else []
     return whole + rows[:MAX_LANES]
+
+
+class _Point(NamedTuple):
+    x: float
+    y: float
+    call: Call
+
+
+class _LatencyAxis(NamedTuple):
+    """A logarithmic axis from 10**low to 10**high nanoseconds."""
+
+    low: int
+    high: int
+
+    @classmethod
+    def around(cls, calls: Sequence[Call]) -> "_LatencyAxis":
+        """Return the shortest axis that holds all latencies. Without any, it starts at 1 ms."""
+        latencies_ns = [call.latency_ns for call in calls if call.error != NOT_SENT and call.latency_ns > 0]
+        low = math.floor(math.log10(min(latencies_ns, default=10**6)))
+        high = math.ceil(math.log10(max(latencies_ns, default=10**6)))
+        return cls(low, max(high, low + 1))
+
+    def y(self, latency_ns: float) -> float:
+        decades = math.log10(max(latency_ns, 10**self.low)) - self.low
+        share = decades / (self.high - self.low)
+        return round(BOTTOM_Y - share * (BOTTOM_Y - TOP_Y), 1)
+
+    def ticks(self) -> Iterator[tuple[float, str]]:
+        """Yield (y, label) for each power of ten."""
+        for power in range(self.low, self.high + 1):
+            latency_ns = 10**power
+            label = f"{latency_ns / 1e6:g} ms" if latency_ns < 10**9 else f"{latency_ns / 1e9:g} s"
+            yield self.y(latency_ns), label
 
 
 def _window_count(end_ns: int, wanted: int) -> int:
@@ -135,12 +164,14 @@ def _result(call: Call) -> str:
     return "not-sent" if call.error == NOT_SENT else call.outcome
 
 
-def _thinned(points: list[tuple[float, float, Call]]) -> list[tuple[float, float, Call]]:
+def _thinned(points: list[_Point]) -> list[_Point]:
     """Return one point per cell of a grid just coarse enough. Unlike a random sample, this keeps every outlier."""
-    kept, cell = points, 1.5
+    kept = points
+    cell_size = 1.5
     while len(kept) > MAX_POINTS_PER_RESULT:
-        kept = list({(point[0] // cell, point[1] // cell): point for point in points}.values())
-        cell *= 1.4
+        by_cell = {(point.x // cell_size, point.y // cell_size): point for point in points}
+        kept = list(by_cell.values())
+        cell_size *= 1.4
     return kept
 
 

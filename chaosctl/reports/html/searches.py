@@ -27,7 +27,7 @@ from chaosctl.reports.html.page import fill, render, tone_of
 from chaosctl.reports.html.plots import BOTTOM_Y
 from chaosctl.reports.html.timeline import Band, Scale, bands
 from chaosctl.reports.symbols import UNICODE
-from chaosctl.reports.words import PHASES, SLICES, Headline, amount
+from chaosctl.reports.words import PHASES, SLICES, Headline, amount, join_nonempty
 from chaosctl.text import printable, shell_argument
 
 MAX_ROWS = 300
@@ -141,115 +141,129 @@ def write_run_page(run_folder: Path, linked_from: Path) -> RunLink:
 
 def sweep_page(document: SweepDocument, runs: Mapping[str, RunLink]) -> str:
     """Return the page of a sweep. `runs` has one run per kind of failure, or the worst run if none failed."""
-    failures = [
-        (
-            printable(entry["violates"]),
-            f"{entry['count']:,}",
-            _seeds(entry["seeds"]),
-            runs[entry["violates"]],
-            printable(entry["why"]),
-        )
-        for entry in document["groups"]
-    ]
-    commands = [
-        f"chaosctl report {shell_argument(entry['run'])}" if entry["run"] else "" for entry in document["groups"]
-    ]
-    reasons = [
-        (f"{entry['count']:,}", _seeds(entry["seeds"]), printable(entry["why"]))
-        for entry in document["broken"] + document["unknown"]
-    ]
-    rare = [_bar(printable(name), entry["seeds"], document["seeds"]) for name, entry in document["sometimes"].items()]
-    measurements = {name: entry for name, entry in document["metrics"].items() if sweep_text.is_shown(name)}
-    main = sweep_text.main_metrics(measurements)
-    spreads = [
-        _distribution(name, measurements[name])
-        for name in [*main, *(name for name in measurements if name not in main)]
-    ]
-    return _page(
-        "sweep",
-        _Header(
-            sweep_text.headline(document, UNICODE),
-            document["exit_code"],
-            [*sweep_text.summary(document), *sweep_text.coverage(document)],
-            sweep_text.tested(document),
-        ),
-        [
-            Table("Failures", ("failed checks", "number", "seeds", "report", "reason"), failures, commands=commands),
-            Table("Single run", (), [] if failures else list(runs.items()), WORST_RUN_NOTE),
-            Table("Seeds without a verdict", ("number", "seeds", "reason"), reasons),
-            Picture("Metrics: spread over the seeds", spreads[: len(main)], "spreads", SPREAD_NOTE),
-            Picture("More metrics", spreads[len(main) :], "spreads", SPREAD_NOTE, is_folded=True),
-            Picture("Events: number of seeds in which they happened", rare, "bars", is_folded=True),
-        ],
+    header = _Header(
+        headline=sweep_text.headline(document, UNICODE),
+        exit_code=document["exit_code"],
+        lines=[*sweep_text.summary(document), *sweep_text.coverage(document)],
+        tested=sweep_text.tested(document),
     )
+    if document["groups"]:
+        examples = _failed_seeds(document, runs)
+    else:
+        examples = Table("Single run", heads=(), rows=list(runs.items()), note=WORST_RUN_NOTE)
+    return _page("sweep", header, [examples, _undecided_seeds(document), *_sweep_pictures(document)])
 
 
 def explore_page(document: ExploreDocument) -> str:
     """Return the page of an exploration: its failures, and how many faults were tried and failed at each place."""
-    sites = sorted(document["sites"], key=lambda entry: -entry["counterexamples"])[:MAX_ROWS]
-    axis_end = max((entry["schedules"] for entry in sites), default=1)
-    examples = document["counterexamples"][:MAX_ROWS]
-    failures = [
-        (printable(entry["faults"]), ", ".join(map(printable, entry["violates"])), printable(entry["why"]))
-        for entry in examples
-    ]
-    commands = [rerun_command(entry["file"], "--simulate") if entry["file"] else "" for entry in examples]
-    tried = [Bar(printable(entry["site"]), entry["schedules"], axis_end, f"{entry['schedules']:,}") for entry in sites]
-    bad = [
-        _bar(printable(entry["site"]), entry["counterexamples"], entry["schedules"], is_bad=True)
-        for entry in sites
-        if entry["counterexamples"]
-    ]
-    note = f"{len(sites):,} of {len(document['sites']):,} places, those with failures first. {PLACES_NOTE}"
-    return _page(
-        "exploration",
-        _Header(
-            explore_text.headline(document, UNICODE),
-            document["exit_code"],
-            list(explore_text.summary(document)),
-            explore_text.tested(document),
-        ),
-        [
-            Table(
-                "Failures, the fewest faults first", ("faults", "failed checks", "reason"), failures, commands=commands
-            ),
-            Picture(
-                "Failures by place of the fault", bad, "bars", f"How many of the tried faults failed. {PLACES_NOTE}"
-            ),
-            Picture("Tried faults by place", tried, "bars", note, is_folded=bool(bad)),
-        ],
+    header = _Header(
+        headline=explore_text.headline(document, UNICODE),
+        exit_code=document["exit_code"],
+        lines=list(explore_text.summary(document)),
+        tested=explore_text.tested(document),
     )
+    return _page("exploration", header, [_counterexamples(document), *_site_pictures(document)])
 
 
 def compare_page(document: CompareDocument, metrics: Sequence[str], runs: Mapping[int, RunLink]) -> str:
     """Return the page of a comparison. `runs` has the worst run of each variant, by column number."""
+    header = _Header(
+        headline=compare_text.headline(document, UNICODE),
+        exit_code=document["exit_code"],
+        lines=list(compare_text.column_notes(document)),
+    )
     columns = document["columns"]
-    heads = ["", *map(_variant_label, columns)]
-    links: list[str | RunLink] = ["worst run", *(runs.get(number, "-") for number in range(len(columns)))]
-    short, detailed = list(compare_text.short_rows(document, metrics)), compare_text.rows(document, UNICODE, metrics)
-    shown = compare_text.shown(document["metrics"], metrics)
-    differing = [measured for measured in shown if compare_text.is_worth_showing(measured) and _differs(measured)]
-    is_rated = any(value and value.get("rating") for measured in differing for value in measured["values"])
-    note = BOX_PLOT_NOTE + RATING_NOTE if is_rated else BOX_PLOT_NOTE
-    pictures = [_box_plots(measured, heads[1:], "" if index else note) for index, measured in enumerate(differing)]
-    lines = list(compare_text.column_notes(document))
+    labels = [_variant_label(column) for column in columns]
+    heads = ["", *labels]
+
+    links: list[str | RunLink] = ["worst run"]
+    links += [runs.get(number, "-") for number in range(len(columns))]
+    short_rows = list(compare_text.short_rows(document, metrics))
+    legend = f"{compare_text.short_legend(document, short_rows)} {WORST_RUN_NOTE}"
+    overview = Table("Variants", heads, [links, *_cells(short_rows)], legend, kind="numbers")
+
+    detailed_rows = _cells(compare_text.rows(document, UNICODE, metrics))
+    details = Table("Changes and checks", heads, detailed_rows, compare_text.LEGEND, kind="numbers", is_folded=True)
+
     return _page(
         "comparison",
-        _Header(compare_text.headline(document, UNICODE), document["exit_code"], lines),
-        [
-            _overlay(document, runs.get(0)),
-            Table(
-                "Variants",
-                heads,
-                [links, *_cells(short)],
-                f"{compare_text.short_legend(document, short)} {WORST_RUN_NOTE}",
-                "numbers",
-            ),
-            *pictures[:MAX_ROWS],
-            Table("Changes and checks", heads, _cells(detailed), compare_text.LEGEND, "numbers", is_folded=True),
-        ],
+        header,
+        [_overlay(document, runs.get(0)), overview, *_differing_metrics(document, metrics, labels), details],
         failed=[_variant_label(column) for column in columns if _has_failed(column)],
     )
+
+
+def _failed_seeds(document: SweepDocument, runs: Mapping[str, RunLink]) -> Table:
+    rows = []
+    commands = []
+    for group in document["groups"]:
+        checks = group["violates"]
+        count = f"{group['count']:,}"
+        rows.append((printable(checks), count, _seeds(group["seeds"]), runs[checks], printable(group["why"])))
+        commands.append(f"chaosctl report {shell_argument(group['run'])}" if group["run"] else "")
+    return Table("Failures", ("failed checks", "number", "seeds", "report", "reason"), rows, commands=commands)
+
+
+def _undecided_seeds(document: SweepDocument) -> Table:
+    groups = document["broken"] + document["unknown"]
+    rows = [(f"{group['count']:,}", _seeds(group["seeds"]), printable(group["why"])) for group in groups]
+    return Table("Seeds without a verdict", ("number", "seeds", "reason"), rows)
+
+
+def _sweep_pictures(document: SweepDocument) -> Iterator[Picture]:
+    """Yield the spread of the main metrics, that of the others, and how often rare events happened."""
+    metrics = document["metrics"]
+    shown = [name for name in metrics if sweep_text.is_shown(name)]
+    main_names = sweep_text.main_metrics(shown)
+    main = [_distribution(name, metrics[name]) for name in main_names]
+    others = [_distribution(name, metrics[name]) for name in shown if name not in main_names]
+    yield Picture("Metrics: spread over the seeds", main, "spreads", SPREAD_NOTE)
+    yield Picture("More metrics", others, "spreads", SPREAD_NOTE, is_folded=True)
+
+    events = document["sometimes"]
+    bars = [_bar(printable(name), event["seeds"], of=document["seeds"]) for name, event in events.items()]
+    yield Picture("Events: number of seeds in which they happened", bars, "bars", is_folded=True)
+
+
+def _counterexamples(document: ExploreDocument) -> Table:
+    rows = []
+    commands = []
+    for example in document["counterexamples"][:MAX_ROWS]:
+        checks = ", ".join(map(printable, example["violates"]))
+        rows.append((printable(example["faults"]), checks, printable(example["why"])))
+        commands.append(rerun_command(example["file"], "--simulate") if example["file"] else "")
+    return Table("Failures, the fewest faults first", ("faults", "failed checks", "reason"), rows, commands=commands)
+
+
+def _site_pictures(document: ExploreDocument) -> Iterator[Picture]:
+    """Yield how many faults failed at each place, and how many were tried there."""
+    sites = sorted(document["sites"], key=lambda site: -site["counterexamples"])[:MAX_ROWS]
+    axis_end = max((site["schedules"] for site in sites), default=1)
+    tried = []
+    failed = []
+    for site in sites:
+        label = printable(site["site"])
+        tried.append(Bar(label, site["schedules"], of=axis_end, text=f"{site['schedules']:,}"))
+        if site["counterexamples"]:
+            failed.append(_bar(label, site["counterexamples"], of=site["schedules"], is_bad=True))
+
+    legend = f"How many of the tried faults failed. {PLACES_NOTE}"
+    yield Picture("Failures by place of the fault", failed, "bars", legend)
+    legend = f"{len(sites):,} of {len(document['sites']):,} places, those with failures first. {PLACES_NOTE}"
+    yield Picture("Tried faults by place", tried, "bars", legend, is_folded=bool(failed))
+
+
+def _differing_metrics(document: CompareDocument, metrics: Sequence[str], labels: Sequence[str]) -> Iterator[Picture]:
+    """Yield box plots of each metric in which the variants differ. Only the first picture has a legend."""
+    shown = compare_text.shown(document["metrics"], metrics)
+    differing = [measured for measured in shown if compare_text.is_worth_showing(measured) and _differs(measured)]
+    values = [value for measured in differing for value in measured["values"] if value]
+
+    legend = BOX_PLOT_NOTE
+    if any(value.get("rating") for value in values):
+        legend += RATING_NOTE
+    for number, measured in enumerate(differing[:MAX_ROWS]):
+        yield _box_plots(measured, labels, legend if number == 0 else "")
 
 
 def _has_failed(column: ColumnSummary) -> bool:
@@ -286,7 +300,7 @@ def _overlay(document: CompareDocument, first: RunLink | None) -> Overlay:
 
 
 def _cells(rows: Iterable[compare_text.Row]) -> list[tuple[str, ...]]:
-    return [(row.label, *(" ".join(filter(None, cell.parts)) for cell in row.cells)) for row in rows]
+    return [(row.label, *(cell.text for cell in row.cells)) for row in rows]
 
 
 def _differs(measured: ComparedMetric) -> bool:
@@ -358,7 +372,7 @@ def _spreads(measured: ComparedMetric, heads: Sequence[str], axis_end: float) ->
             yield Spread(
                 head,
                 *_percentages([low, low, middle, high, high], axis_end),
-                ", ".join(filter(None, (text, rating))),
+                join_nonempty(", ", text, rating),
                 _axis(axis_end, measured["unit"]),
                 rating,
             )

@@ -45,7 +45,8 @@ class Scale:
     def ticks(self) -> Iterator[tuple[float, str]]:
         """Yield (x, label) for about ten round times."""
         span = max(1, self.end_ns - self.start_ns)
-        step = next(size * 10**power for power in range(18) for size in (1, 2, 5) if span <= 12 * size * 10**power)
+        round_steps = (size * 10**power for power in range(18) for size in (1, 2, 5))
+        step = next(step for step in round_steps if span <= 12 * step)
         first_ns = (self.start_ns + step - 1) // step * step
         for time_ns in range(first_ns, self.end_ns + 1, step):
             yield self.x(time_ns), f"{number(time_ns / 1e6)} ms" if step < 10**8 else f"{number(time_ns / 1e9)} s"
@@ -98,24 +99,18 @@ class Lanes:
 def nodes(run: StoredRun, phases: Phases, scale: Scale) -> Lanes:
     """Return one lane per node: its terms, its decisions, and when it was down."""
     names = run.recording.info.nodes
-    lanes = {name: Lane(printable(name)) for name in names[:MAX_LANES]}
-    for node, start_ns, end_ns in _downtimes(run, phases.end_ns):
-        if node in lanes:
-            text = f"{node} down {time_text(start_ns)} to {time_text(end_ns)}"
-            lanes[node].marks.append(_mark(scale, start_ns, end_ns, "down", text, "down"))
-    for term in terms_of(run.recording)[:MAX_TERMS]:
-        if term.node in lanes:
-            text = f"{term.node} led term {term.term}, {time_text(term.start_ns)} to {time_text(term.end_ns)}"
-            mark = _mark(scale, term.start_ns, term.end_ns, "leader", text, f"{term.term}")
-            lanes[term.node].marks.append(mark)
-    ticks: defaultdict[str, set[float]] = defaultdict(set)
-    for event in event_rows(run.recording, map(EventName, DECISION_EVENTS)):
-        if event.node in lanes:
-            ticks[event.node].add(round(scale.x(event.time)))
-    for node, places in ticks.items():
-        lanes[node].paths["decided"] = "".join(f"M{x:g} 19v6" for x in sorted(places))
+    decisions = _decision_xs(run, scale)
+    lanes = []
+    for node in names[:MAX_LANES]:
+        lane = Lane(printable(node))
+        lane.marks += _downtime_marks(run, node, phases.end_ns, scale)
+        lane.marks += _leader_marks(run, node, scale)
+        if node in decisions:  # A short vertical stroke for each, at the bottom of the lane.
+            lane.paths["decided"] = "".join(f"M{x} 19v6" for x in sorted(decisions[node]))
+        lanes.append(lane)
+
     notes = [f"the first {MAX_LANES} of {len(names):,} nodes"] if len(names) > MAX_LANES else []
-    return Lanes(list(lanes.values()), notes)
+    return Lanes(lanes, notes)
 
 
 def bands(phases: Phases, scale: Scale) -> list[Band]:
@@ -144,10 +139,28 @@ def operation_text(invoked: Operation, completed: Operation | None) -> str:
     return printable(f"{invoked.client} sent {invoked.f}{argument} to {invoked.node}: {completed.type}{result}, {took}")
 
 
-def _downtimes(run: StoredRun, end_ns: int) -> list[tuple[str, int, int]]:
-    """Return (node, start, end) for each time that a node was down after a crash or exit."""
-    downtimes = ((node, down) for node, times in downtimes_of(run.recording).items() for down in times if down.is_death)
-    return [(node, down.died_ns, min(down.started_ns, end_ns)) for node, down in downtimes if down.died_ns < end_ns]
+def _downtime_marks(run: StoredRun, node: str, run_end_ns: int, scale: Scale) -> Iterator[Mark]:
+    """Yield a mark for each time that a node was down after a crash or exit."""
+    for downtime in downtimes_of(run.recording).get(node, ()):
+        if downtime.is_death and downtime.died_ns < run_end_ns:
+            end_ns = min(downtime.started_ns, run_end_ns)
+            text = f"{node} down {time_text(downtime.died_ns)} to {time_text(end_ns)}"
+            yield _mark(scale, downtime.died_ns, end_ns, "down", text, label="down")
+
+
+def _leader_marks(run: StoredRun, node: str, scale: Scale) -> Iterator[Mark]:
+    for term in terms_of(run.recording)[:MAX_TERMS]:
+        if term.node == node:
+            text = f"{node} led term {term.term}, {time_text(term.start_ns)} to {time_text(term.end_ns)}"
+            yield _mark(scale, term.start_ns, term.end_ns, "leader", text, label=str(term.term))
+
+
+def _decision_xs(run: StoredRun, scale: Scale) -> dict[str, set[int]]:
+    """Return the x coordinates of each node's decisions. Rounding them bounds the size of the page."""
+    xs: defaultdict[str, set[int]] = defaultdict(set)
+    for event in event_rows(run.recording, map(EventName, DECISION_EVENTS)):
+        xs[event.node].add(round(scale.x(event.time)))
+    return xs
 
 
 def _band(fault: Occurrence, scale: Scale) -> Band:
