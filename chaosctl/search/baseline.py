@@ -80,16 +80,23 @@ def create(experiment: Experiment, workers: int) -> Baseline:
 
 def measured(experiment: str, workers: int, seeds: range = SEEDS) -> Baseline:
     """Simulate an experiment, given as TOML, and return its results as a baseline."""
-    results = dict(Pool(run_trial, workers=workers).run(Trial(experiment, seed) for seed in seeds))
-    return summary(experiment, [result for _, result in sorted(results.items(), key=lambda pair: pair[0].seed)])
+    trials = [Trial(experiment, seed) for seed in seeds]
+    results = dict(Pool(run_trial, workers=workers).run(trials))
+    return summary(experiment, [results[trial] for trial in trials])
 
 
 def summary(experiment: str, results: Sequence[Result | Died]) -> Baseline:
     """Build a baseline from results that are ordered by seed."""
-    metrics = [{} if isinstance(result, Died) else result.metrics for result in results]
-    names = [name for name in dict.fromkeys(name for values in metrics for name in values) if _is_tracked(name)]
-    values = {name: [_rounded(of_seed.get(name)) for of_seed in metrics] for name in names}
-    return Baseline(format=FORMAT, experiment=experiment, seeds=[*map(_seed_verdict, results)], metrics=values)
+    metrics: dict[str, list[float | None]] = {}
+    for position, result in enumerate(results):
+        if isinstance(result, Died):
+            continue
+        for name, value in result.metrics.items():
+            if _is_tracked(name):
+                by_seed = metrics.setdefault(name, [None] * len(results))
+                by_seed[position] = _rounded(value)
+    verdicts = [_seed_verdict(result) for result in results]
+    return Baseline(format=FORMAT, experiment=experiment, seeds=verdicts, metrics=metrics)
 
 
 def save(baseline: Baseline, path: Path) -> None:
@@ -103,32 +110,19 @@ def read(path: Path, code_folder: str | None = None) -> Baseline:
 
     `code_folder` is where the user's Python files are now, by default beside the baseline.
     """
-    try:
-        content = msgspec.json.decode(path.read_bytes())
-        if not isinstance(content, dict) or content.get("format") != FORMAT:
-            raise BadInput(f"{path}: this baseline is from another version of chaosctl. Save a new one.")
-        baseline = msgspec.convert(content, Baseline)
-    except FileNotFoundError:
-        raise BadInput(f"{path}: no baseline. To save one, run `chaosctl report --save-baseline EXPERIMENT`.") from None
-    except OSError as error:
-        raise cannot_read(path, error) from error
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise BadInput(f"{path}: not a baseline: {error}") from error
+    baseline = _decode(path)
     folder = code_folder or str(path.parent.resolve())
-    baseline.experiment = f"code_folder = {toml_text(folder)}\n{baseline.experiment}"
+    text = f"code_folder = {toml_text(folder)}\n{baseline.experiment}"
     try:
-        experiment = plan_of(Trial(baseline.experiment, 0)).experiment
+        experiment = plan_of(Trial(text, seed=0)).experiment
     except BadInput as error:
-        diagnostic = error.diagnostics[0]
-        raise BadInput(
-            f"{path}: its experiment no longer works: {diagnostic.path}: {diagnostic.what} Save a new one."
-        ) from error
+        first = error.diagnostics[0]
+        raise BadInput(f"{path}: its experiment no longer works: {first.path}: {first.what} Save a new one.") from error
+
     # Someone may have removed a metric since the baseline was saved.
     known = {*METRICS, *experiment.own_metrics}
-    baseline.metrics = {
-        name: values for name, values in baseline.metrics.items() if MetricKey.parse(name).metric in known
-    }
-    return baseline
+    metrics = {name: values for name, values in baseline.metrics.items() if MetricKey.parse(name).metric in known}
+    return replace(baseline, experiment=text, metrics=metrics)
 
 
 def compared(before: Baseline, now: Experiment, file: str, workers: int) -> BaselineComparison:
@@ -136,19 +130,23 @@ def compared(before: Baseline, now: Experiment, file: str, workers: int) -> Base
 
     `now` is the current experiment, which supplies the tolerance. `file` is its name on the command line.
     """
-    saved = plan_of(Trial(before.experiment, 0)).experiment
-    changed = [path for path in _changed_keys(as_written(saved), as_written(now), ()) if path[0] not in IGNORED_KEYS]
-    after, tolerance = measured(before.experiment, workers, SCREENING_SEEDS), now.expect.tolerance
-    if any(change.is_worse for change in changes(before, after, tolerance, is_chance_allowed=False)):
-        after = _concatenate(
-            after, measured(before.experiment, workers, SEEDS[len(SCREENING_SEEDS) : len(before.seeds)])
-        )
+    saved = plan_of(Trial(before.experiment, seed=0)).experiment
+    changed_keys = _changed_keys(as_written(saved), as_written(now), path=())
+    edits = [path for path in changed_keys if path[0] not in IGNORED_KEYS]
+
+    tolerance = now.expect.tolerance
+    after = _measure_again(before, tolerance, workers)
     differences = changes(before, after, tolerance)
-    if any(path[0] == "expect" for path in changed):
+    if any(path[0] == "expect" for path in edits):  # The saved verdicts answer another question.
         differences = [change for change in differences if change.what != "verdict"]
-    worse = len({change.what for change in differences if change.is_worse})
-    paths = [path_text(path) for path in changed]
-    return BaselineComparison(experiment=now.name, file=file, worse=worse, changes=differences, not_compared=paths)
+
+    return BaselineComparison(
+        experiment=now.name,
+        file=file,
+        worse=len({change.what for change in differences if change.is_worse}),
+        changes=differences,
+        not_compared=[path_text(path) for path in edits],
+    )
 
 
 def changes(
@@ -170,13 +168,42 @@ def changes(
     return sorted(differences, key=lambda change: (not change.is_worse, -_relative_size(change)))
 
 
+def _decode(path: Path) -> Baseline:
+    try:
+        content = msgspec.json.decode(path.read_bytes())
+        if not isinstance(content, dict) or content.get("format") != FORMAT:
+            raise BadInput(f"{path}: this baseline is from another version of chaosctl. Save a new one.")
+        return msgspec.convert(content, Baseline)
+    except FileNotFoundError:
+        raise BadInput(f"{path}: no baseline. To save one, run `chaosctl report --save-baseline EXPERIMENT`.") from None
+    except OSError as error:
+        raise cannot_read(path, error) from error
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise BadInput(f"{path}: not a baseline: {error}") from error
+
+
+def _measure_again(before: Baseline, tolerance: float | None, workers: int) -> Baseline:
+    """Run the screening seeds of a baseline, and its other seeds too if anything looks worse."""
+    screening = measured(before.experiment, workers, SCREENING_SEEDS)
+    differences = changes(before, screening, tolerance, is_chance_allowed=False)
+    if not any(change.is_worse for change in differences):
+        return screening
+    other_seeds = SEEDS[len(SCREENING_SEEDS) : len(before.seeds)]
+    return _concatenate(screening, measured(before.experiment, workers, other_seeds))
+
+
 def _json_by_line(value: object) -> str:
     """Encode a top-level value as JSON, with each of its entries on a line of its own."""
     if isinstance(value, dict):
-        return "{" + ",".join(f"\n    {json.dumps(name)}: {json.dumps(row)}" for name, row in value.items()) + "\n  }"
-    if isinstance(value, list):
-        return "[" + ",".join(f"\n    {json.dumps(row)}" for row in value) + "\n  ]"
-    return json.dumps(value)
+        opening, closing = "{", "}"
+        entries = [f"{json.dumps(key)}: {json.dumps(entry)}" for key, entry in value.items()]
+    elif isinstance(value, list):
+        opening, closing = "[", "]"
+        entries = [json.dumps(entry) for entry in value]
+    else:
+        return json.dumps(value)
+    body = ",".join(f"\n    {entry}" for entry in entries)
+    return f"{opening}{body}\n  {closing}"
 
 
 def _changed_keys(before: Any, now: Any, path: KeyPath) -> Iterator[KeyPath]:
@@ -242,15 +269,20 @@ def _verdict_changes(before: Baseline, now: Baseline, alpha: float) -> Iterator[
     verdict may be chance, so it counts only if significantly more seeds have one.
     """
     pairs = list(zip(before.seeds, now.seeds, strict=False))
-    is_chance = signed_rank_p_value(old.as_expected - new.as_expected for old, new in pairs) > alpha
-    for number, (old, new) in enumerate(pairs):
-        if new.is_suspected or (old.verdict, old.as_expected) != (new.verdict, new.as_expected):
-            is_new_failure = new.verdict == BROKEN or not set(new.violated) <= set(old.violated)
-            is_worse = new.is_suspected or (
-                old.as_expected and not new.as_expected and (is_new_failure or not is_chance)
-            )
-            why = f"was {old.verdict}, now {new.verdict}: {new.why.removesuffix('.')}"
-            yield Change(what="verdict", phase="all", is_worse=is_worse, seed=number, why=why)
+    is_significant = signed_rank_p_value(old.as_expected - new.as_expected for old, new in pairs) <= alpha
+
+    for seed, (old, new) in enumerate(pairs):
+        if new.is_suspected:
+            is_worse = True
+        elif old.as_expected and not new.as_expected:
+            newly_failed = set(new.violated) - set(old.violated)
+            is_worse = bool(newly_failed) or new.verdict == BROKEN or is_significant
+        elif old.verdict != new.verdict or old.as_expected != new.as_expected:
+            is_worse = False
+        else:
+            continue
+        why = f"was {old.verdict}, now {new.verdict}: {new.why.removesuffix('.')}"
+        yield Change(what="verdict", phase="all", is_worse=is_worse, seed=seed, why=why)
 
 
 def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float, alpha: float) -> Change | None:
@@ -269,11 +301,16 @@ def _metric_change(name: str, before: Baseline, now: Baseline, tolerance: float,
         now=median(new.values()) if new else None,
         unit=load(metric).unit,
     )
-    lost, gained = [seed for seed in old if seed not in new], [seed for seed in new if seed not in old]
-    if not old or 2 * len(lost) > len(old):
-        why = f"{len(lost)} of {len(old)} seeds no longer have a value" if old else "had no value before"
-        is_worse = bool(old) and signed_rank_p_value([1] * len(lost) + [-1] * len(gained)) <= alpha
-        return replace(change, seed=(lost or gained)[0], why=why, is_worse=is_worse)
+    if not old:
+        return replace(change, seed=min(new), why="had no value before")
+
+    # A value that disappears can be the worst change of all: without answers, there is no latency.
+    lost = old.keys() - new.keys()
+    gained = new.keys() - old.keys()
+    if len(lost) > len(old) / 2:
+        why = f"{len(lost)} of {len(old)} seeds no longer have a value"
+        signs = [1] * len(lost) + [-1] * len(gained)
+        return replace(change, seed=min(lost), why=why, is_worse=signed_rank_p_value(signs) <= alpha)
     return _rated(change, old, new, tolerance, alpha)
 
 
@@ -283,10 +320,12 @@ def _rated(change: Change, old: Sample, new: Sample, tolerance: float, alpha: fl
     worse_by = {seed: sign * (new[seed] - old[seed]) for seed in old if seed in new}
     worst = max(worse_by, key=worse_by.__getitem__)
     change = replace(change, seed=worst, seed_before=old[worst], seed_now=new[worst])
+
     old_median, new_median = median(old.values()), median(new.values())
     allowed = (tolerance if change.unit == "share" else tolerance * abs(old_median)) + 1e-9
     if sign * (new_median - old_median) <= allowed:
         return change
+
     higher, lower = (new, old) if sign > 0 else (old, new)
     if not is_significantly_higher(higher, lower, alpha):
         return replace(change, spread=(min(old.values()), max(old.values())))

@@ -99,11 +99,16 @@ class Comparison:
         """
         if self.is_interrupted:
             return ExitCode.INTERRUPTED
-        codes = [(column.expected_failure, column.sweep.exit_code) for column in self.columns]
-        reproduced = {failure for failure, code in codes if failure is not None and code == ExitCode.PASSED}
-        return ExitCode.worst(
-            [code for failure, code in codes if failure not in reproduced or code != ExitCode.REGRESSED]
-        )
+
+        must_fail = [column for column in self.columns if column.expected_failure is not None]
+        reproduced = {column.expected_failure for column in must_fail if column.sweep.exit_code == ExitCode.PASSED}
+        codes = []
+        for column in self.columns:
+            code = column.sweep.exit_code
+            shows_remedy = code == ExitCode.REGRESSED and column.expected_failure in reproduced
+            if not shows_remedy:
+                codes.append(code)
+        return ExitCode.worst(codes)
 
 
 def compare(
@@ -138,7 +143,7 @@ def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job
         )
 
     def run(jobs: Iterable[Job], *, may_restart: bool = can_run_slower) -> Outcomes:
-        jobs, has_finding = list(jobs), False
+        jobs = list(jobs)  # A restart needs them again.
         for job in jobs:
             results = _column_folder(comparison, job.column, folder)
             try:
@@ -148,10 +153,11 @@ def on_processes(comparison: Comparison, folder: Path) -> Callable[[Iterable[Job
                 continue
             if result.interrupted:
                 raise KeyboardInterrupt
+
+            if result.verdict.verdict == "fail" or result.verdict.has_suspected_check:
+                may_restart = False  # A restart would discard a finding that may not happen again.
             needed = _slowdown_for_verdict(result)
-            # A failure or a suspected finding may not happen again, so it is never discarded.
-            has_finding = has_finding or result.verdict.verdict == "fail" or result.verdict.has_suspected_check
-            if may_restart and needed > comparison.slowdown and not has_finding:
+            if may_restart and needed > comparison.slowdown:
                 comparison.slowdown = needed
                 for column in comparison.columns:
                     column.outcomes.clear()

@@ -112,13 +112,20 @@ def _measurements(columns: Sequence[Column]) -> list[ComparedMetric]:
 
 def _mean_availability(outcomes: Iterable[Outcome]) -> list[tuple[float, float]]:
     """Return (time in s, mean of the seeds). A median would hide outages that come at another time with each seed."""
+    # Runs may differ in length, so their windows are sorted into buckets that span the longest run.
     windows = [window for outcome in outcomes for window in outcome.windows]
-    step_ns = max((window.end_ns for window in windows), default=1) / WINDOWS  # Runs may differ in length.
-    shares: defaultdict[int, list[float]] = defaultdict(list)
+    bucket_ns = max((window.end_ns for window in windows), default=1) / WINDOWS
+    buckets: defaultdict[int, list[float]] = defaultdict(list)
     for window in windows:
         if window.share is not None:
-            shares[int((window.start_ns + window.end_ns) / 2 / step_ns)].append(window.share)
-    return [(round((step + 0.5) * step_ns / 1e9, 6), round(fmean(shares[step]), 6)) for step in sorted(shares)]
+            middle_ns = (window.start_ns + window.end_ns) / 2
+            buckets[int(middle_ns / bucket_ns)].append(window.share)
+
+    points = []
+    for number, shares in sorted(buckets.items()):
+        middle_s = (number + 0.5) * bucket_ns / 1e9
+        points.append((round(middle_s, 6), round(fmean(shares), 6)))
+    return points
 
 
 def _order(name: str) -> tuple[int, str, int, str]:
@@ -128,16 +135,20 @@ def _order(name: str) -> tuple[int, str, int, str]:
 
 
 def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> ComparedMetric:
+    """Summarise one key, such as "availability/faults", in each column. A column is its outcomes by seed."""
     metric, phase, slices = MetricKey.parse(name)
     definition = load(metric)
-    samples = [
-        {seed: outcome.metrics[name] for seed, outcome in outcomes.items() if name in outcome.metrics}
-        for outcomes in columns
-    ]
-    values = [_value(metric, sample, outcomes) for sample, outcomes in zip(samples, columns, strict=True)]
-    for index, value in enumerate(values[1:], start=1):
-        if value is not None and samples[0]:
-            values[index] = {**value, **_difference(samples[0], samples[index], definition.better)}
+
+    first, *others = columns
+    reference = _sample(name, first)
+    values = [_value(metric, reference, first)]
+    for outcomes in others:
+        sample = _sample(name, outcomes)
+        value = _value(metric, sample, outcomes)
+        if value is not None and reference:
+            value = {**value, **_difference(reference, sample, definition.better)}
+        values.append(value)
+
     return {
         "metric": metric,
         "phase": phase,
@@ -148,10 +159,15 @@ def _measurement(name: str, columns: Sequence[Mapping[int, Outcome]]) -> Compare
     }
 
 
+def _sample(name: str, outcomes: Mapping[int, Outcome]) -> Sample:
+    return {seed: outcome.metrics[name] for seed, outcome in outcomes.items() if name in outcome.metrics}
+
+
 def _value(metric: str, sample: Sample, outcomes: Mapping[int, Outcome]) -> ColumnValue | None:
     """Summarise one column's sample of a metric. Return None if no seed has a value."""
     if not sample:
         return None
+    # A lower bound above the median cannot move it, however large its true value is.
     lower_bounds = [value for seed, value in sample.items() if metric in outcomes[seed].at_least]
     return {
         "median": median(sample.values()),
@@ -169,7 +185,8 @@ def _difference(reference: Sample, sample: Sample, better: str) -> ColumnDiffere
     higher, lower = (sample, reference) if difference > 0 else (reference, sample)
     rating = ""
     if better and difference and is_significantly_higher(higher, lower, ALPHA / 2):
-        rating = "better" if (difference > 0) == (better == "higher") else "worse"
+        direction = "higher" if difference > 0 else "lower"
+        rating = "better" if direction == better else "worse"
     return {
         "difference": difference,
         "interval": bootstrap_interval(reference, sample),

@@ -51,9 +51,11 @@ class DaskPool(Generic[J, R]):
         with self._connect() as client:
             from distributed import as_completed  # noqa: PLC0415 - `_connect` has checked for it.
 
-            completed, in_flight = as_completed(loop=client.loop, timeout=seconds), dict[str, J]()
+            completed = as_completed(loop=client.loop, timeout=seconds)
+            in_flight: dict[str, J] = {}  # By the key of the job's future.
             while True:
-                free_slots = MAX_JOBS_PER_THREAD * max(1, sum(client.nthreads().values())) - len(in_flight)
+                threads = max(1, sum(client.nthreads().values()))
+                free_slots = MAX_JOBS_PER_THREAD * threads - len(in_flight)
                 for job in islice(waiting, max(0, free_slots)):  # There may be fewer threads than a moment ago.
                     future = client.submit(_run_exclusively, self._work, job, dict(files_read), pure=False)
                     in_flight[future.key] = job

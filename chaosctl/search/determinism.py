@@ -9,7 +9,7 @@ import zlib
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
-from itertools import tee
+from itertools import tee, zip_longest
 from random import Random
 
 import msgspec
@@ -41,9 +41,12 @@ def check_determinism(
     trials: Iterable[Trial], workers: int, trace: "Callable[[Trial], bytes] | None" = None
 ) -> Generator[tuple[int, Difference | None]]:
     """Yield each seed with its first difference, or None. `trace` replaces `traced`, and must be importable."""
-    work, pool_size = trace or traced, max(1, workers // 2)
+    work = trace or traced
+    pool_size = max(1, workers // 2)
     first_trials, second_trials = tee(trials)
     pools = [Pool(work, workers=pool_size, environment={"PYTHONHASHSEED": hash_seed}) for hash_seed in HASH_SEEDS]
+
+    # The pools finish the seeds in different orders, so the first trace of a seed waits here for the second.
     unpaired: dict[int, bytes | Died] = {}
     with closing(pools[0].run(first_trials)) as first, closing(pools[1].run(_swapped(second_trials))) as second:
         for pair in zip(first, second, strict=True):
@@ -71,18 +74,25 @@ def traced(trial: Trial) -> bytes:
 
 
 def _compare_traces(seed: int, left: bytes | Died, right: bytes | Died) -> Difference | None:
+    """Return the first difference between two compressed traces. A worker that died counts as one."""
     if isinstance(left, Died) or isinstance(right, Died):
-        return Difference(
-            seed, "a worker", *("" if isinstance(result, bytes) else result.how for result in (left, right))
-        )
+        return Difference(seed, "a worker", first=_how_died(left), second=_how_died(right))
     if left == right:
         return None
-    first, second = (zlib.decompress(trace).decode().split("\n") for trace in (left, right))
-    shared = min(len(first), len(second))
-    index = next((i for i in range(shared) if first[i] != second[i]), shared)
-    places = dict.fromkeys(_place(lines, index) for lines in (first, second))
-    differing = [lines[index] if index < len(lines) else "nothing more" for lines in (first, second)]
-    return Difference(seed, " against ".join(places), differing[0], differing[1], first[index - 1] if index else "")
+
+    first = zlib.decompress(left).decode().split("\n")
+    second = zlib.decompress(right).decode().split("\n")
+    before = ""
+    for index, (first_line, second_line) in enumerate(zip_longest(first, second, fillvalue="nothing more")):
+        if first_line != second_line:
+            places = dict.fromkeys([_place(first, index), _place(second, index)])
+            return Difference(seed, " against ".join(places), first_line, second_line, before)
+        before = first_line
+    return None
+
+
+def _how_died(result: bytes | Died) -> str:
+    return result.how if isinstance(result, Died) else ""
 
 
 def _place(lines: list[str], index: int) -> str:
@@ -142,7 +152,8 @@ class _TracingRecorder(Recorder):
 
     def __init__(self, lines: list[str]) -> None:
         super().__init__(None, messages_wanted=True)
-        self._lines, self._encode = lines, msgspec.json.Encoder().encode
+        self._lines = lines
+        self._encode = msgspec.json.Encoder().encode
 
     def operation(self, row: Operation) -> None:
         self._trace(HISTORY, row)

@@ -278,10 +278,10 @@ def as_document(exploration: Exploration, files: Mapping[Schedule, Path]) -> Exp
 
 def _sites_in_order(exploration: Exploration) -> dict[str, SiteCounts]:
     """Order the sites as the run without faults reached them. Those that only a fault leads to come last."""
-    reached = [place.site for _, place in exploration.baseline.places]
-    return {
-        site: exploration.sites[site] for site in [*reached, *sorted(exploration.sites)] if site in exploration.sites
-    }
+    counts = exploration.sites
+    reached = [place.site for _, place in exploration.baseline.places if place.site in counts]
+    after_a_fault = sorted(counts.keys() - reached)
+    return {site: counts[site] for site in reached + after_a_fault}
 
 
 class _Search:
@@ -372,9 +372,11 @@ class _Search:
 
 
 def _second_faults(first: PlacedFault, places: Sequence[tuple[int, Place]], since_ns: int) -> Iterator[PlacedFault]:
-    """Yield every fault that can follow `first`, which happened at `since_ns`."""
-    first_index = next((number for number, (_, place) in enumerate(places) if place == first.place), -1)
-    begin = 0 if first.place.dest else first_index + 1  # Within one instant, only points are ordered.
-    for time_ns, place in places[begin:]:
+    """Yield every fault that can follow `first`, which happened at `since_ns`. `places` are those of its run."""
+    order = [place for _, place in places]
+    is_at_point = not first.place.dest
+    if is_at_point and first.place in order:  # Within one instant, only points are ordered.
+        places = places[order.index(first.place) :]
+    for time_ns, place in places:
         if time_ns >= since_ns and place != first.place:
             yield from faults_at(place)

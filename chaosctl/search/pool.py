@@ -62,7 +62,9 @@ class Pool(Generic[J, R]):
 
     def __init__(self, work: Callable[[J], R], *, workers: int, environment: Mapping[str, str] | None = None) -> None:
         assert workers >= 1, "a pool needs at least one worker"
-        self._work, self._worker_count, self._environment = work, workers, environment or {}
+        self._work = work
+        self._worker_count = workers
+        self._environment = environment or {}
         self._workers: list[_Worker[J]] = []
         self._batch_size = 1
 
@@ -72,7 +74,8 @@ class Pool(Generic[J, R]):
         When the time is up or the generator is closed, the workers are killed and unfinished jobs are dropped.
         """
         deadline = math.inf if seconds is None else time.monotonic() + seconds
-        waiting, retries = iter(jobs), deque[tuple[J, int]]()
+        waiting = iter(jobs)
+        retries: deque[tuple[J, int]] = deque()  # Each job with the number of workers that it has crashed.
         try:
             while self._dispatch(waiting, retries):
                 remaining_s = None if seconds is None else max(0.0, deadline - time.monotonic())
@@ -97,7 +100,8 @@ class Pool(Generic[J, R]):
                 job, worker.crashes = retries.popleft()
                 worker.batch = [job]
             else:
-                worker.batch, worker.crashes = list(islice(waiting, self._batch_size)), 0
+                worker.batch = list(islice(waiting, self._batch_size))
+                worker.crashes = 0
             if worker.batch:
                 worker.send_batch()
         return any(worker.batch for worker in self._workers)

@@ -14,6 +14,7 @@ from chaosctl.experiment.values import Range, duration_text, toml_value
 from chaosctl.faults.plan import fault_names
 
 KeyPath = tuple[str | int, ...]
+"""The way to a value in an experiment: ("faults", 0, "at") is the start of the first fault."""
 
 SCRIPT: KeyPath = ("workload", "script")
 
@@ -70,18 +71,16 @@ class Reduction:
             if isinstance(value_at(self.best, path), list):
                 self._remove_chunks(path)
         for path in DEFAULTS:
-            table, key = value_at(self.best, path[:-1]), str(path[-1])
-            self._try_value(path, type(table).model_fields[key].get_default())
-        for number in range(len(self.best.faults)):
-            self._try_value(("faults", number, "every"), None)
-            self._try_value(("faults", number, "count"), None)
-            for path in FAULT_COUNTS:
-                self._lower(("faults", number, *path), 1)
+            self._restore_default(path)
+
+        faults = [("faults", number) for number in range(len(self.best.faults))]
+        for fault in faults:
+            self._repeat_less(fault)
         for path, minimum in NUMBERS.items():
             self._lower(path, minimum)
-        for number in range(len(self.best.faults)):
-            for path in FAULT_TIMES:
-                self._lower(("faults", number, *path), 0.0)
+        for fault in faults:
+            for key in FAULT_TIMES:
+                self._lower(fault + key, minimum=0.0)
         return self.best is not before
 
     def script(self, steps: list[Step]) -> None:
@@ -92,7 +91,20 @@ class Reduction:
             self.lowered["workload.rate"] = _text(self.best.workload.rate), "a script"
             self.best = smaller
 
+    def _restore_default(self, path: KeyPath) -> None:
+        table = value_at(self.best, path[:-1])
+        field = type(table).model_fields[path[-1]]
+        self._try_value(path, field.get_default())
+
+    def _repeat_less(self, fault: KeyPath) -> None:
+        """Make a fault happen once or less often, and at an earlier occurrence of its trigger."""
+        self._try_value((*fault, "every"), None)
+        self._try_value((*fault, "count"), None)
+        for key in FAULT_COUNTS:
+            self._lower(fault + key, minimum=1)
+
     def _remove_chunks(self, path: KeyPath) -> None:
+        """Try to remove a whole list, then each half, each quarter, and so on down to single entries."""
         size = len(value_at(self.best, path))
         while size:
             begin = 0
@@ -125,14 +137,22 @@ class Reduction:
             else:
                 passing = middle
 
-    def _try_value(self, path: KeyPath, value: Any) -> bool:
+    def _try_value(self, path: KeyPath, value: object) -> bool:
         """Set a key if the experiment still fails with the new value, and return whether it did."""
         before = value_at(self.best, path)
-        if before in (None, value) or not self._fails(smaller := with_value(self.best, path, value)):
+        if before is None or before == value:
             return False
-        key, is_time = _key_text(path, self.best), path in TIMES
-        first, _ = self.lowered.get(key, (_text(before, is_time=is_time), ""))
-        self.lowered[key] = first, _text(value, is_time=is_time)
+        smaller = with_value(self.best, path, value)
+        if not self._fails(smaller):
+            return False
+
+        key = _key_text(path, self.best)
+        is_time = path in TIMES
+        if key in self.lowered:
+            original, _ = self.lowered[key]
+        else:
+            original = _text(before, is_time=is_time)
+        self.lowered[key] = original, _text(value, is_time=is_time)
         self.best = smaller
         return True
 

@@ -87,12 +87,15 @@ def _time_of(text: str) -> float:
 
 def _reasons(recorded: dict[str, Any], now: dict[str, Any]) -> list[str]:
     """List the possible causes of a divergence, given the run.json of both runs."""
-    reasons = [
-        f"{name}: was {before}, is now {after}"
-        for part in ("versions", "machine")
-        for name, after in now[part].items()
-        if (before := (recorded.get(part) or {}).get(name, "unknown")) != after
-    ]
+    reasons = []
+    for section in ("versions", "machine"):
+        recorded_values = recorded.get(section) or {}
+        for name, value in now[section].items():
+            before = recorded_values.get(name, "unknown")
+            if before != value:
+                reasons.append(f"{name}: was {before}, is now {value}")
     if not recorded.get("complete"):
         reasons.append("the recorded run did not finish")
-    return reasons or ["code and versions are the same. To find the cause, run `chaosctl sweep --check-determinism`"]
+    if not reasons:
+        reasons.append("code and versions are the same. To find the cause, run `chaosctl sweep --check-determinism`")
+    return reasons

@@ -120,24 +120,30 @@ def try_schedule(attempt: Attempt) -> Outcome:
     experiment, pattern, durations = prepared(attempt.text)
     faulty = scheduled(experiment, attempt.schedule, durations)
     plan = plan_of(faulty, attempt.seed, pattern)
-    needs_messages = bool(attempt.occurrences) or any("messages" in load_check(name).needs for name in plan.check_names)
+    needs_places = attempt.occurrences > 0
+    needs_messages = needs_places or any("messages" in load_check(name).needs for name in plan.check_names)
+
     try:
-        recording, verdict = judge_in_simulation(
-            plan, messages_wanted=needs_messages, report_points=bool(attempt.occurrences)
-        )
+        recording, verdict = judge_in_simulation(plan, messages_wanted=needs_messages, report_points=needs_places)
+        # A run may end before the system could recover. Only a longer run shows whether it would have.
         for _ in range(MAX_EXTENSIONS):
-            if longer := extended(plan, verdict):
-                plan, verdict = longer, judge_in_simulation(longer, messages_wanted=needs_messages)[1]
+            longer = extended(plan, verdict)
+            if longer is None:
+                break
+            plan = longer
+            _, verdict = judge_in_simulation(plan, messages_wanted=needs_messages)
     except RunError as error:
         return Outcome("unknown", str(error))
+
+    placed_faults = len(faulty.faults) - len(operator_commands(faulty))
     return Outcome(
         verdict=verdict.verdict,
         why=verdict.why,
         is_suspected=verdict.is_suspected,
         extended=None if plan.experiment is faulty else plan.experiment,
         violated=tuple(name for name, check in verdict.checks.items() if check.valid == "fail"),
-        missed=_count_effective_faults(recording) < len(faulty.faults) - len(operator_commands(faulty)),
-        places=tuple(places_of(recording, attempt.occurrences)) if attempt.occurrences else (),
+        missed=_count_effective_faults(recording) < placed_faults,
+        places=tuple(places_of(recording, attempt.occurrences)) if needs_places else (),
         cpu_s=time.process_time() - started,
     )
 
@@ -181,15 +187,24 @@ def places_of(recording: Recording, occurrences: int) -> list[tuple[int, Place]]
 def faults_of(fault: PlacedFault, durations: FaultDurations) -> tuple[FaultTable, ...]:
     """Translate a placed fault into `[[faults]]` tables. A late duplicate needs two: a delay and a duplicate."""
     place = fault.place
+    fast, late = _fixed(durations.fast), _fixed(durations.late)
+    tables: dict[str, tuple[FaultTable, ...]]
     if place.dest:
-        match = Match(message=place.name, source=place.node, dest=place.dest, nth=place.nth)
-        delay, duplicate = Delay(match=match, amount=_fixed(durations.late)), Duplicate(match=match)
-        tables: dict[str, FaultTable] = {"drop": Loss(match=match), "duplicate": duplicate, "delay": delay}
-        return (tables[fault.what],) if fault.what in tables else (delay, duplicate)
-    when = When(point=f"{place.node}/{place.name}", nth=place.nth)
-    if fault.what == "stall":
-        return (Stall(when=when, duration=_fixed(durations.late)),)
-    return (Crash(when=when, restart_after=_fixed(durations.fast if fault.what == "crash" else durations.late)),)
+        message = Match(message=place.name, source=place.node, dest=place.dest, nth=place.nth)
+        tables = {
+            "drop": (Loss(match=message),),
+            "duplicate": (Duplicate(match=message),),
+            "delay": (Delay(match=message, amount=late),),
+            "duplicate-late": (Delay(match=message, amount=late), Duplicate(match=message)),
+        }
+    else:
+        point = When(point=f"{place.node}/{place.name}", nth=place.nth)
+        tables = {
+            "crash": (Crash(when=point, restart_after=fast),),
+            "crash-late": (Crash(when=point, restart_after=late),),
+            "stall": (Stall(when=point, duration=late),),
+        }
+    return tables[fault.what]
 
 
 def scheduled(experiment: Experiment, schedule: Sequence[PlacedFault], durations: FaultDurations) -> Experiment:
@@ -204,10 +219,20 @@ def operator_commands(experiment: Experiment) -> list[FaultTable]:
 
 
 def describe_schedule(schedule: Sequence[PlacedFault], durations: FaultDurations) -> str:
-    """Describe a schedule, including its durations."""
-    times = {"crash": f" (back after {duration_text(durations.fast)})"}
-    times |= dict.fromkeys(("crash-late", "stall", "delay", "duplicate-late"), f" ({duration_text(durations.late)})")
-    return ", then ".join(f"{fault}{times.get(fault.what, '')}" for fault in schedule) or "no fault at all"
+    """Return "drop prepare n1->n2#1, then stall at n1/voter.vote:pre#1 (750ms)"."""
+    if not schedule:
+        return "no fault at all"
+    return ", then ".join(_describe_fault(fault, durations) for fault in schedule)
+
+
+def _describe_fault(fault: PlacedFault, durations: FaultDurations) -> str:
+    match fault.what:
+        case "drop" | "duplicate":
+            return str(fault)
+        case "crash":
+            return f"{fault} (back after {duration_text(durations.fast)})"
+        case _:
+            return f"{fault} ({duration_text(durations.late)})"
 
 
 def _fixed(seconds: float) -> Range:

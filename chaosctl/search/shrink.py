@@ -116,7 +116,8 @@ class _Shrinker:
 
     def __init__(self, experiment: Experiment, budget: Budget, progress: Callable[[Shrunk], None]) -> None:
         self._started = time.perf_counter()
-        self._budget, self._progress = budget, progress
+        self._budget = budget
+        self._progress = progress
         self._is_real_system = experiment.system.is_yours
         self._run_plan = _run_on_processes if self._is_real_system else _simulate
         self._attempts = ATTEMPTS if self._is_real_system else 1
@@ -132,7 +133,10 @@ class _Shrinker:
                     reduction.script(_simulate(_plan(reduction.best)).steps)
         except (_BudgetSpentError, KeyboardInterrupt):
             shrunk.is_cut_short = True
-        shrunk.experiment, shrunk.removed, shrunk.lowered = reduction.best, reduction.removed, reduction.lowered
+
+        shrunk.experiment = reduction.best
+        shrunk.removed = reduction.removed
+        shrunk.lowered = reduction.lowered
         self._confirm()
         return shrunk
 
@@ -174,9 +178,8 @@ class _Shrinker:
     def _confirm(self) -> None:
         """Run the final experiment again, to record why and how often it fails."""
         shrunk = self._shrunk
-        outcomes = [
-            self._run_plan(_plan(shrunk.experiment)) for _ in range(CONFIRMATIONS if self._is_real_system else 1)
-        ]
+        runs = CONFIRMATIONS if self._is_real_system else 1
+        outcomes = [self._run_plan(_plan(shrunk.experiment)) for _ in range(runs)]
         failures = [outcome for outcome in outcomes if shrunk.violated <= outcome.violated]
         if failures:
             shrunk.why = failures[0].why

@@ -54,8 +54,13 @@ def signed_rank_p_value(differences: Iterable[float]) -> float:
     rank_of = {size: bisect_left(sizes, size) + bisect_right(sizes, size) + 1 for size in sizes}
     ranks = [rank_of[size] for size in sizes]
     observed = sum(rank_of[difference] for difference in nonzero if difference > 0)
+
+    # If only chance is at work, each rank is in that sum with a probability of 1/2.
     if len(ranks) > MAX_EXACT_PAIRS:
-        return 1 - NormalDist(sum(ranks) / 2, math.hypot(*ranks) / 2).cdf(observed - min(ranks) / 2)
+        rank_sum = NormalDist(mu=sum(ranks) / 2, sigma=math.hypot(*ranks) / 2)
+        continuity_correction = min(ranks) / 2
+        return 1 - rank_sum.cdf(observed - continuity_correction)
+
     ways = Counter({0: 1})  # For each rank sum, the number of sign assignments that give it.
     for rank in ranks:
         ways += Counter({total + rank: count for total, count in ways.items()})
@@ -70,12 +75,16 @@ def bootstrap_interval(reference: Sample, sample: Sample) -> tuple[float, float]
     seeds = sorted(sample.keys() & reference.keys())
     if len(seeds) < MIN_BOOTSTRAP_SEEDS:
         return None
-    old, new = [reference[seed] for seed in seeds], [sample[seed] for seed in seeds]
-    if len(set(old)) == len(set(new)) == 1:
-        return (new[0] - old[0],) * 2
-    differences = sorted(
-        median([new[i] for i in indexes]) - median([old[i] for i in indexes]) for indexes in _resamples(len(seeds))
-    )
+    old = [reference[seed] for seed in seeds]
+    new = [sample[seed] for seed in seeds]
+    if len(set(old)) == len(set(new)) == 1:  # Every resample would be the same.
+        difference = new[0] - old[0]
+        return difference, difference
+
+    def difference_of_medians(indexes: tuple[int, ...]) -> float:
+        return median(new[i] for i in indexes) - median(old[i] for i in indexes)
+
+    differences = sorted(map(difference_of_medians, _resamples(len(seeds))))
     tail = round(RESAMPLES * ALPHA / 2)
     return differences[tail], differences[-1 - tail]
 
@@ -119,5 +128,8 @@ def _lowest_rate(condition: Callable[[float], bool]) -> float:
     low, high = 0.0, 1.0
     for _ in range(30):
         middle = (low + high) / 2
-        low, high = (low, middle) if condition(middle) else (middle, high)
+        if condition(middle):
+            high = middle
+        else:
+            low = middle
     return high

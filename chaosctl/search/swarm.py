@@ -7,7 +7,7 @@ or a stall may come between two steps of a node, and a fault of messages may aff
 completely.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from random import Random
@@ -63,29 +63,11 @@ MAX_WEAKENING_FACTOR = 2.0
 
 def swarmed(experiment: Experiment, seed: int) -> Experiment:
     """Return the experiment with this seed's faults. Thresholds are dropped: they describe the original faults."""
-    experiment = _choose_values(experiment, seed) if experiment.swarm else experiment
-    random = stream(seed, "swarm")
-    kept = _choose_faults(experiment.faults, random)
-    names = {fault.name or fault.kind for fault in kept}
-    times = _StartTimes(experiment, random)
-    nodes = experiment.system.node_names()
-    node = random.choice(nodes) if random.random() < P_SAME_NODE else "random"
-    types = _message_types(experiment)
-    drawn = []
-    for fault in kept:
-        changes = _draw_strength(fault, random)
-        if fault.target == "random":
-            changes["target"] = node
-        if isinstance(fault, LinkFault) and not _is_active_from_start(fault) and random.random() < P_NARROW:
-            changes |= _draw_scope(fault, node, types, random)
-        if fault.after is not None and fault.after not in names:  # Its predecessor was dropped.
-            changes |= {"after": None, "at": fault.at or Range(0.0, 0.0)}
-            changes |= _draw_start(fault, experiment, times, random)
-        elif fault.after is None and fault.at:
-            changes |= _draw_start(fault, experiment, times, random)
-        drawn.append(fault.model_copy(update=changes))
+    if experiment.swarm:
+        experiment = _choose_values(experiment, seed)
+    faults = list(_draw_faults(experiment, stream(seed, "swarm")))
     expect = experiment.expect.model_copy(update={"thresholds": []})
-    return experiment.model_copy(update={"faults": drawn, "expect": expect, "stepwise": False})
+    return experiment.model_copy(update={"faults": faults, "expect": expect, "stepwise": False})
 
 
 @lru_cache(maxsize=64)
@@ -112,17 +94,49 @@ def _choose_values(experiment: Experiment, seed: int) -> Experiment:
     return loaded(text, kept)
 
 
+def _draw_faults(experiment: Experiment, random: Random) -> Iterator[FaultTable]:
+    """Yield some of the experiment's faults, each with a new strength, target and start."""
+    kept = _choose_faults(experiment.faults, random)
+    kept_names = {fault.name or fault.kind for fault in kept}
+    times = _StartTimes(experiment, random)
+    types = _message_types(experiment)
+    target = "random"
+    if random.random() < P_SAME_NODE:
+        target = random.choice(experiment.system.node_names())
+
+    for fault in kept:
+        changes = _draw_strength(fault, random)
+
+        if fault.target == "random":
+            changes["target"] = target
+        if isinstance(fault, LinkFault) and not _is_active_from_start(fault) and random.random() < P_NARROW:
+            changes |= _draw_scope(fault, target, types, random)
+
+        has_own_start = fault.after is None and fault.at is not None
+        has_lost_predecessor = fault.after is not None and fault.after not in kept_names
+        if has_lost_predecessor:
+            changes |= {"after": None, "at": fault.at or Range(0.0, 0.0)}
+        if has_own_start or has_lost_predecessor:
+            changes |= _draw_start(fault, experiment, times, random)
+
+        yield fault.model_copy(update=changes)
+
+
 def _is_active_from_start(fault: FaultTable) -> bool:
     return fault.at is None and fault.after is None and fault.when is None
 
 
 def _choose_faults(faults: Sequence[FaultTable], random: Random) -> list[FaultTable]:
-    """Return the faults that a seed keeps, in the order of the file."""
-    share = random.choice(KEEP_PROBABILITIES)
-    others = [fault for fault in faults if not _is_active_from_start(fault)]
-    drawn = [fault for fault in others if random.random() < (P_KEEP_OPERATOR if isinstance(fault, Operator) else share)]
-    if others and not drawn:
-        drawn = [random.choice(others)]
+    """Return the faults that a seed keeps, in the order of the file. At least one optional fault stays."""
+    p_keep_fault = random.choice(KEEP_PROBABILITIES)
+    optional = [fault for fault in faults if not _is_active_from_start(fault)]
+    drawn = []
+    for fault in optional:
+        p_keep = P_KEEP_OPERATOR if isinstance(fault, Operator) else p_keep_fault
+        if random.random() < p_keep:
+            drawn.append(fault)
+    if optional and not drawn:
+        drawn.append(random.choice(optional))
     return [fault for fault in faults if _is_active_from_start(fault) or fault in drawn]
 
 
@@ -179,13 +193,16 @@ def _draw_scope(fault: LinkFault, node: str, types: Sequence[str], random: Rando
         return {}
     changes: FieldChanges = {}
     affects_clients = any(means_clients(word) for word in (fault.source, fault.dest) if isinstance(word, str))
-    by_type, by_node = random.choice(((True, False), (False, True), (True, True)))
-    if by_type and types and not affects_clients:
+
+    scope = random.choice(("type", "node", "both"))
+    if scope in ("type", "both") and types and not affects_clients:
         changes["message"] = random.choice(types)
     open_ends = [end for end in ("dest", "source") if getattr(fault, end) in (None, "all")]
-    if by_node and open_ends:
+    if scope in ("node", "both") and open_ends:
         takes_first = len(open_ends) == 1 or random.random() < 0.5
         changes[open_ends[0] if takes_first else open_ends[1]] = node
+
+    # Few messages are left, so the fault hits all of them.
     if hasattr(fault, "probability"):
         changes["probability"] = 1.0
     is_timed = isinstance(fault, Delay) and (fault.latency is not None or fault.amount is not None)

@@ -2,6 +2,9 @@
 
 Results are logged as they arrive, so an interrupted sweep can be resumed. Simulations write no files. Runs that are
 worth a report are repeated into a folder afterwards.
+
+A seed is suspected if a check found something wrong, but the run could not prove it. Its verdict is unknown. A sweep
+tolerates a few unknown seeds, but never a suspected one.
 """
 
 import math
@@ -139,11 +142,14 @@ class Sweep:
             return ExitCode.INTERRUPTED
         if self.died or self.having(BROKEN):
             return ExitCode.RUN_ERROR
+
+        decided = self.having("pass", "fail")
         if self.experiment.expect.verdict == "fail":
             if any(result.as_expected for result in self.results):
                 return ExitCode.PASSED
-            return ExitCode.REGRESSED if self.having("pass", "fail") and not self.suspected else ExitCode.UNKNOWN
-        if any(not result.as_expected for result in self.having("pass", "fail")):
+            return ExitCode.UNKNOWN if self.suspected or not decided else ExitCode.REGRESSED
+
+        if not all(result.as_expected for result in decided):
             return ExitCode.REGRESSED
         return ExitCode.UNKNOWN if self.unknown_reasons() else ExitCode.PASSED
 
@@ -177,15 +183,7 @@ def sweep(
 
 def keep_failures(state: Sweep, results: Path) -> dict[str, Path]:
     """Return a run folder for the first seed of each failure group. Simulations are repeated below `results`."""
-    text, kept = dump(state.experiment), {}
-    for name, group in state.groups().items():
-        if group[0].run:
-            kept[name] = Path(group[0].run)
-            continue
-        finished = keep_trial(Trial(text, group[0].seed, state.search.swarm), results)
-        assert finished.folder is not None, "kept runs have folders"
-        kept[name] = finished.folder
-    return kept
+    return {name: _run_folder(state, group[0], results) for name, group in state.groups().items()}
 
 
 def keep_worst(state: Sweep, results: Path) -> Path | None:
@@ -197,9 +195,7 @@ def keep_worst(state: Sweep, results: Path) -> Path | None:
     if not candidates or state.is_interrupted:
         return None
     worst = min(candidates, key=lambda result: (result.metrics.get("availability/all", 1.0), result.seed))
-    if worst.run:
-        return Path(worst.run)
-    return keep_trial(Trial(dump(state.experiment), worst.seed, state.search.swarm), results).folder
+    return _run_folder(state, worst, results)
 
 
 def is_bad(result: Result | Died) -> bool:
@@ -220,7 +216,8 @@ def trials(experiment: Experiment, search: Search, known: Set[int] = frozenset()
 def as_document(state: Sweep, kept: Mapping[str, Path]) -> SweepDocument:
     """Return the document that `sweep --json` prints. `kept` comes from `keep_failures`."""
     state.experiment.code.activate()  # For the units of its own metrics.
-    code, new_seeds = state.exit_code, len(state.results) - state.earlier
+    code = state.exit_code
+    new_seeds = len(state.results) - state.earlier
     return {
         "schema": SCHEMA,
         "experiment": state.experiment.name,
@@ -263,6 +260,16 @@ def as_document(state: Sweep, kept: Mapping[str, Path]) -> SweepDocument:
     }
 
 
+def _run_folder(state: Sweep, result: Result, results: Path) -> Path:
+    """Return the folder of a seed's run. A simulation has none yet, so it is repeated below `results`."""
+    if result.run:
+        return Path(result.run)
+    trial = Trial(dump(state.experiment), result.seed, state.search.swarm)
+    folder = keep_trial(trial, results).folder
+    assert folder is not None, "kept runs have folders"
+    return folder
+
+
 def _record(state: Sweep, log: SeedsLog, trial: Trial, result: Result | Died) -> None:
     state.failed += is_bad(result)
     if isinstance(result, Result):
@@ -301,9 +308,12 @@ def _metrics(results: list[Result]) -> dict[str, Any]:
 
 def _distribution(values: list[float]) -> dict[str, float]:
     """Return the quantiles by nearest rank, so that each is the value of an actual seed."""
-    values = sorted(values)
-    ranks = {name: max(1, math.ceil(share * len(values) - 1e-9)) for name, share in QUANTILES.items()}
-    return {"seeds": len(values)} | {name: values[rank - 1] for name, rank in ranks.items()}
+    ordered = sorted(values)
+    distribution: dict[str, float] = {"seeds": len(ordered)}
+    for name, share in QUANTILES.items():
+        rank = math.ceil(share * len(ordered) - 1e-9)  # A rounding error must not push a whole rank up.
+        distribution[name] = ordered[max(0, rank - 1)]
+    return distribution
 
 
 def _median(numbers: Iterable[int]) -> float | None:

@@ -2,6 +2,9 @@
 
 Each option is a dimension: experiments, commands, broken variants, or the values of a key. The columns are the
 Cartesian product of all dimensions.
+
+For example, `--broken no-retry --vary system.nodes=3,5` gives four columns: the correct system and the broken variant,
+each with 3 and with 5 nodes.
 """
 
 import shlex
@@ -57,11 +60,15 @@ def variants(
 
 def _experiments(names: Sequence[str]) -> list[Variant]:
     """Return one variant per experiment, labelled with its stem, or with its path if the stem is ambiguous."""
+    if len(names) == 1:  # All columns share it, so it needs no label.
+        return [Variant(names[0])]
     stems = Counter(Path(name).stem for name in names)
-    labels = [Path(name).stem if stems[Path(name).stem] == 1 else name.removesuffix(".toml") for name in names]
-    return [
-        Variant(name, (), _label(label) if len(names) > 1 else ()) for name, label in zip(names, labels, strict=True)
-    ]
+    dimension = []
+    for name in names:
+        stem = Path(name).stem
+        text = stem if stems[stem] == 1 else name.removesuffix(".toml")
+        dimension.append(Variant(name, label=_label(text)))
+    return dimension
 
 
 def _commands(commands: Sequence[str], key: str) -> list[Variant]:
@@ -116,7 +123,9 @@ def _argv(command: str) -> str:
     return toml_text(words)
 
 
-def _combine(parts: Sequence[Variant]) -> Variant:
-    overrides = [text for part in parts for text in part.overrides]
-    label = [item for part in parts for item in part.label]
-    return Variant(parts[0].experiment, tuple(overrides), tuple(label) or _label(Path(parts[0].experiment).stem))
+def _combine(choices: Sequence[Variant]) -> Variant:
+    """Merge one choice from each dimension into a column. The first dimension is the experiment."""
+    experiment = choices[0].experiment
+    overrides = tuple(override for choice in choices for override in choice.overrides)
+    label = tuple(part for choice in choices for part in choice.label)
+    return Variant(experiment, overrides, label or _label(Path(experiment).stem))
