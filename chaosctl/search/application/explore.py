@@ -2,6 +2,9 @@
 
 The trials of one run can damage or heal each other. So a finding is confirmed alone, on new servers. The same goes for
 work that came late, which a later crash may have freed.
+
+`search.py` defines trials, suspects and causes. A finding is a cause as the report shows it, with a file that repeats
+it. A gap is something that should have been tested and was not, and it prevents a pass.
 """
 
 import os
@@ -67,9 +70,16 @@ def explore_application(subject: Subject, breadth: Breadth, results: Path, progr
         search.review(traces, end_ns)
 
     confirmation = _Confirmation(subject, run, run.folder, progress, run.interrupted)
-    found = [(finding, group[0].first_ns) for group in search.groups() if (finding := confirmation.confirm(group))]
-    findings = sorted((finding for finding, _ in found), key=lambda finding: finding.verdict != "fail")
-    gaps = [*(event.why for event in events_of(run.recording, UnlabelledTraffic)), *search.gaps(), *confirmation.gaps]
+    findings = []
+    first_seen_s = []
+    for group in search.groups():
+        if finding := confirmation.confirm(group):
+            findings.append(finding)
+            first_seen_s.append(group[0].first_ns / 1e9)
+    findings.sort(key=lambda finding: finding.verdict != "fail")
+
+    unlabelled = [event.why for event in events_of(run.recording, UnlabelledTraffic)]
+    gaps = [*unlabelled, *search.gaps(), *confirmation.gaps]
     verdict, why = _decide(run, findings, gaps)
     expected = subject.experiment.expect.verdict
     exit_code = exit_code_for(Verdict(verdict), Verdict(expected))
@@ -87,7 +97,7 @@ def explore_application(subject: Subject, breadth: Breadth, results: Path, progr
         findings=findings,
         gaps=gaps,
         not_tested=[*search.not_tested, *_timer_note(plan), ALWAYS_LEFT_OUT],
-        first_finding_s=min((time_ns / 1e9 for _, time_ns in found), default=None),
+        first_finding_s=min(first_seen_s, default=None),
         search_s=end_ns / 1e9,
         wall_s=time.monotonic() - started_s,
     )
@@ -112,10 +122,13 @@ class _Confirmation:
 
     def confirm(self, group: list[Suspect]) -> Finding | None:
         """Return the finding of a group and write its file. Return None if its work came in the end."""
-        first, file = group[0], self._new_file(group[0])
+        first = group[0]
+        file = self._new_file(first)
+        attempts = 1 if first.is_healed else MAX_CONFIRMATIONS
+
         confirmed: list[tuple[Finding, Suspect]] = []
         try:
-            for suspect in group[: 1 if first.is_healed else MAX_CONFIRMATIONS]:
+            for suspect in group[:attempts]:
                 alone = self._run_alone(suspect, file)
                 if finding := _reproduced(_finding(suspect, group, file), alone, self.folder):
                     confirmed.append((finding, suspect))
@@ -132,10 +145,16 @@ class _Confirmation:
                 file.unlink()
                 return None
             why = f"It did not happen alone, so it needs an earlier fault or a rare order. Alone: {alone.verdict.why}"
-        if confirmed:
-            finding, suspect = max(confirmed, key=lambda pair: _strength(pair[0]))
-            self._write(suspect, file)
-            return finding
+
+        if not confirmed:
+            return self._unconfirmed(group, file, why)
+        finding, suspect = max(confirmed, key=lambda pair: _strength(pair[0]))
+        self._write(suspect, file)
+        return finding
+
+    def _unconfirmed(self, group: list[Suspect], file: Path, why: str) -> Finding | None:
+        """Return the finding of a group that no run of its own showed. Work that was only late becomes a gap."""
+        first = group[0]
         if first.is_healed:
             file.unlink(missing_ok=True)
             self.gaps.append(f"Work came late after this fault, perhaps freed by a later one: {first.candidate}. {why}")
@@ -157,9 +176,11 @@ class _Confirmation:
         return alone
 
     def _new_file(self, suspect: Suspect) -> Path:
-        stem = name = safe_name(f"{suspect.candidate.program} {suspect.symptom.title.lower().replace('happened', '')}")
+        """Return an unused path that is named after the program and its symptom."""
+        symptom = suspect.symptom.title.lower().replace("happened", "")
+        name = safe_name(f"{suspect.candidate.program} {symptom}")
         if name in self._names:
-            name = f"{stem}-{len(self._names) + 1}"
+            name += f"-{len(self._names) + 1}"
         self._names.add(name)
         return below(self.folder.parent, "explore", f"{name}.toml")
 
@@ -178,12 +199,12 @@ class _Confirmation:
 
 def _finding(suspect: Suspect, group: list[Suspect], file: Path) -> Finding:
     """Return a finding that has no verdict yet."""
-    others = [other for other in group if other is not suspect]
+    other_faults = [str(other.candidate) for other in group if other is not suspect]
     return Finding(
         title=suspect.symptom.title,
         verdict="unknown",
         why="",
-        faults=[str(each.candidate) for each in (suspect, *others)],
+        faults=[str(suspect.candidate), *other_faults],
         request_id=suspect.symptom.request_id,
         observed=suspect.symptom.observed,
         file=str(file),
@@ -193,7 +214,8 @@ def _finding(suspect: Suspect, group: list[Suspect], file: Path) -> Finding:
 def _reproduced(finding: Finding, alone: RunResult, folder: Path) -> Finding | None:
     """Return the finding as the run of its file shows it, or None if nothing went wrong there."""
     assert alone.folder is not None, "a run on processes has a folder"
-    traces, contracts = final_traces(alone.recording), contracts_of(alone.plan.experiment)
+    traces = final_traces(alone.recording)
+    contracts = contracts_of(alone.plan.experiment)
     trials = [event.trial for event in events_of(alone.recording, TrialEnded)]
     symptoms = [symptom for trial in trials if (symptom := symptom_of(trial, traces, contracts))]
     if not symptoms or alone.verdict.verdict == "pass":
@@ -220,11 +242,15 @@ def _decide(run: RunResult, findings: list[Finding], gaps: list[str]) -> tuple[L
     """Return the worst verdict of all runs with its reason. A gap prevents a pass."""
     if failed := [finding for finding in findings if finding.verdict == "fail"]:
         titles = " ".join(dict.fromkeys(finding.title for finding in failed))
-        return "fail", f"{titles} {count_text(sum(len(finding.faults) for finding in failed), 'fault')} caused this."
+        faults = sum(len(finding.faults) for finding in failed)
+        return "fail", f"{titles} {count_text(faults, 'fault')} caused this."
     if run.verdict.verdict == "fail":
         return "fail", run.verdict.why
-    if reasons := [*(f"{finding.title} {finding.why}" for finding in findings), *gaps]:
-        return "unknown", reasons[0]
+
+    if findings:
+        return "unknown", f"{findings[0].title} {findings[0].why}"
+    if gaps:
+        return "unknown", gaps[0]
     if run.verdict.verdict == "unknown":
         return "unknown", run.verdict.why
     return "pass", run.verdict.checks["effects"].why
@@ -237,7 +263,15 @@ def _timer_note(plan: Plan) -> Iterator[str]:
 
 def _save(exploration: Exploration, run: RunResult) -> None:
     """Write explore.json. The run gets the same verdict, so that no other report shows a better one."""
-    folder, verdict, code = Path(exploration.folder), exploration.verdict, exploration.exit_code
-    findings = replace(run.verdict, verdict=verdict, expected=exploration.expected, exit_code=code, why=exploration.why)
-    write_json(folder / VERDICT, replace(findings, as_expected=not code, reasons=exploration.gaps))
+    verdict = replace(
+        run.verdict,
+        verdict=exploration.verdict,
+        expected=exploration.expected,
+        as_expected=exploration.exit_code == ExitCode.PASSED,
+        exit_code=exploration.exit_code,
+        why=exploration.why,
+        reasons=exploration.gaps,
+    )
+    folder = Path(exploration.folder)
+    write_json(folder / VERDICT, verdict)
     write_json(folder / EXPLORATION, exploration)

@@ -2,6 +2,10 @@
 
 A message belongs to a request if its transaction carries the request's ID. Many carry none, such as an ack or a job
 that names a row by its number. They count if every request causes them and the idle application does not.
+
+A sample is the messages that were seen during one request without a fault. A point is a message that all samples of an
+operation have, such as the second INSERT from the worker to the database. A candidate is a fault at a point. A program
+is a service that runs the user's code, unlike a database or a broker.
 """
 
 from collections import Counter
@@ -33,6 +37,7 @@ class Point(NamedTuple):
     kind: MessageKind
     nth: int
     with_id: bool
+    """Whether `nth` counts only the messages that carry the request's ID."""
     is_answer: bool
     commits: bool
     is_before_commit: bool
@@ -76,22 +81,31 @@ class Candidate(NamedTuple):
 
 def points_of(operation: str, samples: Sequence[Sample], requests: Requests) -> Iterator[Point]:
     """Yield the points that all samples have, in the order of the last one."""
+    common = _common_kinds(samples, requests)
+    common_with_id = _common_kinds([_with_own_id(sample) for sample in samples], requests)
+    last_sample = samples[-1]
+    own_messages = _with_own_id(last_sample)
 
-    def in_all(lists: Sequence[Sample]) -> Counter[MessageKind]:
-        return reduce(and_, (Counter(map(requests.kind_of, messages)) for messages in lists))
-
-    with_ids = [_with_own_id(sample) for sample in samples]
-    always, always_with_id = in_all(samples), in_all(with_ids)
     seen: Counter[MessageKind] = Counter()
-    for message in samples[-1]:
+    for message in last_sample:
         kind = requests.kind_of(message)
-        with_id = kind in requests.idle or always_with_id[kind] == always[kind]
-        if with_id and message not in with_ids[-1]:
+        # Require the ID where only it tells a request from background traffic, and where it is always present.
+        with_id = kind in requests.idle or common_with_id[kind] == common[kind]
+        if with_id and message not in own_messages:
             continue
+
         seen[kind] += 1
-        if seen[kind] <= (always_with_id if with_id else always)[kind]:
-            is_before_commit = _is_before_commit(message, samples[-1], requests)
-            yield Point(operation, kind, seen[kind], with_id, message.is_answer, message.commits, is_before_commit)
+        in_every_sample = common_with_id[kind] if with_id else common[kind]
+        if seen[kind] <= in_every_sample:
+            yield Point(
+                operation=operation,
+                kind=kind,
+                nth=seen[kind],
+                with_id=with_id,
+                is_answer=message.is_answer,
+                commits=message.commits,
+                is_before_commit=_is_before_commit(message, last_sample, requests),
+            )
 
 
 def candidates_at(points: Sequence[Point], plan: Plan) -> list[Candidate]:
@@ -104,19 +118,30 @@ def candidates_at(points: Sequence[Point], plan: Plan) -> list[Candidate]:
     return sorted((candidate for point in points for candidate in _candidates(point, plan)), key=rank)
 
 
+def _common_kinds(samples: Sequence[Sample], requests: Requests) -> Counter[MessageKind]:
+    """Return how many messages of each kind every sample has at least."""
+    counts = [Counter(map(requests.kind_of, sample)) for sample in samples]
+    return reduce(and_, counts)
+
+
 def _candidates(point: Point, plan: Plan) -> Iterator[Candidate]:
-    services, (source, dest, _) = plan.experiment.system.all_services(), point.kind
+    """Yield the resets, crashes and delays at a point. They test the caller if it is a program, else the callee."""
+    services = plan.experiment.system.all_services()
+    source, dest = point.kind.source, point.kind.dest
     caller_first = (dest, source) if point.is_answer else (source, dest)
     programs = [end for end in caller_first if end != CLIENTS and not services[end].kind]
     if not programs or services[programs[0]].stub:
         return
     program = programs[0]
+
     yield Candidate(point, program, "reset")
+
     if not point.is_before_commit:  # The crash at the commit undoes the same transaction, and restarts are slow.
         yield Candidate(point, program, "crash", target=program)
     confirms_work = point.is_answer and (point.commits or source in programs)
     if confirms_work and source != program and not services[source].stub:
         yield Candidate(point, program, "crash", target=source)
+
     if point.is_before_commit and point.is_answer:  # The delay of the next statement has the same effect.
         return
     # While one worker waits, its lease may expire and another one may get the same job.
@@ -126,6 +151,7 @@ def _candidates(point: Point, plan: Plan) -> Iterator[Candidate]:
 
 
 def _is_before_commit(message: LabelledMessage, sample: Sample, requests: Requests) -> bool:
+    """Return whether the caller talks to nobody else until it commits the transaction of this message."""
     if message.commits or not message.connection:
         return False
     caller = message.dest if message.is_answer else message.source
@@ -140,5 +166,6 @@ def _is_before_commit(message: LabelledMessage, sample: Sample, requests: Reques
 
 
 def _with_own_id(sample: Sample) -> list[LabelledMessage]:
+    """Return the messages with the ID of the sampled request. Late work of older requests has other IDs."""
     newest_ns = max(message.request_ns or 0 for message in sample)
     return [message for message in sample if message.request_ns == newest_ns]

@@ -1,4 +1,9 @@
-"""Tries all faults in one run, and sorts the trials that went wrong by their likely cause."""
+"""Tries all faults in one run, and sorts the trials that went wrong by their likely cause.
+
+A trial is one request with one fault; `points.py` lists the faults. A symptom is what is wrong with the request's
+effects, such as a payment that is missing or was made twice. A trial with a symptom is only a suspect, because all
+trials share the servers. `explore.py` confirms it alone.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -51,6 +56,10 @@ class Suspect:
     """The symptom went away. The work was late, or only a later fault brought it back."""
 
     @property
+    def lasted_ns(self) -> int:
+        return self.last_ns - self.first_ns
+
+    @property
     def cause(self) -> Cause:
         # Work is lost where the fault is. But any program can repeat a message, and its consumer is to blame.
         program = "" if self.symptom.kind == "twice" else self.candidate.program
@@ -67,7 +76,9 @@ class FaultSearch:
         self.planned: list[Candidate] = []
         self.trials: dict[Candidate, Trial] = {}
         self.not_tested: list[str] = []
-        self._contracts, self._breadth, self._progress = contracts, breadth, progress
+        self._contracts = contracts
+        self._breadth = breadth
+        self._progress = progress
         self._suspects: dict[Candidate, Suspect] = {}
         self._announced: set[Cause] = set()
         self._why_stopped = "the search was interrupted"
@@ -80,8 +91,13 @@ class FaultSearch:
             if why := self._why_stop(trials):
                 self._why_stopped = why
                 break
-            tell = self._progress.show if number % MILESTONE else self._progress.say
-            tell(printable(f"{number} of {len(self.planned)}: {candidate}"))
+
+            status = printable(f"{number} of {len(self.planned)}: {candidate}")
+            if number % MILESTONE == 0:
+                self._progress.say(status)
+            else:
+                self._progress.show(status)
+
             self.trials[candidate] = await trials.run(candidate.fault())
             self.review(trials.application.traces, trials.clock.now_ns())
         self._progress.say("Waiting for late work.")
@@ -100,7 +116,7 @@ class FaultSearch:
     def groups(self) -> list[list[Suspect]]:
         """Return the suspects by cause. In each group, the symptom that lasted longest comes first."""
         groups: defaultdict[Cause, list[Suspect]] = defaultdict(list)
-        for suspect in sorted(self._suspects.values(), key=lambda each: (each.is_healed, each.first_ns - each.last_ns)):
+        for suspect in sorted(self._suspects.values(), key=lambda suspect: (suspect.is_healed, -suspect.lasted_ns)):
             groups[suspect.cause].append(suspect)
         return list(groups.values())
 
@@ -113,19 +129,21 @@ class FaultSearch:
                 yield f"The message did not come again, even after a restart: {candidate}."
 
     async def _plan(self, trials: Trials) -> None:
-        requests, found = trials.requests, list[Point]()
+        """Choose the points and their faults from requests without a fault, and list what that leaves out."""
+        requests = trials.requests
+        points: list[Point] = []
         seen: set[MessageKind] = set()
         for operation in trials.samples:
             for samples in await self._samples_by_outcome(trials, operation):
-                found += [point for point in points_of(operation, samples, requests) if point not in found]
+                points += [point for point in points_of(operation, samples, requests) if point not in points]
                 seen.update(requests.kind_of(message) for sample in samples for message in sample)
-        self.points = [point for point in found if point.commits or point.nth <= self._breadth.occurrences]
+        self.points = [point for point in points if point.commits or point.nth <= self._breadth.occurrences]
         self.planned = candidates_at(self.points, trials.plan)
 
-        covered = {point.kind for point in found}
+        covered = {point.kind for point in points}
         self._leave_out("Messages that also occur without a request", requests.idle - covered)
         self._leave_out("Messages that only some requests cause", seen - covered - requests.idle)
-        self._leave_out("Repeats beyond --occurrences", {point.kind for point in found if point not in self.points})
+        self._leave_out("Repeats beyond --occurrences", {point.kind for point in points if point not in self.points})
         ends = {end for kind in covered for end in (kind.source, kind.dest)}
         if absent := [service for service in trials.plan.placement if service not in ends]:
             self.not_tested.append(f"Services in which no request could be followed: {', '.join(absent)}.")
@@ -144,9 +162,14 @@ class FaultSearch:
         return groups or [trials.samples[operation]]
 
     def _leave_out(self, what: str, kinds: set[MessageKind]) -> None:
-        if names := sorted(map(str, kinds), key=lambda name: (len(name), name)):
-            more = f"; and {len(names) - MAX_NAMED_MESSAGES} more" if len(names) > MAX_NAMED_MESSAGES else ""
-            self.not_tested.append(f"{what}: {'; '.join(names[:MAX_NAMED_MESSAGES])}{more}.")
+        """Add a sentence to `not_tested` that names the shortest of these messages."""
+        if not kinds:
+            return
+        names = sorted(map(str, kinds), key=lambda name: (len(name), name))
+        listed = names[:MAX_NAMED_MESSAGES]
+        if len(names) > MAX_NAMED_MESSAGES:
+            listed.append(f"and {len(names) - MAX_NAMED_MESSAGES} more")
+        self.not_tested.append(f"{what}: {'; '.join(listed)}.")
 
     def _why_stop(self, trials: Trials) -> str:
         if trials.is_broken:
