@@ -3,6 +3,9 @@
 Applications lose or repeat work between two steps, such as a commit and a publish. So the default faults break one
 link at a time while the others work. Then single messages get lost or come late, so that a server has done what its
 client believes to have failed. Crashes come last, because a restart also repairs a stuck program.
+
+Services are of three sorts. A *server* is a database or broker that chaosctl starts from its `kind`. A *program* is the
+user's own code. A *stub* is a program that stands in for an outside API, so only the calls to it get faults.
 """
 
 from collections.abc import Collection, Iterator
@@ -21,6 +24,7 @@ from chaosctl.experiment.placeholders import WITH_PORT, placeholders
 from chaosctl.experiment.values import TomlTable, duration_text
 
 WORKLOAD = "application"
+"""The workload that sends an application's own operations."""
 
 DEFAULT_RATE = 10
 """Operations per second. Each causes many messages, and a single worker must keep up."""
@@ -41,8 +45,12 @@ def ports_of(service: Service, system: System) -> tuple[int, ...]:
     """Return the numbers of the ports at which other services can reach this one."""
     if service.kind:
         return (SERVER_PORTS[service.kind],) if service.kind in SERVER_PORTS else ()
-    found = placeholders([service.model_dump(warnings=False), system.environment])
-    return tuple(sorted({int(match["port"]) for match in found if match["port"] and match["word"] in WITH_PORT}))
+    # A program declares a port by using it in a placeholder, such as {listen:8080}.
+    ports = set()
+    for placeholder in placeholders([service.model_dump(warnings=False), system.environment]):
+        if placeholder["port"] and placeholder["word"] in WITH_PORT:
+            ports.add(int(placeholder["port"]))
+    return tuple(sorted(ports))
 
 
 def address_fields(system: System) -> tuple[str, ...]:
@@ -55,11 +63,14 @@ def services_for(query: Query, system: System) -> list[str]:
     """Return the services that can answer a query."""
     (source,) = query.sources()
     kinds = SERVERS_BY_QUERY.get(source, (None,))
-    return [
-        name
-        for name, service in system.all_services().items()
-        if service.kind in kinds and not service.once and (service.ready or service.endpoints or source != "get")
-    ]
+    names = []
+    for name, service in system.all_services().items():
+        if service.kind not in kinds or service.once:
+            continue
+        has_http_address = service.ready or service.endpoints
+        if has_http_address or source != "get":
+            names.append(name)
+    return names
 
 
 def application_plan(
@@ -72,20 +83,23 @@ def application_plan(
 
 
 def _steps(system: TomlTable, late_s: float) -> Iterator[Step]:
+    """Yield the faults in the order in which they run. `late_s` is a delay after which clients have timed out."""
     tables = system["services"].items()
     services = {name: table for name, table in tables if isinstance(table, dict) and not table.get("once")}
     stubs = [name for name, table in services.items() if table.get("stub")]
     servers = [name for name, table in services.items() if "kind" in table]
     programs = [name for name in services if name not in (*servers, *stubs)]
+
     for callee in services:
         callers = [name for name in programs if name != callee and _knows_address(system, name, callee)]
         if callers:
             yield from _link_faults(callers, callee, late_s)
             # A service in both groups keeps all its links, so a stub still reaches its database.
-            near = [name for name in services if name not in callers]
-            far = [name for name in services if name != callee]
-            groups = [near, far] if stubs else [[callee], ["rest"]]
+            callee_side = [name for name in services if name not in callers]
+            caller_side = [name for name in services if name != callee]
+            groups = [callee_side, caller_side] if stubs else [[callee], ["rest"]]
             yield Step(f"isolate-{callee}", {"kind": "partition", "groups": groups}, FAILOVER_S, priority=5)
+
     for name in (*servers, *programs):
         yield Step(f"crash-{name}", {"kind": "crash", "target": name}, RESTART_S, priority=2)
     everything = [*servers, *programs] if stubs else "all"

@@ -1,4 +1,8 @@
-"""Semantic checks of the effects, outcomes and pending work in `[expect]`."""
+"""Semantic checks of the effects, outcomes and pending work in `[expect]`.
+
+An *effect* is what an operation must cause, such as a row in a table. Its query lists the IDs of the operations that
+caused it. An *outcome* is a set of effects that belong together. A *pending* query counts unfinished work.
+"""
 
 from chaosctl.experiment.application import WORKLOAD, address_fields, services_for
 from chaosctl.experiment.model import QUERY_SOURCES, Query
@@ -10,11 +14,13 @@ from chaosctl.experiment.toml_positions import KeyPath
 
 def check_application(scope: Scope) -> None:
     """Report all errors that concern effects, including keys that need effects if there are none."""
-    experiment, system, diagnostics = scope.experiment, scope.experiment.system, scope.diagnostics
-    if diagnostics.has_error_at("expect") or any(
-        diagnostics.has_error_at("system", key) for key in ("service", "services")
-    ):
+    experiment = scope.experiment
+    system = scope.experiment.system
+    diagnostics = scope.diagnostics
+    has_invalid_services = any(diagnostics.has_error_at("system", key) for key in ("service", "services"))
+    if has_invalid_services or diagnostics.has_error_at("expect"):
         return
+
     if not experiment.expect.effects:
         _reject_keys_without_effects(scope)
     elif not system.operations():
@@ -30,10 +36,11 @@ def check_application(scope: Scope) -> None:
 
 
 def _reject_keys_without_effects(scope: Scope) -> None:
-    experiment, system = scope.experiment, scope.experiment.system
-    paths: list[KeyPath] = [
-        ("expect", key) for key in ("outcomes", "pending", "deadline") if getattr(experiment.expect, key)
-    ]
+    experiment = scope.experiment
+    system = scope.experiment.system
+
+    given_keys = [key for key in ("outcomes", "pending", "deadline") if getattr(experiment.expect, key)]
+    paths: list[KeyPath] = [("expect", key) for key in given_keys]
     if experiment.workload.kind == WORKLOAD:
         paths.append(("workload", "kind"))
     for name, service in system.all_services().items():
@@ -45,16 +52,21 @@ def _reject_keys_without_effects(scope: Scope) -> None:
 
 def _check_operations(scope: Scope, name: str) -> None:
     """Check that the effects of each operation of a service can be told from those of others."""
-    system, diagnostics = scope.experiment.system, scope.diagnostics
-    service, effects = system.all_services()[name], scope.experiment.expect.effects.values()
+    system = scope.experiment.system
+    diagnostics = scope.diagnostics
+    service = system.all_services()[name]
+    effects = scope.experiment.expect.effects.values()
     for operation, request in service.operations.items():
         place = (*system.path_of(name), "operations", operation)
         if system.operations()[operation] is not request:
             diagnostics.add(place, "another service has an operation of this name. Rename one.", at_key=True)
         if request.missing is not None:
             diagnostics.add((*place, "missing"), "has no meaning beside effects. Remove it.", at_key=True)
-        has_id = request.answer or "{id" in str([request.methods(), request.body, request.headers, service.headers])
-        if not has_id and any(effect.operation in (None, operation) for effect in effects):
+
+        templates = [request.methods(), request.body, request.headers, service.headers]
+        has_id = request.answer or "{id" in str(templates)
+        has_effects = any(effect.operation in (None, operation) for effect in effects)
+        if has_effects and not has_id:
             advice = "Send {id}, or set `answer` to the place of the ID. If it has no effects, set their `operation`."
             diagnostics.add(place, f"has no ID. {advice}", at_key=True)
 
@@ -73,6 +85,7 @@ def _check_effects(scope: Scope) -> None:
 
 
 def _check_outcomes(scope: Scope) -> None:
+    """Check that each outcome lists known effects of one operation."""
     effects = scope.experiment.expect.effects
     for name, parts in scope.experiment.expect.outcomes.items():
         path = ("expect", "outcomes", name)
@@ -85,10 +98,12 @@ def _check_outcomes(scope: Scope) -> None:
 
 
 def _check_query(scope: Scope, query: Query, path: KeyPath) -> None:
+    """Check that a query has one source, such as `sql`, and that it is clear which service answers it."""
     diagnostics = scope.diagnostics
     if len(query.sources()) != 1:
         diagnostics.add(path, f"needs exactly one of {', '.join(QUERY_SOURCES)}.", at_key=True)
         return
+
     (source,) = query.sources()
     candidates = services_for(query, scope.experiment.system)
     if not candidates:
@@ -97,6 +112,7 @@ def _check_query(scope: Scope, query: Query, path: KeyPath) -> None:
         diagnostics.add(path, f"needs `service`. Valid: {listing(candidates)}.", at_key=True)
     elif query.service is not None and query.service not in candidates:
         diagnostics.add((*path, "service"), unknown(f"service for `{source}`", query.service, candidates))
+
     if query.get is not None and not query.get.startswith("/"):
         diagnostics.add((*path, "get"), 'must be a path, such as "/payments".')
     if query.answer and query.get is None:

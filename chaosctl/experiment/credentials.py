@@ -17,7 +17,10 @@ _NAME = (
     r"(?P<name>password|passwd|(?<![a-z])pass|requirepass|passphrase|secret|token|credentials?|authorization|cookie"
     r"|(?<![a-z])auth|(?:api|access|secret|private|master)[-_]?key)"
 )
+"""The words that announce a secret. "pass" and "auth" must start a word, so "bypass" is none."""
+
 _SCHEME = r"(?:(?:bearer|basic|token|apikey) +)?+"
+"""The scheme of an Authorization header, which is not part of the secret."""
 
 SECRET_KEY = re.compile(rf"{_NAME}$", re.IGNORECASE)
 """A key or an option whose whole value is a secret: `DB_PASSWORD`, `X-Api-Key`, `--token`."""
@@ -59,11 +62,13 @@ def _with_references(value: Any, key: str = "") -> Any:
     if isinstance(value, dict):
         return {name: _with_references(item, name) for name, item in value.items()}
     if isinstance(value, list):
-        preceding = ["", *map(str, value)]
-        return [
-            _with_references(item, word if re.fullmatch(r"-[\w.-]+", word) else "")
-            for word, item in zip(preceding, value, strict=False)
-        ]
+        items = []
+        preceding_option = ""
+        for item in value:
+            items.append(_with_references(item, preceding_option))
+            is_option = re.fullmatch(r"-[\w.-]+", str(item))
+            preceding_option = str(item) if is_option else ""
+        return items
     if isinstance(value, str):
         patterns = [WHOLE_VALUE] if SECRET_KEY.search(key) else IN_TEXT
         for pattern in patterns:
@@ -74,9 +79,11 @@ def _with_references(value: Any, key: str = "") -> Any:
 def _replace_secret(match: re.Match[str], key: str) -> str:
     """Return the matched text with a reference instead of the secret. Templates stay unchanged."""
     secret = match["value"]
-    if "${" in secret or "{{" in secret or "\0" in secret or any(placeholders(secret)):
+    is_template = "${" in secret or "{{" in secret or any(placeholders(secret))
+    if is_template or "\0" in secret:  # An environment variable cannot hold a NUL.
         return match[0]
-    reference = masking.store(match.groupdict().get("name") or key or "password", secret)
+    name = match.groupdict().get("name") or key or "password"
+    reference = masking.store(name, secret)
     before = match.string[match.start() : match.start("value")]
     after = match.string[match.end("value") : match.end()]
     return before + reference + after

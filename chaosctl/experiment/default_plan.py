@@ -30,7 +30,10 @@ RESTART_S = 0.2
 """Downtime of a crash that tests recovery and not failover."""
 
 MAX_DELAY_S = 5.0
+"""Bounds a delay, so that a long client timeout does not make the run long."""
+
 MAX_PARTITIONS = 3
+"""The nodes are divided into this many groups, which are isolated in turn."""
 
 
 class DefaultPlan(NamedTuple):
@@ -54,7 +57,10 @@ class Step(NamedTuple):
 def default_plan(
     nodes: Sequence[str], timeout_s: float, promises: Collection[str], duration_s: float | None = None
 ) -> DefaultPlan:
-    """Return the plan for these nodes. A long `duration_s` stretches it, and a short one leaves faults out."""
+    """Return the plan for these nodes. A long `duration_s` stretches it, and a short one leaves faults out.
+
+    `timeout_s` is the timeout of the clients, and `promises` are the names in `expect.promise`.
+    """
     late_s = delay_beyond(timeout_s)
     steps: list[Step] = []
     if len(nodes) > 1:
@@ -80,8 +86,9 @@ def fit_steps(steps: list[Step], left_out: dict[str, str], duration_s: float | N
             steps.remove(step)
             left_out[step.name] = "`duration` is too short. Remove it to run the whole plan"
 
-    faults = _schedule(steps, stretch=(duration_s or needed_s) / needed_s)
-    return DefaultPlan(faults, duration_s or round(needed_s, 3), left_out)
+    if duration_s:
+        return DefaultPlan(_schedule(steps, stretch=duration_s / needed_s), duration_s, left_out)
+    return DefaultPlan(_schedule(steps, stretch=1), round(needed_s, 3), left_out)
 
 
 def _inapplicable_faults(nodes: Sequence[str], promises: Collection[str]) -> dict[str, str]:
@@ -108,6 +115,7 @@ def _schedule(steps: Sequence[Step], stretch: float) -> list[TomlTable]:
 
 
 def _network_faults(nodes: list[str], late_s: float) -> Iterator[Step]:
+    """Yield resets and delays in each direction, then partitions. After `late_s`, clients have timed out."""
     first, *others = nodes
     yield from _one_way_faults(first, {"from": [first], "to": others}, late_s, priority=2)
     yield from _one_way_faults("others", {"from": others, "to": nodes}, late_s, priority=6)

@@ -12,6 +12,7 @@ MAX_DIAGNOSTICS = 100
 """Further errors are only counted. A file with this many is probably not an experiment."""
 
 MAX_LINE_CHARS = 160
+"""How much of a source line an error shows."""
 
 
 class Diagnostics:
@@ -40,7 +41,7 @@ class Diagnostics:
         self._errors.append(self._at_path(path, message, at_key=at_key))
         if path:
             self._paths.add(path)
-            self._ancestors.update(path[:length] for length in range(1, len(path)))
+            self._ancestors.update(_prefixes(path[:-1]))
 
     def add_at(self, span: Span, message: str) -> None:
         """Report an error that has a position but no key, such as a syntax error."""
@@ -48,7 +49,8 @@ class Diagnostics:
 
     def has_error_at(self, *path: str | int) -> bool:
         """Return whether this path, an ancestor or a descendant has an error. Used to suppress follow-up errors."""
-        return path in self._ancestors or any(path[:length] in self._paths for length in range(1, len(path) + 1))
+        has_error_below = path in self._ancestors
+        return has_error_below or any(prefix in self._paths for prefix in _prefixes(path))
 
     def raise_if_any(self) -> None:
         """Raise BadInput with all errors in file order, if there are any."""
@@ -66,14 +68,23 @@ class Diagnostics:
         override = self._override(path)
         if override is not None:
             return Diagnostic(f"--set {override}", 0, 0, path_text(path), message)
-        for length in range(len(path), 0, -1):
-            named = tuple(part for part in path[:length] if isinstance(part, str))  # For [faults] written as a table.
-            span = self.positions.keys.get(path[:length]) or self.positions.keys.get(named)
-            if not at_key or length < len(path):
-                span = self.positions.values.get(path[:length], span)
+        span = self._closest_span(path, at_key=at_key)
+        if span is None:
+            return Diagnostic(self.file, 0, 0, path_text(path), message)
+        return self._at_span(span, path_text(path), message)
+
+    def _closest_span(self, path: KeyPath, *, at_key: bool) -> Span | None:
+        """Return where the file has this path, or else its closest ancestor."""
+        for prefix in _prefixes(path):
+            wants_key = at_key and prefix == path
+            if not wants_key and prefix in self.positions.values:
+                return self.positions.values[prefix]
+            # A file that has [faults] in place of [[faults]] has no index in its paths.
+            without_indexes = tuple(part for part in prefix if isinstance(part, str))
+            span = self.positions.keys.get(prefix) or self.positions.keys.get(without_indexes)
             if span is not None:
-                return self._at_span(span, path_text(path), message)
-        return Diagnostic(self.file, 0, 0, path_text(path), message)
+                return span
+        return None
 
     def _as_written(self, path: KeyPath) -> KeyPath:
         """Return the path with the file's own spelling of misspelt keys."""
@@ -81,12 +92,16 @@ class Diagnostics:
 
     def _override(self, path: KeyPath) -> str | None:
         """Return the `--set` argument that set this path or an ancestor, or that created it implicitly."""
-        for length in range(len(path), 0, -1):
-            if path[:length] in self.overridden:
-                return self.overridden[path[:length]]
-        is_written = path in self.positions.keys or path in self.positions.values
-        inside = [text for place, text in self.overridden.items() if path and place[: len(path)] == path]
-        return inside[0] if inside and not is_written else None
+        for prefix in _prefixes(path):
+            if prefix in self.overridden:
+                return self.overridden[prefix]
+
+        if path in self.positions.keys or path in self.positions.values:
+            return None
+        for overridden_path, argument in self.overridden.items():
+            if path in _prefixes(overridden_path):
+                return argument
+        return None
 
     def _at_span(self, span: Span, path: str, message: str) -> Diagnostic:
         line = self.lines[span.line - 1] if span.line <= len(self.lines) else ""
@@ -95,3 +110,8 @@ class Diagnostics:
             shown = ""
         width = min(span.width, max(1, MAX_LINE_CHARS - span.column))
         return Diagnostic(self.file, span.line, span.column, path, message, shown[:MAX_LINE_CHARS].rstrip(), width)
+
+
+def _prefixes(path: KeyPath) -> list[KeyPath]:
+    """Return a path and its ancestors without the root, the longest first."""
+    return [path[:length] for length in range(len(path), 0, -1)]

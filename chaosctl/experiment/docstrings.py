@@ -33,10 +33,13 @@ def _inherited_docstrings(table: type, root: type) -> dict[str, str]:
 
 
 def _attribute_docstrings(model: type) -> dict[str, str]:
-    (body,) = ast.parse(textwrap.dedent(inspect.getsource(model))).body
-    assert isinstance(body, ast.ClassDef)
+    """Return the string below each annotated attribute in the body of one class."""
+    source = textwrap.dedent(inspect.getsource(model))
+    (definition,) = ast.parse(source).body
+    assert isinstance(definition, ast.ClassDef)
+
     docstrings = {}
-    for statement, below in pairwise(body.body):
+    for statement, below in pairwise(definition.body):
         match statement, below:
             case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
                 docstrings[name] = inspect.cleandoc(text)

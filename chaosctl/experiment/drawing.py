@@ -2,8 +2,14 @@
 
 Each fault has a bar over the duration of the run, with its keys below. A full block means that the fault is certainly
 active, and a light block that this depends on random times. Dots mean that it is started by a trigger.
+
+           0s     2s     4s     6s     8s
+           ┬──────┬──────┬──────┬───────┬
+    crash         ███████░░░░░░░
+      crash: at = "2s", restart_after = { random = ["2s", "4s"] }
 """
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from math import ceil
 from textwrap import wrap
@@ -47,83 +53,108 @@ def glyphs_for(encoding: str) -> Glyphs:
 def draw_schedule(experiment: Experiment, *, width: int = 80, glyphs: Glyphs = UNICODE) -> str:
     """Return the chart, at most `width` characters wide. Without faults, it is only a caption."""
     width = max(width, MIN_WIDTH_CHARS)
-    names = [fault.name or fault.kind for fault in experiment.faults]
-    label_width = min(max((len(name) for name in names), default=0), width // 4)
-    track = width - label_width - 2
     lines = [_clipped(line, width) for line in wrap(_caption(experiment), width)]
     if not experiment.faults:
         return "\n".join([*lines, "No faults."])
-    lines += ["", *(" " * (label_width + 2) + row for row in _axis(experiment.duration, track, glyphs))]
-    starts = start_times(experiment.faults)
-    for number, fault in enumerate(experiment.faults):
-        bar = _bar(fault, starts[number], experiment.duration, glyphs, track)
-        lines.append(f"{_clipped(names[number], label_width):<{label_width}}  {bar}".rstrip())
+
+    names = [fault.name or fault.kind for fault in experiment.faults]
+    label_width = min(max(len(name) for name in names), width // 4)
+    indent = label_width + 2
+    scale = _Scale(experiment.duration, width - indent)
+
+    lines.append("")
+    lines += [" " * indent + row for row in _axis(scale, glyphs)]
+    for name, fault, start in zip(names, experiment.faults, start_times(experiment.faults), strict=True):
+        label = _clipped(name, label_width).ljust(indent)
+        bar = _bar(fault, start, scale, glyphs)
+        lines.append(f"{label}{bar}".rstrip())
         lines += wrap(_settings_text(fault), width, initial_indent="  ", subsequent_indent="    ")
     return "\n".join(lines)
 
 
+@dataclass(frozen=True)
+class _Scale:
+    """Maps the times of a run to the columns of a bar."""
+
+    duration_s: float
+    width: int
+
+    def column(self, time_s: float) -> int:
+        return min(self.width - 1, int(time_s / self.duration_s * self.width))
+
+    def columns(self, start_s: float, stop_s: float) -> range:
+        """Return the columns that an interval touches, up to the end of the run."""
+        stop = ceil(stop_s / self.duration_s * self.width)
+        return range(self.column(start_s), min(self.width, stop))
+
+
 def _caption(experiment: Experiment) -> str:
-    system, workload = experiment.system, experiment.workload
-    subject = system.subject if system.has_services else system.pattern or " ".join(system.command or [])
-    variant = f" ({system.broken})" if system.broken else ""
-    nodes, steps = len(system.node_names()), len(workload.script)
-    load = f"{steps} scripted operations" if steps else f"{workload.clients or ''} clients".lstrip()
-    time = duration_text(experiment.duration)
-    return f"{experiment.name}: {subject}{variant} on {nodes} nodes, {load}, workload for {time}"
+    system = experiment.system
+    subject = system.pattern or " ".join(system.command or [])
+    if system.has_services:
+        subject = system.subject
+    if system.broken:
+        subject += f" ({system.broken})"
+
+    workload = experiment.workload
+    if workload.script:
+        load = f"{len(workload.script)} scripted operations"
+    else:
+        load = f"{workload.clients} clients" if workload.clients else "clients"
+
+    nodes = len(system.node_names())
+    duration = duration_text(experiment.duration)
+    return f"{experiment.name}: {subject} on {nodes} nodes, {load}, workload for {duration}"
 
 
-def _axis(duration: float, track: int, glyphs: Glyphs) -> list[str]:
+def _axis(scale: _Scale, glyphs: Glyphs) -> list[str]:
     """Return the two rows of the time axis: labels at every quarter, and the line with its ticks."""
-    times, line = [" "] * (track + 1), [glyphs.line] * track
+    labels = [" "] * (scale.width + 1)
+    line = [glyphs.line] * scale.width
     for quarter in range(5):
-        column = round(quarter * (track - 1) / 4)
-        text = duration_text(round(duration * quarter / 4, 6))
-        start = min(max(0, column - len(text) // 2), track - len(text))
+        column = round(quarter * (scale.width - 1) / 4)
         line[column] = glyphs.tick
-        if all(char == " " for char in times[max(0, start - 1) : start + len(text) + 1]):
-            times[start : start + len(text)] = text
-    return ["".join(times).rstrip(), "".join(line)]
+
+        text = duration_text(round(scale.duration_s * quarter / 4, 6))
+        centred = max(0, column - len(text) // 2)
+        start = min(centred, scale.width - len(text))
+        stop = start + len(text)
+        has_room = all(char == " " for char in labels[max(0, start - 1) : stop + 1])
+        if has_room:
+            labels[start:stop] = text
+    return ["".join(labels).rstrip(), "".join(line)]
 
 
-def _bar(fault: FaultTable, begin: Range | None, end: float, glyphs: Glyphs, track: int) -> str:
-    """Return the bar of one fault, `track` columns wide, for a run of `end` seconds."""
-    if begin is None:
-        return glyphs.waiting * track
-    cells = [" "] * track
-    for start, stop in _occurrences(fault, begin, end):
-        for column in _columns(start.low, min(stop.high, end), end, track):
+def _bar(fault: FaultTable, first_start: Range | None, scale: _Scale, glyphs: Glyphs) -> str:
+    """Return the bar of one fault. `first_start` is None if it cannot be predicted."""
+    if first_start is None:
+        return glyphs.waiting * scale.width
+    cells = [" "] * scale.width
+    for start, stop in _occurrences(fault, first_start, scale.duration_s):
+        # It may be active from its earliest start to its latest stop.
+        for column in scale.columns(start.low, stop.high):
             if cells[column] != glyphs.active:
                 cells[column] = glyphs.maybe_active
-        earliest_stop = min(stop.low, end)
-        if start.high < earliest_stop:
-            for column in _columns(start.high, earliest_stop, end, track):
+        # It is certainly active from its latest start to its earliest stop.
+        if start.high < min(stop.low, scale.duration_s):
+            for column in scale.columns(start.high, stop.low):
                 cells[column] = glyphs.active
         if stop == start:
-            cells[_column(start.low, end, track)] = glyphs.instant
+            cells[scale.column(start.low)] = glyphs.instant
     return "".join(cells)
 
 
-def _occurrences(fault: FaultTable, begin: Range, end: float) -> list[tuple[Range, Range]]:
-    """Return the possible start and stop times of each repetition."""
+def _occurrences(fault: FaultTable, start: Range, end_s: float) -> Iterator[tuple[Range, Range]]:
+    """Yield the possible start and stop times of each repetition, from the first `start` to the end of the run."""
     length = fault.length()
-    occurrences: list[tuple[Range, Range]] = []
-    start = begin
-    limit = min(fault.count or MAX_REPETITIONS, MAX_REPETITIONS) if fault.every is not None else 1
-    while len(occurrences) < limit and start.low < end:
-        stop = Range(end, end) if length is None else Range(start.low + length.low, start.high + length.high)
-        occurrences.append((start, stop))
-        if fault.every is not None:
-            start = Range(start.low + fault.every.low, start.high + fault.every.high)
-    return occurrences
-
-
-def _columns(start: float, stop: float, end: float, track: int) -> range:
-    """Return the columns that the time from `start` to `stop` touches."""
-    return range(_column(start, end, track), min(track, ceil(stop / end * track)))
-
-
-def _column(time: float, end: float, track: int) -> int:
-    return min(track - 1, int(time / end * track))
+    for _ in range(min(fault.count or MAX_REPETITIONS, MAX_REPETITIONS)):
+        if start.low >= end_s:
+            return
+        stop = Range(end_s, end_s) if length is None else start.plus(length)
+        yield start, stop
+        if fault.every is None:
+            return
+        start = start.plus(fault.every)
 
 
 def _settings_text(fault: FaultTable) -> str:

@@ -13,11 +13,12 @@ _TAG_KEYS = ("kind", "distribution")
 
 def dump(experiment: Experiment) -> str:
     """Return TOML that loads as an equal experiment."""
-    # A service without the key `faults` would get the default plan when it is loaded again.
-    lines = ["faults = []"] if experiment.system.has_services and not experiment.faults else []
+    lines = []
     if experiment.code:  # Resumed sweeps and the caches of workers know an experiment by its text.
-        lines.insert(0, f"# Digest of the Python files: {experiment.code.digest}")
-    _write(as_written(experiment), (), lines)
+        lines.append(f"# Digest of the Python files: {experiment.code.digest}")
+    if experiment.system.has_services and not experiment.faults:
+        lines.append("faults = []")  # Without the key, a service would get the default plan when it is loaded again.
+    lines += _table_lines(as_written(experiment), path=())
     return "\n".join(lines).lstrip("\n") + "\n"
 
 
@@ -27,7 +28,8 @@ def as_written(table: Table) -> TomlTable:
     scalars = table.model_dump(by_alias=True, exclude_defaults=True, exclude_none=True, exclude=nested)
     result: TomlTable = {}
     for name, field in type(table).model_fields.items():
-        key, value = field.alias or name, getattr(table, name)
+        key = field.alias or name
+        value = getattr(table, name)
         if name in _TAG_KEYS and value is not None:
             result[key] = value
         elif name in nested and value != field.get_default():
@@ -46,27 +48,42 @@ def _nested_as_written(value: Table | list[Table] | dict[str, Table]) -> TomlTab
 
 
 def _holds_tables(value: object) -> bool:
-    value = list(value.values()) if isinstance(value, dict) else value
-    return isinstance(value, Table) or (isinstance(value, list) and any(isinstance(item, Table) for item in value))
+    """Return whether a value is a table, or a list or dict of tables."""
+    if isinstance(value, dict):
+        value = list(value.values())
+    if isinstance(value, list):
+        return any(isinstance(item, Table) for item in value)
+    return isinstance(value, Table)
 
 
-def _write(table: TomlTable, path: tuple[str, ...], lines: list[str]) -> None:
-    """Append a table to `lines`. Plain keys come first, because keys after a header would belong to that header."""
+def _table_lines(table: TomlTable, path: tuple[str, ...]) -> list[str]:
+    """Return the lines of a table. Plain keys come first, because keys after a header would belong to that header."""
     nested = {key: value for key, value in table.items() if _has_header(value, path)}
-    lines += [f"{toml_key(key)} = {toml_text(value)}" for key, value in table.items() if key not in nested]
+    lines = [f"{toml_key(key)} = {toml_text(value)}" for key, value in table.items() if key not in nested]
     for key, value in nested.items():
-        child_path = (*path, key)
-        name = ".".join(toml_key(part) for part in child_path)
-        for item in value if isinstance(value, list) else [value]:
-            if isinstance(value, list):
-                lines += ["", f"[[{name}]]"]
-            elif not item or not all(_has_header(inner, child_path) for inner in item.values()):
-                lines += ["", f"[{name}]"]
-            _write(item, child_path, lines)
+        lines += _section_lines(value, (*path, key))
+    return lines
+
+
+def _section_lines(value: TomlTable | list[TomlTable], path: tuple[str, ...]) -> list[str]:
+    """Return a table under its `[header]`, or each table of a list under its `[[header]]`."""
+    name = ".".join(toml_key(part) for part in path)
+    if isinstance(value, list):
+        lines = []
+        for table in value:
+            lines += ["", f"[[{name}]]", *_table_lines(table, path)]
+        return lines
+
+    # [a.b] implies [a], so a table that holds only sections needs no header.
+    is_implied = bool(value) and all(_has_header(child, path) for child in value.values())
+    header = [] if is_implied else ["", f"[{name}]"]
+    return header + _table_lines(value, path)
 
 
 def _has_header(value: object, path: tuple[str, ...]) -> bool:
-    if path and path[0] == "faults":
+    """Return whether a value in the table at `path` is written under a header, and not inline."""
+    if len(path) >= 2 or path == ("faults",):
         return False
-    is_list = isinstance(value, list) and bool(value) and all(isinstance(item, dict) for item in value)
-    return len(path) < 2 and (isinstance(value, dict) or is_list)
+    if isinstance(value, list):
+        return bool(value) and all(isinstance(item, dict) for item in value)
+    return isinstance(value, dict)

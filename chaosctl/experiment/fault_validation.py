@@ -2,6 +2,10 @@
 
 A fault that does not start makes the verdict `unknown`. If the file shows that it never can, we reject the file instead
 of wasting a run.
+
+A *trigger* is a fault's `when` table: the message, event or point that starts it. A *point* is a named place in the
+code of a pattern, such as just before a disk write. A *trial* is a fault that hits one request to an application.
+Each kind of fault has keys of its own, and this package cannot import the kinds. So such keys are read with `getattr`.
 """
 
 import re
@@ -21,7 +25,9 @@ POWER_CUT = "lose-unsynced"
 """The value of a crash's `disk` key that simulates a power cut."""
 
 POINT = re.compile(
-    r"(?:(?P<node>[^/]+)/)?(?P<name>\*|(?P<role>[a-z0-9-]+)\.(?P<call>[A-Za-z0-9._-]+):(?:pre|post))(?:#(?P<nth>[1-9][0-9]*))?"
+    r"(?:(?P<node>[^/]+)/)?"
+    r"(?P<name>\*|(?P<role>[a-z0-9-]+)\.(?P<call>[A-Za-z0-9._-]+):(?:pre|post))"
+    r"(?:#(?P<nth>[1-9][0-9]*))?"
 )
 """A named point, such as `n1/transaction-manager.decision:pre#1`.
 
@@ -40,12 +46,13 @@ def check_faults(scope: Scope) -> None:
             if isinstance(table, When):
                 check_when(scope, table, key_path)
             elif isinstance(table, Match):
-                _check_ends(scope, table, key_path, may_be_label=fault.can_aim)
+                _check_message_filter(scope, table, key_path, may_be_label=fault.can_aim)
         groups = getattr(fault, "groups", None)
         if groups:
             _check_groups(scope, groups, (*path, "groups"))
         _check_repetition(scope, fault, path)
         _check_trial(scope, fault, path)
+
     _check_order(scope)
     for number, begin in enumerate(start_times(scope.experiment.faults)):
         if begin is not None:
@@ -64,11 +71,12 @@ def check_when(scope: Scope, when: When, path: KeyPath) -> None:
                 scope.diagnostics.add((*path, key), f"needs `message`, not `{given[0]}`.", at_key=True)
     if when.with_id and not (when.message and scope.experiment.is_application):
         scope.diagnostics.add((*path, "with_id"), "needs `message` and [system.services].", at_key=True)
+
     if when.event is not None and scope.experiment.system.is_yours and not scope.has_leader:
         scope.diagnostics.add((*path, "event"), "your own nodes report no events. Wait for a message instead.")
     elif when.event is not None:
         scope.check_event(when.event, (*path, "event"))
-    _check_ends(scope, when, path, may_be_label=True)
+    _check_message_filter(scope, when, path, may_be_label=True)
     if when.node is not None and when.node not in LEADERS:
         scope.check_target(when.node, (*path, "node"))
     if when.point is not None:
@@ -82,8 +90,7 @@ def has_end(scope: Scope, fault: FaultTable) -> bool:
 
 def start_times(faults: list[FaultTable]) -> list[Range | None]:
     """Return the earliest and latest first start of each fault in seconds, or None if it cannot be predicted."""
-    # Reversed, so that the first of two faults with the same name counts.
-    numbers = {fault.name: number for number, fault in reversed(list(enumerate(faults))) if fault.name is not None}
+    predecessors = _predecessors(faults)
     starts: dict[int, Range | None] = {}
     for number in range(len(faults)):
         # Follow `after` back to a fault whose start is known, then compute the starts forwards.
@@ -92,14 +99,23 @@ def start_times(faults: list[FaultTable]) -> list[Range | None]:
         while current is not None and current not in starts:
             starts[current] = None  # Marks the fault as visited. In a cycle of `after`, it stays None.
             chain.append(current)
-            current = numbers.get(faults[current].after or "")
+            current = predecessors[current]
         for link in reversed(chain):
-            before = numbers.get(faults[link].after or "")
+            before = predecessors[link]
             if before is None:
                 starts[link] = _start_time(faults[link], before=None, start=None)
             else:
                 starts[link] = _start_time(faults[link], faults[before], starts[before])
     return [starts[number] for number in range(len(faults))]
+
+
+def _predecessors(faults: list[FaultTable]) -> list[int | None]:
+    """Return for each fault the index of the one that its `after` names. Of two with one name, the first counts."""
+    indexes: dict[str, int] = {}
+    for index, fault in enumerate(faults):
+        if fault.name is not None:
+            indexes.setdefault(fault.name, index)
+    return [indexes.get(fault.after or "") for fault in faults]
 
 
 def _start_time(fault: FaultTable, before: FaultTable | None, start: Range | None) -> Range | None:
@@ -112,12 +128,13 @@ def _start_time(fault: FaultTable, before: FaultTable | None, start: Range | Non
     lasts = before.lasts() if before is not None else None
     if start is None or lasts is None:
         return None
-    return Range(start.low + lasts.low + at.low, start.high + lasts.high + at.high)
+    return start.plus(lasts).plus(at)
 
 
 def _check_supported(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     """Report a fault that cannot be applied to this kind of system: a pattern, a node program or a service."""
-    system, diagnostics = scope.experiment.system, scope.diagnostics
+    system = scope.experiment.system
+    diagnostics = scope.diagnostics
     if system.is_yours and (key := fault.needs_pattern()):
         problem = f'"{getattr(fault, key)}" works only with built-in patterns, not with your own nodes.'
         diagnostics.add((*path, key), problem)
@@ -147,9 +164,10 @@ def _check_target(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 
 
 def _check_target_word(scope: Scope, fault: FaultTable, word: str, path: KeyPath) -> None:
+    allowed = fault.may_affect()
     if fault.kind == "disk" and word == MESSAGE_BROKER:
         scope.diagnostics.add(path, "disk faults cannot affect a message broker. Choose a node or a database server.")
-    elif "node" in (allowed := fault.may_affect()):
+    elif "node" in allowed:
         scope.check_target(word, path, may_be_server="server" in allowed, may_be_service="service" in allowed)
     else:
         scope.check_database(word, path)
@@ -166,8 +184,9 @@ def _check_direction(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
                 scope.check_endpoint(word, word_path, may_be_leader=False)
             else:
                 scope.check_target(word, word_path, may_be_rest=True, may_be_service=True)
-    if getattr(fault, "message", None) is not None:
-        scope.check_message(getattr(fault, "message", ""), (*path, "message"), may_be_label=fault.can_aim)
+    message = getattr(fault, "message", None)
+    if message is not None:
+        scope.check_message(message, (*path, "message"), may_be_label=fault.can_aim)
 
 
 def _check_groups(scope: Scope, groups: list[list[str]], path: KeyPath) -> None:
@@ -184,20 +203,23 @@ def _check_groups(scope: Scope, groups: list[list[str]], path: KeyPath) -> None:
         for index, word in enumerate(group):
             key_path = (*path, number, index)
             scope.check_target(word, key_path, may_be_rest=True, may_be_service=True)
-            if word in group_of and group_of[word] == number and word != "random":
+            if group_of.get(word) == number and word != "random":
                 scope.diagnostics.add(key_path, f'"{word}" appears twice in this group.')
             elif word in group_of and word not in (*nodes, *SERVICES, "random"):
                 scope.diagnostics.add(
                     key_path, f'"{word}" is already in groups[{group_of[word]}]. Only a node may be in two groups.'
                 )
             group_of.setdefault(word, number)
-    if nodes and "rest" in group_of and set(nodes) <= set(group_of):
+
+    names_every_node = bool(nodes) and set(nodes) <= set(group_of)
+    if names_every_node and "rest" in group_of:
         scope.diagnostics.add((*path, group_of["rest"]), '"rest" is empty, because the other groups name every node.')
-    if nodes and len(groups) == 1 and set(nodes) <= set(group_of):
+    if names_every_node and len(groups) == 1:
         scope.diagnostics.add(path, "has all nodes in one group, so there is no partition.")
 
 
-def _check_ends(scope: Scope, table: When | Match, path: KeyPath, *, may_be_label: bool) -> None:
+def _check_message_filter(scope: Scope, table: When | Match, path: KeyPath, *, may_be_label: bool) -> None:
+    """Check the sender, receiver and type by which a table selects messages."""
     for key, word in (("from", table.source), ("to", table.dest)):
         if word is not None:
             scope.check_endpoint(word, (*path, key))
@@ -233,19 +255,22 @@ def _check_point(scope: Scope, when: When, path: KeyPath) -> None:
 
 
 def _check_repetition(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
-    end = scope.experiment.duration
+    """Check `duration`, `every` and `count`."""
     if fault.duration is not None and fault.duration.low == 0:
-        scope.diagnostics.add(
-            (*path, "duration"), "must be more than 0. Without it, the fault lasts until the workload ends."
-        )
+        problem = "must be more than 0. Without it, the fault lasts until the workload ends."
+        scope.diagnostics.add((*path, "duration"), problem)
+
     if fault.every is None:
         if fault.count is not None and fault.when is None:
             scope.diagnostics.add((*path, "count"), "needs `every` or `when`.", at_key=True)
-        return
-    if fault.every.low == 0:
+    elif fault.every.low == 0:
         scope.diagnostics.add((*path, "every"), "must be more than 0.")
-    elif end and min(fault.count or MAX_OCCURRENCES + 1, end / fault.every.low) > MAX_OCCURRENCES:
-        scope.diagnostics.add((*path, "every"), f"would start the fault more than {MAX_OCCURRENCES} times.")
+    elif scope.experiment.duration:
+        occurrences = scope.experiment.duration / fault.every.low
+        if fault.count:
+            occurrences = min(occurrences, fault.count)
+        if occurrences > MAX_OCCURRENCES:
+            scope.diagnostics.add((*path, "every"), f"would start the fault more than {MAX_OCCURRENCES} times.")
 
 
 def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
@@ -261,7 +286,8 @@ def _check_trial(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
 
 def _check_order(scope: Scope) -> None:
     """Check that names are unique, and that each `after` refers to a fault that ends, without cycles."""
-    faults, diagnostics = scope.experiment.faults, scope.diagnostics
+    faults = scope.experiment.faults
+    diagnostics = scope.diagnostics
     for number, fault in enumerate(faults):
         if fault.name is not None and any(other.name == fault.name for other in faults[:number]):
             diagnostics.add(("faults", number, "name"), f'two faults have the name "{fault.name}".')
@@ -272,7 +298,8 @@ def _check_order(scope: Scope) -> None:
 def _after_error(scope: Scope, number: int) -> str:
     """Return why this fault's `after` would keep it from starting, or "" if it is valid."""
     faults = scope.experiment.faults
-    name, after = faults[number].name, faults[number].after
+    name = faults[number].name
+    after = faults[number].after
     if after is None:
         return ""
     predecessor = next((fault for fault in faults if fault.name == after), None)
@@ -301,9 +328,9 @@ def _find_cycle(faults: list[FaultTable], number: int) -> list[str] | None:
 def _check_start(scope: Scope, number: int, begin: Range) -> None:
     """Report a fault that may start after the workload has ended."""
     end = scope.experiment.duration
-    if not end or scope.diagnostics.has_error_at("duration") or scope.diagnostics.has_error_at("faults", number, "at"):
+    if scope.diagnostics.has_error_at("duration") or scope.diagnostics.has_error_at("faults", number, "at"):
         return
-    if begin.high < end:
+    if not end or begin.high < end:
         return
     fault = scope.experiment.faults[number]
     verb = "starts at" if begin.low >= end else "may start as late as"

@@ -66,7 +66,8 @@ def typical_s(latency: Latency) -> float:
     """Return the mean, at least MIN_LATENCY_S. If it is infinite, estimate it without the slowest tenth."""
     mean = mean_ns(latency) / 1e9
     if mean == inf:
-        draw, random = sampler(latency), Random(0)
+        draw = sampler(latency)
+        random = Random(0)
         samples = sorted(draw(random) for _ in range(1000))
         mean = fmean(samples[:900])
     return max(mean, MIN_LATENCY_S)
@@ -79,7 +80,8 @@ def round_trip_s(experiment: Experiment) -> float:
 
 def timeout_factor(experiment: Experiment) -> int:
     """Return by which factor default timeouts grow on the experiment's network; 1 on a local one."""
-    return ceil(round(round_trip_s(experiment) / MAX_LOCAL_ROUND_TRIP_S, 6))
+    ratio = round_trip_s(experiment) / MAX_LOCAL_ROUND_TRIP_S
+    return ceil(round(ratio, 6))  # Floating-point error must not lift a whole ratio to the next number.
 
 
 def _tailed_sampler(latency: Latency) -> Sampler:
@@ -97,7 +99,8 @@ def _tailed_sampler(latency: Latency) -> Sampler:
 
 def _mixture_sampler(mixture: Mixture) -> Sampler:
     samplers = [sampler(share.latency) for share in mixture.of]
-    return partial(_mixture, samplers, list(accumulate(share.weight for share in mixture.of)))
+    cumulative_weights = list(accumulate(share.weight for share in mixture.of))
+    return partial(_mixture, samplers, cumulative_weights)
 
 
 # These are module-level functions and not closures, so that samplers can be pickled.
@@ -123,8 +126,8 @@ def _pareto(low: float, alpha: float, random: Random) -> float:
     return low * random.paretovariate(alpha)
 
 
-def _mixture(samplers: list[Sampler], bounds: list[float], random: Random) -> float:
-    chosen = bisect_right(bounds, random.random() * bounds[-1], 0, len(samplers) - 1)
+def _mixture(samplers: list[Sampler], cumulative_weights: list[float], random: Random) -> float:
+    chosen = bisect_right(cumulative_weights, random.random() * cumulative_weights[-1], 0, len(samplers) - 1)
     return samplers[chosen](random)
 
 

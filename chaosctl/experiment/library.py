@@ -44,15 +44,16 @@ def find(name_or_path: str) -> Path:
         raise BadInput(f"{name_or_path!r}: this is not a file name.")
     if path.is_file() or path.is_fifo():
         return path
+
     wanted = name_or_path.removesuffix(".toml").removeprefix("experiments/")
     known = names()
-    matches = [name for name in known if wanted == name] or [name for name in known if wanted == _stem(name)]
+    matches = [wanted] if wanted in known else [name for name in known if _stem(name) == wanted]
     if len(matches) == 1:
         return folder() / f"{matches[0]}.toml"
     if matches:
         raise BadInput(f"{name_or_path}: several experiments have this name. Use {' or '.join(matches)}.")
     if path.is_dir():
-        raise BadInput(f"{name_or_path}: this is a folder. {_example(path)}")
+        raise BadInput(f"{name_or_path}: this is a folder. {_folder_hint(path)}")
     raise BadInput(f"{name_or_path}: no such file or built-in experiment. {_hint(path, wanted, known)}")
 
 
@@ -79,6 +80,7 @@ def is_start(name: str) -> bool:
 
 
 def _hint(path: Path, wanted: str, known: list[str]) -> str:
+    """Return advice for a name that matches nothing. It may be a folder of built-in experiments, or misspelt."""
     if starts := [name for name in known if name.startswith(f"{wanted}/") and is_start(name)]:
         return f"Start with {starts[0]}."
     closest = _closest_name(path, wanted, known)
@@ -98,7 +100,7 @@ def _closest_name(path: Path, wanted: str, known: list[str]) -> str | None:
     return next((name for name in known if _stem(name) == stem), None)
 
 
-def _example(path: Path) -> str:
+def _folder_hint(path: Path) -> str:
     inside = sorted(path.glob("*.toml"))
     return f"Name a file in it, such as {inside[0]}." if inside else "Name an experiment file."
 

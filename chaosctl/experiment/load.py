@@ -3,6 +3,8 @@
 Loading parses the text (toml.py), applies overrides and defaults, builds the tables (tables.py), checks options
 (options.py), and then checks the tables against each other (validation.py, fault_validation.py, service_validation.py).
 Every step after parsing reports its errors and continues.
+
+`[swarm]` lists alternative values of keys, from which each seed of a sweep picks one. Every one must give a valid file.
 """
 
 from collections.abc import Mapping, Sequence
@@ -48,28 +50,23 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     """
     text = decode(text, file)
     diagnostics = Diagnostics(file, text)
-    data = parse(text, diagnostics)
-    diagnostics.positions = locate(text)
-    if application := find_application(data, diagnostics):
-        load_file(application, catalogue, data.get("set", []))  # Reports its errors with its own lines.
-        data = with_application(data, application)
-    diagnostics.overridden, override_errors = apply_overrides(data, overrides)
-    if override_errors:
-        raise BadInput(override_errors)
+    data = _read_data(text, catalogue, overrides, diagnostics)
 
+    # The user's Python files may define more patterns, faults and checks.
     code = read_own_code(data, diagnostics)
     catalogue.activate(code)
     if code:
         catalogue = with_own_names(catalogue, data, diagnostics)
 
+    # These steps change the raw TOML in place.
     _check_swarm_keys(data, diagnostics)
     hide_secrets(data)
     add_defaults(data, catalogue, diagnostics)
     convert_thresholds(data, catalogue, diagnostics)
 
     selection = Selection.of(data, catalogue)
-    keys = {table: struct.__struct_fields__ for table, struct in selection.options.items()}
-    experiment = TableBuilder(catalogue, diagnostics, keys).build(Experiment, data)
+    option_names = {table: struct.__struct_fields__ for table, struct in selection.options.items()}
+    experiment = TableBuilder(catalogue, diagnostics, option_names).build(Experiment, data)
     checked = {
         table: _with_checked_options(getattr(experiment, table), selection, table, diagnostics)
         for table in selection.options
@@ -84,7 +81,21 @@ def load(text: str | bytes, catalogue: Catalogue, *, file: str = NO_FILE, overri
     experiment = experiment.model_copy(update=checked).with_code(code)
     _check_ranges(experiment, selection, diagnostics)
     diagnostics.raise_if_any()
-    return experiment.model_copy(update={"workload": experiment.workload.for_network(timeout_factor(experiment))})
+    workload = experiment.workload.for_network(timeout_factor(experiment))
+    return experiment.model_copy(update={"workload": workload})
+
+
+def _read_data(text: str, catalogue: Catalogue, overrides: Sequence[str], diagnostics: Diagnostics) -> TomlTable:
+    """Return the parsed TOML, with what it inherits from its `application` and with the overrides. Raises BadInput."""
+    data = parse(text, diagnostics)
+    diagnostics.positions = locate(text)
+    if application := find_application(data, diagnostics):
+        load_file(application, catalogue, data.get("set", []))  # Reports its errors with its own lines.
+        data = with_application(data, application)
+    diagnostics.overridden, override_errors = apply_overrides(data, overrides)
+    if override_errors:
+        raise BadInput(override_errors)
+    return data
 
 
 def _check_semantics(scope: Scope) -> None:
@@ -104,18 +115,27 @@ def _check_semantics(scope: Scope) -> None:
 
 def _check_swarm_keys(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Report and remove invalid keys of `[swarm]`. Silently remove those that `--set` overrides."""
-    choices = data["swarm"] if isinstance(data.get("swarm"), dict) else {}
-    fixed = set(map(path_text, diagnostics.overridden))
-    for key, values in [*choices.items()]:
-        problem = ""
-        if key.partition(".")[0] in NOT_SWARMABLE:
-            problem = "has no effect on a run, so seeds cannot choose it."
-        elif isinstance(values, dict) and values:  # TOML reads `system.nodes = [3, 5]` as a table.
-            problem = f'must be in quotes as a whole, such as "{key}.{next(iter(values))}" = [...].'
-        if problem and key not in fixed:
+    swarm = data.get("swarm")
+    if not isinstance(swarm, dict):
+        return
+    overridden_keys = {path_text(path) for path in diagnostics.overridden}
+    for key, values in list(swarm.items()):
+        if key in overridden_keys:
+            del swarm[key]
+        elif problem := _swarm_key_error(key, values):
             diagnostics.add(("swarm", key), problem, at_key=True)
-        if problem or key in fixed:
-            del choices[key]
+            del swarm[key]
+
+
+def _swarm_key_error(key: str, values: object) -> str:
+    """Return why `[swarm]` cannot vary this key, or "" if it can."""
+    top_level_key, _, _ = key.partition(".")
+    if top_level_key in NOT_SWARMABLE:
+        return "has no effect on a run, so seeds cannot choose it."
+    if isinstance(values, dict) and values:  # TOML reads `system.nodes = [3, 5]` as a table.
+        inner_key = next(iter(values))
+        return f'must be in quotes as a whole, such as "{key}.{inner_key}" = [...].'
+    return ""
 
 
 def _check_swarm_values(

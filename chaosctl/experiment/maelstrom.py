@@ -3,6 +3,11 @@
 Most defaults are Maelstrom's, and docs/maelstrom-node.md lists the differences. Unlike Maelstrom's random nemesis, each
 fault gets a fixed window, so that every kind happens at least once. Only the lengths are random. The last fault lasts
 until the workload ends, so that later traffic cannot accidentally repair what a node has missed.
+
+A *nemesis* is Maelstrom's word for a kind of fault. With two faults, the time limit is divided like this:
+
+    | gap | window of A | gap | window of B | gap | window of A | gap | window of B |
+    |---------------- round 1 --------------|---------------- round 2 --------------|
 """
 
 from dataclasses import dataclass
@@ -38,8 +43,13 @@ ROUNDING_TOLERANCE = 1.0001
 """Lets windows that fill the time limit exactly fit in spite of floating-point error."""
 
 NEMESES = ("pause", "kill", "partition")
+
 MAX_INTERVAL_S = 10.0
+"""The longest default window."""
+
 MAX_TIMEOUT_S = 5.0
+"""The longest client timeout, except for lin-kv."""
+
 MIN_NODES_FOR_GROUPS = 3
 """With fewer nodes, a minority is empty, and there is no ring."""
 
@@ -113,15 +123,17 @@ def experiment_text(options: Options) -> str:
 
 def seconds(option: str, text: str, unit: str) -> float:
     """Parse the value of `option` as a duration. A bare number is in `unit`. Raises BadInput."""
+    has_unit = text.strip()[-1:].isalpha()
     try:
-        return parse_duration(text if text.strip()[-1:].isalpha() else text.strip() + unit)
+        return parse_duration(text if has_unit else text.strip() + unit)
     except ValueError as error:
         raise BadInput(f"{option}: {error}") from error
 
 
 def _table(header: str, table: TomlTable) -> str:
-    lines = [f"{toml_key(key)} = {toml_text(value)}" for key, value in table.items()]
-    return "\n".join(([header] if header else []) + lines) + "\n"
+    lines = [header] if header else []
+    lines += [f"{toml_key(key)} = {toml_text(value)}" for key, value in table.items()]
+    return "\n".join(lines) + "\n"
 
 
 def _top_level(options: Options) -> TomlTable:
@@ -186,7 +198,8 @@ def _rate(options: Options) -> float:
 
 def _burst(options: Options) -> int:
     """Return how many operations start together: one for each node, if the rate is high enough."""
-    return min(options.clients, len(options.nodes), max(1, round(_rate(options) / BURSTS_PER_SECOND)))
+    at_this_rate = max(1, round(_rate(options) / BURSTS_PER_SECOND))
+    return min(at_this_rate, options.clients, len(options.nodes))
 
 
 def _timeout(options: Options) -> float:
@@ -194,7 +207,8 @@ def _timeout(options: Options) -> float:
     minimum = max(10 * options.latency, 1.0)
     if options.workload == "lin-kv":
         return minimum
-    return min(MAX_TIMEOUT_S, max(minimum, round(_interval(options, _untimed_faults(options)), 3)))
+    gap = round(_interval(options, _untimed_faults(options)), 3)
+    return min(MAX_TIMEOUT_S, max(minimum, gap))
 
 
 def _checks(options: Options) -> list[str]:
@@ -209,19 +223,29 @@ def _faults(options: Options) -> list[TomlTable]:
     faults = _untimed_faults(options)
     if not faults:
         return []
-    slots, interval = 2 * len(faults), _interval(options, faults)  # Each fault has a gap and a window.
-    if slots * interval > options.time_limit * ROUNDING_TOLERANCE:
+    interval = _interval(options, faults)
+    slots = 2 * len(faults)  # Each fault has a gap and a window.
+    round_s = slots * interval
+    available_s = options.time_limit * ROUNDING_TOLERANCE
+    if round_s > available_s:
+        names = ", ".join(fault["name"] for fault in faults)
         raise BadInput(
-            f"--nemesis-interval: {', '.join(fault['name'] for fault in faults)} take {duration_text(interval)} each,"
-            f" with pauses of the same length. Use --time-limit {slots * interval:g} or more."
+            f"--nemesis-interval: {names} take {duration_text(interval)} each,"
+            f" with pauses of the same length. Use --time-limit {round_s:g} or more."
         )
-    step = round(interval, 3)
-    rounds = int(options.time_limit * ROUNDING_TOLERANCE / (slots * interval or 1))
-    begin = max(0.0, options.time_limit - rounds * slots * step)
+
+    slot_s = round(interval, 3)
+    rounds = int(available_s / (round_s or 1))
+    first_round_at_s = max(0.0, options.time_limit - rounds * slots * slot_s)
+
     tables: list[TomlTable] = []
     for number, fault in enumerate(faults):
-        window = _Window(round(begin + (2 * number + 1) * step, 3), step, duration_text(slots * step))
-        tables += _timed_crashes(fault, window) if fault["kind"] == "crash" else [_timed_fault(fault, window)]
+        begin = round(first_round_at_s + (2 * number + 1) * slot_s, 3)
+        window = _Window(begin, length=slot_s, every=duration_text(slots * slot_s))
+        if fault["kind"] == "crash":
+            tables += _timed_crashes(fault, window)
+        else:
+            tables.append(_timed_fault(fault, window))
     return tables
 
 
@@ -252,7 +276,7 @@ class _Window:
 
 def _timed_fault(fault: TomlTable, window: _Window) -> TomlTable:
     """Return the fault with a random length that covers at least its window."""
-    lengths = _random_range(*(share * window.length for share in LENGTH_FACTORS))
+    lengths = _somewhat_longer_than(window.length)
     return fault | {"at": duration_text(window.begin), "every": window.every, "duration": lengths}
 
 
@@ -261,17 +285,29 @@ def _timed_crashes(fault: TomlTable, window: _Window) -> list[TomlTable]:
 
     Quick restarts expose IDs that are derived from the start time. The outage exposes senders that stop retrying.
     """
-    gap = min(MIN_KILL_GAP_S, window.length / 6)
-    kills = [max(share * window.length, number * gap) for number, share in enumerate((*RESTART_SHARES, OUTAGE_SHARE))]
-    begins = [duration_text(round(window.begin + kill, 3)) for kill in kills]
-    downtime = _random_range(0.0, min(MAX_QUICK_RESTART_S, RESTART_SHARES[1] * window.length / 2))
-    restarts = [
-        {"name": f"{fault['name']}-restarted-{number}", "at": at, "restart_after": downtime}
-        for number, at in enumerate(begins[:-1], 1)
-    ]
-    rest = window.length - kills[-1]
-    outage = {"at": begins[-1], "restart_after": _random_range(*(share * rest for share in LENGTH_FACTORS))}
-    return [fault | {"every": window.every} | table for table in [*restarts, outage]]
+
+    def crash_at(offset_s: float, downtime: TomlTable) -> TomlTable:
+        at = duration_text(round(window.begin + offset_s, 3))
+        return fault | {"every": window.every, "at": at, "restart_after": downtime}
+
+    min_gap_s = min(MIN_KILL_GAP_S, window.length / 6)
+    shortest_gap_s = RESTART_SHARES[1] * window.length
+    short_downtime = _random_range(0.0, min(MAX_QUICK_RESTART_S, shortest_gap_s / 2))
+
+    crashes = []
+    for number, share in enumerate(RESTART_SHARES):
+        restart = crash_at(max(share * window.length, number * min_gap_s), short_downtime)
+        restart["name"] = f"{fault['name']}-restarted-{number + 1}"
+        crashes.append(restart)
+
+    outage_at_s = max(OUTAGE_SHARE * window.length, len(RESTART_SHARES) * min_gap_s)
+    crashes.append(crash_at(outage_at_s, _somewhat_longer_than(window.length - outage_at_s)))
+    return crashes
+
+
+def _somewhat_longer_than(length_s: float) -> TomlTable:
+    low, high = LENGTH_FACTORS
+    return _random_range(low * length_s, high * length_s)
 
 
 def _random_range(low: float, high: float) -> TomlTable:

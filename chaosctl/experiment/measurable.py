@@ -1,6 +1,9 @@
 """Finds thresholds that no run of an experiment can measure, so that `validate` refuses them.
 
 A metric lists its `needs`: "workload:NAME", "event:NAME" or a key of `MISSING`. "|" separates alternatives.
+
+A metric's *dimensions* are the keys by which a threshold can select one of its values: phase, side, f and node.
+Each `_..._error` function checks one key of a threshold, and returns its error or "".
 """
 
 from collections.abc import Collection, Iterator
@@ -37,24 +40,30 @@ def unmeasurable(scope: Scope, threshold: Threshold) -> Iterator[tuple[str, str]
 
 
 def _metric_error(scope: Scope, metric: str) -> str:
-    if scope.workload is None or any(map(scope.diagnostics.has_error_at, ("system", "workload", "faults"))):
+    has_errors = any(scope.diagnostics.has_error_at(table) for table in ("system", "workload", "faults"))
+    if scope.workload is None or has_errors:
         return ""
     for need in scope.catalogue.metric_needs(metric):
-        choices = need.split("|")
-        if not any(_is_met(scope, choice) for choice in choices):
-            reason = MISSING.get(need, "this system does not report it")
-            if workloads := [choice.partition(":")[2] for choice in choices if choice.startswith("workload:")]:
-                reason = f'workload "{scope.workload}" does not show it. It works with {listing(workloads)}'
-            return f"{metric} cannot be measured: {reason}."
+        if not any(_is_met(scope, alternative) for alternative in need.split("|")):
+            return f"{metric} cannot be measured: {_why_unmet(scope, need)}."
     return ""
 
 
+def _why_unmet(scope: Scope, need: str) -> str:
+    alternatives = need.split("|")
+    workloads = [name.removeprefix("workload:") for name in alternatives if name.startswith("workload:")]
+    if workloads:
+        return f'workload "{scope.workload}" does not show it. It works with {listing(workloads)}'
+    return MISSING.get(need, "this system does not report it")
+
+
 def _is_met(scope: Scope, need: str) -> bool:
-    pattern, experiment = scope.pattern, scope.experiment
+    pattern = scope.pattern
+    experiment = scope.experiment
     kind, _, name = need.partition(":")
     if kind == "event":  # A user's program may report any event, a server reports none.
         return name in event_names(pattern.all_role_classes()) if pattern else not experiment.system.has_services
-    return {
+    is_met_by_kind = {
         "workload": name == scope.workload,
         "fault": bool(experiment.faults),
         "partition": any(fault.kind == "partition" for fault in experiment.faults),
@@ -62,26 +71,33 @@ def _is_met(scope: Scope, need: str) -> bool:
         "pattern": pattern is not None,
         "messages": not experiment.system.has_services,
         "election-messages": pattern is not None and bool(pattern.election_messages),
-    }[kind]
+    }
+    return is_met_by_kind[kind]
 
 
 def _phase_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]) -> str:
-    phase, faults = threshold.phase, scope.experiment.faults
+    phase = threshold.phase
+    faults = scope.experiment.faults
     if phase != "all" and "phase" not in dimensions:
         return f"{threshold.metric} has no phases. Remove this key."
     if scope.diagnostics.has_error_at("faults"):
         return ""
     if phase in ("faults", "after") and not faults:
         return 'there are no faults, so the only phase is "before".'
-    if phase == "before" and any(not (fault.at or fault.when or fault.after or fault.every) for fault in faults):
+    if phase == "before" and any(_starts_at_once(fault) for fault in faults):
         return 'a fault starts at time 0, so there is no phase "before".'
     if phase in ("before", "after") and threshold.side in SIDES:
         return 'sides exist only during a partition. Use phase = "faults".'
     return ""
 
 
+def _starts_at_once(fault: FaultTable) -> bool:
+    return not (fault.at or fault.when or fault.after or fault.every)
+
+
 def _operation_error(scope: Scope, threshold: Threshold, dimensions: Collection[str]) -> str:
-    f, workload = threshold.f, scope.experiment.workload
+    f = threshold.f
+    workload = scope.experiment.workload
     if f is not None and "f" not in dimensions:
         return f"{threshold.metric} has no values per operation. Remove this key."
     if f not in (scope.operations or ()) or scope.workload is None or scope.diagnostics.has_error_at("workload"):
@@ -96,7 +112,8 @@ def _side_error(scope: Scope, threshold: Threshold, dimensions: Collection[str])
     side = threshold.side
     if side is None:
         return ""
-    if (dimension := "side" if side in SIDES else "node") not in dimensions:
+    dimension = "side" if side in SIDES else "node"
+    if dimension not in dimensions:
         return f"{threshold.metric} has no values per {dimension}. Remove this key."
     if dimension == "node":
         return _node_error(scope, side)

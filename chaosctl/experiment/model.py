@@ -321,7 +321,9 @@ class System(Configured):
 
     def all_services(self) -> dict[str, Service]:
         """Return the services by name, whichever form the file uses."""
-        return self.services or ({LONE_SERVICE: self.service} if self.service else {})
+        if self.service and not self.services:
+            return {LONE_SERVICE: self.service}
+        return self.services
 
     def path_of(self, service: str) -> tuple[str, ...]:
         """Return where the file has the table of a service."""
@@ -339,14 +341,21 @@ class System(Configured):
         """Return the nodes of each service. A `once` program is no node."""
         if not self.services:
             return {name: self.node_names() for name in self.all_services()}
-        counts = {name: service.replicas or 1 for name, service in self.services.items() if not service.once}
-        return {
-            name: [f"{name}-{i + 1}" for i in range(count)] if count > 1 else [name] for name, count in counts.items()
-        }
+        nodes_by_service = {}
+        for name, service in self.services.items():
+            if service.once:
+                continue
+            count = service.replicas or 1
+            numbered = [f"{name}-{number}" for number in range(1, count + 1)]
+            nodes_by_service[name] = numbered if count > 1 else [name]
+        return nodes_by_service
 
     def operations(self) -> dict[str, Action]:
         """Return the operations of all services."""
-        return {name: action for service in self.all_services().values() for name, action in service.operations.items()}
+        operations: dict[str, Action] = {}
+        for service in self.all_services().values():
+            operations |= service.operations
+        return operations
 
     def start_order(self) -> list[list[str]]:
         """Return the nodes in groups that start one after the other: an application's servers, then all others."""
@@ -497,7 +506,10 @@ class Workload(Configured):
 
     def client_count(self, nodes: int) -> int:
         """Return the initial number of clients, given the number of nodes that accept requests."""
-        return self.clients or min(math.ceil(MIN_DEFAULT_CLIENTS / nodes) * nodes, self.max_clients)
+        if self.clients:
+            return self.clients
+        clients_per_node = math.ceil(MIN_DEFAULT_CLIENTS / nodes)
+        return min(clients_per_node * nodes, self.max_clients)
 
 
 class Match(Table):
@@ -567,7 +579,9 @@ class FaultTable(Table):
 
     def length(self) -> Range | None:
         """Return the length of one occurrence, or None if it lasts until the workload ends."""
-        return Range(0.0, 0.0) if self.is_instant else self.ends_after() or self.duration
+        if self.is_instant:
+            return Range(0.0, 0.0)
+        return self.ends_after() or self.duration
 
     def lasts(self) -> Range | None:
         """Return the time from the first start to the last end, or None if it lasts until the workload ends."""

@@ -15,7 +15,7 @@ from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.suggestions import nearest, unknown
 from chaosctl.experiment.toml_positions import KeyPath
 from chaosctl.experiment.type_hints import element, is_duration, members, wrong_type
-from chaosctl.experiment.values import TomlTable, parse_duration
+from chaosctl.experiment.values import TomlTable, children, parse_duration
 
 
 def check_options(struct: type[Any], options: TomlTable, path: KeyPath, diagnostics: Diagnostics) -> TomlTable:
@@ -26,9 +26,10 @@ def check_options(struct: type[Any], options: TomlTable, path: KeyPath, diagnost
     for key, value in options.items():
         option_path = (*path, key)
         errors_before = len(diagnostics)
+        name: str | None = key
         if key not in annotations:
             diagnostics.add(option_path, unknown("option", key, sorted(annotations)), at_key=True)
-        name = key if key in annotations else nearest(key, annotations)
+            name = nearest(key, annotations)  # Check the value too, as that of the option that was meant.
         if name is None:
             continue
         converted = _convert(annotations[name], value, option_path, diagnostics)
@@ -49,9 +50,8 @@ def reject_dates(value: object, path: KeyPath, diagnostics: Diagnostics) -> None
     """Report TOML dates and times anywhere in a value, because JSON messages cannot carry them."""
     if isinstance(value, dt.date | dt.time):
         diagnostics.add(path, f'must not be a date or time. Write it in quotes: "{value}".')
-    elif isinstance(value, dict | list):
-        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
-            reject_dates(item, (*path, key), diagnostics)
+    for key, item in children(value):
+        reject_dates(item, (*path, key), diagnostics)
 
 
 def _convert(annotation: Any, value: object, path: KeyPath, diagnostics: Diagnostics) -> object:
@@ -63,12 +63,15 @@ def _convert(annotation: Any, value: object, path: KeyPath, diagnostics: Diagnos
         except ValueError as error:
             diagnostics.add(path, str(error))
             return value
+
+    # Convert the items of a list or table one by one, so that each error points to its item.
     for member in members(annotation):
         item_type = element(member, 0 if isinstance(value, list) else "")
         if item_type is not None and isinstance(value, list):
             return [_convert(item_type, item, (*path, number), diagnostics) for number, item in enumerate(value)]
         if item_type is not None and isinstance(value, dict):
             return {key: _convert(item_type, item, (*path, key), diagnostics) for key, item in value.items()}
+
     try:
         msgspec.convert(value, annotation)
     except msgspec.ValidationError:

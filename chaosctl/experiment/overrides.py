@@ -42,12 +42,16 @@ def _parse_path(text: str) -> KeyPath | None:
         match = _PART.match(text, offset)
         if match is None:
             return None
-        parts.append(int(match["index"]) if match["index"] else match["bare"] or match["quoted"])
+        if match["index"]:
+            parts.append(int(match["index"]))
+        else:
+            parts.append(match["bare"] or match["quoted"])
         offset = match.end()
     return tuple(parts) if parts and isinstance(parts[0], str) else None
 
 
 def _parse_value(text: str) -> object:
+    """Return the text as a TOML value if it is exactly one, and otherwise unchanged."""
     try:
         parsed = tomli.loads(f"value = {text}")
     except (ValueError, RecursionError):
@@ -59,16 +63,8 @@ def _assign(data: TomlTable, path: KeyPath, value: object) -> str:
     """Set a value, creating missing tables. Return an error message, or "" on success."""
     container: Any = data
     for depth, step in enumerate(path):
-        parent = path_text(path[:depth])
-        if isinstance(step, int) and not isinstance(container, list):
-            return f"{parent} is not a list, so it has no [{step}]."
-        if isinstance(step, int) and step >= len(container):
-            return f"{parent} has {len(container)} entries, so [{step}] does not exist. The first one is [0]."
-        if isinstance(step, str) and not isinstance(container, dict):
-            rest_start = depth + 1 if step.isdecimal() else depth  # `faults.0.at` means `faults[0].at`.
-            rest = path_text(path[rest_start:])
-            hint = f" Choose an entry, such as {parent}[0].{rest}." if isinstance(container, list) and rest else ""
-            return f"{parent} is not a table, so it has no key {step}.{hint}"
+        if problem := _step_error(container, path, depth):
+            return problem
         if depth == len(path) - 1:
             container[step] = value
         elif isinstance(step, str):
@@ -76,3 +72,24 @@ def _assign(data: TomlTable, path: KeyPath, value: object) -> str:
         else:
             container = container[step]
     return ""
+
+
+def _step_error(container: object, path: KeyPath, depth: int) -> str:
+    """Return why `container` cannot have the key or index `path[depth]`, or "" if it can."""
+    step = path[depth]
+    parent = path_text(path[:depth])
+    if isinstance(step, int):
+        if not isinstance(container, list):
+            return f"{parent} is not a list, so it has no [{step}]."
+        if step >= len(container):
+            return f"{parent} has {len(container)} entries, so [{step}] does not exist. The first one is [0]."
+        return ""
+    if isinstance(container, dict):
+        return ""
+
+    problem = f"{parent} is not a table, so it has no key {step}."
+    rest_start = depth + 1 if step.isdecimal() else depth  # `faults.0.at` means `faults[0].at`.
+    rest = path_text(path[rest_start:])
+    if isinstance(container, list) and rest:
+        problem += f" Choose an entry, such as {parent}[0].{rest}."
+    return problem

@@ -13,12 +13,13 @@ from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.diagnostics import Diagnostics
 from chaosctl.experiment.suggestions import nearest, unknown
 from chaosctl.experiment.toml_positions import KeyPath
-from chaosctl.experiment.values import TomlTable
+from chaosctl.experiment.values import TomlTable, children
 from chaosctl.registry import OwnCode, is_own_file
 
 NO_FILE = "<text>"
 """The file name of an experiment that was given as text."""
 
+# The keys whose value may be a Python file. `*` stands for all items of a list or table.
 PATTERN_KEYS = ("system.pattern",)
 FAULT_KEYS = ("faults.*.kind",)
 WORKLOAD_KEYS = ("workload.kind",)
@@ -30,13 +31,17 @@ ALL_KEYS = (*PATTERN_KEYS, *FAULT_KEYS, *WORKLOAD_KEYS, *CHECK_KEYS, *METRIC_KEY
 
 def read_own_code(data: TomlTable, diagnostics: Diagnostics) -> OwnCode:
     """Read the files that the raw TOML names, and set its `code_folder`. Raises BadInput if one is missing."""
-    if not (names := _files_at(data, ALL_KEYS)):
+    names = _files_at(data, ALL_KEYS)
+    if not names:
         return OwnCode()
     folder = _code_folder(data, diagnostics.file, list(names.values()))
     data["code_folder"] = str(folder)
-    for key, name in _files_at(data, SYSTEM_KEYS).items():  # Adapters get only this value.
+
+    # An adapter gets the `kind` of its system but not `code_folder`, so that name must be absolute.
+    for key, name in _files_at(data, SYSTEM_KEYS).items():
         file = folder / name if os.path.isfile(folder / name) else Path(name)
-        names[key] = data["system"]["service"]["kind"] = str(file.absolute())
+        names[key] = str(file.absolute())
+        data["system"]["service"]["kind"] = names[key]
 
     code = OwnCode.read(folder, names.values())
     for key, name in names.items():
@@ -74,20 +79,25 @@ def with_own_names(catalogue: Catalogue, data: TomlTable, diagnostics: Diagnosti
 
 
 def _declaration_errors(file: str, catalogue: Catalogue) -> Iterator[str]:
+    """Yield the errors in the workloads and checks that the user's pattern declares."""
     pattern = catalogue.pattern(file)
-    for noun, names, known in (
-        ("workload", pattern.workloads, catalogue.workloads),
-        ("check", pattern.checks, catalogue.checks),
-    ):
-        if not names or not isinstance(names, tuple | list):
-            yield f'`{noun}s` must be a tuple of at least one name, such as ("{known[0]}",).'
-        else:
-            yield from (unknown(noun, name, known) for name in names if name not in known and not is_own_file(name))
+    yield from _name_errors("workload", pattern.workloads, catalogue.workloads)
+    yield from _name_errors("check", pattern.checks, catalogue.checks)
+
+
+def _name_errors(noun: str, names: object, known: Sequence[str]) -> Iterator[str]:
+    if not names or not isinstance(names, tuple | list):
+        yield f'`{noun}s` must be a tuple of at least one name, such as ("{known[0]}",).'
+        return
+    for name in names:
+        if name not in known and not is_own_file(name):
+            yield unknown(noun, name, known)
 
 
 def _code_folder(data: TomlTable, file: str, names: Sequence[str]) -> Path:
     """Return the absolute folder of the files."""
-    given, beside = Path(str(data.get("code_folder", "."))), Path(file).parent.resolve()
+    given = Path(str(data.get("code_folder", ".")))
+    beside = Path(file).parent.resolve()
     if not given.is_absolute():
         return (beside / given).resolve()
     # A counterexample that was copied into a repository must test that checkout, and not the one where it was found.
@@ -96,14 +106,20 @@ def _code_folder(data: TomlTable, file: str, names: Sequence[str]) -> Path:
 
 
 def _files_at(data: TomlTable, keys: Sequence[str]) -> dict[KeyPath, str]:
-    """Return the names of Python files at these dotted keys. `*` stands for all items of a list or table."""
-    return {path: value for key in keys for path, value in _values_at(data, key.split("."), ()) if is_own_file(value)}
+    """Return the names of the Python files at these dotted keys, by their paths."""
+    files: dict[KeyPath, str] = {}
+    for key in keys:
+        values = _values_at(data, key.split("."), path=())
+        files |= {path: value for path, value in values if is_own_file(value)}
+    return files
 
 
 def _values_at(value: object, parts: Sequence[str], path: KeyPath) -> Iterator[tuple[KeyPath, object]]:
+    """Yield each value that the remaining `parts` of a dotted key select within `value`, which is at `path`."""
     if not parts:
         yield path, value
-    elif isinstance(value, dict | list):
-        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
-            if parts[0] in ("*", key):
-                yield from _values_at(item, parts[1:], (*path, key))
+        return
+    wanted, *rest = parts
+    for key, child in children(value):
+        if wanted in ("*", key):
+            yield from _values_at(child, rest, (*path, key))

@@ -13,7 +13,10 @@ Values = Mapping[str, object]
 """The value of each placeholder by its name, such as "key" or "listen:8080"."""
 
 WITH_PORT = ("listen", "port", "self", "peer", "peers", "members")
+"""The addresses of a node and its peers. They need a port, as in `{listen:8080}`."""
+
 WITHOUT_PORT = ("data", "name", "number")
+"""The other properties of a node."""
 
 BASE64 = "base64"
 
@@ -21,8 +24,10 @@ PORT = "port"
 """`{db:5432|port}` is an address without its host."""
 
 _PLACEHOLDER = re.compile(
-    r"\{(?P<escaped>\{[\w:|]+\})\}"
-    r"|(?<!\$)\{(?P<name>(?P<word>[A-Za-z_]\w*)(?::(?P<port>[0-9]+))?)(?:\|(?P<encoding>\w+))?\}"
+    r"\{(?P<escaped>\{[\w:|]+\})\}"  # {{word}}
+    r"|(?<!\$)\{"  # ${NAME} is an environment variable.
+    r"(?P<name>(?P<word>[A-Za-z_]\w*)(?::(?P<port>[0-9]+))?)"
+    r"(?:\|(?P<encoding>\w+))?\}"
 )
 
 
@@ -31,12 +36,16 @@ def placeholders(template: object) -> Iterator[re.Match[str]]:
     if isinstance(template, str):
         yield from (match for match in _PLACEHOLDER.finditer(template) if match["name"])
     elif isinstance(template, dict | list):
-        for item in template.values() if isinstance(template, dict) else template:
+        items = template.values() if isinstance(template, dict) else template
+        for item in items:
             yield from placeholders(item)
 
 
 def fill_text(template: str, values: Values, escape: Callable[[str], str] = str) -> str:
-    """Return a text with the values in place of their placeholders."""
+    """Return a text with the values in place of their placeholders. A placeholder without a value stays.
+
+    `escape` is applied to each value, for example to quote it for a URL.
+    """
 
     def replace(match: re.Match[str]) -> str:
         if match["name"] not in values:
@@ -44,7 +53,9 @@ def fill_text(template: str, values: Values, escape: Callable[[str], str] = str)
         text = as_text(values[match["name"]])
         if match["encoding"] == PORT:
             return text.rpartition(":")[2]
-        return escape(b64encode(text.encode()).decode() if match["encoding"] else text)
+        if match["encoding"]:
+            text = b64encode(text.encode()).decode()
+        return escape(text)
 
     return _PLACEHOLDER.sub(replace, template)
 

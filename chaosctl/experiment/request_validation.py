@@ -13,6 +13,7 @@ from chaosctl.experiment.placeholders import BASE64, PORT, WITH_PORT, WITHOUT_PO
 from chaosctl.experiment.scope import Scope
 from chaosctl.experiment.suggestions import nearest, suggestion, unknown
 from chaosctl.experiment.toml_positions import KeyPath
+from chaosctl.experiment.values import children
 
 FINAL_STATUSES = range(200, 600)
 
@@ -42,19 +43,16 @@ def check_ready(scope: Scope, ready: str | None, path: KeyPath) -> None:
 
 def check_placeholders(scope: Scope, template: object, fields: Sequence[str], path: KeyPath) -> None:
     """Check that each placeholder in a TOML value is well-formed, and names a field or a property of the node."""
-    if isinstance(template, dict):
-        for key, item in template.items():
-            check_placeholders(scope, item, fields, (*path, key))
-    elif isinstance(template, list):
-        for index, item in enumerate(template):
-            check_placeholders(scope, item, fields, (*path, index))
-    else:
+    if isinstance(template, str):
         for placeholder in placeholders(template):
             if problem := _placeholder_error(placeholder, fields, path):
                 scope.diagnostics.add(path, problem)
+    for key, child in children(template):
+        check_placeholders(scope, child, fields, (*path, key))
 
 
 def _check_response_rules(scope: Scope, request: Request, path: KeyPath) -> None:
+    """Check `answer`, `missing` and `same`, which say how to read the response."""
     _, _, encoding = request.answer.partition("|")
     if encoding not in ("", BASE64):
         scope.diagnostics.add((*path, "answer"), unknown("encoding", encoding, (BASE64,)))

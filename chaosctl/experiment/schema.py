@@ -4,10 +4,10 @@ It is weaker than `chaosctl validate`: a schema cannot check references, such as
 """
 
 from collections.abc import Iterable
-from typing import Any, cast
+from typing import Any
 
 from pydantic import BaseModel, TypeAdapter
-from pydantic.json_schema import models_json_schema
+from pydantic.json_schema import JsonSchemaMode, models_json_schema
 
 from chaosctl.experiment.catalogue import Catalogue
 from chaosctl.experiment.docstrings import key_docstrings
@@ -34,6 +34,9 @@ from chaosctl.experiment.model import (
 )
 from chaosctl.experiment.values import Duration
 
+Schema = dict[str, Any]
+"""A JSON Schema, or a part of one."""
+
 REFERENCE = "#/$defs/{model}"
 
 TABLES = (System, Service, Request, Network, LinkRule, Disk, Workload, Step, When, Match, Expect, Threshold)
@@ -43,24 +46,22 @@ OWN_FILE = {"type": "string", "pattern": r"\.py$"}
 OWN_FAULT = {"type": "object", "properties": {"kind": OWN_FILE}, "required": ["kind"]}
 
 
-def schema(catalogue: Catalogue) -> dict[str, Any]:
+def schema(catalogue: Catalogue) -> Schema:
     """Return the schema, with the catalogue's names as the valid patterns, faults, workloads and metrics."""
     faults = {name: catalogue.fault(name) for name in catalogue.faults}
     models: list[type[BaseModel]] = [Experiment, *TABLES, *APPLICATION_TABLES, FaultTable, *faults.values()]
     models += [Latency, *DISTRIBUTIONS.values()]
-    references, generated = models_json_schema([(model, "validation") for model in models], ref_template=REFERENCE)
-    definitions = cast("dict[str, Any]", _without_defaults(generated["$defs"]))
-    name_of = {model: str(references[model, "validation"]["$ref"]).rpartition("/")[2] for model in models}
+    definitions, name_of = _generate(models)
 
     # Faults and latencies become tagged unions.
     for name, model in faults.items():
         _require_tag(definitions[name_of[model]], "kind", name)
     for name, distribution in DISTRIBUTIONS.items():
         _require_tag(definitions[name_of[distribution]], "distribution", name)
-    definitions[name_of[FaultTable]] = _one_of([name_of[model] for model in faults.values()])
-    definitions[name_of[FaultTable]]["oneOf"].append(OWN_FAULT)
-    definitions[name_of[Latency]] = _one_of([name_of[model] for model in DISTRIBUTIONS.values()])
-    definitions[name_of[Latency]]["oneOf"].append(TypeAdapter(Duration).json_schema())
+    fault_names = [name_of[model] for model in faults.values()]
+    latency_names = [name_of[model] for model in DISTRIBUTIONS.values()]
+    definitions[name_of[FaultTable]] = _one_of(fault_names, or_else=OWN_FAULT)
+    definitions[name_of[Latency]] = _one_of(latency_names, or_else=TypeAdapter(Duration).json_schema())
 
     _add_valid_values({model: definitions[name_of[model]]["properties"] for model in TABLES}, catalogue)
     for table, name in name_of.items():
@@ -77,7 +78,15 @@ def schema(catalogue: Catalogue) -> dict[str, Any]:
     }
 
 
-def _add_valid_values(properties: dict[type[BaseModel], dict[str, Any]], catalogue: Catalogue) -> None:
+def _generate(models: list[type[BaseModel]]) -> tuple[dict[str, Schema], dict[type[BaseModel], str]]:
+    """Return pydantic's definitions by name, and the name that it gave to each model."""
+    inputs: list[tuple[type[BaseModel], JsonSchemaMode]] = [(model, "validation") for model in models]
+    references, generated = models_json_schema(inputs, ref_template=REFERENCE)
+    names = {model: reference["$ref"].removeprefix("#/$defs/") for (model, _), reference in references.items()}
+    return _without_defaults(generated["$defs"]), names
+
+
+def _add_valid_values(properties: dict[type[BaseModel], Schema], catalogue: Catalogue) -> None:
     """Let editors offer the catalogue's names where the model accepts any string, and allow units in thresholds."""
     properties[System]["pattern"] = _name_or_file(catalogue.patterns)
     properties[Workload]["kind"] = _name_or_file(catalogue.workloads)
@@ -89,18 +98,20 @@ def _add_valid_values(properties: dict[type[BaseModel], dict[str, Any]], catalog
         properties[Expect][key] = {"type": "array", "items": check}
 
 
-def _name_or_file(names: Iterable[str]) -> dict[str, Any]:
+def _name_or_file(names: Iterable[str]) -> Schema:
     return {"anyOf": [{"enum": list(names)}, OWN_FILE]}
 
 
-def _require_tag(table: dict[str, Any], key: str, value: str) -> None:
+def _require_tag(table: Schema, key: str, value: str) -> None:
     """Make `key` a required constant that identifies the table within its union."""
     table["properties"][key] = {"const": value}
     table["required"] = sorted({*table.get("required", ()), key})
 
 
-def _one_of(names: list[str]) -> dict[str, Any]:
-    return {"oneOf": [{"$ref": REFERENCE.format(model=name)} for name in dict.fromkeys(names)]}
+def _one_of(names: list[str], or_else: Schema) -> Schema:
+    """Return the union of the named definitions and one more schema."""
+    references = [{"$ref": REFERENCE.format(model=name)} for name in dict.fromkeys(names)]
+    return {"oneOf": [*references, or_else]}
 
 
 def _without_defaults(node: Any) -> Any:

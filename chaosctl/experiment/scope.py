@@ -48,8 +48,11 @@ class Selection(msgspec.Struct, frozen=True):
         name = _selected_name(data, "system", "pattern", catalogue.patterns)
         pattern = catalogue.pattern(name) if name else None
         kind = _selected_name(data, "workload", "kind", catalogue.workloads)
-        kind = kind or (pattern.workloads[0] if pattern else None)
-        options: dict[str, type[Any]] = {"system": pattern.options} if pattern else {}
+
+        options: dict[str, type[Any]] = {}
+        if pattern:
+            options["system"] = pattern.options
+            kind = kind or pattern.workloads[0]
         if kind:
             options["workload"] = catalogue.workload_options(kind)
         return cls(pattern, kind, options)
@@ -78,19 +81,20 @@ class Scope(msgspec.Struct, frozen=True):
     def of(
         cls, experiment: Experiment, catalogue: Catalogue, diagnostics: Diagnostics, selection: Selection
     ) -> "Scope":
-        system, pattern, kind = experiment.system, selection.pattern, selection.workload
+        system = experiment.system
+        pattern = selection.pattern
+        kind = selection.workload
         system_class = find_system(system.service.kind if system.service else None, catalogue)
-        nodes_invalid = any(diagnostics.has_error_at("system", key) for key in ("nodes", "services"))
         return cls(
             experiment=experiment,
             catalogue=catalogue,
             diagnostics=diagnostics,
             pattern=pattern,
-            nodes=None if nodes_invalid else tuple(dict.fromkeys(name for name in system.node_names() if name)),
+            nodes=_nodes(system, diagnostics),
             roles=_roles(pattern, experiment),
             messages=_messages(pattern, system),
             workload=kind,
-            operations=tuple(system.operations()) or (catalogue.workload_operations(kind) if kind else None),
+            operations=_operations(system, kind, catalogue),
             has_leader=system_class.has_leader() if system_class else system.has_leader_request,
         )
 
@@ -134,7 +138,8 @@ class Scope(msgspec.Struct, frozen=True):
         elif means_clients(word):
             self.diagnostics.add(path, f'"{word}" is a client. Name the node that it is connected to.')
         else:
-            self._check_among(word, path, "target", (*CHOICES, *(LEADERS if self.pattern else ())))
+            keywords = (*CHOICES, *LEADERS) if self.pattern else CHOICES
+            self._check_node_or_role(word, path, "target", keywords)
 
     def check_database(self, word: str, path: KeyPath) -> None:
         """Accept the database server of a node."""
@@ -152,7 +157,7 @@ class Scope(msgspec.Struct, frozen=True):
         elif is_client(word):
             self._check_client(word, path)
         else:
-            self._check_among(word, path, "node, client or role", (*LEADERS, "all") if may_be_leader else ())
+            self._check_node_or_role(word, path, "node, client or role", (*LEADERS, "all") if may_be_leader else ())
 
     def check_node(self, word: str, path: KeyPath) -> None:
         if self.nodes is not None and word not in self.nodes:
@@ -201,6 +206,7 @@ class Scope(msgspec.Struct, frozen=True):
             self.diagnostics.add(path, f'{owner} has no {noun} "{word}". {hint}')
 
     def _check_leader(self, word: str, path: KeyPath) -> None:
+        """Report a reference to the leader if chaosctl cannot tell which node leads."""
         if self.has_leader:
             return
         if self.pattern is None and self.roles is not None:
@@ -217,7 +223,7 @@ class Scope(msgspec.Struct, frozen=True):
         if not 1 <= int(word[1:]) <= clients and not self.diagnostics.has_error_at("workload", "clients"):
             self.diagnostics.add(path, f"unknown client {word}. Valid: c1 to c{clients}.")
 
-    def _check_among(self, word: str, path: KeyPath, noun: str, keywords: Sequence[str]) -> None:
+    def _check_node_or_role(self, word: str, path: KeyPath, noun: str, keywords: Sequence[str]) -> None:
         """Accept a node or a role. The caller's other valid `keywords` only appear in the suggestion."""
         if self.nodes is None or self.roles is None:
             return
@@ -232,6 +238,20 @@ def find_system(kind: Any, catalogue: Catalogue) -> SystemClass | None:
     """Return the `System` subclass for `system.service.kind`, or None if there is none."""
     exists = Path(kind).is_file() if is_own_file(kind) else kind in catalogue.systems
     return catalogue.system(kind) if exists else None
+
+
+def _nodes(system: System, diagnostics: Diagnostics) -> tuple[str, ...] | None:
+    """Return the distinct names of the nodes, or None if their definition has an error."""
+    if diagnostics.has_error_at("system", "nodes") or diagnostics.has_error_at("system", "services"):
+        return None
+    return tuple(dict.fromkeys(name for name in system.node_names() if name))
+
+
+def _operations(system: System, workload: str | None, catalogue: Catalogue) -> tuple[str, ...] | None:
+    """Return the operations that the services define, or else those of the workload, if it is known."""
+    if operations := system.operations():
+        return tuple(operations)
+    return catalogue.workload_operations(workload) if workload else None
 
 
 def _roles(pattern: Pattern | None, experiment: Experiment) -> tuple[str, ...] | None:
@@ -258,7 +278,9 @@ def _selected_name(data: Mapping[str, Any], table: str, key: str, names: Sequenc
     content = data.get(misspelling(table, data) or table)
     if isinstance(content, list) and content:  # [[system]] instead of [system], which tables.py reports.
         content = content[0]
-    word = content.get(misspelling(key, content) or key) if isinstance(content, dict) else None
+    if not isinstance(content, dict):
+        return None
+    word = content.get(misspelling(key, content) or key)
     if not isinstance(word, str):
         return None
     return word if word in names else nearest(word, names)

@@ -1,4 +1,8 @@
-"""What a service under test supports: its workloads, their default checks, and how its traffic is carried."""
+"""What a service under test supports: its workloads, their default checks, and how its traffic is carried.
+
+Traffic between its nodes passes either a TCP proxy (*streams*) or a switch for IP *packets*. Only the switch can lose,
+duplicate or reorder single packets, so a file that asks for these gets the switch by default.
+"""
 
 from collections.abc import Iterator, Mapping
 
@@ -26,7 +30,10 @@ class Interface(msgspec.Struct, frozen=True):
 
 
 INTERFACES: dict[str, Interface] = {
-    "key-value": Interface({"read": ("key",), "write": ("key", "value"), "cas": ("key", "from", "to")}, ("cas",)),
+    "key-value": Interface(
+        {"read": ("key",), "write": ("key", "value"), "cas": ("key", "from", "to")},
+        optional=("cas",),
+    ),
     "g-counter": Interface({"read": (), "add": ("delta",)}),
     "g-set": Interface({"read": (), "add": ("element",)}),
     "queue": Interface({"enqueue": ("value",), "dequeue": ()}),
@@ -58,12 +65,15 @@ def mechanism(experiment: Experiment) -> str:
     service = experiment.system.service
     if service is None:
         return "streams" if experiment.system.services else "message"
-    return service.network or ("packets" if any(packet_settings(experiment)) else "streams")
+    if service.network:
+        return service.network
+    return "packets" if any(packet_settings(experiment)) else "streams"
 
 
 def packet_settings(experiment: Experiment) -> Iterator[KeyPath]:
     """Yield the path of each setting that requires a packet-level network between the nodes."""
-    network, service = experiment.network, experiment.system.service
+    network = experiment.network
+    service = experiment.system.service
     if service is not None and service.capture:
         yield ("system", "service", "capture")
     yield from (("network", key) for key in ("loss", "duplicate") if getattr(network, key))

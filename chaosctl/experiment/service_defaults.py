@@ -44,8 +44,11 @@ def add_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Diagnostics
 
     workload = data.setdefault("workload", {})
     expect = data.setdefault("expect", {})
-    if not isinstance(workload, dict) or not isinstance(expect, dict) or isinstance(workload.get("kind"), list | dict):
+    if not isinstance(workload, dict) or not isinstance(expect, dict):
         return
+    if isinstance(workload.get("kind"), list | dict):
+        return
+
     if has_services:
         _add_service_defaults(data, catalogue, diagnostics)
     else:
@@ -110,13 +113,17 @@ def _add_system_defaults(data: TomlTable, system_class: SystemClass | None) -> N
 
 def _add_workload_defaults(data: TomlTable, system_class: SystemClass | None, *, needs_plan: bool) -> None:
     """Add the kind of the workload, its mix of operations, and its checks."""
-    system, workload = data["system"], data["workload"]
+    system = data["system"]
+    workload = data["workload"]
     operations = next((table["operations"] for table in service_tables(system) if table.get("operations")), None)
     workload.setdefault("hang_up", True)
     if data["expect"].get("effects"):
         workload.setdefault("kind", application.WORKLOAD)
         workload.setdefault("rate", application.DEFAULT_RATE)
-    kind = workload.get("kind") or (system_class.workloads[0] if system_class else _infer_workload(operations))
+
+    kind = workload.get("kind")
+    if not kind:
+        kind = system_class.workloads[0] if system_class else _infer_workload(operations)
     if kind is None or kind not in INTERFACES:
         return
     workload["kind"] = kind
@@ -153,7 +160,8 @@ def _add_operation_mix(workload: TomlTable, operations: TomlTable, *, is_stepwis
 def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[str, ...]:
     """Return the check for the isolation level that the service's options select, if any."""
     try:
-        level = system_class.isolation_level(msgspec.convert(service.get("options", {}), system_class.Options))
+        options = msgspec.convert(service.get("options", {}), system_class.Options)
+        level = system_class.isolation_level(options)
     except msgspec.ValidationError:  # service_validation.py reports invalid options.
         return ()
     return (level,) if level else ()
@@ -161,7 +169,9 @@ def _isolation_checks(service: TomlTable, system_class: SystemClass) -> tuple[st
 
 def _add_default_plan(data: TomlTable, diagnostics: Diagnostics) -> None:
     """Add the default faults of a service, with the times and the rate that they need."""
-    system, timeout_s, promises = data["system"], _client_timeout_s(data), _promises(data)
+    system = data["system"]
+    timeout_s = _client_timeout_s(data)
+    promises = _promises(data)
     nodes = _node_names(system)
     duration_s = _seconds_or_none(data.get("duration"))
     if isinstance(system.get("services"), dict):

@@ -1,5 +1,6 @@
-"""Semantic checks of services in both forms, and of the faults and network settings that a service cannot support.
+"""Semantic checks of services, and of the faults and network settings that a service cannot support.
 
+A file has one of two forms: a *lone* service in `[system.service]`, or *named* ones in `[system.services]`.
 A service is defined in one of three ways: by the `kind` of a supported system, by a `start` command, or by the
 `endpoints` of running nodes. Each way allows different keys.
 """
@@ -34,7 +35,10 @@ LONE_KEYS = ("endpoints", "options", "network", "capture")
 """The keys that concern a whole system, and so cannot differ between its services."""
 
 SERVER_KEYS = ("kind", "start_timeout")
+"""The only keys of a database or broker beside other services."""
+
 ONCE_KEYS = ("once", "start", "folder", "environment", "start_timeout")
+"""The only keys of a program that runs once, such as a migration."""
 
 RESERVED_NAMES = (*RESERVED, *WITH_PORT, *WITHOUT_PORT, "id", "token")
 """A service's name is both a target and a placeholder."""
@@ -54,6 +58,7 @@ def check_service(scope: Scope) -> None:
         scope.diagnostics.add(("system", "environment"), "needs a service with `start`.", at_key=True)
     if not system.has_services or (system.services and scope.diagnostics.has_error_at("system", "services")):
         return
+
     for name, service in system.services.items():
         _check_named_service(scope, name, service)
     if system.service is not None:
@@ -62,6 +67,7 @@ def check_service(scope: Scope) -> None:
         _check_kind(scope, system.service, system.service.kind)
     else:
         _check_programs(scope)
+
     _check_packet_settings(scope)
     _check_client_links(scope)
     for number, fault in enumerate(scope.experiment.faults):
@@ -100,7 +106,9 @@ def _check_stepwise(scope: Scope) -> None:
         scope.diagnostics.add(("stepwise",), "needs [system.service].", at_key=True)
         return
     for number, fault in enumerate(scope.experiment.faults):
-        if fault.every or fault.after or fault.count or not (fault.at or fault.when) or not has_end(scope, fault):
+        repeats = fault.every or fault.count
+        has_own_start = (fault.at or fault.when) and not fault.after
+        if repeats or not has_own_start or not has_end(scope, fault):
             problem = "with `stepwise`, a fault needs `at` or `when`, a `duration`, and no `every`, `count` or `after`."
             scope.diagnostics.add(("faults", number), problem, at_key=True)
 
@@ -117,7 +125,8 @@ def _check_lone_service(scope: Scope, service: Service) -> None:
 
 
 def _check_named_service(scope: Scope, name: str, service: Service) -> None:
-    diagnostics, path = scope.diagnostics, ("system", "services", name)
+    diagnostics = scope.diagnostics
+    path = ("system", "services", name)
     if name in RESERVED_NAMES or is_client(name):
         diagnostics.add(path, f'"{name}" is a reserved name. Use another one.', at_key=True)
     elif not re.fullmatch(r"[A-Za-z][A-Za-z0-9_]{0,39}", name):
@@ -133,6 +142,7 @@ def _check_named_service(scope: Scope, name: str, service: Service) -> None:
 
 
 def _reject_keys(scope: Scope, service: Service, keys: Iterable[str], path: KeyPath, problem: str) -> None:
+    """Report `problem` at each of these keys that differs from its default."""
     for key in keys:
         if getattr(service, key) != Service.model_fields[key].get_default():
             scope.diagnostics.add((*path, key), problem, at_key=True)
@@ -175,6 +185,7 @@ def _check_supported_workloads(scope: Scope, class_name: str, supported: tuple[s
 
 
 def _check_programs(scope: Scope) -> None:
+    """Check each service that is the user's program, and the operations of those that clients use."""
     system = scope.experiment.system
     check_placeholders(scope, system.environment, address_fields(system), ("system", "environment"))
     for name, service in system.all_services().items():
@@ -213,7 +224,8 @@ def _check_headers(scope: Scope, service: Service, path: KeyPath) -> None:
 
 def _check_other_requests(scope: Scope, service: Service, path: KeyPath) -> None:
     """Check the requests that are no operations."""
-    has_error, fields = scope.diagnostics.has_error_at, _shared_fields(scope, service)
+    has_error = scope.diagnostics.has_error_at
+    fields = _shared_fields(scope, service)
     if service.login and not has_error(*path, "login"):
         check_request(scope, service.login, (), (*path, "login"))
     if service.leader and not has_error(*path, "leader"):
@@ -288,7 +300,8 @@ def _report_unknown_operations(scope: Scope, service: Service, path: KeyPath) ->
 
 def _check_interface(scope: Scope, service: Service, workload: str, path: KeyPath) -> None:
     """Check that the operations are exactly those that the workload sends."""
-    interface, requests = INTERFACES[workload], service.operations
+    interface = INTERFACES[workload]
+    requests = service.operations
     for name in requests:
         if name not in interface.fields:
             scope.diagnostics.add((*path, name), f"{workload} has no such operation. Remove it.", at_key=True)
@@ -332,12 +345,15 @@ def _check_fault(scope: Scope, fault: FaultTable, path: KeyPath) -> None:
     if service and service.endpoints and fault.kind != "command":
         scope.diagnostics.add((*path, "kind"), f"{_NEEDS_START} Use a command fault.")
         return
-    is_aimed = scope.experiment.is_application and (getattr(fault, "message", None) or getattr(fault, "match", None))
+
+    match = getattr(fault, "match", None)
+    selects_messages = match or getattr(fault, "message", None)
+    is_aimed = scope.experiment.is_application and selects_messages
     if fault.kind == "reset" and affects_clients(fault) and not is_aimed:
         scope.diagnostics.add(path, "affects connections between nodes only. Use a loss for clients.", at_key=True)
     if fault.kind == "duplicate" and affects_clients(fault):
         scope.diagnostics.add((*path, "kind"), f'"duplicate" {_NO_DUPLICATES}')
-    match = getattr(fault, "match", None)
+
     if isinstance(match, Match) and match.message is None:
         problem = (
             "needs `message`, a client's operation: chaosctl sees no single messages between the nodes of a service."

@@ -53,22 +53,29 @@ verdict = "pass"                # or "fail", with violates = ["CHECK"], if the e
 
 def starter(name: str, file: str, pattern: Pattern, workload_options: type[msgspec.Struct]) -> str:
     """Return the starter file for a pattern. `workload_options` is the options struct of its first workload."""
-    others = [workload for workload in pattern.workloads if workload != pattern.workloads[0]]
-    variants = ", ".join(toml_text(variant) for variant in pattern.broken)
+    workload, *others = pattern.workloads
     return _TEMPLATE.format(
         name=name,
         file=file,
         summary=pattern.summary.rstrip("."),
         grace=duration_text(pattern.grace),
         pattern=pattern.name,
-        broken=f"# broken = {next(map(toml_text, pattern.broken))}    # one of {variants}\n" if variants else "",
+        broken=_commented_variants(pattern),
         system_options=_commented_options(pattern.options),
-        workload=pattern.workloads[0],
+        workload=workload,
         others=f"    # or {', '.join(others)}" if others else "",
         workload_options=_commented_options(workload_options),
         target="leader" if pattern.leader_event else "random",
         victim="The leader" if pattern.leader_event else "A random node",
     )
+
+
+def _commented_variants(pattern: Pattern) -> str:
+    """Return a commented line that selects a broken variant, or "" if the pattern has none."""
+    variants = [toml_text(variant) for variant in pattern.broken]
+    if not variants:
+        return ""
+    return f"# broken = {variants[0]}    # one of {', '.join(variants)}\n"
 
 
 def _commented_options(struct: type[msgspec.Struct]) -> str:
@@ -88,7 +95,10 @@ def _commented_options(struct: type[msgspec.Struct]) -> str:
     return "".join(lines)
 
 
-def _with_units(kind: Any, value: Any) -> Any:
-    if is_duration(kind):
+def _with_units(annotation: object, value: Any) -> object:
+    """Return a default as a file writes it: the duration 0.05 becomes "50ms"."""
+    if is_duration(annotation):
         return duration_text(value)
-    return [_with_units(element(kind, 0), item) for item in value] if isinstance(value, list | tuple) else value
+    if isinstance(value, list | tuple):
+        return [_with_units(element(annotation, 0), item) for item in value]
+    return value

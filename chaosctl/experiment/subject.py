@@ -11,16 +11,22 @@ APPLICATION_TEXT = "your application"
 def system_text(system: str, broken: str | None, options: Mapping[str, object], nodes: int) -> str:
     """Describe a system with its settings, such as "split-brain (rule none), 5 nodes"."""
     settings = [f"broken variant {broken}"] if broken else []
-    settings += [f"{name} {value if isinstance(value, str) else toml_text(value)}" for name, value in options.items()]
-    named = f"{system} ({', '.join(settings)})" if settings else system
-    return f"{named}, {nodes} node{'' if nodes == 1 else 's'}"
+    for name, value in options.items():
+        text = value if isinstance(value, str) else toml_text(value)
+        settings.append(f"{name} {text}")
+    if settings:
+        system += f" ({', '.join(settings)})"
+    noun = "node" if nodes == 1 else "nodes"
+    return f"{system}, {nodes} {noun}"
 
 
 def service_text(start: Sequence[str] | None, endpoints: Sequence[str] | None, kind: str | None) -> str:
     """Describe a service by its `kind`, or else by its program, or else by its endpoints."""
     if kind:
         return system_name(kind)
-    return f"your service {program_text(start)}" if start else f"your service at {', '.join(endpoints or ())}"
+    if start:
+        return f"your service {program_text(start)}"
+    return f"your service at {', '.join(endpoints or ())}"
 
 
 def program_text(command: Sequence[str]) -> str:

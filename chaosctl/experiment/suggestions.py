@@ -8,6 +8,9 @@ from chaosctl.experiment.values import toml_value
 MIN_SIMILARITY = 0.65
 """The lowest difflib ratio at which a name is suggested."""
 
+MIN_SUBSTRING_CHARS = 3
+"""A shorter word is part of a name only by chance."""
+
 MAX_LISTED_NAMES = 16
 
 
@@ -30,20 +33,24 @@ def nearest(word: str, names: Iterable[str]) -> str | None:
 
     Case and the difference between `_` and `-` are ignored.
     """
+    wanted = _normalize(word)
     originals = {_normalize(name): name for name in names}
-    similar = difflib.get_close_matches(_normalize(word), originals, n=1, cutoff=MIN_SIMILARITY)
+    similar = difflib.get_close_matches(wanted, originals, n=1, cutoff=MIN_SIMILARITY)
     if similar:
         return originals[similar[0]]
-    overlapping = [
-        name for name in originals if len(word) >= 3 and (_normalize(word) in name or name in _normalize(word))
-    ]
+
+    if len(word) < MIN_SUBSTRING_CHARS:
+        return None
+    overlapping = [name for name in originals if wanted in name or name in wanted]
     return originals[overlapping[0]] if len(overlapping) == 1 else None
 
 
 def misspelling(word: str, keys: Iterable[str]) -> str | None:
     """Return the key that looks like a misspelling of `word`, or None if there is none or `word` is itself a key."""
     keys = list(keys)
-    return None if word in keys else next((key for key in keys if nearest(key, [word]) is not None), None)
+    if word in keys:
+        return None
+    return next((key for key in keys if nearest(key, [word]) is not None), None)
 
 
 def listing(names: Sequence[str]) -> str:

@@ -25,8 +25,10 @@ from chaosctl.experiment.toml_positions import KeyPath, path_text
 from chaosctl.experiment.type_hints import element, explain, members, wrong_type
 from chaosctl.experiment.values import TomlTable, toml_value
 
+_TOP_LEVEL = ""
+
 _MAIN_TABLES: dict[str, type[Table]] = {
-    "": Experiment,
+    _TOP_LEVEL: Experiment,
     "system": System,
     "network": Network,
     "disk": Disk,
@@ -59,8 +61,8 @@ class TableErrors:
         for key, value in raw.items():
             if key in keys:
                 continue
-            closest = None if self._faults_with(model, key) or self._is_option(key, path) else nearest(key, keys)
-            if closest is None or closest in corrected or (path and key in Experiment.model_fields):
+            closest = nearest(key, keys)
+            if closest is None or closest in corrected or self._belongs_elsewhere(model, key, path):
                 self._report_unknown_key(model, key, path, keys)
             else:
                 corrected = self.rename_key({**corrected, key: value}, key, closest, path)
@@ -77,7 +79,8 @@ class TableErrors:
         """Report an unknown key, and name the table or fault to which it belongs, if any."""
         owners = [name for name, owner in _MAIN_TABLES.items() if owner is not model and key in fields_by_key(owner)]
         owners += [f"{name}.options" for name, options in self.options.items() if key in options]
-        if "" in owners and path:
+
+        if _TOP_LEVEL in owners and path:
             self.misplaced.add(key)
             table = path_text(path) if isinstance(path[-1], int) else f"[{path_text(path)}]"
             hint = f" It belongs to the top of the file, above the first [table], but is below {table}."
@@ -89,6 +92,12 @@ class TableErrors:
         else:
             hint = suggestion(key, sorted(keys))
         self.diagnostics.add((*path, key), f"unknown key {toml_value(key)}.{hint}", at_key=True)
+
+    def _belongs_elsewhere(self, model: type[Table], key: str, path: KeyPath) -> bool:
+        """Return whether a key is valid at the top of the file, among the options, or in another kind of fault."""
+        if path and key in Experiment.model_fields:
+            return True
+        return self._is_option(key, path) or bool(self._faults_with(model, key))
 
     def _is_option(self, key: str, path: KeyPath) -> bool:
         """Return whether a key is an option of this table. Then it is misplaced, and not misspelt."""
@@ -118,17 +127,26 @@ class TableErrors:
 
     def _report_invalid_value(self, error: Mapping[str, Any], field: FieldInfo, value: Any, path: KeyPath) -> None:
         """Report an error in a field's value, at the innermost item of a list or table that it concerns."""
-        error_path, annotation = path, field.annotation
+        error_path = path
+        annotation = field.annotation
         for step in error["loc"][1:]:
             item_type = element(annotation, step)
-            if item_type is None or not isinstance(value, dict if isinstance(step, str) else list):
+            container_type = dict if isinstance(step, str) else list
+            fits_value = isinstance(value, container_type)
+            if item_type is None or not fits_value:
                 continue  # pydantic inserts the name of a union's member into the path.
-            error_path, annotation, value = (*error_path, step), item_type, value[step]
-        if self.diagnostics.has_error_at(*error_path) and error["type"] != "value_error":
+            error_path = (*error_path, step)
+            annotation = item_type
+            value = value[step]
+
+        is_from_our_validator = error["type"] == "value_error"
+        if not is_from_our_validator and self.diagnostics.has_error_at(*error_path):
             return  # Already reported for another member of the union.
-        message = explain(error, annotation, field.metadata if error_path == path else ())
-        if len(members(annotation)) > 1 and error["type"] != "value_error":
+        if not is_from_our_validator and len(members(annotation)) > 1:
             message = wrong_type(annotation, field.metadata, value)
+        else:
+            constraints = field.metadata if error_path == path else ()
+            message = explain(error, annotation, constraints)
         self.diagnostics.add(error_path, message)
 
 

@@ -50,13 +50,17 @@ class TableBuilder:
         fields = fields_by_key(chosen)
         if is_known:
             raw = self.errors.correct_keys(chosen, raw, path, list(fields))
+
+        # Nested tables come first. They have reported their own errors when pydantic sees them.
         built = {key: self._build_value(fields[key], raw[key], (*path, key)) for key in raw if key in fields}
         values = {key: value for key, value in built.items() if value is not None}
         try:
             return cast("T", chosen.model_validate(values))
         except ValidationError as errors:
             invalid = {self.errors.report(error, fields, raw, path) for error in errors.errors(include_url=False)}
-        return cast("T", _with_fallbacks(chosen, {key: value for key, value in values.items() if key not in invalid}))
+
+        valid = {key: value for key, value in values.items() if key not in invalid}
+        return cast("T", _with_fallbacks(chosen, valid))
 
     def _dispatch(self, model: type[Table], raw: TomlTable, path: KeyPath) -> _Dispatched:
         """Select the subclass of a tagged model. Other models stay as they are."""
@@ -79,32 +83,41 @@ class TableBuilder:
         tag = raw.get(key)
         if isinstance(tag, str) and tag in names:
             return _Dispatched(load(tag), raw, is_known=True)
+
         if tag is None:
             self.diagnostics.add(path, f"is missing. Valid: {', '.join(sorted(names))}.", at_key=True)
         elif not isinstance(tag, str):
             self.diagnostics.add(path, wrong_type(str, (), tag))
         else:
             self.diagnostics.add(path, unknown(noun, tag, names))
-        closest = nearest(tag, names) if isinstance(tag, str) else None
-        if closest is not None:
-            return _Dispatched(load(closest), {**raw, key: closest}, is_known=True)
-        return _Dispatched((FaultTable if key == "kind" else Latency), {**raw, key: ""}, is_known=False)
+            closest = nearest(tag, names)
+            if closest is not None:
+                return _Dispatched(load(closest), {**raw, key: closest}, is_known=True)
+        base_model = FaultTable if key == "kind" else Latency
+        return _Dispatched(base_model, {**raw, key: ""}, is_known=False)
 
     def _build_value(self, field: FieldInfo, value: object, path: KeyPath) -> object:
         """Build the tables within a field's value. Return None if a table is required and the value is not one."""
-        for member in members(field.annotation):
-            item_type = element(member, 0)
+        alternatives = members(field.annotation)
+        for member in alternatives:
             if _is_table(member):
-                return self._build_table(member, value, path, must_be_table=len(members(field.annotation)) == 1)
-            if _is_table(item_type):
-                return self._build_list(item_type, value, path)
-            entry_type = element(member, "")
-            if _is_table(entry_type) and isinstance(value, dict):
-                built = {
-                    key: self._build_table(entry_type, value[key], (*path, key), must_be_table=True) for key in value
-                }
-                return {key: table for key, table in built.items() if table is not None}
+                return self._build_table(member, value, path, must_be_table=len(alternatives) == 1)
+            list_item = element(member, 0)
+            if _is_table(list_item):
+                return self._build_list(list_item, value, path)
+            dict_value = element(member, "")
+            if _is_table(dict_value) and isinstance(value, dict):
+                return self._build_named_tables(dict_value, value, path)
         return value
+
+    def _build_named_tables(self, model: type[Table], raw: TomlTable, path: KeyPath) -> dict[str, object]:
+        """Build tables whose names the user chooses, as in `[system.services]`. Other values are left out."""
+        tables = {}
+        for name, value in raw.items():
+            table = self._build_table(model, value, (*path, name), must_be_table=True)
+            if table is not None:
+                tables[name] = table
+        return tables
 
     def _build_table(self, model: type[Table], value: object, path: KeyPath, *, must_be_table: bool) -> object:
         """Build one nested table. Any other value is an error if `must_be_table`, and is otherwise left as it is."""
@@ -132,6 +145,7 @@ class TableBuilder:
         return self.build(Latency, {"distribution": "constant", "mean": value}, path)
 
     def _build_list(self, model: type[Table], value: object, path: KeyPath) -> list[object] | None:
+        """Build a list of tables such as `[[faults]]`. A single table is reported, and counts as a list of one."""
         name = _header_name(path)
         if isinstance(value, dict):
             self.diagnostics.add(path, f"must be a list of tables. Write [[{name}]] with two brackets.", at_key=True)

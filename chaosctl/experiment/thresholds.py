@@ -37,13 +37,19 @@ def _convert_bounds(threshold: TomlTable, unit: str, path: KeyPath, diagnostics:
 def _in_unit(bound: object, metric: str, unit: str) -> object:
     """Convert one bound, or raise ValueError. Values of other types are left for the model to reject."""
     if unit == "share":
-        match = _PERCENT.fullmatch(bound) if isinstance(bound, str) else None
-        share = float(match[1]) / 100 if match else bound
-        if isinstance(share, str) or (isinstance(share, int | float) and not 0 <= share <= 1):
-            raise ValueError(f'{metric} is a share. Write a number from 0 to 1 or "95%", not {toml_value(bound)}.')
-        return share
+        return _as_share(bound, metric)
     if not isinstance(bound, str):
         return bound
     if unit not in UNITS_PER_SECOND:
         raise ValueError(f"{metric} is a number of {unit}. Write a number, not {toml_value(bound)}.")
     return round(parse_duration(bound) * UNITS_PER_SECOND[unit], 9)
+
+
+def _as_share(bound: object, metric: str) -> object:
+    """Convert "95%" to 0.95. Raises ValueError for any other text, and for a share outside 0 to 1."""
+    percentage = _PERCENT.fullmatch(bound) if isinstance(bound, str) else None
+    share = float(percentage[1]) / 100 if percentage else bound
+    is_out_of_range = isinstance(share, int | float) and not 0 <= share <= 1
+    if isinstance(share, str) or is_out_of_range:
+        raise ValueError(f'{metric} is a share. Write a number from 0 to 1 or "95%", not {toml_value(bound)}.')
+    return share

@@ -2,6 +2,9 @@
 
 The defaults of patterns and clients are made for a local network. Where a round trip takes longer, they all grow by
 the same factor, so the protocol behaves as it does there, only slower. What the file sets is never changed.
+
+An option is *given* if the file sets it, and *derived* if its default has grown. For example, a round trip of 100 ms
+is five times the longest local one, so a default timeout of 150 ms becomes 750 ms.
 """
 
 from collections.abc import Iterator
@@ -35,12 +38,14 @@ class Timeouts:
         self._experiment = experiment
         self._grace_s = pattern.grace if pattern else None
         self._has_elections = pattern is not None and pattern.leader_event is not None
+
         self._given = experiment.system.options
         self._types = get_type_hints(struct, include_extras=True)
         self._local_defaults: dict[str, float] = {name: getattr(struct(), name) for name in sorted(durations(struct))}
         """The defaults for a local network."""
         given_durations = [name for name in self._local_defaults if name in self._given]
         self._given_timeouts = [name for name in given_durations if self._types[name] == Timeout]
+
         self._factor = timeout_factor(experiment)
         self.round_trip_s = round_trip_s(experiment)
         self.lengths: dict[str, float] = {
@@ -59,9 +64,10 @@ class Timeouts:
         if self._grace_s is None:
             return 0.0
         awaited = [name for name in self.lengths if not self._means_never(name)]
-        waits = sum(max(0.0, self.lengths[name] - self._default(name)) for name in awaited)
-        messages = ROUND_TRIPS_IN_A_ROW * (self.round_trip_s - 2 * MIN_LATENCY_S)
-        return (self._factor - 1) * self._grace_s + TIMEOUTS_IN_A_ROW * waits + messages
+        longer_options_s = sum(max(0.0, self.lengths[name] - self._default(name)) for name in awaited)
+        slower_messages_s = ROUND_TRIPS_IN_A_ROW * (self.round_trip_s - 2 * MIN_LATENCY_S)
+        scaled_defaults_s = (self._factor - 1) * self._grace_s
+        return scaled_defaults_s + TIMEOUTS_IN_A_ROW * longer_options_s + slower_messages_s
 
     @property
     def too_short(self) -> tuple[str, ...]:
@@ -88,9 +94,11 @@ class Timeouts:
     @property
     def _start_advice(self) -> str:
         """By how much to delay faults that may come before the first election is over."""
+        if self._factor == 1 or not self._has_elections:
+            return ""
         starts = [fault.at.low for fault in self._experiment.faults if fault.at is not None and fault.at.low > 0]
         needed_s = self._factor * LOCAL_START_S
-        if self._factor == 1 or not self._has_elections or not starts or min(starts) >= needed_s:
+        if not starts or min(starts) >= needed_s:
             return ""
         later = f'Add {ceil(needed_s - min(starts))} s to "duration" and to "at" of each fault.'
         return f"The first election may take {needed_s:g} s on this network. {later}"
@@ -103,7 +111,7 @@ class Timeouts:
         """
         pairs = {f"system.options.{name}": (self._given[name], self._default(name)) for name in self._given_timeouts}
         pairs["workload.timeout"] = (self._experiment.workload.timeout, self._factor * CLIENT_TIMEOUT_S)
-        if not any(self._is_short(*pair) for pair in pairs.values()):
+        if not any(self._is_short(given, default) for given, default in pairs.values()):
             return ""
         longer = {key: default for key, (given, default) in pairs.items() if given < default}
         return f"Some timeouts are too short for {self._round_trip_text}. Set {_settings(longer)}."

@@ -48,9 +48,8 @@ def read_file(path: Path) -> bytes:
     try:
         if stat.S_ISDIR(path.stat().st_mode):
             files = sorted(entry.name for entry in path.glob("*.toml"))
-            raise BadInput(
-                f"{path}: this is a folder. Name a file in it" + (f", such as {files[0]}." if files else ".")
-            )
+            example = f", such as {files[0]}" if files else ""
+            raise BadInput(f"{path}: this is a folder. Name a file in it{example}.")
         with path.open("rb") as file:
             return file.read(MAX_FILE_BYTES + 1)
     except FileNotFoundError:
@@ -97,7 +96,8 @@ def _from_bytes(content: bytes, file: str) -> str:
         return content.decode()
     except UnicodeDecodeError as error:
         before = content[: error.start].decode()
-        line, column = before.count("\n") + 1, len(before) - before.rfind("\n")
+        line = before.count("\n") + 1
+        column = len(before) - before.rfind("\n")
         problem = f"is not UTF-8 (byte 0x{content[error.start]:02x}). Save the file as UTF-8."
         raise BadInput([Diagnostic(file, line, column, "", problem)]) from None
 
@@ -123,7 +123,8 @@ def _as_header(table: re.Match[str]) -> str:
 def _error_position(position: re.Match[str], lines: list[str]) -> tuple[int, int]:
     """Return the line and column to show. An error on a blank line moves to the end of the line above."""
     if position["line"]:
-        line, column = int(position["line"]), int(position["column"])
+        line = int(position["line"])
+        column = int(position["column"])
     else:  # At the end of the document.
         line = max((number for number, text in enumerate(lines, 1) if text.strip()), default=1)
         column = len(lines[line - 1]) + 1
@@ -148,6 +149,7 @@ def _advice(problem: str, line: int, column: int, lines: list[str]) -> str:
 
 
 def _duplicate_key_advice(text: str, line: int, lines: list[str]) -> str:
+    """Name the earlier line of the same table that sets the key of the line `text`."""
     key = text.partition("=")[0].strip()
     for number in range(line - 1, 0, -1):
         before = lines[number - 1]

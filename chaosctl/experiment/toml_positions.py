@@ -17,17 +17,24 @@ KeyPath = tuple[str | int, ...]
 """Keys and list indexes from the root to a value, such as `("faults", 1, "at")`."""
 
 MAX_KEY_CHARS = 60
+"""How much of a key an error message shows."""
 
 _BLANK = re.compile(r"(?:[ \t\n]|#[^\n]*)*")
+"""Whitespace and comments."""
 
 _KEY_PART = re.compile(r'[ \t]*("(?:[^"\\\n]|\\.)*"|\'[^\'\n]*\'|[A-Za-z0-9_-]+)[ \t]*')
+"""One part of a dotted key: in double quotes, in single quotes, or bare."""
 
 _STRING = re.compile(
-    r'"""(?:[^\\]|\\.)*?"""+|\'\'\'.*?\'\'\'+|"(?:[^"\\\n]|\\.)*"|\'[^\'\n]*\'',
+    r'"""(?:[^\\]|\\.)*?"""+'  # Multi-line basic string.
+    r"|'''.*?'''+"  # Multi-line literal string.
+    r'|"(?:[^"\\\n]|\\.)*"'  # Basic string.
+    r"|'[^'\n]*'",  # Literal string.
     re.DOTALL,
 )
 
 _BARE = re.compile(r"[^,\]}#\n]*")
+"""A number, boolean or date: everything up to the next delimiter."""
 
 
 class Span(NamedTuple):
@@ -68,10 +75,12 @@ class _Scanner:
     """A recursive-descent scanner. Each reading method advances `offset` past the construct that it reads."""
 
     def __init__(self, text: str) -> None:
-        self.text, self.offset = text, 0
+        self.text = text
+        self.offset = 0
         self.positions = Positions()
         self.line_starts = [0, *(match.end() for match in re.finditer("\n", text))]
         self.array_lengths: dict[KeyPath, int] = {}
+        """How many `[[name]]` headers each array of tables has had so far."""
 
     def scan(self) -> None:
         table: KeyPath = ()
@@ -85,29 +94,36 @@ class _Scanner:
 
     def header(self) -> KeyPath:
         """Read `[a.b]` or `[[a.b]]` and return the path of the table that it opens."""
-        brackets = 2 if self.text.startswith("[[", self.offset) else 1
+        is_array = self.text.startswith("[[", self.offset)
+        brackets = 2 if is_array else 1
         start = self.offset
         self.offset += brackets
-        table: KeyPath = ()
         parts = self.key()
-        for number, part in enumerate(parts):
-            table = (*table, part)
-            if number == len(parts) - 1 and brackets == 2:
-                self.array_lengths[table] = self.array_lengths.get(table, 0) + 1
-            self.positions.keys.setdefault(table, self.span(start, self.offset + brackets))
-            if table in self.array_lengths:
-                table = (*table, self.array_lengths[table] - 1)
         self.offset += brackets
-        self.positions.keys[table] = self.span(start, self.offset)
+        span = self.span(start, self.offset)
+
+        table: KeyPath = ()
+        for number, part in enumerate(parts, 1):
+            table = (*table, part)
+            self.positions.keys.setdefault(table, span)
+            if is_array and number == len(parts):
+                self.array_lengths[table] = self.array_lengths.get(table, 0) + 1
+            if table in self.array_lengths:  # The name of an array means its latest table.
+                table = (*table, self.array_lengths[table] - 1)
+        self.positions.keys[table] = span
         return table
 
     def pair(self, table: KeyPath) -> None:
         """Read `a.b = value` inside a table."""
         start = self.offset
+        parts = self.key()
+        written_key = self.text[start : self.offset].rstrip()
+        span = self.span(start, start + len(written_key))
+
         path = table
-        for part in self.key():
+        for part in parts:
             path = (*path, part)
-            self.positions.keys.setdefault(path, self.span(start, start + len(self.text[start : self.offset].rstrip())))
+            self.positions.keys.setdefault(path, span)
         self.offset += 1  # The equals sign.
         self.skip_blank()
         self.value(path)

@@ -15,7 +15,10 @@ from chaosctl.experiment.toml import decode, parse, read_file
 from chaosctl.experiment.values import TomlTable, toml_text
 
 INHERITED = ("system", "network", "recovery_timeout", "settle")
+"""The top-level keys that come from the application's file."""
+
 INHERITED_EXPECT = ("effects", "outcomes", "pending", "deadline")
+"""The keys of `[expect]` that come from it."""
 
 CLIENT_TIMEOUT = "3s"
 """Longer than under load, because a trial often sends the first request to a program that has just started."""
@@ -36,17 +39,19 @@ def find_application(data: TomlTable, diagnostics: Diagnostics) -> Path | None:
         if "set" in data:
             diagnostics.add(("set",), "needs `application`.", at_key=True)
         return None
-    given, folder = str(data["application"]), Path(diagnostics.file).parent
-    found = next(filter(Path.is_file, (folder / Path(given).name, folder / given)), None)
-    if found is None:
+    given = str(data["application"])
+    folder = Path(diagnostics.file).parent
+    candidates = (folder / Path(given).name, folder / given)
+    application_file = next((path for path in candidates if path.is_file()), None)
+    if application_file is None:
         diagnostics.add(("application",), f"no such file: {given}. Write its path, relative to this file.")
-    elif "application" in _read(found):
+    elif "application" in _read(application_file):
         diagnostics.add(("application",), f"{given} is a file of trials too. Name the file with [system.services].")
     overrides = data.get("set", [])
     if not isinstance(overrides, list) or not all(isinstance(override, str) for override in overrides):
         diagnostics.add(("set",), 'must be a list such as ["system.environment.MODE=test"].')
     diagnostics.raise_if_any()
-    return found
+    return application_file
 
 
 def with_application(data: TomlTable, file: Path) -> TomlTable:
@@ -55,15 +60,20 @@ def with_application(data: TomlTable, file: Path) -> TomlTable:
     apply_overrides(application, data.get("set", []))
     if not application.get("expect", {}).get("effects"):
         raise BadInput(f"{file}: following one request needs [expect.effects]. Use `run`.")
+
+    # Programs start relative to the application's file, which may be in another folder than this one.
     for service in service_tables(application["system"]):
         if "start" in service and service.get("folder") != "{data}":
             service["folder"] = str((file.parent / service.get("folder", "")).resolve())
 
     inherited = {key: value for key, value in application.items() if key in INHERITED}
     inherited["expect"] = {key: value for key, value in application["expect"].items() if key in INHERITED_EXPECT}
-    inherited["workload"] = {"rate": 0, "timeout": application.get("workload", {}).get("timeout", CLIENT_TIMEOUT)}
+    timeout = application.get("workload", {}).get("timeout", CLIENT_TIMEOUT)
+    inherited["workload"] = {"rate": 0, "timeout": timeout}
     inherited |= {"stepwise": True, "grace": "0s", "faults": []}
-    return _merge(inherited, {key: value for key, value in data.items() if key not in ("application", "set")})
+
+    own = {key: value for key, value in data.items() if key not in ("application", "set")}
+    return _merge(inherited, own)
 
 
 def _read(file: Path) -> TomlTable:
@@ -72,5 +82,9 @@ def _read(file: Path) -> TomlTable:
 
 
 def _merge(inherited: TomlTable, own: TomlTable) -> TomlTable:
-    shared = [key for key in own if isinstance(own[key], dict) and isinstance(inherited.get(key), dict)]
-    return inherited | own | {key: _merge(inherited[key], own[key]) for key in shared}
+    """Merge two tables recursively. Where both have a value, `own` wins."""
+    merged = inherited | own
+    for key, value in own.items():
+        if isinstance(value, dict) and isinstance(inherited.get(key), dict):
+            merged[key] = _merge(inherited[key], value)
+    return merged

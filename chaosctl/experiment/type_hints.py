@@ -1,6 +1,9 @@
 """Inspects the type annotations of keys and options, and describes them in the terms of a TOML file.
 
 The messages of pydantic and msgspec speak of Python types. Ours say `must be a whole number from 1, not "x"`.
+
+An *annotation* is a type as a runtime value, such as `list[int] | None`. Python has no static type for these, hence
+`Any`. *Constraints* are the metadata of a field, such as `Ge(1)`.
 """
 
 import types
@@ -31,11 +34,10 @@ def describe(annotation: Any, constraints: Sequence[object] = ()) -> str:
 
 def wrong_type(annotation: Any, constraints: Sequence[object], value: object) -> str:
     """Return the message for a value of the wrong type. For a Literal, suggest the closest choice."""
-    choices = [choice for member in members(annotation) if get_origin(member) is Literal for choice in get_args(member)]
     sentence = f"must be {describe(annotation, constraints)}, not {toml_value(value)}."
-    words = [choice for choice in choices if isinstance(choice, str)]
-    if isinstance(value, str) and nearest(value, words) is not None:
-        return sentence + suggestion(value, words)
+    choices = _literal_strings(annotation)
+    if isinstance(value, str) and nearest(value, choices) is not None:
+        return sentence + suggestion(value, choices)
     return sentence
 
 
@@ -70,6 +72,15 @@ def is_duration(annotation: Any) -> bool:
     return get_origin(annotation) is Annotated and any(map(_marks_duration, annotation.__metadata__))
 
 
+def _literal_strings(annotation: Any) -> list[str]:
+    """Return the strings that a Literal allows, also within a union."""
+    strings = []
+    for member in members(annotation):
+        if get_origin(member) is Literal:
+            strings += [choice for choice in get_args(member) if isinstance(choice, str)]
+    return strings
+
+
 def _marks_duration(metadata: object) -> bool:
     """Recognize the pydantic validator of a table's duration, and the `msgspec.Meta` of an option's."""
     validator = getattr(metadata, "func", None)
@@ -88,7 +99,7 @@ def _describe_member(member: Any) -> str:
         return choices[0] if len(choices) == 1 else f"one of {', '.join(choices)}"
     if origin in {list, tuple}:
         items = [_PLURAL.get(argument, "") for argument in members(get_args(member)[0])]
-        return "a list" + (f" of {' or '.join(items)}" if all(items) else "")
+        return f"a list of {' or '.join(items)}" if all(items) else "a list"
     return _SINGULAR.get(origin or member, "a table")
 
 
@@ -102,8 +113,11 @@ def _describe_bounds(constraints: Sequence[object]) -> str:
 
 
 def _bound(constraints: Sequence[object], name: str) -> float | None:
-    bounds = [getattr(constraint, name) for constraint in constraints if getattr(constraint, name, None) is not None]
-    return bounds[0] if bounds else None
+    for constraint in constraints:
+        bound: float | None = getattr(constraint, name, None)
+        if bound is not None:
+            return bound
+    return None
 
 
 def _entries(count: int) -> str:

@@ -23,7 +23,8 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 def check_top_level(scope: Scope) -> None:
     """Check the name, the duration, the client timeout and the highlighted metrics."""
-    experiment, diagnostics = scope.experiment, scope.diagnostics
+    experiment = scope.experiment
+    diagnostics = scope.diagnostics
     if experiment.name is not None and not _NAME.fullmatch(experiment.name):
         slug = re.sub(r"[^a-z0-9]+", "-", experiment.name.lower()).strip("-")[:100]
         hint = f', such as "{slug}"' if slug else ""
@@ -33,13 +34,16 @@ def check_top_level(scope: Scope) -> None:
     if experiment.workload.timeout == 0:
         diagnostics.add(("workload", "timeout"), "must be more than 0.")
     for index, metric in enumerate(experiment.highlight or []):
-        if metric not in (metrics := scope.catalogue.metrics()):
+        metrics = scope.catalogue.metrics()
+        if metric not in metrics:
             diagnostics.add(("highlight", index), unknown("metric", metric, sorted(metrics)))
 
 
 def check_system(scope: Scope) -> None:
     """Check the choice of pattern, command or service, and its nodes, roles and broken variant."""
-    system, diagnostics, pattern = scope.experiment.system, scope.diagnostics, scope.pattern
+    system = scope.experiment.system
+    diagnostics = scope.diagnostics
+    pattern = scope.pattern
     _check_system_choice(scope)
     _check_nodes(scope)
     _check_roles(scope)
@@ -68,7 +72,9 @@ def check_network(scope: Scope) -> None:
 
 def check_workload(scope: Scope) -> None:
     """Check that the system supports the workload, and that each scripted step can run."""
-    workload, diagnostics, pattern = scope.experiment.workload, scope.diagnostics, scope.pattern
+    workload = scope.experiment.workload
+    diagnostics = scope.diagnostics
+    pattern = scope.pattern
     kinds = scope.catalogue.workloads
     if workload.kind is None:
         if scope.experiment.system.command is not None and not diagnostics.has_error_at("workload", "kind"):
@@ -83,27 +89,33 @@ def check_workload(scope: Scope) -> None:
 
 def check_expect(scope: Scope) -> None:
     """Check the names of checks, the thresholds, and that excluding a runtime comes with a reason."""
-    expect, diagnostics = scope.experiment.expect, scope.diagnostics
+    expect = scope.experiment.expect
+    diagnostics = scope.diagnostics
     for key in ("violates", "checks"):
         for number, name in enumerate(getattr(expect, key)):
             if name not in scope.catalogue.checks:
                 diagnostics.add(("expect", key, number), unknown("check", name, scope.catalogue.checks))
     if expect.violates and expect.verdict != "fail" and not diagnostics.has_error_at("expect", "verdict"):
         diagnostics.add(("expect", "violates"), 'needs verdict = "fail".', at_key=True)
+
     if not expect.runtimes:
         diagnostics.add(("expect", "runtimes"), 'must contain "processes", "simulation" or both.')
     elif len(set(expect.runtimes)) == 1 and not expect.why.strip():
         diagnostics.add(("expect", "runtimes"), "needs `why`: the reason why the other runtime is excluded.")
+
     for number, threshold in enumerate(expect.thresholds):
         _check_threshold(scope, threshold, ("expect", "thresholds", number))
 
 
 def _check_system_choice(scope: Scope) -> None:
     """Require exactly one of `pattern`, `command`, `service` and `services`."""
-    system, diagnostics = scope.experiment.system, scope.diagnostics
+    system = scope.experiment.system
+    diagnostics = scope.diagnostics
     names = scope.catalogue.patterns
     given = [key for key in ("pattern", "command", "service") if getattr(system, key) is not None]
-    given += ["services"] if system.services else []
+    if system.services:
+        given.append("services")
+
     if len(given) > 1:
         problem = "a system has a pattern, a command or a service, and only one of them."
         diagnostics.add(("system", given[1]), problem, at_key=True)
@@ -123,7 +135,9 @@ def _reject_pattern_keys(scope: Scope) -> None:
 
 
 def _check_nodes(scope: Scope) -> None:
-    diagnostics, nodes = scope.diagnostics, scope.experiment.system.nodes
+    """Check the number of nodes, and their names if the file lists them."""
+    diagnostics = scope.diagnostics
+    nodes = scope.experiment.system.nodes
     path: KeyPath = ("system", "nodes")
     count = nodes if isinstance(nodes, int) else len(nodes)
     if not 1 <= count <= MAX_NODES:
@@ -150,21 +164,23 @@ def _node_name_error(scope: Scope, name: str, example: str) -> str:
 
 def _check_quorums(scope: Scope) -> None:
     """Check that the quorums of both phases are possible and intersect (Howard et al., "Flexible Paxos", 2016)."""
-    system, pattern, nodes = scope.experiment.system, scope.pattern, scope.nodes
+    system = scope.experiment.system
+    pattern = scope.pattern
+    nodes = scope.nodes
     if pattern is None or pattern.quorum is None or nodes is None or scope.diagnostics.has_error_at("system"):
         return
     hosts = pattern.place(list(nodes), system.roles)
     members = len(hosts[pattern.quorum_role] if pattern.quorum_role else nodes)
-    elect, decide = pattern.options(**system.options).quorums(pattern.quorum(members))
+    phase_1, phase_2 = pattern.options(**system.options).quorums(pattern.quorum(members))
     path: KeyPath = ("system", "options")
-    for size in (elect, decide):
+    for size in (phase_1, phase_2):
         if not 1 <= size <= members:
             scope.diagnostics.add(path, f"a quorum must have 1 to {members} nodes, not {size}.", at_key=True)
             return
-    if elect + decide <= members:
+    if phase_1 + phase_2 <= members:
         scope.diagnostics.add(
             path,
-            f"quorums of {elect} (phase 1) and {decide} (phase 2) nodes may not overlap. "
+            f"quorums of {phase_1} (phase 1) and {phase_2} (phase 2) nodes may not overlap. "
             f"Their sum must be more than {members}.",
             at_key=True,
         )
@@ -172,7 +188,9 @@ def _check_quorums(scope: Scope) -> None:
 
 def _check_replication(scope: Scope) -> None:
     """Check the replication factor `n` and the quorums `r` and `w` against the number of replicas."""
-    system, pattern, nodes = scope.experiment.system, scope.pattern, scope.nodes
+    system = scope.experiment.system
+    pattern = scope.pattern
+    nodes = scope.nodes
     if pattern is None or nodes is None or scope.diagnostics.has_error_at("system"):
         return
     if "n" not in pattern.options.__struct_fields__:
@@ -187,6 +205,7 @@ def _check_replication(scope: Scope) -> None:
 
 
 def _check_roles(scope: Scope) -> None:
+    """Check that `[system.roles]` gives roles of the pattern to existing nodes."""
     if scope.pattern is None:
         return
     for role, nodes in scope.experiment.system.roles.items():
@@ -203,7 +222,9 @@ def _check_roles(scope: Scope) -> None:
 
 def _check_placement(scope: Scope) -> None:
     """Report a placement of roles with which the pattern cannot work."""
-    system, pattern, nodes = scope.experiment.system, scope.pattern, scope.nodes
+    system = scope.experiment.system
+    pattern = scope.pattern
+    nodes = scope.nodes
     if pattern is None or nodes is None or scope.diagnostics.has_error_at("system"):
         return
     for role, reason in pattern.misplaced(list(nodes), pattern.place(list(nodes), system.roles)):
@@ -212,6 +233,7 @@ def _check_placement(scope: Scope) -> None:
 
 
 def _check_script(scope: Scope) -> None:
+    """Check that each scripted step has one start within the run, a known node and a known operation."""
     diagnostics = scope.diagnostics
     for number, step in enumerate(scope.experiment.workload.script):
         path: KeyPath = ("workload", "script", number)
@@ -228,7 +250,9 @@ def _check_script(scope: Scope) -> None:
 
 
 def _check_threshold(scope: Scope, threshold: Threshold, path: KeyPath) -> None:
-    diagnostics, metrics = scope.diagnostics, scope.catalogue.metrics()
+    """Check that a threshold has consistent bounds, and selects a value that this experiment can measure."""
+    diagnostics = scope.diagnostics
+    metrics = scope.catalogue.metrics()
     if threshold.min is None and threshold.max is None and not diagnostics.has_error_at(*path):
         diagnostics.add(path, "threshold has no bound. Set min, max or both.", at_key=True)
     if threshold.min is not None and threshold.max is not None and threshold.min > threshold.max:

@@ -2,6 +2,7 @@
 
 import json
 import re
+from collections.abc import Iterator
 from datetime import time
 from decimal import Decimal
 from random import Random
@@ -13,8 +14,12 @@ TomlTable = dict[str, Any]
 """A table as the TOML parser returns it, before validation."""
 
 UNITS = {
-    unit: Decimal(size)
-    for unit, size in (("ns", "1e-9"), ("us", "1e-6"), ("ms", "1e-3"), ("s", 1), ("m", 60), ("h", 3600))
+    "ns": Decimal("1e-9"),
+    "us": Decimal("1e-6"),
+    "ms": Decimal("1e-3"),
+    "s": Decimal(1),
+    "m": Decimal(60),
+    "h": Decimal(3600),
 }
 """Seconds per unit. Decimal arithmetic makes "100ms" and "0.1s" the same float."""
 
@@ -38,20 +43,25 @@ _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 
 def parse_duration(value: object) -> float:
     """Parse a string such as "250ms" as seconds. Raises ValueError with a message for the user."""
-    if isinstance(value, str) and (match := _DURATION.fullmatch(value.strip())):
-        seconds = float(Decimal(match[1]) * UNITS[match[2]])
-        if seconds > MAX_DURATION_S:
-            raise ValueError(f"must be at most {duration_text(MAX_DURATION_S)}, not {toml_value(value)}.")
-        return seconds
-    raise ValueError(f"{_EXPECTED}, not {toml_value(value)}.{_advice(value)}")
+    match = _DURATION.fullmatch(value.strip()) if isinstance(value, str) else None
+    if match is None:
+        raise ValueError(f"{_EXPECTED}, not {toml_value(value)}.{_advice(value)}")
+    amount, unit = match.groups()
+    seconds = float(Decimal(amount) * UNITS[unit])
+    if seconds > MAX_DURATION_S:
+        raise ValueError(f"must be at most {duration_text(MAX_DURATION_S)}, not {toml_value(value)}.")
+    return seconds
 
 
 def duration_text(seconds: float) -> str:
     """Return a short string with a unit that reads back as exactly these seconds."""
     for unit in ("h", "m", "s", "ms", "us", "ns"):
         amount = round(seconds / float(UNITS[unit]), 3)
-        if amount >= 1 and float(Decimal(f"{amount:.3f}") * UNITS[unit]) == seconds:
-            return f"{amount:.3f}".rstrip("0").rstrip(".") + unit
+        digits = f"{amount:.3f}"
+        is_exact = float(Decimal(digits) * UNITS[unit]) == seconds
+        if amount >= 1 and is_exact:
+            return digits.rstrip("0").rstrip(".") + unit
+    # No unit gives it exactly with three decimals. Write all digits, without an exponent.
     return f"{Decimal(repr(seconds)):f}s" if seconds else "0s"
 
 
@@ -72,6 +82,10 @@ class Range(NamedTuple):
     def draw(self, random: Random) -> float:
         """Sample a duration. A constant range does not advance the generator."""
         return self.low if self.low == self.high else random.uniform(self.low, self.high)
+
+    def plus(self, other: "Range") -> "Range":
+        """Return the bounds of the sum of two durations."""
+        return Range(self.low + other.low, self.high + other.high)
 
 
 def parse_range(value: object) -> Range:
@@ -143,6 +157,14 @@ def toml_value(value: object) -> str:
     """Return a value in TOML syntax, truncated for use in an error message."""
     text = toml_text(value)
     return text if len(text) <= MAX_SHOWN_CHARS else text[: MAX_SHOWN_CHARS - len("...")] + "..."
+
+
+def children(value: object) -> Iterator[tuple[str | int, object]]:
+    """Yield the keys and values of a table, or the indexes and items of a list. Other values have none."""
+    if isinstance(value, dict):
+        yield from value.items()
+    elif isinstance(value, list):
+        yield from enumerate(value)
 
 
 def _advice(value: object) -> str:
