@@ -54,13 +54,19 @@ class Replay(msgspec.Struct, frozen=True):
 def opening_balances(recording: Recording) -> dict[str, int]:
     """Return the balances at the start, from the options or else from early reads; empty if they are unknown."""
     option = recording.info.int_option
-    accounts, balance = option("accounts"), option("balance")
+    accounts = option("accounts")
+    balance = option("balance")
     if accounts is None or balance is None:
         return by_account_name(recording.info.initial_by_key) or _read_before_transfers(recording)
+
     opening = {f"a{number}": balance for number in range(accounts)}
     for number in range(option("items") or 0):
-        opening |= {f"stock/i{number}": option("units") or 0, f"sold/i{number}": 0, f"revenue/i{number}": 0}
-    return opening | {f"wallet/c{number}": balance for number in range(option("customers") or 0)}
+        opening[f"stock/i{number}"] = option("units") or 0
+        opening[f"sold/i{number}"] = 0
+        opening[f"revenue/i{number}"] = 0
+    for number in range(option("customers") or 0):
+        opening[f"wallet/c{number}"] = balance
+    return opening
 
 
 def final_audits(recording: Recording) -> list[Audit]:
@@ -138,7 +144,9 @@ def legs_of(call: Call) -> Legs:
     if call.invoked.f == "transfer":
         changes = {value["from"]: -value["amount"], value["to"]: value["amount"]}
     else:
-        customer, item, price = value["customer"], value["item"], value["price"]
+        customer = value["customer"]
+        item = value["item"]
+        price = value["price"]
         changes = {f"wallet/{customer}": -price, f"revenue/{item}": price, f"stock/{item}": -1, f"sold/{item}": 1}
     return tuple(sorted(changes.items()))
 
@@ -154,6 +162,7 @@ def by_account_name(balances: dict[Any, int]) -> dict[str, int]:
 
 
 def _read_before_transfers(recording: Recording) -> dict[str, int]:
+    """Return the balances that clients had read before the first operation that could change them."""
     first_change = next((row.index for row in recording.operations if row.f not in ("audit", "read")), 0)
     balances: dict[str, int] = {}
     for call in (*calls_of(recording, "audit"), *calls_of(recording, "read")):
@@ -163,14 +172,19 @@ def _read_before_transfers(recording: Recording) -> dict[str, int]:
 
 
 def _replay(recording: Recording, audit: Audit) -> Replay:
-    opening, commits = opening_balances(recording), commits_by_node(recording).get(audit.node, [])
+    """Apply a node's commits to the opening balances, and find how many of them the audit shows."""
+    opening = opening_balances(recording)
+    commits = commits_by_node(recording).get(audit.node, [])
     applied = sum(commit.event.time < audit.call.invoked.time for commit in commits)
     is_certain = applied == len(commits) and not unreported_commits(recording, audit.node)
+
     balances = Counter({account: opening.get(account, 0) for account in audit.balances})
     for commit in commits[:applied]:
         balances.update(commit.effects)
     expected = dict(balances)
-    while dict(balances) != audit.balances and applied < len(commits):  # The audit may include concurrent commits.
+
+    # The audit may also include commits that were concurrent with it.
+    while dict(balances) != audit.balances and applied < len(commits):
         balances.update(commits[applied].effects)
         applied += 1
     included = commits[:applied] if dict(balances) == audit.balances else None

@@ -1,4 +1,12 @@
-"""Pairs each invocation in a history with its completion."""
+"""Pairs each invocation in a history with its completion.
+
+As in Jepsen, an operation has two rows. A `process` has one operation open at a time, so its next row is the
+completion. `f` is the operation's name. The outcome `info` means that it may or may not have taken effect.
+
+    process 0  invoke  write 1  ─┐
+    process 1  invoke  read      │ one `Call`
+    process 0  ok      write 1  ─┘
+"""
 
 from typing import Any, NamedTuple
 
@@ -47,7 +55,7 @@ class Call(NamedTuple):
     @property
     def nodes(self) -> set[str]:
         """The first and the last node that the client asked. They differ after a retry elsewhere."""
-        return {self.invoked.node} | ({self.completed.node} if self.completed else set())
+        return {self.invoked.node, self.last.node}
 
     @property
     def last(self) -> Operation:
@@ -78,7 +86,8 @@ def calls_of(recording: Recording, f: str | None = None) -> list[Call]:
 
 def answered(recording: Recording, f: str, *, final: bool = False) -> list[Call]:
     """Return the successful calls of the operation `f`. With `final`, return only final reads."""
-    return [call for call in calls_of(recording, f) if call.outcome == "ok" and (call.invoked.final or not final)]
+    successes = [call for call in calls_of(recording, f) if call.outcome == "ok"]
+    return [call for call in successes if call.invoked.final] if final else successes
 
 
 @cached_per_recording
@@ -101,15 +110,15 @@ def load_of(recording: Recording) -> list[Call]:
 @cached_per_recording
 def _all_calls(recording: Recording) -> list[Call]:
     timeout_ns = round(recording.info.timeout * 1e9)
-    open_by_process: dict[int, int] = {}
-    invoked: list[Operation] = []
-    completed: list[Operation | None] = []
+    calls: list[Call] = []
+    open_positions: dict[int, int] = {}  # For each process, where its open call is in `calls`.
     for row in recording.operations:
         if row.type == "invoke":  # An earlier open call of this process never completes.
-            open_by_process[row.process] = len(invoked)
-            invoked.append(row)
-            completed.append(None)
-        elif (position := open_by_process.pop(row.process, None)) is not None:
-            completed[position] = row
-    deadlines_ns = [row.time - row.waited + timeout_ns for row in invoked]
-    return list(map(Call, invoked, completed, deadlines_ns))
+            open_positions[row.process] = len(calls)
+            due_ns = row.time - row.waited
+            calls.append(Call(row, None, due_ns + timeout_ns))
+        elif row.process in open_positions:
+            position = open_positions.pop(row.process)
+            call = calls[position]
+            calls[position] = Call(call.invoked, row, call.deadline_ns)
+    return calls

@@ -1,7 +1,10 @@
-"""What became of the messages in outboxes and brokers: consumed, waiting, lost, or kept as dead letters."""
+"""What became of the messages in outboxes and brokers: consumed, waiting, lost, or kept as dead letters.
+
+A producer hands a message to a broker, which *acknowledges* it and from then on must deliver it to its consumer.
+A producer that aborts its transaction *withdraws* the message. A *dead letter* is one that the broker gave up on.
+"""
 
 from collections import defaultdict
-from itertools import chain
 
 import msgspec
 
@@ -43,7 +46,9 @@ def acknowledged_messages(recording: Recording) -> list[AcknowledgedMessage]:
         first.setdefault((event.message, event.consumer), event)
     if not first:
         return []
-    consumed_ns, kept = _consumed_ns(recording), _kept_by_broker(recording)
+
+    consumed_ns = _consumed_ns(recording)
+    kept = _kept_by_broker(recording)
     withdrawn_ns = {abort.gid: abort.time for abort in reversed(events_of(recording, Aborted))}
     messages = []
     for (name, consumer), event in first.items():
@@ -66,8 +71,11 @@ def lost_messages(recording: Recording) -> list[AcknowledgedMessage]:
 @cached_per_recording
 def final_message_states(recording: Recording) -> list[MessageEvent]:
     """Return each node's last event about each message that it stored."""
-    events = chain.from_iterable(by_node(events_of(recording, MessageStored, MessageDone, DeadLettered)).values())
-    return list({(event.node, event.message): event for event in events}.values())
+    last_events: dict[tuple[str, str], MessageEvent] = {}
+    for events in by_node(events_of(recording, MessageStored, MessageDone, DeadLettered)).values():
+        for event in events:
+            last_events[event.node, event.message] = event
+    return list(last_events.values())
 
 
 def dead_letters(recording: Recording) -> set[str]:

@@ -2,6 +2,10 @@
 
 It produces JSON values. Lists, vectors and sets become lists, maps become dicts with string keys, and keywords and
 symbols become strings. Tags and the namespace of `#:op{:type :ok}` are dropped. Ratios are left as text.
+
+    {:type :ok, :value [1 nil]}   becomes   {"type": "ok", "value": [1, None]}
+
+It is a recursive-descent parser. Its functions share one iterator of tokens, and each consumes what it parses.
 """
 
 import re
@@ -48,9 +52,9 @@ def read_all(text: str) -> Iterator[tuple[int, Any]]:
     tokens = _tokens(text)
     for token in tokens:
         if token.kind == "discard":
-            _value(_next(tokens, token), tokens, 0)
+            _value(_next(tokens, token), tokens, depth=0)
         else:
-            yield token.position, _value(token, tokens, 0)
+            yield token.position, _value(token, tokens, depth=0)
 
 
 def entries(text: str) -> Iterator[tuple[int, Any]]:
@@ -62,10 +66,10 @@ def entries(text: str) -> Iterator[tuple[int, Any]]:
     if first.text not in ("[", "("):
         yield from read_all(text)
         return
-    for token in _element_starts(first, tokens, 1):
-        yield token.position, _value(token, tokens, 1)
+    for token in _element_starts(first, tokens, depth=1):
+        yield token.position, _value(token, tokens, depth=1)
     for token in tokens:
-        yield token.position, _value(token, tokens, 0)
+        yield token.position, _value(token, tokens, depth=0)
 
 
 def parse_atom(text: str) -> Any:
@@ -119,8 +123,7 @@ def _value(token: _Token, tokens: Iterator[_Token], depth: int) -> Any:
         case "atom":
             return parse_atom(token.text)
         case "character":
-            name = token.text[1:]
-            return CHARACTERS.get(name) or (chr(int(name[1:], 16)) if len(name) > 1 else name)
+            return _character(token.text[1:])
         case _:
             raise EdnError(f'unexpected "{token.text}"', token.position)
 
@@ -147,6 +150,7 @@ def _element_starts(opening: _Token, tokens: Iterator[_Token], depth: int) -> It
 
 
 def _mapping(opening: _Token, parts: list[Any]) -> dict[Any, Any]:
+    """Pair alternating keys and values. A key that is no string becomes its JSON text."""
     if len(parts) % 2:
         raise EdnError("a map has a key without a value", opening.position)
     keys = parts[::2]
@@ -154,6 +158,14 @@ def _mapping(opening: _Token, parts: list[Any]) -> dict[Any, Any]:
         raise EdnError("a map has a collection as a key, which chaosctl does not support", opening.position)
     texts = [key if isinstance(key, str) else msgspec.json.encode(key).decode() for key in keys]
     return dict(zip(texts, parts[1::2], strict=True))
+
+
+def _character(name: str) -> str:
+    """Return the character that follows a backslash as "newline", "u00e9" or "a"."""
+    if name in CHARACTERS:
+        return CHARACTERS[name]
+    is_code_point = len(name) > 1
+    return chr(int(name[1:], 16)) if is_code_point else name
 
 
 def _string(token: _Token) -> str:

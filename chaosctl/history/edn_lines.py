@@ -49,22 +49,30 @@ def entries_by_line(lines: Sequence[str]) -> list[tuple[int, Any]] | None:
     parsed: list[tuple[int, Any]] = []
     for start in range(0, len(numbered), LINES_PER_BATCH):
         numbers, texts = zip(*numbered[start : start + LINES_PER_BATCH], strict=True)
-        values = _parse_as_json("\n".join(texts), translations) or []
-        if len(values) != len(texts) or any(map(_may_be_deep, texts)):
-            values = [_parse_line(text, translations) for text in texts]
+        values = _parse_batch(texts, translations)
         if any(value is NO_VALUE for value in values):
             return None
         parsed += zip(numbers, values, strict=True)
     return parsed
 
 
+def _parse_batch(lines: Sequence[str], translations: dict[str, str]) -> list[Any]:
+    """Return a value or NO_VALUE for each line. Try all lines at once, then one by one."""
+    if not any(_may_be_deep(line) for line in lines):
+        values = _parse_as_json("\n".join(lines), translations)
+        if values is not None and len(values) == len(lines):
+            return values
+    return [_parse_line(line, translations) for line in lines]
+
+
 def _parse_line(line: str, translations: dict[str, str]) -> Any:
     """Return the line's only value, or NO_VALUE."""
     values = None if _may_be_deep(line) else _parse_as_json(line, translations)
-    try:
-        values = [value for _position, value in read_all(line)] if values is None else values
-    except EdnError:
-        return NO_VALUE
+    if values is None:
+        try:
+            values = [value for _position, value in read_all(line)]
+        except EdnError:
+            return NO_VALUE
     return values[0] if len(values) == 1 else NO_VALUE
 
 
@@ -76,7 +84,7 @@ def _may_be_deep(line: str) -> bool:
 def _parse_as_json(text: str, translations: dict[str, str]) -> list[Any] | None:
     """Return the values, or None if the translation is not JSON. Caches new pieces in `translations`."""
     if "#{" in text:
-        text = SET.sub(lambda match: match[0] if match[1] is None else f"[{match[1]}]", text)
+        text = SET.sub(_set_as_vector, text)
     pieces = PIECE.findall(text)
     for piece in set(pieces).difference(translations):
         if not piece.isdigit() and piece[0] != '"':
@@ -89,13 +97,22 @@ def _parse_as_json(text: str, translations: dict[str, str]) -> list[Any] | None:
     return values
 
 
+def _set_as_vector(match: re.Match[str]) -> str:
+    """Rewrite `#{1 2}` as `[1 2]`. A string stays as it is."""
+    elements = match[1]
+    return match[0] if elements is None else f"[{elements}]"
+
+
 def _translate(piece: str) -> str:
     """Return the JSON for one piece, or INVALID_JSON."""
     bare = piece.strip(" ,")
     if not bare:
         return ","
-    if piece[0] in "{," and (key := bare.lstrip("{ ")):  # A map key.
-        return f"{piece[0]}{key}:" if key[0] == '"' else f'{piece[0]}"{key.removeprefix(":")}":'
+    separator = piece[0]
+    key = bare.lstrip("{ ")
+    if separator in "{," and key:  # A map key.
+        quoted = key if key.startswith('"') else f'"{key.removeprefix(":")}"'
+        return f"{separator}{quoted}:"
     if bare in BRACKETS:
         return BRACKETS[bare]
     if bare.isspace():

@@ -3,6 +3,13 @@
 An effect, such as a payment, is a list of IDs. An outcome is a set of effects. An acknowledged ID must have exactly the
 effects of one outcome. Any other ID may also have none. The runner uses this comparison to decide how long to wait.
 The check `effects` and the metric `lost-writes` use it on the last reading.
+
+For example, with the only outcome {order, payment}:
+
+    ID   client was told   order   payment
+    a    ok                1       1         complete
+    b    ok                1       0         incomplete
+    c    nothing           0       0         allowed: the request may not have arrived
 """
 
 from collections import Counter
@@ -109,6 +116,7 @@ class Trace(NamedTuple):
 
     @property
     def is_incomplete(self) -> bool:
+        """Whether the operation was acknowledged or has some effects, but these form no outcome."""
         return self.outcome is None and (self.is_acknowledged or any(self.counts.values()))
 
 
@@ -151,6 +159,7 @@ def attempts_of(recording: Recording) -> list[Attempt]:
 
 
 def _known_ids(contract: Contract, attempts: Iterable[Attempt]) -> dict[str, Attempt | None]:
+    """Return the IDs that clients know, each with its acknowledged request, or else its first one."""
     ids: dict[str, Attempt | None] = {}
     for attempt in attempts:
         if attempt.row.type == "ok":

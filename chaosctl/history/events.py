@@ -37,7 +37,8 @@ def iter_events(recording: Recording, *types: type[E]) -> Iterator[E]:
     """Like `events_of`, but one at a time. Use it for events that occur with every operation."""
     by_name = {str(kind.__struct_config__.tag): kind for kind in types}
     assert len(by_name) == len(set(types)), "the types read different event names"
-    for row in event_rows(recording, [EventName(name, kind.from_runner) for name, kind in by_name.items()]):
+    names = [EventName(name, kind.from_runner) for name, kind in by_name.items()]
+    for row in event_rows(recording, names):
         kind = by_name[row.event]
         if not kind.marker or kind.marker in row.fields:
             yield kind.from_row(row)
@@ -90,8 +91,14 @@ def _index(recording: Recording) -> EventIndex:
 
 
 def _in_emission_order(events: list[E]) -> list[E]:
-    order = sorted((parsed, position) for position, event in enumerate(events) if (parsed := _parse_id(event)))
-    return [events[position] for _, position in order] if len(order) == len(events) else events
+    """Sort one node's events by their IDs. If any ID has another form, keep the given order."""
+    order = []
+    for position, event in enumerate(events):
+        event_id = _parse_id(event)
+        if event_id is None:
+            return events
+        order.append((event_id, position))
+    return [events[position] for _, position in sorted(order)]
 
 
 class _EventId(NamedTuple):

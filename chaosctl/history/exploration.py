@@ -1,4 +1,7 @@
-"""explore.json: what `chaosctl explore` found in an application. It lies in the folder of the run with all trials."""
+"""explore.json: what `chaosctl explore` found in an application. It lies in the folder of the run with all trials.
+
+A *trial* is one request to the application, with one fault at one of the messages that the request causes.
+"""
 
 from pathlib import Path
 from typing import Literal

@@ -21,7 +21,10 @@ class Verdict(StrEnum):
     @classmethod
     def worst(cls, verdicts: Sequence["Verdict"]) -> "Verdict":
         """Return the verdict that outranks the others, or PASS for an empty sequence."""
-        return min(verdicts, key=[cls.FAIL, cls.UNKNOWN, cls.PASS].index, default=cls.PASS)
+        for verdict in (cls.FAIL, cls.UNKNOWN):
+            if verdict in verdicts:
+                return verdict
+        return cls.PASS
 
 
 class Evidence(msgspec.Struct, frozen=True):

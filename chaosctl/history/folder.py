@@ -33,10 +33,17 @@ from chaosctl.node.messages import RUNNER
 FORMAT = 1
 """The version of the folder's layout, stored as `format` in run.json."""
 
-EXPERIMENT, RUN, VERDICT, METRICS = "experiment.toml", "run.json", "verdict.json", "metrics.json"
-HISTORY, EVENTS, MESSAGES, FAULTS = "history.jsonl", "events.jsonl.gz", "messages.jsonl.gz", "faults.jsonl"
+EXPERIMENT = "experiment.toml"
+RUN = "run.json"
+VERDICT = "verdict.json"
+METRICS = "metrics.json"
+HISTORY = "history.jsonl"
+EVENTS = "events.jsonl.gz"
+MESSAGES = "messages.jsonl.gz"
+FAULTS = "faults.jsonl"
 BASELINE = "baseline.json"
-HTML, JUNIT = "report.html", "junit.xml"
+HTML = "report.html"
+JUNIT = "junit.xml"
 LATEST = "latest"
 LAST_COMMAND = ".last-command.json"
 
@@ -228,7 +235,8 @@ def find_runs(names: Sequence[str], results: Path) -> list[Path]:
     """
     if not names:
         return [_newest_of_all(results)]
-    runs, diagnostics = [], []
+    runs = []
+    diagnostics = []
     for name in names:
         try:
             runs.append(_find_run(name, results))
@@ -290,7 +298,8 @@ def _make_unique(parent: Path, stem: str) -> Path:
 
 def _point_latest_at(folder: Path) -> None:
     """Replace `latest` atomically. On file systems without links, it is a text file with the folder's name."""
-    latest, new = folder.parent / LATEST, folder.parent / f".{LATEST}-{folder.name}"
+    latest = folder.parent / LATEST
+    new = folder.parent / f".{LATEST}-{folder.name}"
     try:
         new.unlink(missing_ok=True)
         try:

@@ -2,6 +2,9 @@
 
 Other tools may omit times, processes, invocations or operation names. The builder fills them in without adding an order
 that the file does not state.
+
+A *process* is a sequential client, and the *nemesis* is Jepsen's process for faults. A transaction is a list of
+*micro-operations* such as `["r", key, value]`, as in Elle. Fields of a `RawRow` are untrusted, and may have any type.
 """
 
 import difflib
@@ -59,9 +62,9 @@ class HistoryBuilder:
     notes: list[str] = field(default_factory=list)
     pending: dict[int, Operation] = field(default_factory=dict)
     """The invocation that each process has not completed yet."""
-    numbers: dict[str, int] = field(default_factory=dict)
-    """Negative numbers for processes that have a name. `names` is the inverse."""
-    names: dict[int, str] = field(default_factory=dict)
+    process_numbers: dict[str, int] = field(default_factory=dict)
+    """Negative numbers for processes that have a name. `process_names` is the inverse."""
+    process_names: dict[int, str] = field(default_factory=dict)
     anonymous: set[int] = field(default_factory=set)
     """Processes without a name that have an operation under way."""
 
@@ -69,12 +72,13 @@ class HistoryBuilder:
     """The lowest process number in the file. Named processes get lower ones."""
 
     has_times: bool = False
+    """Whether every row has a valid time. Otherwise the rows are placed ROW_NS apart."""
 
     def add_rows(self, rows: list[RawRow]) -> None:
         """Validate and add all rows of the file. Errors go to `diagnostics`."""
         rows = self._normalize_transactions(rows)
         clients = [row for row in rows if not _is_nemesis(row.process)]
-        self.has_times = bool(rows) and all(type(row.time) is int and abs(row.time) < MAX_TIME_NS for row in rows)
+        self.has_times = bool(rows) and all(_is_valid_time(row.time) for row in rows)
         if clients and all(row.type != "invoke" for row in clients):
             rows = self._with_invocations(rows)
         self.min_process = min([0, *(row.process for row in rows if type(row.process) is int)])
@@ -85,18 +89,21 @@ class HistoryBuilder:
         """Record an error. Raises BadInput once there are MAX_DIAGNOSTICS."""
         source = excerpt(self.lines[line - 1] if 0 < line <= len(self.lines) else "")
         column = min(column, len(source) or 1)
-        self.diagnostics.append(Diagnostic(str(self.path), line, column, "", what, source, len(source) - column + 1))
+        width = len(source) - column + 1
+        self.diagnostics.append(Diagnostic(str(self.path), line, column, "", what, source, width))
         if len(self.diagnostics) >= MAX_DIAGNOSTICS:
             raise BadInput(self.diagnostics)
 
     def _normalize_transactions(self, rows: list[RawRow]) -> list[RawRow]:
         """Complete Elle's short form, in which a transaction has no `f` and a read may have no value."""
         clients = [row for row in rows if not _is_nemesis(row.process)]
-        values = [row.value for row in clients if row.value is not None]
-        if not any(map(_is_transaction, values)) or not all(value == [] or _is_transaction(value) for value in values):
+        values = [row.value for row in clients if row.value not in (None, [])]
+        if not values or not all(_is_transaction(value) for value in values):
             return rows
+
         is_named = all(row.f == "txn" for row in clients)
-        if is_named and all(len(part) == MICRO_OPERATION_LENGTH for value in values for part in value):
+        has_short_reads = any(len(part) < MICRO_OPERATION_LENGTH for value in values for part in value)
+        if is_named and not has_short_reads:
             return rows
         if not is_named:
             self.notes.append("Every value is a list of reads and writes, so each operation counts as a transaction.")
@@ -108,17 +115,23 @@ class HistoryBuilder:
             "The history has no invocations. Each operation counts from the end of the previous one of its process."
         )
         rows = [row if row.process is not None else replace(row, process=_anonymous_name(row)) for row in rows]
-        ended: dict[str, int] = {}
-        invocations: dict[int, list[RawRow]] = {}
+
+        idle_since: dict[str, int] = {}  # For each process, the position after its last completion.
+        invocations_before: dict[int, list[RawRow]] = {}
         for position, row in enumerate(rows):
-            if not _is_nemesis(row.process):
-                since = ended.get(_process_name(row.process), 0)
-                time = rows[max(0, since - 1)].time
-                invocations.setdefault(since, []).append(replace(row, type="invoke", time=time, error=None, index=None))
-                ended[_process_name(row.process)] = position + 1
+            if _is_nemesis(row.process):
+                continue
+            process = _process_name(row.process)
+            earliest = idle_since.get(process, 0)
+            preceding = rows[max(0, earliest - 1)]
+            invocation = replace(row, type="invoke", time=preceding.time, error=None, index=None)
+            invocations_before.setdefault(earliest, []).append(invocation)
+            idle_since[process] = position + 1
+
         merged = []
         for position, row in enumerate(rows):
-            merged += [*invocations.get(position, ()), replace(row, index=None)]
+            merged += invocations_before.get(position, [])
+            merged.append(replace(row, index=None))
         return merged
 
     def _add_row(self, row: RawRow) -> None:
@@ -146,27 +159,32 @@ class HistoryBuilder:
         self.pending[process] = self._add_operation(row, process, row.f)
 
     def _complete(self, row: RawRow) -> None:
+        """Add a completion, if it fits the open operation of its process."""
         process = self._match_anonymous(row) if row.process is None else self._process_number(row.process)
         if process is None:
             return
-        if process not in self.pending:
-            self.report(row.line, f"process {_process_name(row.process)} completes {row.f}, but started no operation.")
-        elif row.f is not None and (begun := self.pending[process].f) != row.f:
-            self.report(row.line, f"process {_process_name(row.process)} completes {row.f}, but started {begun}.")
-        else:
-            self.anonymous.discard(process)
-            invoked = self.pending.pop(process)
-            completed = self._add_operation(row, process, invoked.f)
-            invoked.final = completed.final = invoked.final or completed.final  # One of the two rows may say it.
-            invoked.node, completed.node = invoked.node or completed.node, completed.node or invoked.node
+        invoked = self.pending.get(process)
+        if invoked is None or row.f not in (None, invoked.f):
+            started = invoked.f if invoked else "no operation"
+            self.report(row.line, f"process {_process_name(row.process)} completes {row.f}, but started {started}.")
+            return
+
+        del self.pending[process]
+        self.anonymous.discard(process)
+        completed = self._add_operation(row, process, invoked.f)
+
+        # A file may give these fields in only one of the two rows.
+        invoked.final = completed.final = invoked.final or completed.final
+        invoked.node = invoked.node or completed.node
+        completed.node = completed.node or invoked.node
 
     def _process_number(self, process: Any) -> int:
         """Return the number of a process: its own, or one below zero for a name."""
         if type(process) is int:
             return process
         name = _process_name(process)
-        number = self.numbers.setdefault(name, self.min_process - 1 - len(self.numbers))
-        self.names[number] = name
+        number = self.process_numbers.setdefault(name, self.min_process - 1 - len(self.process_numbers))
+        self.process_names[number] = name
         return number
 
     def _match_anonymous(self, row: RawRow) -> int | None:
@@ -185,8 +203,8 @@ class HistoryBuilder:
             before = self.operations[-1].index
             self.report(row.line, f"index {row.index} follows {before}, but indexes must increase.")
         optional_fields = dict(row.optional_fields)
-        if process in self.names:
-            optional_fields.setdefault("client", self.names[process])
+        if process in self.process_names:
+            optional_fields.setdefault("client", self.process_names[process])
         error = row.error if isinstance(row.error, list) or row.error is None else [row.error]
         index = len(self.operations) if row.index is None else row.index
         operation = Operation(
@@ -204,8 +222,10 @@ class HistoryBuilder:
 
     def _time_ns(self, row: RawRow) -> int:
         """Return the row's time in nanoseconds. Times never decrease, even if the clients' clocks disagree."""
-        last = self.operations[-1].time if self.operations else -MAX_TIME_NS
-        return max(last, int(row.time)) if self.has_times else len(self.operations) * ROW_NS
+        if not self.has_times:
+            return len(self.operations) * ROW_NS
+        previous_ns = self.operations[-1].time if self.operations else -MAX_TIME_NS
+        return max(previous_ns, int(row.time))
 
 
 def quote(value: Any) -> str:
@@ -217,6 +237,10 @@ def excerpt(text: str, limit: int = 100) -> str:
     """Shorten untrusted text to `limit` characters, and replace unprintable ones."""
     shown = "".join(char if char.isprintable() else "?" for char in text[: limit + 1])
     return shorten(shown, limit)
+
+
+def _is_valid_time(time: object) -> bool:
+    return type(time) is int and abs(time) < MAX_TIME_NS  # `isinstance` would accept true and false.
 
 
 def _is_nemesis(process: Any) -> bool:

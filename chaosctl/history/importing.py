@@ -2,6 +2,10 @@
 
 The format is detected from the content, and a file may be compressed with gzip. This module parses the rows, and
 `history_builder` turns them into operations. Values are never changed.
+
+    EDN    {:process 3, :type :ok, :f :read, :value 4}
+    log    INFO jepsen.util - 3 :ok :read 4
+    JSON   {"process": 3, "type": "ok", "f": "read", "value": 4}
 """
 
 import codecs
@@ -29,7 +33,11 @@ MAX_DECOMPRESSED_BYTES = 2_000_000_000
 LOGGER = "jepsen.util"
 """The logger to which Jepsen writes operations, and some warnings."""
 
-LOG_ROW = re.compile(r"(?:.*\bjepsen\.util\b\s*[-:]?\s*)?:?([\w.-]+)\s+:(\w+)\s+:([\w./*+!?-]+)(?:\s+(.*))?")
+LOG_ROW = re.compile(
+    r"(?:.*\bjepsen\.util\b\s*[-:]?\s*)?"
+    r":?(?P<process>[\w.-]+)\s+:(?P<type>\w+)\s+:(?P<f>[\w./*+!?-]+)"
+    r"(?:\s+(?P<value>.*))?"
+)
 """Captures process, type, operation and value of a line such as `INFO jepsen.util - 3 :ok :read 4`."""
 
 LOGGED_OPERATION = re.compile(rf".*\bjepsen\.util\b\s*[-:]?\s*:?[\w.-]+\s+:(?:{'|'.join(TYPES)})\b")
@@ -118,6 +126,7 @@ def _read_text(path: Path) -> str:
 
 
 def _build(name: str, builder: HistoryBuilder, parsed: Iterable[RawRow]) -> Imported:
+    """Turn the rows of a file in the format `name` into a recording. Raises BadInput with all errors."""
     rows = list(parsed)
     if not builder.diagnostics:
         builder.add_rows(rows)
@@ -125,9 +134,12 @@ def _build(name: str, builder: HistoryBuilder, parsed: Iterable[RawRow]) -> Impo
         raise BadInput(sorted(builder.diagnostics, key=lambda diagnostic: diagnostic.line))
     if not builder.operations:
         raise BadInput(f"{builder.path}: contains no operation.")
-    recording = Recording(declare(builder.path, builder.operations), builder.operations, faults=builder.nemesis.faults)
+
+    info = declare(builder.path, builder.operations)
+    recording = Recording(info, builder.operations, faults=builder.nemesis.faults)
     is_porcupine = any(row.has_key for row in rows) and _is_porcupine_store(builder.operations)
-    return Imported(name, recording, "" if is_porcupine else None, builder.has_times, builder.notes)
+    initial = "" if is_porcupine else None
+    return Imported(name, recording, initial, builder.has_times, builder.notes)
 
 
 def _is_porcupine_store(operations: list[Operation]) -> bool:
@@ -161,21 +173,25 @@ def _json_lines(builder: HistoryBuilder) -> Iterator[tuple[int, Any]]:
     """Yield (line, value) of a file with one JSON value per line."""
     decode = msgspec.json.Decoder().decode
     for number, source in enumerate(builder.lines, 1):
+        if not source.strip():
+            continue
         try:
-            if source.strip():
-                entry = decode(source)
-                if _is_too_deep(source, entry):
-                    builder.report(number, TOO_DEEP)
-                yield number, entry
+            entry = decode(source)
         except (msgspec.MsgspecError, RecursionError, UnicodeError) as error:
-            builder.report(number, f"invalid row: {error}.{CUT_SHORT if number == len(builder.lines) else ''}")
+            hint = CUT_SHORT if number == len(builder.lines) else ""
+            builder.report(number, f"invalid row: {error}.{hint}")
+            continue
+        if _is_too_deep(source, entry):
+            builder.report(number, TOO_DEEP)
+        yield number, entry
 
 
 def _json_values(builder: HistoryBuilder, text: str) -> Iterator[tuple[int, Any]]:
     """Yield (line, value) for the elements of a JSON list, or for values that span several lines."""
     decode = json.JSONDecoder().raw_decode
     position = _skip_separator(text, 0)
-    line, start = 1, 0
+    line = 1
+    start = 0
     while position < len(text):
         line += text.count("\n", start, position)
         start = position
@@ -185,6 +201,7 @@ def _json_values(builder: HistoryBuilder, text: str) -> Iterator[tuple[int, Any]
             is_last = "\n" not in text[position:].strip()
             builder.report(line, f"invalid JSON: {error}.{CUT_SHORT if is_last else ''}")
             return
+
         source = text[start:position]
         if _is_too_deep(source, entry):
             builder.report(line, TOO_DEEP)
@@ -192,6 +209,7 @@ def _json_values(builder: HistoryBuilder, text: str) -> Iterator[tuple[int, Any]
             builder.report(line, "a string contains half a character (a lone surrogate).")
         yield line, entry
         position = _skip_separator(text, position)
+
     if text.lstrip().startswith("[") and not text.rstrip().endswith("]"):
         builder.report(line, 'the list is never closed. If the file is whole, add "]".')
 
@@ -221,10 +239,7 @@ def _is_valid_unicode(entry: Any) -> bool:
 
 
 def _row(line: int, entry: dict[Any, Any], index: int | None) -> RawRow:
-    present = {ours: entry[name] for name, ours in OPTIONAL_FIELDS.items() if name in entry}
-    optional_fields = {
-        name: value for name, value in present.items() if type(value) is (bool if name == "final" else str)
-    }
+    """Convert a parsed map. A separate `key` becomes part of the value: [key, value]."""
     has_key = "key" in entry
     value = [entry["key"], entry.get("value")] if has_key else entry.get("value")
     return RawRow(
@@ -236,9 +251,16 @@ def _row(line: int, entry: dict[Any, Any], index: int | None) -> RawRow:
         time=entry.get("time"),
         error=entry.get("error"),
         index=index,
-        optional_fields=optional_fields,
+        optional_fields=_optional_fields(entry),
         has_key=has_key,
     )
+
+
+def _optional_fields(entry: dict[Any, Any]) -> dict[str, object]:
+    """Return a row's OPTIONAL_FIELDS under our names. One of another type means something else, and is ignored."""
+    present = {name: entry[key] for key, name in OPTIONAL_FIELDS.items() if key in entry}
+    types = {"node": str, "client": str, "final": bool}
+    return {name: value for name, value in present.items() if type(value) is types[name]}
 
 
 def _log_rows(builder: HistoryBuilder) -> Iterator[RawRow]:
@@ -284,7 +306,8 @@ def _edn_rows(builder: HistoryBuilder, text: str) -> Iterator[RawRow]:
 
 def _edn_entries(builder: HistoryBuilder, text: str) -> Iterator[tuple[int, Any]]:
     """Yield (line, value) for EDN in any layout."""
-    line, start = 1, 0
+    line = 1
+    start = 0
     try:
         for position, entry in entries(text):
             line += text.count("\n", start, position)

@@ -2,6 +2,9 @@
 
 A node leads from its `RunInfo.leader_event` until it steps down or its process ends. These are the nodes' own beliefs,
 so several nodes may lead at once.
+
+A *claim* is the event in which a node says that it leads, or which node it follows. It stands until the node makes
+another one, steps down or ends. An *incarnation* is one process of a node, from its start to its end.
 """
 
 from collections.abc import Mapping
@@ -54,7 +57,8 @@ class LeaderChange(msgspec.Struct, frozen=True):
 
     def leader_of(self, node: str) -> str | None:
         """Return the leader according to this node, or None if it knows none."""
-        if (claim := self.claims.get(node)) is None:
+        claim = self.claims.get(node)
+        if claim is None:
             return None
         return claim.leader if isinstance(claim, LeaderSeen) else node
 
@@ -66,9 +70,11 @@ def terms_of(recording: Recording) -> list[LeaderTerm]:
     terms: list[LeaderTerm] = []
     current: dict[str, LeaderTerm] = {}
     for before, after in pairwise(leader_changes(recording)):
+        # A claim that is gone ends a term, and a new claim begins one.
         for node, claim in before.claims.items():
             if after.claims.get(node) is not claim:
-                current[node].end_ns, current[node].is_over = after.time_ns, True
+                current[node].end_ns = after.time_ns
+                current[node].is_over = True
         for node, claim in after.claims.items():
             if before.claims.get(node) is not claim:
                 current[node] = LeaderTerm(node, claim.term, claim.time, end_ns)
@@ -90,7 +96,8 @@ def view_changes(recording: Recording) -> list[LeaderChange]:
 def leading_between(recording: Recording, start_ns: int, end_ns: int) -> list[Mapping[str, RecordedEvent]]:
     """Return the successive sets of leaders in a closed interval, each leader with the event that made it one."""
     changes = leader_changes(recording)
-    at_start = [change for change in changes if change.time_ns <= start_ns][-1:]
+    earlier = [change for change in changes if change.time_ns <= start_ns]
+    at_start = earlier[-1:]
     within = [change for change in changes if start_ns < change.time_ns <= end_ns]
     return [change.claims for change in at_start + within]
 

@@ -23,10 +23,10 @@ class RunMetrics(Mapping[str, "Measured"]):
 
         The arguments are those of `find`, whose result also says whether the number is only a lower bound.
         """
-        found = self.find(metric, **selection)
-        if found is None or found.value is None:
+        measured = self.find(metric, **selection)
+        if measured is None or measured.value is None:
             raise KeyError(f"the run has no value of {metric} for {selection or 'the whole run'}")
-        return found.value
+        return measured.value
 
     def find(
         self,

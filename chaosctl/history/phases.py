@@ -19,8 +19,12 @@ from chaosctl.history.events import last_event_ns
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import FaultRow
 
-ALL, BEFORE, FAULTS, AFTER = "all", "before", "faults", "after"
-MAJORITY, MINORITY = "majority", "minority"
+ALL = "all"
+BEFORE = "before"
+FAULTS = "faults"
+AFTER = "after"
+MAJORITY = "majority"
+MINORITY = "minority"
 
 Span = tuple[int, int]
 """Start and end in nanoseconds of the run. The end is not included."""
@@ -91,7 +95,8 @@ class Phases(msgspec.Struct, frozen=True):
         started = bisect_right(self.fault_spans, time_ns, key=itemgetter(0))
         if not started:
             return BEFORE
-        return FAULTS if time_ns < self.fault_spans[started - 1][1] else AFTER
+        _, fault_end_ns = self.fault_spans[started - 1]
+        return FAULTS if time_ns < fault_end_ns else AFTER
 
     def spans(self, phase: str) -> list[Span]:
         """Return the times of a phase in order; none if the run has no such phase."""
@@ -137,13 +142,15 @@ def end_of(recording: Recording) -> int:
 
 def merged(spans: Iterable[Span]) -> list[Span]:
     """Return the spans in order, with those that overlap or touch joined."""
-    merged: list[Span] = []
+    joined: list[Span] = []
     for start_ns, end_ns in sorted(spans):
-        if merged and start_ns <= merged[-1][1]:
-            merged[-1] = (merged[-1][0], max(merged[-1][1], end_ns))
-        else:
-            merged.append((start_ns, end_ns))
-    return merged
+        if joined:
+            last_start_ns, last_end_ns = joined[-1]
+            if start_ns <= last_end_ns:
+                joined[-1] = (last_start_ns, max(last_end_ns, end_ns))
+                continue
+        joined.append((start_ns, end_ns))
+    return joined
 
 
 def _sides(nodes: tuple[str, ...], partitions: list[Occurrence]) -> list[Side]:
@@ -156,7 +163,11 @@ def _sides(nodes: tuple[str, ...], partitions: list[Occurrence]) -> list[Side]:
             continue
         for node in nodes:
             spans.setdefault(_reachable(node, nodes, active), []).append((start_ns, end_ns))
-    sides = [Side(group, 2 * len(group) > len(nodes), *span) for group in spans for span in merged(spans[group])]
+
+    sides = []
+    for group, group_spans in spans.items():
+        is_majority = 2 * len(group) > len(nodes)
+        sides += [Side(group, is_majority, start_ns, end_ns) for start_ns, end_ns in merged(group_spans)]
     return sorted(sides, key=lambda side: (side.start_ns, sorted(side.nodes)))
 
 
@@ -164,5 +175,6 @@ def _reachable(node: str, nodes: tuple[str, ...], partitions: list[list[list[str
     """Return the nodes that are in one group with this one in every partition."""
     reached = frozenset(nodes)
     for groups in partitions:
-        reached &= next((frozenset(group) for group in groups if node in group), frozenset({node}))
+        own_group = next((group for group in groups if node in group), [node])
+        reached = reached.intersection(own_group)
     return reached

@@ -85,9 +85,14 @@ class Recorder:
     def recording(self, info: RunInfo) -> Recording:
         """Return the rows so far, read back from the folder if there is one."""
         if self._folder is None:
-            operations, events = _in_memory(self._operations), _in_memory(self._events)
-            faults, messages = _in_memory(self._faults), _in_memory(self._messages).copy()
-            return Recording(info, operations, events, faults, lambda: iter(messages))
+            messages = _in_memory(self._messages).copy()
+            return Recording(
+                info,
+                operations=_in_memory(self._operations),
+                events=_in_memory(self._events),
+                faults=_in_memory(self._faults),
+                messages=lambda: iter(messages),
+            )
         self.flush()
         return read_recording(self._folder, info)
 
@@ -144,7 +149,8 @@ class RowsFile:
         rest = memoryview(stored_form(self._path, lines))
         try:
             while rest:  # On a full disk, the first write is short and only the next one fails.
-                rest = rest[os.write(self._file, rest) :]
+                written = os.write(self._file, rest)
+                rest = rest[written:]
         except OSError as error:
             self.close()
             raise cannot_write(self._path, error) from error

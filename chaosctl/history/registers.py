@@ -3,6 +3,9 @@
 Staleness comes from the clients' history alone, so it means the same for every store. One write overwrites another if
 it was invoked after the other one was acknowledged. Concurrent and indeterminate writes are never known to be
 overwritten, so a read counts as stale only if no order of the writes explains it.
+
+*Siblings* are concurrent values that a store such as Dynamo returns together. A *hash key* is the canonical JSON of a
+key or value (`events.key_of`), because lists and dicts cannot be keys of a dict.
 """
 
 from bisect import bisect_left
@@ -59,7 +62,9 @@ def reads_of(recording: Recording) -> list[RegisterRead]:
     for call in calls_of(recording, "read"):
         if call.invoked.final or not is_pair(call.result):
             continue
-        key, values = key_of(call.result[0]), values_of(call.result[1])
+        read_key, answer = call.result
+        key = key_of(read_key)
+        values = values_of(answer)
         if all((key, value) in by_value for value in values):
             shown = tuple(by_value[key, value] for value in values)
             reads.append(_measure_read(key, call.invoked, shown, by_ack.get(key, [])))
@@ -82,7 +87,8 @@ def final_values(recording: Recording) -> dict[str, set[bytes]]:
     final: dict[str, set[bytes]] = {}
     for call in calls_of(recording, "read"):
         if call.invoked.final and is_pair(call.result):
-            final.setdefault(str(call.result[0]), set()).update(values_of(call.result[1]))
+            key, answer = call.result
+            final.setdefault(str(key), set()).update(values_of(answer))
     return final
 
 
@@ -108,7 +114,8 @@ def discarded_values(recording: Recording) -> set[KeyValue]:
             case Sequenced():
                 logs[event.node][event.sequence] = (str(event.key), key_of(event.value))
             case LogTruncated(base=base):
-                discarded.update(write for sequence, write in logs.pop(event.node, {}).items() if sequence > base)
+                log = logs.pop(event.node, {})
+                discarded.update(write for sequence, write in log.items() if sequence > base)
     return discarded
 
 
@@ -134,7 +141,9 @@ def _measure_read(
 ) -> RegisterRead:
     """Compare a read with the writes of its key, which must be sorted by `acked`."""
     newest_shown = max((write.acked for write in shown), default=-1)
-    first, end = (bisect_left(writes, index, key=attrgetter("acked")) for index in (newest_shown, invoked.index))
+    # Of the writes acknowledged between that one and the read, those that also began after it have overwritten it.
+    first = bisect_left(writes, newest_shown, key=attrgetter("acked"))
+    end = bisect_left(writes, invoked.index, key=attrgetter("acked"))
     behind = sum(write.begun > newest_shown for write in writes[first:end])
     since_ack_ns = invoked.time - writes[end - 1].acked_ns if end else None
     return RegisterRead(key, invoked.time, shown, behind, since_ack_ns)

@@ -96,32 +96,40 @@ class _Message(msgspec.Struct):
 
 
 _Exchange = tuple[int, int]
+"""A connection, and the number of an exchange on it."""
 
 
 def _exchange(sent: MessageRow) -> _Exchange:
     """Identify an exchange within the run. Clients have no connection: each of their messages stands alone."""
-    return sent.connection, sent.exchange if sent.connection else sent.id
+    number = sent.exchange if sent.connection else sent.id
+    return sent.connection, number
 
 
 def _all_ids(recording: Recording, request_id: str) -> set[str]:
     """Return the ID that the client chose, and those in the answers to it."""
     acknowledged = [attempt for attempt in attempts_of(recording) if attempt.row.type == "ok"]
     key = next((attempt.key for attempt in acknowledged if attempt.row.value == request_id), request_id)
-    return {str(key), *(str(attempt.row.value) for attempt in acknowledged if attempt.key == key)}
+    answered_ids = {str(attempt.row.value) for attempt in acknowledged if attempt.key == key}
+    return {str(key), *answered_ids}
 
 
 def _messages(recording: Recording, ids: set[str]) -> list[_Message]:
-    """Read the log twice, because the ID may appear late in a transaction."""
+    """Return the messages of all exchanges that carry one of the IDs.
+
+    This reads the log twice, because the ID may appear late in a transaction.
+    """
     first_with_id: dict[_Exchange, MessageRow] = {}
     aimed_at = _hit_in_trial(recording, ids)
     for row in recording.messages():
         if ids.intersection(row.ids) or (row.id == aimed_at and row.status == "sent"):
             first_with_id.setdefault(_exchange(row), row)
+
     # A worker's blocking read may be far older than the request that it returns.
     start_ns = min((row.time for row in first_with_id.values()), default=0)
     messages: dict[int, _Message] = {}
     for row in recording.messages():
-        if row.status == "sent" and row.time >= start_ns and (first := first_with_id.get(_exchange(row))):
+        if row.status == "sent" and row.time >= start_ns and _exchange(row) in first_with_id:
+            first = first_with_id[_exchange(row)]
             messages[row.id] = _Message(row, brings_id=row.id == first.id)
         if message := messages.get(row.id):
             message.faults.update(row.faults)
@@ -131,7 +139,8 @@ def _messages(recording: Recording, ids: set[str]) -> list[_Message]:
 
 def _hit_in_trial(recording: Recording, ids: set[str]) -> int | None:
     """Return the number of the first message that the fault of this request's trial hit, if it had a trial."""
-    if not any(event.trial.key in ids and not event.trial.missed for event in events_of(recording, TrialEnded)):
+    trials = [event.trial for event in events_of(recording, TrialEnded)]
+    if not any(trial.key in ids and not trial.missed for trial in trials):
         return None
     sent_ns = min((attempt.sent_ns for attempt in attempts_of(recording) if attempt.key in ids), default=NEVER)
     # Trials do not overlap, so the next fault is its own.
@@ -143,7 +152,8 @@ def _hit_in_trial(recording: Recording, ids: set[str]) -> int | None:
 
 def _faults_met(faults: Sequence[Occurrence], messages: Sequence[_Message]) -> list[Occurrence]:
     """Return the faults during the request. Without any, return the next crash of a node that it had reached."""
-    start_ns, end_ns = messages[0].sent.time, messages[-1].sent.time
+    start_ns = messages[0].sent.time
+    end_ns = messages[-1].sent.time
     hits = {number for message in messages for number in message.faults}
     reached = {message.sent.dest for message in messages}
     not_over = [fault for fault in faults if fault.end_ns >= start_ns]
@@ -157,8 +167,10 @@ def _hops(recording: Recording, messages: Iterable[_Message], faults: Sequence[O
     first_exchanges: dict[tuple[str, str, str], _Exchange] = {}
     for message in messages:
         sent = message.sent
-        sender, receiver = services.get(sent.process, CLIENT), services.get(sent.dest, CLIENT)
+        sender = services.get(sent.process, CLIENT)
+        receiver = services.get(sent.dest, CLIENT)
         first_exchange = first_exchanges.setdefault((sender, receiver, sent.type), _exchange(sent))
+        follows_fault = any(fault.start_ns <= sent.time for fault in faults)
         yield Hop(
             start_ns=sent.time,
             sender=sender,
@@ -168,7 +180,7 @@ def _hops(recording: Recording, messages: Iterable[_Message], faults: Sequence[O
             commits=sent.commits,
             is_lost=message.is_lost,
             fault=next((fault.row for fault in faults if fault.row.occurrence in message.faults), None),
-            is_repeated=first_exchange != _exchange(sent) and any(fault.start_ns <= sent.time for fault in faults),
+            is_repeated=first_exchange != _exchange(sent) and follows_fault,
             is_routine=_is_routine(message),
         )
 

@@ -34,5 +34,8 @@ def had_level(levels: list[StockLevel], units: int, start_ns: int, end_ns: int) 
 
 
 def _levels(events: list[StockEvent], run_end_ns: int) -> list[StockLevel]:
-    last = StockLevel(events[-1], max(run_end_ns, events[-1].time))
-    return [*(StockLevel(event, following.time) for event, following in pairwise(events)), last]
+    """Let each level last until the next event, and the last one until the end of the run."""
+    levels = [StockLevel(event, following.time) for event, following in pairwise(events)]
+    last = events[-1]
+    levels.append(StockLevel(last, max(run_end_ns, last.time)))
+    return levels

@@ -1,4 +1,8 @@
-"""When failure detectors suspected the nodes that they watch, and when those nodes were really down."""
+"""When failure detectors suspected the nodes that they watch, and when those nodes were really down.
+
+A *monitor* is a node that runs a failure detector. It *suspects* a node that seems to have crashed, and otherwise
+*trusts* it. All lists of spans here are sorted and disjoint.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -21,8 +25,11 @@ class Watch(msgspec.Struct, frozen=True):
     watching: list[Span]
     """When the monitor was running."""
     suspecting: list[Span]
+    """When the monitor suspected the watched node."""
     running: list[Span]
+    """When the watched node was ready."""
     down: list[Span]
+    """When the watched node had no process."""
 
     def both_running(self, within: Span) -> list[Span]:
         """Return the parts of an interval in which a suspicion would be wrong."""
@@ -35,12 +42,14 @@ def watches_of(recording: Recording) -> list[Watch]:
     changes: defaultdict[tuple[str, str], list[SuspicionChange]] = defaultdict(list)
     for change in events_of(recording, Suspected, Trusted):
         changes[change.node, change.of].append(change)
+
     watches = []
     for monitor, watched in product(placement.get("monitor", ()), placement.get("watched", ())):
         if monitor != watched:
             watching = _running(recording, monitor)
             suspecting = [span for uptime in watching for span in _suspecting(changes[monitor, watched], *uptime)]
-            running, down = _running(recording, watched), _down(recording, watched)
+            running = _running(recording, watched)
+            down = _down(recording, watched)
             watches.append(Watch(monitor, watched, watching, suspecting, running, down))
     return watches
 
@@ -49,7 +58,8 @@ def overlaps(spans: list[Span], others: list[Span]) -> list[Span]:
     """Return the sorted intersection of two lists of disjoint intervals."""
     common = []
     for (start, end), (other_start, other_end) in product(spans, others):
-        latest_start, earliest_end = max(start, other_start), min(end, other_end)
+        latest_start = max(start, other_start)
+        earliest_end = min(end, other_end)
         if latest_start < earliest_end:
             common.append((latest_start, earliest_end))
     return sorted(common)
@@ -65,6 +75,7 @@ def _suspecting(changes: list[SuspicionChange], start_ns: int, end_ns: int) -> I
 
 
 def _running(recording: Recording, node: str) -> list[Span]:
+    """Return the spans between a node's downtimes, within the run."""
     downtimes = downtimes_of(recording).get(node, [])
     starts = [0, *(down.ready_ns for down in downtimes)]
     ends = [*(down.died_ns for down in downtimes), NEVER]

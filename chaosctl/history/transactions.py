@@ -2,6 +2,8 @@
 
 A *branch* is one participant's part of a transaction, as in X/Open XA. Whether it committed is taken from the
 participant's own durable events, never from the coordinator's decision.
+
+A `gid` is the global ID of a transaction. A branch is *in doubt* from its prepare until it commits or aborts.
 """
 
 from collections import Counter
@@ -53,7 +55,7 @@ class Branch(msgspec.Struct):
     @property
     def doubt(self) -> tuple[Prepared, Committed | Aborted | None] | None:
         """The first prepare and the outcome that followed it, if any; None if the branch never prepared."""
-        events = iter(self.events)
+        events = iter(self.events)  # The second search continues where the first one stopped.
         prepared = next((event for event in events if isinstance(event, Prepared)), None)
         outcome = next((event for event in events if isinstance(event, Committed | Aborted)), None)
         return (prepared, outcome) if prepared else None
@@ -86,7 +88,8 @@ class Transaction(msgspec.Struct):
         """The sum of all branches' changes; None if those of a committed branch are unknown."""
         total: Counter[str] = Counter()
         for branch in self.branches.values():
-            if (effects := branch.effects) is None and branch.all(Committed):
+            effects = branch.effects
+            if effects is None and branch.all(Committed):
                 return None
             total.update(effects)
         return dict(total)
@@ -99,7 +102,8 @@ class Transaction(msgspec.Struct):
     def is_under_way(self, settled_ns: int) -> bool:
         """Return whether it is unfinished, but too recent to be due. See `settled_by_ns`."""
         is_active = any(event.time > settled_ns for event in (*self.decisions, *self.all(TransactionEvent)))
-        return is_active and not (self.is_decided_by(settled_ns) or self.is_committed or self.all(Aborted))
+        is_finished = self.is_committed or bool(self.all(Aborted))
+        return is_active and not is_finished and not self.is_decided_by(settled_ns)
 
 
 @cached_per_recording
@@ -107,23 +111,15 @@ def transactions_of(recording: Recording) -> dict[str, Transaction]:
     """Return all transactions by their `gid`."""
     transactions: dict[str, Transaction] = {}
     coordinator_events: list[Began | Decided] = events_of(recording, Began, Decided)
-    for step in coordinator_events:
-        transaction = transactions.setdefault(step.gid, Transaction(step.gid))
-        transaction.participants.update(step.participants)
-        if isinstance(step, Decided):
-            transaction.decisions.append(step)
-    for node, events in by_node(events_of(recording, ReadOnly, Prepared, VotedNo, Committed, Aborted)).items():
-        read_only: set[str] = set()
-        for event in events:
-            transaction = transactions.setdefault(event.gid, Transaction(event.gid))
-            if isinstance(event, ReadOnly):
-                read_only.add(event.gid)
-                continue
-            if not isinstance(event, VotedNo):
-                transaction.participants.add(node)
-            elif event.gid in read_only:
-                continue  # It refused a late duplicate of the prepare. Its first vote stands.
-            transaction.branches.setdefault(node, Branch(node)).events.append(event)
+    for event in coordinator_events:
+        transaction = transactions.setdefault(event.gid, Transaction(event.gid))
+        transaction.participants.update(event.participants)
+        if isinstance(event, Decided):
+            transaction.decisions.append(event)
+
+    participant_events = events_of(recording, ReadOnly, Prepared, VotedNo, Committed, Aborted)
+    for node, events in by_node(participant_events).items():
+        _add_branches(transactions, node, events)
     return transactions
 
 
@@ -152,3 +148,19 @@ def last_activity_ns(recording: Recording) -> dict[str, int]:
     """Return when a node last worked on each transfer. This tells a slow transfer from one that is stuck."""
     steps = events_of(recording, Began, Decided, Prepared, VotedNo, Committed, Aborted, EmptyRollback, Ended)
     return {transfer_of(step.gid): step.time for step in steps}
+
+
+def _add_branches(transactions: dict[str, Transaction], node: str, events: list[TransactionEvent]) -> None:
+    """Add one participant's events, in the order of emission, to its branch of each transaction."""
+    read_only: set[str] = set()
+    for event in events:
+        transaction = transactions.setdefault(event.gid, Transaction(event.gid))
+        if isinstance(event, ReadOnly):
+            read_only.add(event.gid)
+            continue
+        if not isinstance(event, VotedNo):
+            transaction.participants.add(node)
+        elif event.gid in read_only:
+            continue  # It refused a late duplicate of the prepare. Its first vote stands.
+        branch = transaction.branches.setdefault(node, Branch(node))
+        branch.events.append(event)

@@ -1,4 +1,8 @@
-"""A trial is one request to an application with one fault. IDs keep the trials of a run apart."""
+"""The record of a trial, and what went wrong in it. A trial is one request to an application with one fault.
+
+The IDs of the requests keep the trials of a run apart. `effects.py` defines the other terms: a *trace* counts the
+effects of one ID, and a *contract* says which effects an operation must have.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
@@ -42,10 +46,12 @@ class Symptom(NamedTuple):
 
 def symptom_of(trial: Trial, traces: Sequence[Trace], contracts: Mapping[str, Contract]) -> Symptom | None:
     """Return the main symptom of a trial, given the traces of a reading at its end or later."""
-    return next(_symptoms(trial, [trace for trace in traces if trace.id in trial.ids], contracts), None)
+    own_traces = [trace for trace in traces if trace.id in trial.ids]
+    return next(_symptoms(trial, own_traces, contracts), None)
 
 
 def _symptoms(trial: Trial, traces: list[Trace], contracts: Mapping[str, Contract]) -> Iterator[Symptom]:
+    """Yield all symptoms of a trial, the most important first."""
     for gap in trial.unserved:  # First, because the restart that follows is a second fault.
         observed = f"{gap.node} did not serve {gap.kind}: {gap.error}"
         yield Symptom("stuck", "The application did not recover.", trial.key, observed)
@@ -57,10 +63,11 @@ def _symptoms(trial: Trial, traces: list[Trace], contracts: Mapping[str, Contrac
         yield Symptom("surplus", title, trial.key, "There were more new IDs than requests.")
     for trace in traces:
         if trace.is_incomplete:
-            yield Symptom("incomplete", _lack(trace, contracts[trace.operation]), trace.id, _observed(trial, trace))
+            title = _describe_incomplete(trace, contracts[trace.operation])
+            yield Symptom("incomplete", title, trace.id, _observed(trial, trace))
 
 
-def _lack(trace: Trace, contract: Contract) -> str:
+def _describe_incomplete(trace: Trace, contract: Contract) -> str:
     present = [effect for effect, count in trace.counts.items() if count]
     if not present:
         return f"An acknowledged {trace.operation} had no effect."
@@ -72,7 +79,8 @@ def _lack(trace: Trace, contract: Contract) -> str:
 
 def _observed(trial: Trial, trace: Trace) -> str:
     request = "Another request" if trace.attempt and trace.attempt.key != trial.key else "The request"
-    return f"{request} was {'' if trace.is_acknowledged else 'not '}acknowledged. Found {trace.found}."
+    status = "acknowledged" if trace.is_acknowledged else "not acknowledged"
+    return f"{request} was {status}. Found {trace.found}."
 
 
 def _quoted(effects: Sequence[str]) -> str:

@@ -35,6 +35,7 @@ def reasons_unsteady(recording: Recording) -> Iterator[str]:
     fault = min((row for row in recording.faults if row.phase == "applied"), key=lambda row: row.time, default=None)
     if fault is None or events_of(recording, TrialEnded):
         return
+
     first_ok_ns = min((row.time for row in recording.operations if row.type == "ok"), default=0)
     start_ns = max(fault.time - STEADY_NS, min(first_ok_ns, fault.time - 1))
     ended = _ended_between(recording, start_ns, fault.time)
@@ -75,13 +76,14 @@ def _ended_between(recording: Recording, start_ns: int, end_ns: int) -> list[Cal
 
 def _without_followers(calls: list[Call]) -> list[Call]:
     """Leave out the operations that a node always refused while another node served them."""
-    served = {(call.invoked.node, call.invoked.f) for call in calls if call.outcome == "ok"}
-    names = {f for _, f in served}
-    return [
-        call
-        for call in calls
-        if (call.invoked.node, call.invoked.f) in served or call.invoked.f not in names or call.error == "net-timeout"
-    ]
+    served_by_node = {(call.invoked.node, call.invoked.f) for call in calls if call.outcome == "ok"}
+    served_anywhere = {f for _, f in served_by_node}
+
+    def is_refusal_of_follower(call: Call) -> bool:
+        is_served_here = (call.invoked.node, call.invoked.f) in served_by_node
+        return call.invoked.f in served_anywhere and not is_served_here and call.error != "net-timeout"
+
+    return [call for call in calls if not is_refusal_of_follower(call)]
 
 
 def _has_hung_operation(recording: Recording, fault_ns: int) -> bool:
@@ -96,4 +98,5 @@ def _start_later(recording: Recording, fault_ns: int, first_ok_ns: int) -> str:
     """Advise how to let the system become steady before the first fault."""
     if recording.info.is_stepwise:  # The file may have no faults to move.
         return "Reduce workload.rate, or let `ready` answer only when the node can serve."
-    return f'Start the faults later, such as at = "{ceil(max(2 * fault_ns, first_ok_ns) / 1e9) + 1}s".'
+    later_s = ceil(max(2 * fault_ns, first_ok_ns) / 1e9) + 1
+    return f'Start the faults later, such as at = "{later_s}s".'

@@ -65,7 +65,8 @@ class Visibility:
 
 def micro_operations(recording: Recording, values: Callable[[Any], list[Any]]) -> tuple[list[Write], list[Read]]:
     """Split transactions into writes and reads. `values` turns the result of a read into a list."""
-    writes, reads = [], []
+    writes = []
+    reads = []
     for call in calls_of(recording, "txn"):
         for f, key, value in call.result or call.invoked.value:
             if f != "r":
@@ -91,6 +92,7 @@ def acknowledged_by_key(writes: Iterable[Write]) -> defaultdict[str, list[Write]
 
 
 def acknowledged_before(writes: list[Write], call: Call) -> list[Write]:
+    """Return the writes acknowledged before a call began. `writes` must be in order of acknowledgement."""
     return writes[: count_acknowledged_before(writes, call)]
 
 
@@ -101,8 +103,9 @@ def count_acknowledged_before(writes: list[Write], call: Call) -> int:
 
 def acknowledged_between(writes: list[Write], start: int, end: int) -> list[Write]:
     """Return the writes acknowledged between two row indexes. `writes` must be in order of acknowledgement."""
-    first, last = (bisect_left(writes, index, key=lambda write: write.acknowledged) for index in (start, end))
-    return writes[first:last]
+    first = bisect_left(writes, start, key=lambda write: write.acknowledged)
+    stop = bisect_left(writes, end, key=lambda write: write.acknowledged)
+    return writes[first:stop]
 
 
 def as_list(value: Any) -> list[Any]:
@@ -115,4 +118,8 @@ def hash_key(value: Any) -> Hashable:
 
 
 def hash_keys(values: list[Any]) -> set[Hashable]:
-    return set(values) if set(map(type, values)) <= {int, str} else set(map(hash_key, values))
+    """Return the `hash_key` of each value."""
+    types = set(map(type, values))
+    if types <= {int, str}:  # The usual case needs no Python call per element, and reads of sets are long.
+        return set(values)
+    return {hash_key(value) for value in values}

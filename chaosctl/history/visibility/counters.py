@@ -1,4 +1,8 @@
-"""What the reads of counters miss: enough increments to explain a sum that is too low or too high."""
+"""What the reads of counters miss: enough increments to explain a sum that is too low or too high.
+
+Suppose that +2 and +3 were acknowledged before a read began, and +5 is concurrent with it. Then any sum from 5 to 10
+misses nothing. A read of 2 has a *gap* of 3, which the increment +3 explains.
+"""
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
@@ -33,12 +37,14 @@ def of_counters(recording: Recording) -> Visibility:
 
 
 def _compare_sums(recording: Recording, writes: list[Write], reads: list[Read]) -> Visibility:
+    """Fill in what each read missed. A wrong final sum gives only a lower bound of the lost increments."""
     writes = [write for write in writes if isinstance(write.value, int)]
     reads = [read for read in reads if isinstance(read.values[0], int)]
     counters = {
         key: _Increments([write for write in writes if write.key == key], acknowledged)
         for key, acknowledged in acknowledged_by_key(writes).items()
     }
+
     is_exact = True
     for read in reads:
         increments = counters.get(read.key)
@@ -73,7 +79,8 @@ class _Increments:
         possible = bisect_left(self._invoked, read.last.index, key=lambda write: write.begun)
         lowest = self._acknowledged_totals.positive[required] + self._invoked_totals.negative[possible]
         highest = self._acknowledged_totals.negative[required] + self._invoked_totals.positive[possible]
-        return min(max(value, lowest), highest) - value
+        nearest_valid = min(max(value, lowest), highest)
+        return nearest_valid - value
 
     def explaining(self, read: Call, gap: int) -> list[Write]:
         """Return increments that fill a gap. A sum does not say which: take the newest, or the fewest if final."""

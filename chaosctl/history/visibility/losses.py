@@ -1,4 +1,8 @@
-"""The signs that a write is lost and not merely late, for all data types."""
+"""The signs that a write is lost and not merely late, for all data types.
+
+A read *misses* a write that was acknowledged before the read began and that it does not show. The write is lost if a
+final read misses it, or if after a crash reads miss it on every node and none returns it again.
+"""
 
 from collections import defaultdict
 from typing import NamedTuple
@@ -14,9 +18,13 @@ from chaosctl.history.visibility.accesses import Read, Write, hash_keys
 def missed_by_final_reads(reads: list[Read]) -> set[Write]:
     """Return the writes that a node's final read missed, and that the node did not return when asked again."""
     missed: defaultdict[tuple[str, str], set[Write]] = defaultdict(set)
-    for read in (read for read in reads if read.call.invoked.final):
-        place, shown = (read.call.invoked.node, read.key), hash_keys(read.values)
-        missed[place] = {write for write in missed[place] if write.value not in shown}.union(read.missed)
+    for read in reads:
+        if not read.call.invoked.final:
+            continue
+        node = read.call.invoked.node
+        shown = hash_keys(read.values)
+        still_missing = {write for write in missed[node, read.key] if write.value not in shown}
+        missed[node, read.key] = still_missing.union(read.missed)
     return set().union(*missed.values())
 
 
@@ -38,7 +46,8 @@ def rolled_back(recording: Recording, vanished: dict[Write, list[Read]], reads: 
     lost = set()
     for write, missing in vanished.items():
         restart_ns = min((time for time in crashes if time > write.call.invoked.time), default=NEVER)
-        if nodes == {read.call.last.node for read in missing if read.call.ended_ns >= restart_ns}:
+        nodes_without_it = {read.call.last.node for read in missing if read.call.ended_ns >= restart_ns}
+        if nodes_without_it == nodes:
             lost.add(write)
     return lost
 

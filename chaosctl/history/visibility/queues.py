@@ -21,7 +21,11 @@ from chaosctl.history.visibility.losses import missed_by_final_reads
 
 
 def of_queue(recording: Recording) -> Visibility:
-    """A dequeue that finds nothing misses the waiting messages, unless unanswered dequeues may have taken them all."""
+    """Compare the dequeues of a queue with its enqueues.
+
+    A dequeue that finds nothing misses the waiting messages, unless unanswered dequeues may have taken them all.
+    A message is lost if it was waiting at the last such dequeue, and never came out.
+    """
     writes = [Write(call, ONLY_KEY, hash_key(call.invoked.value)) for call in answered(recording, "enqueue")]
     dequeues = answered(recording, "dequeue")
     reads = [Read(call, ONLY_KEY, [] if call.result is None else [call.result]) for call in dequeues]
@@ -50,7 +54,11 @@ def of_queue(recording: Recording) -> Visibility:
 
 
 def of_logs(recording: Recording) -> Visibility:
-    """A poll may stop early. It misses the messages that it skips, or all from its offset on if it returns none."""
+    """Compare the polls of Kafka-style logs with their sends.
+
+    A poll asks for `{key: offset}` and gets `{key: [[offset, message], ...]}`. It may stop early. So it misses only
+    the messages that it skips, or all from its offset on if it returns none.
+    """
     writes = keyed_writes(recording, "send")
     by_key = acknowledged_by_key(writes)
     reads = []

@@ -5,7 +5,7 @@ report what they replaced or discarded.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 
 from chaosctl.history.calls import calls_of
 from chaosctl.history.downtimes import NEVER
@@ -28,18 +28,24 @@ from chaosctl.history.visibility.losses import missed_by_final_reads, rolled_bac
 
 
 def of_key_value(recording: Recording) -> Visibility:
-    writes, reads = [], []
+    """Compare the reads of a key-value store with its `write` and `cas` operations."""
+    writes = []
+    reads = []
     for call in calls_of(recording):
         if call.invoked.f in ("write", "cas"):
             key, value = call.invoked.value
-            writes.append(Write(call, str(key), hash_key(value[1] if call.invoked.f == "cas" else value)))
+            new_value = value[1] if call.invoked.f == "cas" else value  # A cas has [old, new].
+            writes.append(Write(call, str(key), hash_key(new_value)))
         elif is_pair(call.result):
-            reads.append(Read(call, str(call.result[0]), siblings_of(call.result[1])))
+            key, answer = call.result
+            reads.append(Read(call, str(key), siblings_of(answer)))
     return _with_reported_losses(recording, _compare_values(recording, writes, reads))
 
 
 def of_register_transactions(recording: Recording) -> Visibility:
-    return _compare_values(recording, *micro_operations(recording, siblings_of))
+    """Compare the reads within transactions with their writes."""
+    writes, reads = micro_operations(recording, siblings_of)
+    return _compare_values(recording, writes, reads)
 
 
 def _compare_values(recording: Recording, writes: list[Write], reads: list[Read]) -> Visibility:
@@ -61,7 +67,8 @@ def _compare_values(recording: Recording, writes: list[Write], reads: list[Read]
 
 def _with_reported_losses(recording: Recording, result: Visibility) -> Visibility:
     """Refine what clients saw with the values that the nodes report as replaced or discarded."""
-    writes, reads = result.writes, result.reads
+    writes = result.writes
+    reads = result.reads
     final = final_values(recording)
     encoded = {  # As (key, value in JSON), the form in which the nodes' reports are compared.
         write: (write.key, write.value if isinstance(write.value, bytes) else key_of(write.value))
@@ -71,26 +78,42 @@ def _with_reported_losses(recording: Recording, result: Visibility) -> Visibilit
     if replaced := events_of(recording, Replaced):
         kept = kept_values(final, replaced)
         lost = {write for write, pair in encoded.items() if pair not in kept}
-        _note_unmerged([write for write in encoded if write not in lost], reads, replaced)
+        _fill_in_unmerged([write for write in encoded if write not in lost], reads, replaced)
         return Visibility(writes, reads, lost, is_exact=missed_by_final_reads(reads) <= lost)
     if discarded := discarded_values(recording) - kept_values(final, []):
-        return Visibility(writes, reads, result.lost | {write for write, pair in encoded.items() if pair in discarded})
+        lost = {write for write, pair in encoded.items() if pair in discarded}
+        return Visibility(writes, reads, result.lost | lost)
     return result
 
 
-def _note_unmerged(writes: list[Write], reads: list[Read], replaced: list[Replaced]) -> None:
-    """Note for each read the earlier writes from which none of its values descends. Sets of writes are bit masks."""
+def _fill_in_unmerged(writes: list[Write], reads: list[Read], replaced: list[Replaced]) -> None:
+    """Give each read the earlier writes from which none of its values descends.
+
+    A value descends from the values that it replaced, and from their ancestors. A value can have thousands of
+    ancestors, so sets of writes are bit masks: bit i stands for the i-th acknowledged write of a key.
+    """
     for key, acknowledged in acknowledged_by_key(writes).items():
-        ancestors = defaultdict(int, {write.value: 1 << bit for bit, write in enumerate(acknowledged)})
-        for event in (event for event in replaced if str(event.key) == key):
-            for parent in hash_keys(event.values):
-                ancestors[hash_key(event.value)] |= ancestors[parent]
-        for read in (read for read in reads if read.key == key):
+        ancestors = _ancestor_masks(acknowledged, [event for event in replaced if str(event.key) == key])
+        for read in reads:
+            if read.key != key:
+                continue
             read.oldest_hidden = None  # The ancestors of a value are known, so it hides nothing.
-            absent = (1 << count_acknowledged_before(acknowledged, read.call)) - 1
+            earlier_count = count_acknowledged_before(acknowledged, read.call)
+            absent = (1 << earlier_count) - 1  # At first, all earlier writes.
             for value in hash_keys(read.values):
                 absent &= ~ancestors[value]
             read.unmerged += [acknowledged[bit] for bit in _set_bits(absent)]
+
+
+def _ancestor_masks(acknowledged: list[Write], replaced: list[Replaced]) -> defaultdict[Hashable, int]:
+    """Return for each value of one key the mask of its own write and of those that it descends from."""
+    masks: defaultdict[Hashable, int] = defaultdict(int)
+    for bit, write in enumerate(acknowledged):
+        masks[write.value] = 1 << bit
+    for event in replaced:
+        for parent in hash_keys(event.values):
+            masks[hash_key(event.value)] |= masks[parent]
+    return masks
 
 
 def _set_bits(mask: int) -> Iterator[int]:

@@ -26,7 +26,10 @@ from chaosctl.history.visibility.losses import missed_by_final_reads, rolled_bac
 
 
 def of_growing_set(recording: Recording) -> Visibility:
-    """Only an acknowledged element can be lost. One that was merely read and then vanished is a dirty read."""
+    """Compare the reads of a grow-only set, or of a broadcast, with the added elements.
+
+    Only an acknowledged element can be lost. One that was merely read and then vanished is a dirty read.
+    """
     adds = [call for call in calls_of(recording) if call.invoked.f != "read"]
     writes = [Write(call, ONLY_KEY, hash_key(call.invoked.value)) for call in adds]
     reads = [Read(call, ONLY_KEY, as_list(call.result)) for call in answered(recording, "read")]
@@ -37,16 +40,25 @@ def of_growing_set(recording: Recording) -> Visibility:
 
 
 def of_sets(recording: Recording) -> Visibility:
-    """A read misses an add unless a client has asked to remove the element, and a removal if it has the element."""
-    adds, removals = (keyed_writes(recording, f) for f in ("add", "remove"))
+    """Compare the reads of one set per key with its `add` and `remove` operations.
+
+    A read misses an add if it lacks the element and no client has asked to remove it. It misses a removal if it still
+    has the element and no client added that again.
+    """
+    adds = keyed_writes(recording, "add")
+    removals = keyed_writes(recording, "remove")
     reads = [Read(call, str(call.result[0]), as_list(call.result[1])) for call in answered(recording, "read")]
     _compare_elements(adds, reads)  # Fills in `missed` as if there were no removals.
+
+    # Indexes in the history: the first removal and the last add of each element.
     removed = {(write.key, write.value): write.begun for write in reversed(removals)}
     added = {(write.key, write.value): write.begun for write in adds}
     never_added_again = [write for write in removals if added.get((write.key, write.value), -1) < write.begun]
     by_key = acknowledged_by_key(never_added_again)
+
     for read in reads:
-        shown, ended = hash_keys(read.values), read.call.last.index
+        shown = hash_keys(read.values)
+        ended = read.call.last.index
         earlier = acknowledged_before(by_key[read.key], read.call)
         read.missed = [add for add in read.missed if removed.get((add.key, add.value), NEVER) > ended]
         read.missed += [removal for removal in earlier if removal.value in shown]
@@ -55,12 +67,17 @@ def of_sets(recording: Recording) -> Visibility:
 
 
 def of_list_transactions(recording: Recording) -> Visibility:
-    """Retired keys have no final read. There an append is lost if the list went on without it."""
+    """Compare the lists that transactions read with their appends.
+
+    Keys that the workload stopped using have no final read. There an append is lost if the list went on without it.
+    """
     result = _compare_elements(*micro_operations(recording, as_list))
     begun = {(write.key, write.value): write.begun for write in result.writes}
     vanished = vanished_writes(result.reads)
     for write, reads in vanished.items():
-        if any(begun.get((write.key, value), -1) > write.acknowledged for value in hash_keys(reads[-1].values)):
+        last_shown = hash_keys(reads[-1].values)
+        has_later_append = any(begun.get((write.key, value), -1) > write.acknowledged for value in last_shown)
+        if has_later_append:
             result.lost.add(write)
     result.lost |= rolled_back(recording, vanished, result.reads)
     result.is_exact = vanished.keys() <= result.lost
@@ -68,11 +85,16 @@ def of_list_transactions(recording: Recording) -> Visibility:
 
 
 def of_account(recording: Recording) -> Visibility:
-    """A statement lists entries. A balance misses the entries that have a later place than its own."""
+    """Compare the statements and balances of an account with its entries: deposits and withdrawals.
+
+    A statement lists the entries. A balance reports only a `place`, the line of the statement up to which it counts.
+    It misses the entries with a later place.
+    """
     entries = [call for call in calls_of(recording) if call.invoked.f in ("deposit", "withdraw")]
     writes = [Write(call, ONLY_KEY, call.invoked.value["number"]) for call in entries]
     statements = [Read(call, ONLY_KEY, [row[0] for row in call.result]) for call in answered(recording, "statement")]
     result = _compare_elements(writes, statements)
+
     acknowledged = acknowledged_by_key(writes)[ONLY_KEY]
     places = {write: write.call.result["place"] for write in acknowledged}
     highest_places = list(accumulate(places.values(), max))
@@ -80,19 +102,24 @@ def of_account(recording: Recording) -> Visibility:
         place = call.result["place"]
         first = bisect_right(highest_places, place)  # No write before this one has a later place.
         earlier = acknowledged[first : count_acknowledged_before(acknowledged, call)]
-        result.reads.append(Read(call, ONLY_KEY, [], [write for write in earlier if places[write] > place]))
+        missed = [write for write in earlier if places[write] > place]
+        result.reads.append(Read(call, ONLY_KEY, values=[], missed=missed))
     result.reads.sort(key=lambda read: read.begun)
     return result
 
 
 def of_shop(recording: Recording) -> Visibility:
+    """Compare the books of a shop with its orders. Each row of the books starts with the number of an order."""
     writes = [Write(call, ONLY_KEY, call.result["number"]) for call in answered(recording, "order")]
     books = [Read(call, ONLY_KEY, [row[0] for row in call.result]) for call in answered(recording, "books")]
     return _compare_elements(writes, books)
 
 
 def of_tasks(recording: Recording) -> Visibility:
-    """A task that a leader reports as `accepted` must be done too, even if its client stopped waiting."""
+    """Compare the finished tasks that audits list with the submitted ones.
+
+    A task that a leader reports as `accepted` must be done too, even if its client stopped waiting.
+    """
     writes = [Write(call, ONLY_KEY, str(call.invoked.value)) for call in calls_of(recording, "task")]
     audits = [Read(call, ONLY_KEY, list(call.result)) for call in answered(recording, "audit")]
     result = _compare_elements(writes, audits)
