@@ -111,6 +111,7 @@ class Recording:
     notes: list[str] = field(default_factory=list)
     """Sentences for the user about what is missing."""
     cache: dict[object, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
+    """The result of each function with `cached_per_recording`."""
 
 
 def cached_per_recording(derive: Callable[[Recording], T]) -> Callable[[Recording], T]:
