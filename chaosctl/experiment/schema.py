@@ -82,7 +82,7 @@ def _generate(models: list[type[BaseModel]]) -> tuple[dict[str, Schema], dict[ty
     """Return pydantic's definitions by name, and the name that it gave to each model."""
     inputs: list[tuple[type[BaseModel], JsonSchemaMode]] = [(model, "validation") for model in models]
     references, generated = models_json_schema(inputs, ref_template=REFERENCE)
-    names = {model: reference["$ref"].removeprefix("#/$defs/") for (model, _), reference in references.items()}
+    names = {model: references[model, mode]["$ref"].removeprefix("#/$defs/") for model, mode in inputs}
     return _without_defaults(generated["$defs"]), names
 
 
