@@ -66,14 +66,21 @@ class _Stdout(io.FileIO):
 
 def _prepare_output() -> None:
     """Make stdout tolerate a closed descriptor, a closed pipe and characters that its encoding lacks."""
-    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:  # Fill closed standard descriptors, or files get them.
-        pass
-    os.close(descriptor)
+    _fill_standard_descriptors()
     sys.stderr = sys.stderr or open(2, "w", closefd=False, encoding="utf-8")  # noqa: SIM115 - open to the end.
     encoding = sys.stdout.encoding if sys.stdout else "utf-8"
     if sys.stdout is None or sys.stdout is sys.__stdout__:
         buffer = io.BufferedWriter(_Stdout(1, "w", closefd=False))
         sys.stdout = io.TextIOWrapper(buffer, encoding, "backslashreplace", line_buffering=os.isatty(1))
+
+
+def _fill_standard_descriptors() -> None:
+    """Open /dev/null on each closed descriptor from 0 to 2. Otherwise a result file could become our stdout."""
+    while True:
+        descriptor = os.open(os.devnull, os.O_RDWR)  # Always the lowest free number.
+        if descriptor > 2:
+            os.close(descriptor)
+            return
 
 
 def _interrupted(_signal: int, _frame: FrameType | None) -> None:

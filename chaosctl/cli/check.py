@@ -64,8 +64,9 @@ def check(
 
     Example: chaosctl check history.edn --model list-append --check snapshot-isolation
     """
-    histories = [name for name in runs or [] if _is_history(Path(name))]
-    run_names = [name for name in runs if name not in histories] if runs else [NEWEST_RUN]
+    names = runs or [NEWEST_RUN]
+    histories = [name for name in names if _is_history(Path(name))]
+    run_names = [name for name in names if name not in histories]
     options = HistoryOptions(model, checks or (), initial, keyed, null_is_unknown)
     if run_names and options != HistoryOptions():
         what = "--model, --check, --initial, --keyed and --null-is-unknown"
@@ -82,7 +83,9 @@ def check(
             continue
         show_history(checked, as_json=as_json)
         codes += [EXIT_CODES[result.valid] for result in checked.checks.values()]
-        drawing = drawing or (_counterexample_svg(checked.recording, checked.checks) if svg else None)
+        if svg and not drawing:
+            drawing = _counterexample_svg(checked.recording, checked.checks)
+
     for run_name in run_names:
         try:
             run, verdict = _check_run(run_name, results, write=write)
@@ -91,7 +94,9 @@ def check(
             continue
         _print_run(run, as_json=as_json)
         codes.append(ExitCode(verdict.exit_code))
-        drawing = drawing or (_counterexample_svg(run.recording, verdict.checks) if svg else None)
+        if svg and not drawing:
+            drawing = _counterexample_svg(run.recording, verdict.checks)
+
     if diagnostics:
         raise BadInput(list(dict.fromkeys(diagnostics)))
     if svg is not None:
@@ -155,7 +160,11 @@ def _print_run(run: StoredRun, *, as_json: bool) -> None:
 
 def _counterexample_svg(recording: Recording, checks: dict[str, CheckResult]) -> str | None:
     """Return the first counterexample that can be drawn, as SVG."""
-    return next((svg for result in checks.values() if (svg := drawing_of(recording, result)) is not None), None)
+    for result in checks.values():
+        drawing = drawing_of(recording, result)
+        if drawing is not None:
+            return drawing
+    return None
 
 
 def _write_drawing(drawing: str | None, file: Path) -> None:

@@ -16,6 +16,7 @@ from chaosctl.cli.progress import ProgressLine, interruptible
 from chaosctl.errors import BadInput, Diagnostic, ExitCode
 from chaosctl.experiment.library import find
 from chaosctl.experiment.load import load_file
+from chaosctl.experiment.model import Experiment
 from chaosctl.experiment.suggestions import unknown
 from chaosctl.history.folder import write_json
 from chaosctl.history.search_documents import CompareDocument
@@ -85,15 +86,17 @@ def compare(
         raise BadInput("--command: use it at least twice, with one experiment, and without --broken and --vary.")
 
     files = [load_file(find(name), catalogue()) for name in experiments]
-    program = "system.service.start" if files[0].system.service else "system.command"
-    columns = variants(experiments, broken.split(",") if broken else [], vary or [], commands or [], program=program)
-    can_simulate = all("simulation" in file.expect.runtimes and not file.system.is_yours for file in files)
-    is_simulated = can_simulate if simulate is None else simulate
+    program_key = "system.service.start" if files[0].system.service else "system.command"
+    broken_names = broken.split(",") if broken else []
+    compared = variants(experiments, broken_names, vary or [], commands or [], program=program_key)
+
+    is_simulated = all(map(_can_simulate, files)) if simulate is None else simulate
     if dask is not None and not is_simulated:
         raise BadInput("--dask: needs a simulation, but this comparison runs on real processes.")
     runtime = "simulation" if is_simulated else "processes"
     seed_range = range(first, first + (seeds or DEFAULT_SEEDS[runtime]))
-    comparison = Comparison(_load_columns(columns, overrides or [], simulate=is_simulated), seed_range, runtime)
+    columns = _load_columns(compared, overrides or [], simulate=is_simulated)
+    comparison = Comparison(columns, seed_range, runtime)
 
     folder = _run_columns(comparison, results, dask)
     document = as_document(comparison)
@@ -116,6 +119,10 @@ def compare(
     raise typer.Exit(document["exit_code"])
 
 
+def _can_simulate(experiment: Experiment) -> bool:
+    return "simulation" in experiment.expect.runtimes and not experiment.system.is_yours
+
+
 def _report_regressions(document: CompareDocument) -> None:
     """Print how later commands are worse than the first, and set the document's exit code accordingly."""
     worse = what_got_worse(document)
@@ -136,15 +143,20 @@ def _report_to_github(document: CompareDocument, experiment: Path, metrics: Sequ
 
 def _checked_metrics(names: Sequence[str]) -> list[str]:
     """Return the names; raises BadInput if one is not a metric."""
-    if wrong := [name for name in names if name not in METRICS and not is_own_file(name)]:
-        raise BadInput([Diagnostic("--metric", 0, 0, "", unknown("metric", name, sorted(METRICS))) for name in wrong])
+    diagnostics = [
+        Diagnostic("--metric", line=0, column=0, path="", what=unknown("metric", name, sorted(METRICS)))
+        for name in names
+        if name not in METRICS and not is_own_file(name)
+    ]
+    if diagnostics:
+        raise BadInput(diagnostics)
     return list(names)
 
 
 def _load_columns(variants: Sequence[Variant], overrides: Sequence[str], *, simulate: bool) -> list[Column]:
     """Load one column per variant. Raises BadInput with the errors of all of them."""
     columns: list[Column] = []
-    diagnostics: dict[Diagnostic, None] = {}
+    diagnostics: dict[Diagnostic, None] = {}  # An ordered set: variants of one file repeat its errors.
     for variant in variants:
         changed = (*overrides, *variant.overrides)
         try:

@@ -144,8 +144,13 @@ def _pattern(name: str) -> PatternEntry:
         workloads=list(pattern.workloads),
         checks=list(pattern.checks),
         options=_options(pattern.options),
-        broken={name: (inspect.getdoc(variant) or "").partition("\n")[0] for name, variant in pattern.broken.items()},
+        broken={name: _first_docstring_line(variant) for name, variant in pattern.broken.items()},
     )
+
+
+def _first_docstring_line(documented: object) -> str:
+    docstring = inspect.getdoc(documented) or ""
+    return docstring.partition("\n")[0]
 
 
 def _triggers(pattern: Pattern) -> Triggers:
@@ -178,9 +183,13 @@ def _workload(name: str) -> WorkloadEntry:
 
 def _fault(name: str) -> FaultEntry:
     kind = load_fault(name)
-    own = [field.alias or key for key, field in kind.model_fields.items() if key not in FaultTable.model_fields]
     descriptions = key_docstrings(kind)
-    return FaultEntry(name=name, text=inspect.getdoc(kind) or "", keys={key: descriptions.get(key, "") for key in own})
+    own_keys = {}
+    for attribute, field in kind.model_fields.items():
+        if attribute not in FaultTable.model_fields:
+            key = field.alias or attribute
+            own_keys[key] = descriptions.get(key, "")
+    return FaultEntry(name=name, text=inspect.getdoc(kind) or "", keys=own_keys)
 
 
 def _check(name: str) -> Entry:
@@ -220,7 +229,11 @@ def _options(options: type[msgspec.Struct]) -> dict[str, Option]:
 
 
 def _default(field: msgspec.structs.FieldInfo) -> str:
-    default = field.default_factory() if field.default_factory is not msgspec.NODEFAULT else field.default
+    """Return the default of an option as the user would write it in TOML."""
+    has_factory = field.default_factory is not msgspec.NODEFAULT
+    default = field.default_factory() if has_factory else field.default
     if default is None or default is msgspec.NODEFAULT:
         return "no default"
-    return duration_text(default) if isinstance(default, float) and is_duration(field.type) else toml_text(default)
+    if isinstance(default, float) and is_duration(field.type):
+        return duration_text(default)
+    return toml_text(default)

@@ -28,8 +28,10 @@ def summary(entries: Sequence[Entry]) -> str:
     starts = {entry.name for entry in entries if isinstance(entry, ExperimentEntry) and entry.start}
     lines = []
     for entry in entries:
-        name = f"{'*' if entry.name in starts else ' '} {entry.name:<{longest}}  "
-        text = " ".join(entry.text.partition("\n\n")[0].split())
+        marker = "*" if entry.name in starts else " "
+        name = f"{marker} {entry.name:<{longest}}  "
+        first_paragraph = entry.text.partition("\n\n")[0]
+        text = " ".join(first_paragraph.split())
         if sys.stdout.isatty():
             text = shorten(text, width - len(name), placeholder=" ...")
         lines.append(name + text)
@@ -109,9 +111,8 @@ def _line(title: str, *values: str) -> list[str]:
 
 def _options(options: Mapping[str, Option]) -> list[str]:
     longest = max(map(len, options), default=0)
-    return _table(
-        "options", {f"{name:<{longest}}  {option.default}": option.meaning for name, option in options.items()}
-    )
+    rows = {f"{name:<{longest}}  {option.default}": option.meaning for name, option in options.items()}
+    return _table("options", rows)
 
 
 def _table(title: str, rows: Mapping[str, str]) -> list[str]:

@@ -1,4 +1,8 @@
-"""`chaosctl explore`: inject each single fault, or pair of faults, at every point and message of an experiment."""
+"""`chaosctl explore`: inject each single fault, or pair of faults, at every point and message of an experiment.
+
+A point is a named place in a role's code, such as just before a disk write. A schedule is the fault, or pair of
+faults, of one run.
+"""
 
 from functools import partial
 from pathlib import Path
@@ -67,11 +71,13 @@ def explore(
             raise BadInput("--pairs, --workers and --dask need a simulation. An application gets one fault at a time.")
         subject = Subject(file, overrides or [], loaded, partial(plan_of, seed=None, simulate=False))
         raise typer.Exit(_explore_application(subject, breadth, results, as_json=as_json, as_html=as_html))
+
     plan = plan_of(loaded, file, seed=None, simulate=True)
     pool = simulation_pool(try_schedule, dask, workers)
     seed = plan.experiment.seed or 0
     with interruptible(), ProgressLine() as line:
         result = explore_all(plan.experiment, seed, breadth, pool, lambda state: line.show(state.progress))
+
     document = as_document(result, write_files(result, results))
     if as_json:
         print_json(document)
@@ -81,7 +87,8 @@ def explore(
     if as_html:
         from chaosctl.reports.html.searches import explore_page  # noqa: PLC0415 - slow to import.
 
-        write_page(below(results, safe_name(plan.experiment.name), "explore") / "explore.html", explore_page(document))
+        folder = below(results, safe_name(plan.experiment.name), "explore")
+        write_page(folder / "explore.html", explore_page(document))
     raise typer.Exit(result.exit_code)
 
 

@@ -60,7 +60,8 @@ class Command(TyperCommand):
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:
         """Return "[OPTIONS]" and the arguments in capitals."""
-        return ["[OPTIONS]", *(_usage(param) for param in self.get_params(ctx) if param.param_type_name == "argument")]
+        arguments = [param for param in self.get_params(ctx) if param.param_type_name == "argument"]
+        return ["[OPTIONS]", *map(_usage, arguments)]
 
     def format_help_text(self, _ctx: Any, formatter: Any) -> None:
         """Write the docstring."""
@@ -87,12 +88,20 @@ class Commands(TyperGroup):
         """Import and build a command, or return None if the name is unknown."""
         if cmd_name not in COMMANDS:
             return None
-        function, short_help = COMMANDS[cmd_name]
-        program = typer.Typer(add_completion=False, rich_markup_mode=None, pretty_exceptions_enable=False)
-        epilog = EXIT_CODES if cmd_name in {"run", "test"} else None
+        entry = COMMANDS[cmd_name]
+        function = load(f"chaosctl.cli.{entry.function}")
         # Typer would exit with 1 on EPIPE or EOF, but 1 is reserved for regressions.
-        guarded = explained(but=(typer.Exit, typer.Abort))(load(f"chaosctl.cli.{function}"))
-        program.command(cmd_name, cls=Command, short_help=short_help, epilog=epilog, hidden=cmd_name == "node")(guarded)
+        explain_errors = explained(but=(typer.Exit, typer.Abort))
+
+        program = typer.Typer(add_completion=False, rich_markup_mode=None, pretty_exceptions_enable=False)
+        register = program.command(
+            cmd_name,
+            cls=Command,
+            short_help=entry.short_help,
+            epilog=EXIT_CODES if cmd_name in {"run", "test"} else None,
+            hidden=cmd_name == "node",
+        )
+        register(explain_errors(function))
         return get_command(program)
 
     def format_help_text(self, _ctx: Any, formatter: Any) -> None:
@@ -110,7 +119,10 @@ class Commands(TyperGroup):
 
 
 def _usage(argument: Any) -> str:
-    name = (argument.name or "").strip("_").upper() + ("..." if argument.nargs == -1 else "")
+    """Return an argument as the usage line shows it: RUN, or [RUNS...] if it is optional and can be repeated."""
+    name: str = (argument.name or "").strip("_").upper()
+    if argument.nargs == -1:
+        name += "..."
     return name if argument.required else f"[{name}]"
 
 

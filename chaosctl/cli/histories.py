@@ -2,6 +2,9 @@
 
 Such a file does not declare its data type, keys or initial values. chaosctl infers them from the operations, and
 reports each assumption together with the option that overrides it.
+
+The *kind* of a history is the name that --model takes, such as "register" or "bank". Some kinds have a *model*, the
+sequential specification of one object. A *keyed* history has many independent objects, and each value is [key, value].
 """
 
 import json
@@ -104,11 +107,13 @@ class _History:
 
 def _prepare(path: Path, imported: Imported, options: HistoryOptions) -> _History:
     """Determine the model, keys and initial values, and convert the history to the form that its checks expect."""
-    recording, notes = imported.recording, imported.notes
+    recording = imported.recording
+    notes = imported.notes
     if options.model in ("", "set") and _are_inserts(calls_of(recording)):
         recording = _with_adds(recording)
         notes.append("Reads return lists of written values, so each write counts as an added element.")
     calls = calls_of(recording)
+
     kind = choose_model(path, calls, options.model, options.checks)
     model = OBJECTS[kind]() if kind in OBJECTS else None
     assumed = [] if options.model else [f"the model is {kind} (change with --model)"]
@@ -187,11 +192,18 @@ def _run_check(name: str, history: _History) -> CheckResult:
     if not history.keyed or model is None:
         return judge_check(name, recording)
     by_key = {key: judge_check(name, part) for key, part in recordings_of(recording, model).items()}
+    return _worst_of_keys(by_key)
+
+
+def _worst_of_keys(by_key: dict[Any, CheckResult]) -> CheckResult:
+    """Return the result of the first key with the worst verdict, and say how many other keys share it."""
     worst = Verdict.worst([result.valid for result in by_key.values()])
-    worst_keys = {key: result for key, result in by_key.items() if result.valid is worst}
-    key, result = next(iter(worst_keys.items()))
-    more = f" The verdict on {len(worst_keys) - 1} other keys is the same." if len(worst_keys) > 1 else ""
-    return msgspec.structs.replace(result, why=f"Key {value_text(key)}: {result.why}{more}")
+    first_key, *other_keys = [key for key, result in by_key.items() if result.valid is worst]
+    result = by_key[first_key]
+    why = f"Key {value_text(first_key)}: {result.why}"
+    if other_keys:
+        why += f" The verdict on {len(other_keys)} other keys is the same."
+    return msgspec.structs.replace(result, why=why)
 
 
 def _are_inserts(calls: list[Call]) -> bool:
@@ -222,19 +234,26 @@ def _fits_keys(calls: list[Call], model: Model) -> bool:
 
 def _is_reacquired(calls: list[Call]) -> bool:
     """Return whether a process acquired a lock twice without a release in between."""
-    last: dict[int, str] = {}
+    holders: set[int] = set()
     for call in calls:
-        if call.outcome == "ok":
-            if call.invoked.f == last.get(call.invoked.process) == "acquire":
-                return True
-            last[call.invoked.process] = call.invoked.f
+        if call.outcome != "ok":
+            continue
+        process = call.invoked.process
+        if call.invoked.f != "acquire":
+            holders.discard(process)
+        elif process in holders:
+            return True
+        else:
+            holders.add(process)
     return False
 
 
 def _format_values(values: dict[str, Any]) -> str:
     """Format the first few values as `key = value`."""
-    shown = ", ".join(f"{key} = {value_text(value)}" for key, value in list(values.items())[:MAX_LISTED_KEYS])
-    return shown + (f" and {len(values) - MAX_LISTED_KEYS} more" if len(values) > MAX_LISTED_KEYS else "")
+    listed = list(values)[:MAX_LISTED_KEYS]
+    text = ", ".join(f"{key} = {value_text(values[key])}" for key in listed)
+    omitted = len(values) - len(listed)
+    return f"{text} and {omitted} more" if omitted else text
 
 
 def _key_assumptions(calls: list[Call], model: Model) -> list[str]:
@@ -280,7 +299,9 @@ def _is_null_read(row: Operation) -> bool:
     """Return whether a client read null, bare or as [key, null]."""
     if row.type != "ok" or row.f not in ("read", "get"):
         return False
-    return row.value is None or (isinstance(row.value, list) and len(row.value) == 2 and row.value[1] is None)
+    is_pair = isinstance(row.value, list) and len(row.value) == 2
+    value = row.value[1] if is_pair else row.value
+    return value is None
 
 
 def _without_nulls(recording: Recording) -> Recording:

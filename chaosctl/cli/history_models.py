@@ -104,21 +104,28 @@ def choose_model(path: Path, calls: list[Call], requested: str, checks: Sequence
     if not requested and suitable:
         return suitable[0]
 
-    name = requested or next(iter(likely), "")
-    if not name:
+    if not requested and not likely:
         raise BadInput(f"{path}: {_why_none_fits(names)}")
+    name = requested or likely[0]
     kind = KINDS[name]
-    hint = f' Did you mean "{(suitable or likely)[0]}"?' if likely else ""
+    suggestions = suitable or likely
+    hint = f' Did you mean "{suggestions[0]}"?' if suggestions else ""
     if unsupported := sorted(names - kind.operations):
         supported = ", ".join(sorted(kind.operations))
         raise BadInput(f"{path}: model {name} does not support {', '.join(unsupported)}. Valid: {supported}.{hint}")
     if name not in fitting:
         raise BadInput(f"{path}: the values of the history do not fit model {name}.{hint}")
-    if unfit := [check for check in checks if check not in kind.checks]:
-        models = ", ".join(model for model, other in KINDS.items() if unfit[0] in other.checks)
-        what = "transactions on lists or registers" if name in TXN_MODELS else name
-        raise BadInput(f"--check: {unfit[0]} does not support {what}. It supports: {models}.")
+    for check in checks:
+        _require_support(check, name)
     return name
+
+
+def _require_support(check: str, model: str) -> None:
+    """Raise BadInput, with the models that a check supports, if this model is not one of them."""
+    supported = [name for name, kind in KINDS.items() if check in kind.checks]
+    if model not in supported:
+        what = "transactions on lists or registers" if model in TXN_MODELS else model
+        raise BadInput(f"--check: {check} does not support {what}. It supports: {', '.join(supported)}.")
 
 
 def _why_none_fits(names: set[str]) -> str:
@@ -183,11 +190,17 @@ def _is_kafka(calls: list[Call]) -> bool:
 
 def _is_long_fork(calls: list[Call]) -> bool:
     """Return whether each transaction writes one new key or only reads, and at least one reads several keys."""
-    values = [call.invoked.value for call in calls]
-    written = [parts[0][1] for parts in values if len(parts) == 1 and parts[0][0] not in READS]
-    reads = [parts for parts in values if parts and all(part[0] in READS for part in parts)]
-    are_keys_unique = len(set(map(value_text, written))) == len(written)
-    return are_keys_unique and len(written) + len(reads) == len(values) and any(len(parts) > 1 for parts in reads)
+    written_keys = []
+    longest_read = 0
+    for call in calls:
+        parts = call.invoked.value  # Each is [operation, key, value].
+        if parts and all(part[0] in READS for part in parts):
+            longest_read = max(longest_read, len(parts))
+        elif len(parts) == 1:
+            written_keys.append(value_text(parts[0][1]))
+        else:
+            return False
+    return longest_read > 1 and len(set(written_keys)) == len(written_keys)
 
 
 KINDS = {

@@ -80,19 +80,25 @@ def list_(
     from chaosctl.cli.entry_text import page, summary  # noqa: PLC0415 - as above.
 
     if kind is None:
-        print_json({each.value: entries(each) for each in Kind})
+        print_json({section.value: entries(section) for section in Kind})
         return
+
+    words = name or []
     if kind not in list(Kind):
-        found = _search(" ".join([kind, *(name or [])]), entries(Kind.EXPERIMENTS))
-        kind, text = Kind.EXPERIMENTS.value, summary(found)
-    elif name:
-        found = [with_details(_find(kind, " ".join(name), entries(kind)))]
-        text = page(found[0])
+        phrase = " ".join([kind, *words])
+        kind = Kind.EXPERIMENTS.value
+        shown = _search(phrase, entries(kind))
+        text = summary(shown)
+    elif words:
+        entry = with_details(_find(kind, " ".join(words), entries(kind)))
+        shown = [entry]
+        text = page(entry)
     else:
-        found = entries(kind)
-        text = summary(found)
+        shown = entries(kind)
+        text = summary(shown)
+
     if as_json:
-        print_json({kind: found})
+        print_json({kind: shown})
     else:
         typer.echo(text)
 
@@ -110,12 +116,12 @@ def _search(phrase: str, experiments: list["Entry"]) -> list["Entry"]:
     kinds = [kind.value for kind in Kind]
     if f"{phrase}s" in kinds:  # Many descriptions have the word "fault", but the user wants the list of faults.
         raise BadInput(unknown("kind", phrase, kinds))
-    found = [entry for entry in experiments if _words(phrase) in _words(f"{entry.name} {entry.text}")]
-    if not found:
+    matches = [entry for entry in experiments if _words(phrase) in _words(f"{entry.name} {entry.text}")]
+    if not matches:
         closest = nearest(phrase, [*kinds, *(topic.term for topic in library.TOPICS)])
         hint = f'Did you mean "{closest}"?' if closest else f"You can list {', '.join(kinds)}."
         raise BadInput(f'No experiment mentions "{phrase}". {hint}')
-    return found
+    return matches
 
 
 def _words(text: str) -> str:
@@ -132,8 +138,10 @@ def _overview() -> list[str]:
         _overview_row(Kind.PATTERNS, list(chain(*groups.values())), "Built-in systems under test:"),
     ]
     for group, names in groups.items():
-        text, margin = ", ".join(names), " " * 16
-        lines += wrap(text, 80, initial_indent=f"  {group:<14}", subsequent_indent=margin, break_on_hyphens=False)
+        label = f"  {group:<14}"
+        lines += wrap(
+            ", ".join(names), width=80, initial_indent=label, subsequent_indent=" " * len(label), break_on_hyphens=False
+        )
     lines += [_overview_row(kind, line.names, line.text()) for kind, line in OVERVIEW.items()]
     lines += ["", "One kind, or one name:   chaosctl list faults    chaosctl list faults partition"]
     return [*lines, "Search the experiments:  chaosctl list XA"]

@@ -1,4 +1,7 @@
-"""Turns the experiments named on the command line into plans, runs them, and records which ones ran."""
+"""Turns the experiments named on the command line into plans, runs them, and records which ones ran.
+
+A plan is an experiment that is ready to run: its seed is chosen, and its pattern, workloads and programs are located.
+"""
 
 import secrets
 import sys
@@ -48,25 +51,39 @@ def plan_of(experiment: Experiment, path: Path, *, seed: int | None, simulate: b
     `seed` defaults to the experiment's seed, or else a random one. If `simulate` is None, built-in patterns are
     simulated and the user's programs run as processes. Raises BadInput if the experiment cannot use that runtime.
     """
-    simulate = not experiment.system.is_yours if simulate is None else simulate
-    runtime = "simulation" if simulate else "processes"
-    if runtime not in experiment.expect.runtimes:
-        place, other = ("in simulation", "without") if simulate else ("on processes", "with")
-        raise BadInput(f"{path}: cannot run {place}: {experiment.expect.why}. Use `chaosctl run` {other} --simulate.")
+    if simulate is None:
+        simulate = not experiment.system.is_yours
+    _require_allowed_runtime(experiment, path, simulate=simulate)
     if experiment.system.is_yours:
         experiment = resolve_programs(experiment, path, simulate=simulate)
+
     pattern = pattern_of(experiment)
     if seed is None:
         seed = secrets.randbelow(2**32) if experiment.seed is None else experiment.seed
     plan = make_plan(experiment, seed, pattern, load_workload)
-    if simulate and plan.server_kinds:
+    if simulate:
+        _require_no_real_servers(plan, path)
+    return plan
+
+
+def _require_allowed_runtime(experiment: Experiment, path: Path, *, simulate: bool) -> None:
+    """Raise BadInput if `runtimes` in the experiment's [expect] table excludes the chosen one."""
+    expect = experiment.expect
+    if simulate and "simulation" not in expect.runtimes:
+        raise BadInput(f"{path}: cannot run in simulation: {expect.why}. Use `chaosctl run` without --simulate.")
+    if not simulate and "processes" not in expect.runtimes:
+        raise BadInput(f"{path}: cannot run on processes: {expect.why}. Use `chaosctl run` with --simulate.")
+
+
+def _require_no_real_servers(plan: Plan, path: Path) -> None:
+    """Raise BadInput if the plan needs a real database or broker, which a simulation cannot include."""
+    if plan.server_kinds:
         option = "backend" if plan.servers else "broker"
         kinds = " and ".join(plan.server_kinds)
         raise BadInput(
             f"{path}: system.options.{option}: {kinds} cannot be simulated. Use `chaosctl run` without --simulate, "
             'and set runtimes = ["processes"] and why in [expect].'
         )
-    return plan
 
 
 @showing_steps()

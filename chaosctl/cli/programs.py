@@ -2,6 +2,8 @@
 
 Paths become absolute, because each node runs in its own folder and the copy of the experiment in the results must stay
 runnable.
+
+Throughout, `path` is the experiment file and `key` is a place in it, such as "system.command". Errors begin with both.
 """
 
 import os
@@ -14,7 +16,7 @@ import typer
 from chaosctl.errors import BadInput, require_linux
 from chaosctl.experiment.credentials import tables_with_secrets
 from chaosctl.experiment.dump import as_written
-from chaosctl.experiment.model import Experiment, FaultTable, Service
+from chaosctl.experiment.model import Experiment, FaultTable, Service, System
 from chaosctl.experiment.service import mechanism, packet_settings
 from chaosctl.experiment.suggestions import nearest
 from chaosctl.experiment.toml_positions import path_text
@@ -32,34 +34,44 @@ def resolve_programs(experiment: Experiment, path: Path, *, simulate: bool) -> E
 
     Raises BadInput if a program, an environment variable or a required Linux feature is missing.
     """
-    system = experiment.system
-    if simulate and system.services:
-        raise BadInput(
-            f"{path}: system.services: an application cannot be simulated. "
-            f"To try a fault at each of its messages, use: chaosctl explore {shell_argument(path)}"
-        )
-    key, noun = ("service", "service") if system.service else ("command", "node")
     if simulate:
-        raise BadInput(
-            f"{path}: system.{key}: your own {noun} cannot be simulated. Use `chaosctl run` without --simulate."
-        )
+        raise BadInput(f"{path}: {_why_not_simulated(experiment.system, path)}")
     require_linux()
     _require_variables(experiment, path)
-    if system.command:
-        system = system.model_copy(update={"command": _resolve_command(system.command, path, "system.command")})
-    if system.services:
-        services = {
-            name: _resolve_service(service, path, f"system.services.{name}")
-            for name, service in system.services.items()
-        }
-        system = system.model_copy(update={"services": services})
-    if system.service:
-        system = system.model_copy(update={"service": _resolve_service(system.service, path, "system.service")})
+
+    system = _resolve_system(experiment.system, path)
     _require_system(experiment, path)
     _require_servers(experiment, path)
     _require_namespaces(experiment, path)
+
     faults = [_resolve_fault(fault, path, f"faults[{number}]") for number, fault in enumerate(experiment.faults)]
     return experiment.model_copy(update={"system": system, "faults": faults})
+
+
+def _why_not_simulated(system: System, path: Path) -> str:
+    if system.services:
+        return (
+            "system.services: an application cannot be simulated. "
+            f"To try a fault at each of its messages, use: chaosctl explore {shell_argument(path)}"
+        )
+    advice = "Use `chaosctl run` without --simulate."
+    if system.service:
+        return f"system.service: your own service cannot be simulated. {advice}"
+    return f"system.command: your own node cannot be simulated. {advice}"
+
+
+def _resolve_system(system: System, path: Path) -> System:
+    resolved: dict[str, object] = {}
+    if system.command:
+        resolved["command"] = _resolve_command(system.command, path, "system.command")
+    if system.services:
+        resolved["services"] = {
+            name: _resolve_service(service, path, f"system.services.{name}")
+            for name, service in system.services.items()
+        }
+    if system.service:
+        resolved["service"] = _resolve_service(system.service, path, "system.service")
+    return system.model_copy(update=resolved)
 
 
 def _require_system(experiment: Experiment, path: Path) -> None:
@@ -122,19 +134,21 @@ def _resolve_service(service: Service, path: Path, key: str) -> Service:
 
 def _resolve_start(service: Service, path: Path, key: str) -> dict[str, object]:
     """Return `start` and `folder` with absolute paths. `key` names the service's table in errors."""
-    resolved: dict[str, object] = {}
-    if service.start and service.folder == "{data}":
-        resolved["start"] = _installed_program(service.start, path, f"{key}.start")
-    elif service.start:
-        base = path.parent if path.is_file() else Path()
-        folder = (base / (service.folder or "")).absolute()
-        if not os.path.isdir(folder):
-            raise BadInput(f"{path}: {key}.folder: no such folder: {folder}.")
-        located = _installed_program(_with_absolute_paths(service.start, [folder]), path, f"{key}.start")
-        # Only the program and its script are looked for. In `npm start`, a file called start means nothing.
-        count = 2 if _script_of(located) else 1
-        resolved |= {"start": [*located[:count], *service.start[count:]], "folder": str(folder)}
-    return resolved
+    if not service.start:
+        return {}
+    if service.folder == "{data}":  # The node's data folder does not exist before the run.
+        return {"start": _installed_program(service.start, path, f"{key}.start")}
+
+    base = path.parent if path.is_file() else Path()
+    folder = (base / (service.folder or "")).absolute()
+    if not os.path.isdir(folder):
+        raise BadInput(f"{path}: {key}.folder: no such folder: {folder}.")
+
+    located = _installed_program(_with_absolute_paths(service.start, [folder]), path, f"{key}.start")
+    # Only the program and its script are looked for. In `npm start`, a file called start means nothing.
+    first_argument = 2 if _script_of(located) else 1
+    start = [*located[:first_argument], *service.start[first_argument:]]
+    return {"start": start, "folder": str(folder)}
 
 
 def _resolve_fault(fault: FaultTable, path: Path, key: str) -> FaultTable:

@@ -1,6 +1,7 @@
 """`chaosctl report`: render recorded runs for the terminal, or as Markdown, JSON, HTML or JUnit XML."""
 
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated
 
@@ -76,7 +77,8 @@ def print_run(
 ) -> None:
     """Print one run, or with `quiet` only its verdict. Raises BadInput if the folder contains no run."""
     run = read_run(folder)
-    if not (as_markdown or show_all) and (exploration := read_exploration(folder)):
+    exploration = None if as_markdown or show_all else read_exploration(folder)
+    if exploration:
         _print_exploration(exploration, folder, as_json=as_json)
     elif as_json:
         from chaosctl.reports import document  # noqa: PLC0415 - slow to import.
@@ -96,8 +98,12 @@ def write_files(folders: list[Path], *, as_html: bool, as_junit: bool) -> None:
     from chaosctl.reports import junit  # noqa: PLC0415 - slow to import.
     from chaosctl.reports.html import page  # noqa: PLC0415 - slow to import.
 
-    renderers = {HTML: page.render} if as_html else {}
-    renderers |= {JUNIT: junit.render} if as_junit else {}
+    renderers: dict[str, Callable[[StoredRun], str]] = {}
+    if as_html:
+        renderers[HTML] = page.render
+    if as_junit:
+        renderers[JUNIT] = junit.render
+
     for folder in folders:
         run = read_run(folder)
         for name, render in renderers.items():
@@ -157,7 +163,8 @@ def _write_last_command(results: Path, *, as_html: bool, as_junit: bool) -> None
     command = last_command(results)
     write_files(command.folders(results), as_html=as_html, as_junit=as_junit)
     if command.errors and as_junit:
-        file = create(results, "not-run", 0, time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())) / JUNIT
+        now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        file = create(results, "not-run", 0, now) / JUNIT
         write_text(file, junit.render_errors(command.errors))
         typer.echo(str(file))
     elif command.errors:

@@ -75,8 +75,11 @@ def sweep(
 
     for plan in plans:
         is_real = plan.experiment.system.is_yours
-        default_seeds = DEFAULT_REAL_SEEDS if is_real else DEFAULT_SIMULATED_SEEDS
-        search = Search(first, seeds or (default_seeds if limit_s is None else None), limit_s, until_fail, swarm)
+        seed_count = seeds
+        if seeds is None and limit_s is None:
+            seed_count = DEFAULT_REAL_SEEDS if is_real else DEFAULT_SIMULATED_SEEDS
+        search = Search(first, seed_count, limit_s, until_fail, swarm)
+
         if check_determinism:
             codes.append(_check_determinism(plan.experiment, search, worker_count, as_json=as_json))
         else:
@@ -126,7 +129,8 @@ def _sweep_experiment(
 
 def _check_determinism(experiment: Experiment, search: Search, workers: int, *, as_json: bool) -> ExitCode:
     """Run each seed twice, and print the seeds whose runs differ."""
-    seeds, differences = 0, []
+    seeds = 0
+    differences = []
     for _, difference in run_twice(trials(experiment, search), workers):
         seeds += 1
         if difference is not None:
