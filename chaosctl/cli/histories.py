@@ -186,7 +186,8 @@ def _failure_hints(history: _History) -> list[str]:
 
 def _run_check(name: str, history: _History) -> CheckResult:
     """Run one check. A check of single objects runs once per key, and the worst result counts."""
-    recording, model = history.recording, history.model
+    recording = history.recording
+    model = history.model
     if name in (*OBJECT_CHECKS, *QUEUE_CHECKS):
         return judge_check(name, recording, model)
     if not history.keyed or model is None:

@@ -52,7 +52,8 @@ def new(
         files = {path: _experiment_text(path, pattern)}
         advice = f"Next: chaosctl run {shlex.quote(str(path))}"
     elif name in EXAMPLES:
-        files, advice = EXAMPLES[name].read(), EXAMPLES[name].advice
+        files = EXAMPLES[name].read()
+        advice = EXAMPLES[name].advice
     else:
         raise BadInput(f"{unknown('example', name, list(EXAMPLES))}\n{CHOICES}")
     _create_files(files)

@@ -37,7 +37,8 @@ def replay(
 
 
 def _render(folder: Path, outcome: Replay) -> str:
-    signs, divergence = stdout_symbols().verdicts, outcome.divergence
+    signs = stdout_symbols().verdicts
+    divergence = outcome.divergence
     if divergence is None:
         return f"{signs['pass']} PASS  {printable(str(folder))}: the same result, byte for byte"
     location = f"{divergence.file}, line {divergence.line}"
