@@ -34,7 +34,8 @@ from chaosctl.node.pattern import load_pattern
 from chaosctl.runtimes.lines import LineSplitter
 from chaosctl.runtimes.supervisor import Exited, Forget, Order, Refused, Report, Start, Started, remove_data
 
-PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
+PR_SET_PDEATHSIG = 1
+PR_SET_CHILD_SUBREAPER = 36
 PRELOADED = ("trio", "chaosctl.runtimes.node_process", "chaosctl.patterns")
 KILL_TIMEOUT_S = 5.0
 """A process that survives SIGKILL for this long is stuck in the kernel, and the supervisor gives up on it."""
@@ -108,29 +109,34 @@ class SupervisorLoop:
         return None
 
     def _handle_orders(self) -> Callable[[], None] | None:
+        """Carry out the orders that have arrived. Like `serve`, it returns a function only in a forked child."""
         data = self._socket.recv(1 << 16)
         if not data:
             self._is_ending = True
-        lines = self._lines.feed(data)
-        for line in lines:
+        for line in self._lines.feed(data):
             order = self._orders.decode(line)
             if isinstance(order, Forget):
-                with contextlib.suppress(ChildProcessError):  # Without waitid, `_exit_status` has reaped it.
-                    os.waitpid(order.pid, 0)
-                del self._nodes[order.pid]
-                self._reported.remove(order.pid)
-                self._report_exits()  # It may have hidden adopted children that have ended meanwhile.
-            else:
-                child_main = self._start(order)
-                if child_main is not None:
-                    return child_main
+                self._reap(order.pid)
+            elif child_main := self._start(order):
+                return child_main
         return None
+
+    def _reap(self, pid: int) -> None:
+        with contextlib.suppress(ChildProcessError):  # Without waitid, `_exit_status` has reaped it.
+            os.waitpid(pid, 0)
+        del self._nodes[pid]
+        self._reported.remove(pid)
+        self._report_exits()  # It may have hidden adopted children that have ended meanwhile.
 
     def _start(self, start: Start) -> Callable[[], None] | None:
         if start.command is None:
             _preload_pattern(start.settings)  # In the parent, once, so that no child has to.
-        stdin, stdout, stderr = os.pipe(), os.pipe(), os.pipe()
-        child_ends, runner_ends = [stdin[0], stdout[1], stderr[1]], [stdin[1], stdout[0], stderr[0]]
+        stdin_read, stdin_write = os.pipe()
+        stdout_read, stdout_write = os.pipe()
+        stderr_read, stderr_write = os.pipe()
+        child_ends = [stdin_read, stdout_write, stderr_write]
+        runner_ends = [stdin_write, stdout_read, stderr_read]
+
         supervisor = os.getpid()
         pid = os.fork()
         if pid == 0:
@@ -139,6 +145,7 @@ class SupervisorLoop:
                 os.close(descriptor)  # Otherwise the node would never see end of file on its stdin.
             _set_up_child(child_ends, supervisor)
             return partial(_run_node, start)
+
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.setpgid(pid, pid)  # Parent and child both do this, so the group exists before it is reported.
         self._nodes[pid] = start
@@ -216,7 +223,8 @@ def _preload_pattern(settings: Settings) -> None:
     """Import the pattern and build its handler table, so that forked children find both cached."""
     dispatch = importlib.import_module("chaosctl.node.dispatch")
     with contextlib.suppress(BadInput):  # The node reports this error on its own stderr.
-        dispatch.handler_table(tuple(load_pattern(settings.pattern).role_classes(settings.broken).values()))
+        roles = load_pattern(settings.pattern).role_classes(settings.broken)
+        dispatch.handler_table(tuple(roles.values()))
 
 
 def _exit_status(pid: int) -> int | None:
@@ -256,9 +264,11 @@ def _children() -> list[int]:
     children = []
     for path in Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):  # It ended while we looked.
-            name, _, fields = path.read_text().rpartition(")")
-            if int(fields.split()[1]) == os.getpid():
-                children.append(int(name.split()[0]))
+            # The format is "pid (name) state parent ...", and the name may contain brackets itself.
+            after_name = path.read_text().rpartition(")")[2]
+            _state, parent, *_ = after_name.split()
+            if int(parent) == os.getpid():
+                children.append(int(path.parent.name))
     return children
 
 

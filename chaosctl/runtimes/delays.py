@@ -3,6 +3,9 @@
 Before a run, `choose_slowdown` probes the CPU and decides how much slower than real time the run must be. During the
 run, `DelayMonitor` records how late the runner's timers fire and how long nodes wait for a CPU. The waits come from
 Linux's `schedstat` and need no help from the node. On other systems only the timers are measured.
+
+A *stall* is a time in which a process could run but has no CPU. With a *slowdown* of 4, one second of *run time* takes
+four real seconds, so a stall of 20 ms costs the system under test only 5 ms.
 """
 
 import math
@@ -99,7 +102,9 @@ def choose_slowdown(shortest_timeout: float, latency: float, nodes: int) -> floa
     slowdown = min(MAX_AUTO_SLOWDOWN, needed)
     if nodes <= MANY_NODES:
         return slowdown
-    election_s = nodes**2 * ROUND_TRIP_CPU_S / ((os.cpu_count() or 1) * stalls.share)
+
+    available_cpus = (os.cpu_count() or 1) * stalls.share
+    election_s = nodes**2 * ROUND_TRIP_CPU_S / available_cpus
     for_election = slowdown_for(election_s, TIMEOUTS_PER_ELECTION * shortest_timeout)
     return max(slowdown, min(MAX_MANY_NODES_SLOWDOWN, for_election))
 
@@ -111,16 +116,22 @@ def slowdown_for(delay: float, limit: float) -> float:
 
 def probe() -> Stalls:
     """Read the clock in a busy loop. Gaps between readings are times in which this process had no CPU."""
-    started = last = time.monotonic()
-    longest = squares = 0.0
-    cpu_before = time.process_time()
-    while last - started < min(MAX_PROBE_S, max(MIN_PROBE_S, PROBE_STALL_FACTOR * longest)):
+    started = last_reading = time.monotonic()
+    cpu_before_s = time.process_time()
+    longest_s = 0.0
+    sum_of_squares = 0.0
+    while last_reading - started < min(MAX_PROBE_S, max(MIN_PROBE_S, PROBE_STALL_FACTOR * longest_s)):
         now = time.monotonic()
-        longest = max(longest, now - last)
-        squares += (now - last) ** 2  # A stall of length t is hit in proportion to t, and costs t / 2.
-        last = now
-    share = (time.process_time() - cpu_before) / (last - started)
-    return Stalls(longest, squares / 2 / (last - started), max(share, MIN_CPU_SHARE))
+        gap_s = now - last_reading
+        longest_s = max(longest_s, gap_s)
+        sum_of_squares += gap_s**2
+        last_reading = now
+
+    elapsed_s = last_reading - started
+    # Work arrives during a gap of length t with probability t / elapsed, and then waits t / 2 on average.
+    mean_s = sum_of_squares / 2 / elapsed_s
+    cpu_share = (time.process_time() - cpu_before_s) / elapsed_s
+    return Stalls(longest_s, mean_s, max(cpu_share, MIN_CPU_SHARE))
 
 
 class DelayMonitor:
@@ -139,10 +150,13 @@ class DelayMonitor:
     def take(self) -> Delay:
         """Return the delays since the last call, and reset them."""
         process, longest_ns = max(self.longest_ns.items(), key=lambda item: item[1], default=("", 0))
-        delay = Delay(process, longest_ns, round(self._late_ns / max(1, self._timers)), tuple(self._by_window.values()))
+        mean_ns = round(self._late_ns / max(1, self._timers))
+        delay = Delay(process, longest_ns, mean_ns, per_window=tuple(self._by_window.values()))
+
         self._by_window.clear()
         self.longest_ns.clear()
-        self._late_ns, self._timers = 0.0, 0
+        self._late_ns = 0.0
+        self._timers = 0
         return delay
 
     def record_timer(self, late_ns: int) -> None:
@@ -158,7 +172,8 @@ class DelayMonitor:
         if delay_ns > 2 * self._rounding_ns:
             now_ns = self._now_ns()
             window = int(now_ns / 1e9 / WINDOW_S)
-            if delay_ns > self._by_window.get(window, (0, 0))[1]:
+            _start_ns, longest_ns = self._by_window.get(window, (0, 0))
+            if delay_ns > longest_ns:
                 self._by_window[window] = now_ns - delay_ns, delay_ns
 
     async def watch(self, processes: Callable[[], Mapping[str, int]]) -> None:

@@ -69,22 +69,24 @@ def _run(main: Callable[[], Awaitable[T]], clock: trio.abc.Clock | None, seed: i
 @cache
 def _check_order() -> None:
     """Turn on deterministic scheduling, once per process, and verify that it works."""
-    expected, seen = list(range(SELF_TEST_TASKS)), []
+    expected = list(range(SELF_TEST_TASKS))
+    seen = []
     Random(1).shuffle(expected)
 
-    async def note(number: int) -> None:
+    async def record_turn(number: int) -> None:
         seen.append(number)
 
     async def main() -> None:
         _simplify_instruments()
         async with trio.open_nursery() as nursery:
             for number in range(SELF_TEST_TASKS):
-                nursery.start_soon(note, number)
+                nursery.start_soon(record_turn, number)
             seen.append(len(run_queue()))  # No task has run yet, so this comes first.
             _thread_random.shuffle = Random(1).shuffle
 
     with suppress(AttributeError, BaseExceptionGroup):
-        TRIO_RUN._r, TRIO_RUN._ALLOW_DETERMINISTIC_SCHEDULING = _thread_random, True
+        TRIO_RUN._r = _thread_random
+        TRIO_RUN._ALLOW_DETERMINISTIC_SCHEDULING = True
         _run(main, None, 0)
     if seen != [SELF_TEST_TASKS, *reversed(expected)]:  # trio runs a shuffled batch from its end.
         raise OrderNotFixed(

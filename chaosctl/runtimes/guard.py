@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from types import FrameType, ModuleType
-from typing import Any
+from typing import Any, NamedTuple
 
 import trio
 
@@ -91,7 +91,8 @@ def watched(clock: VirtualClock, is_interrupted: Callable[[], bool]) -> Iterator
     if threading.current_thread() is not threading.main_thread() or not hasattr(signal, "setitimer"):
         yield
         return
-    last_progress, stuck_s = (-1, -1), 0.0
+    last_progress = (-1, -1)
+    stuck_s = 0.0
     busy_s = BUSY_S
     every_s = min(WATCH_S, busy_s)
 
@@ -100,7 +101,8 @@ def watched(clock: VirtualClock, is_interrupted: Callable[[], bool]) -> Iterator
         progress = (clock.now_ns, clock.steps)
         stuck_s = stuck_s + every_s if progress == last_progress else 0.0
         last_progress = progress
-        if stuck_s >= (every_s if is_interrupted() else busy_s) and inside_node.get():
+        limit_s = every_s if is_interrupted() else busy_s
+        if stuck_s >= limit_s and inside_node.get():
             clock.end_by_limit(f"{inside_node.get()} computed for {stuck_s:g} s of CPU time and never waited")
             raise BusyLoop
 
@@ -140,21 +142,26 @@ def _is_refused(module: str) -> bool:
     return bool(inside_node.get()) and top not in TRUSTED_PACKAGES
 
 
-def _forbidden_calls() -> list[tuple[Any, str, str]]:
-    """Return (module or class, function name, what a pattern should use instead)."""
-    randoms = [(random, name, "self.random, the node's own seeded generator") for name in RANDOM_FUNCTIONS.split()]
-    clocks = [(time, name, "self.now()") for name in CLOCK_FUNCTIONS.split()]
-    return [
-        *randoms,
-        *clocks,
-        (time, "sleep", "await self.sleep(seconds)"),
-        (os, "urandom", "self.random"),
-        (uuid, "uuid1", "self.random.getrandbits(128)"),
-        (uuid, "uuid4", "self.random.getrandbits(128)"),
-        (socket.socket, "__init__", "self.send and self.rpc"),
-        (builtins, "open", "self.store"),
-        (threading.Thread, "start", "self.spawn"),
-    ]
+class _ForbiddenCall(NamedTuple):
+    """A function of the module or class `owner`, and what a pattern should use `instead`."""
+
+    owner: object
+    name: str
+    instead: str
+
+
+def _forbidden_calls() -> Iterator[_ForbiddenCall]:
+    for name in RANDOM_FUNCTIONS.split():
+        yield _ForbiddenCall(random, name, "self.random, the node's own seeded generator")
+    for name in CLOCK_FUNCTIONS.split():
+        yield _ForbiddenCall(time, name, "self.now()")
+    yield _ForbiddenCall(time, "sleep", "await self.sleep(seconds)")
+    yield _ForbiddenCall(os, "urandom", "self.random")
+    yield _ForbiddenCall(uuid, "uuid1", "self.random.getrandbits(128)")
+    yield _ForbiddenCall(uuid, "uuid4", "self.random.getrandbits(128)")
+    yield _ForbiddenCall(socket.socket, "__init__", "self.send and self.rpc")
+    yield _ForbiddenCall(builtins, "open", "self.store")
+    yield _ForbiddenCall(threading.Thread, "start", "self.spawn")
 
 
 _Functions = list[tuple[Any, dict[str, Callable[..., Any]]]]

@@ -25,7 +25,8 @@ from chaosctl.node.node import Node
 from chaosctl.node.pattern import Pattern
 from chaosctl.runtimes.sqlite_disk import SqliteDisk
 
-STDIN, STDOUT = 0, 1
+STDIN = 0
+STDOUT = 1
 
 READ_BYTES = 1 << 16
 MAX_INPUT_LINE_BYTES = 8 << 20
@@ -151,7 +152,8 @@ class Counters:
         lines = os.read(self._file, os.fstat(self._file).st_size).decode().splitlines()
         for number, line in enumerate(lines):
             count, _, name = line.rstrip().partition(" ")
-            self._slots[name], self._counts[name] = number, int(count)
+            self._slots[name] = number
+            self._counts[name] = int(count)
 
     def read(self) -> dict[str, int]:
         """Return the counts as earlier incarnations left them."""
@@ -179,7 +181,8 @@ async def read_lines(descriptor: int) -> AsyncIterator[bytes]:
 def _run(pattern: Pattern, settings: Settings, directory: Path) -> None:
     host = StdioHost(settings, directory)
     try:
-        trio.run(_serve, host, Node(host, pattern, settings, ServerBackends(settings, pattern.broker_role)))
+        backends = ServerBackends(settings, pattern.broker_role)
+        trio.run(_serve, host, Node(host, pattern, settings, backends))
     finally:
         host.stdout.drain()
         os.set_blocking(STDOUT, True)  # A terminal shares this flag with the user's shell.
@@ -203,8 +206,10 @@ def _print_exception(kind: type[BaseException], error: BaseException, trace: Tra
 
 def _messages(group: BaseExceptionGroup[BadInput]) -> list[str]:
     """Return the messages of all errors in a nested exception group."""
-    return [
-        message
-        for error in group.exceptions
-        for message in (_messages(error) if isinstance(error, BaseExceptionGroup) else [str(error)])
-    ]
+    messages = []
+    for error in group.exceptions:
+        if isinstance(error, BaseExceptionGroup):
+            messages += _messages(error)
+        else:
+            messages.append(str(error))
+    return messages

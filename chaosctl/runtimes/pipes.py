@@ -69,14 +69,13 @@ class Outbox:
 
     def lines_left(self, descriptor: int) -> int:
         """Return how many lines an exited reader left unread: queued, partly written, or still in the pipe."""
-        size = array.array("i", [0])
-        with contextlib.suppress(OSError):
-            fcntl.ioctl(descriptor, termios.FIONREAD, size)
-        in_pipe = b"".join(self._written)[-size[0] :] if size[0] else b""
+        unread_bytes = _unread_bytes(descriptor)
+        in_pipe = b"".join(self._written)[-unread_bytes:] if unread_bytes else b""
         return len(self._queue) + self._unwritten.count(b"\n") + in_pipe.count(b"\n")
 
     def _take(self) -> bytes:
-        lines, size = [], 0
+        lines = []
+        size = 0
         while self._queue and size < PIPE_BYTES:
             line = self._queue.popleft()
             lines.append(line)
@@ -138,3 +137,11 @@ async def copy_to_log(descriptor: int, path: Path) -> None:
                 write(mask.feed(data))
         finally:
             write(mask.flush())
+
+
+def _unread_bytes(descriptor: int) -> int:
+    """Return the number of bytes in a pipe, or 0 if the kernel does not tell."""
+    result = array.array("i", [0])
+    with contextlib.suppress(OSError):
+        fcntl.ioctl(descriptor, termios.FIONREAD, result)
+    return result[0]

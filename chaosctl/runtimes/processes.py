@@ -175,7 +175,8 @@ class Processes:
 
     async def _read_reports(self) -> None:
         """Handle the supervisor's reports until cancelled. Raises RunError if the supervisor exits."""
-        reports, lines = msgspec.json.Decoder(Report), LineSplitter()
+        reports = msgspec.json.Decoder(Report)
+        lines = LineSplitter()
         descriptors: deque[int] = deque()
         while True:
             data, received = await self._receive()
@@ -227,7 +228,9 @@ class Processes:
         launch = incarnation.launch
         stdin, stdout, stderr = descriptors
         log = Path(launch.settings.directory).parent / "stderr.log"
-        self._logs[launch.node] = log, log.stat().st_size if log.exists() else 0
+        log_offset = log.stat().st_size if log.exists() else 0
+        self._logs[launch.node] = (log, log_offset)
+
         lines = LineSplitter()
         try:
             async with trio.open_nursery() as nursery:
@@ -239,7 +242,8 @@ class Processes:
                             self._report_lines(launch.node, lines, data)
                 await incarnation.ended.wait()
                 nursery.cancel_scope.cancel()
-            if incarnation.drain_scope.cancelled_caught:
+
+            if incarnation.drain_scope.cancelled_caught:  # There was no end of file, so the pipe may still hold output.
                 with suppress(BlockingIOError):
                     self._report_lines(launch.node, lines, os.read(stdout, PIPE_BYTES))
             if lines.rest() and not incarnation.is_killed:

@@ -69,7 +69,9 @@ class SimulatedHost:
         self.held: list[Scheduled] = []  # Timers that expired during the current pause.
         self.inbox: deque[bytes] = deque()
         self.stderr_start = len(machine.stderr)  # Earlier entries belong to earlier incarnations.
-        self._machine, self._on_line, self._on_exit = machine, on_line, on_exit
+        self._machine = machine
+        self._on_line = on_line
+        self._on_exit = on_exit
         self._scope = trio.CancelScope()
         self._program: Program | None = None
         self._is_reading = False
@@ -92,7 +94,8 @@ class SimulatedHost:
 
     def deliver(self, line: bytes) -> bool:
         """Put a line into the inbox; False if it is full."""
-        if self._program is not None and not (self.inbox or self._is_reading or self.is_paused or self.has_exited):
+        must_queue = self.inbox or self._is_reading or self.is_paused or self.has_exited
+        if self._program is not None and not must_queue:
             self._program.receive(line)
             return True
         if len(self.inbox) >= MAX_INBOX_LINES:
@@ -163,8 +166,9 @@ class SimulatedHost:
         if bugs is not None:
             self._machine.stderr.append("".join(traceback.format_exception(failure)) + f"{blame(failure)}\n")
             self.end(FAILED)
-        refused, rest = rest.split(HostExited) if rest is not None else (None, None)
-        assert refused is None or self.has_exited, "only a dead node's calls are refused"
+        if rest is not None:
+            refused, rest = rest.split(HostExited)
+            assert refused is None or self.has_exited, "only a dead node's calls are refused"
         if rest is not None:
             raise rest
 
@@ -189,7 +193,8 @@ class _PausableTimeout(Scheduled):
 
     def __init__(self, host: SimulatedHost, time_ns: int) -> None:
         super().__init__()
-        self._host, self._time_ns = host, time_ns
+        self._host = host
+        self._time_ns = time_ns
         self._scope = trio.CancelScope()
 
     def __enter__(self) -> trio.CancelScope:

@@ -59,8 +59,11 @@ def run_simulated(
         finally:
             clock.is_over = True
 
+    scheduler_seed = stream(seed, "scheduler").getrandbits(64)
     with guarded(), watched(clock, is_interrupted):
-        outcome = capture(run_in_fixed_order, run_main, clock, stream(seed, "scheduler").getrandbits(64))
+        outcome = capture(run_in_fixed_order, run_main, clock, scheduler_seed)
+
+    # The clock's failure is the cause of any error that cancelling the tasks produced. Only Ctrl-C comes before it.
     if isinstance(outcome, Error) and isinstance(outcome.error, KeyboardInterrupt):
         raise outcome.error
     if clock.failure is not None:
@@ -82,7 +85,10 @@ class Simulation:
         self.on_problem: Callable[[str, OutputProblem, bytes], None] = _ignore  # Simulated lines are always whole.
         self.call_at = clock.call_at
         self.sleep_until = clock.sleep_until
-        self._seed, self._clock, self._nursery, self._start = seed, clock, nursery, start
+        self._seed = seed
+        self._clock = clock
+        self._nursery = nursery
+        self._start = start
         self._machines: dict[str, Machine] = {}
         self._hosts: dict[str, SimulatedHost] = {}
         self._lines: deque[tuple[str, bytes]] = deque()
@@ -104,9 +110,12 @@ class Simulation:
             partial(self._queue_exit, launch.node, launch.incarnation),
         )
         self._hosts[launch.node] = host
+
+        # The node's tasks inherit this context, from which the guard knows whose code is running.
         context = copy_context()
         context.run(inside_node.set, launch.node)
-        context.run(partial(self._nursery.start_soon, host.run_program, partial(self._start, launch)))
+        create_program = partial(self._start, launch)
+        context.run(partial(self._nursery.start_soon, host.run_program, create_program))
 
     def kill(self, node: str) -> None:
         self._hosts[node].end(KILLED)
@@ -131,7 +140,8 @@ class Simulation:
         return len(self._hosts[node].inbox)
 
     def stderr_excerpt(self, node: str) -> StderrExcerpt:
-        return excerpt_of("".join(self._machine(node).stderr[self._hosts[node].stderr_start :]))
+        start = self._hosts[node].stderr_start
+        return excerpt_of("".join(self._machine(node).stderr[start:]))
 
     def stderr(self, node: str) -> str:
         """Return all that the node wrote to stderr, over all its incarnations."""

@@ -11,6 +11,7 @@ import itertools
 import math
 import time
 from collections.abc import Callable
+from typing import NamedTuple
 
 import trio
 
@@ -26,7 +27,7 @@ class Timers:
         self.origin_ns = time.monotonic_ns()
         self._slowdown = slowdown
         self.delays = DelayMonitor(slowdown, self.now_ns)
-        self._heap: list[tuple[int, int, ScheduledAction]] = []
+        self._heap: list[_HeapEntry] = []
         self._number = itertools.count()
         self._sleep_scope: trio.CancelScope | None = None
 
@@ -35,11 +36,12 @@ class Timers:
 
     def call_at(self, time_ns: int, action: Callable[[], object]) -> ScheduledAction:
         """Schedule an action for `run` to call. Simultaneous actions run in the order of the calls."""
-        due = ScheduledAction(action)
-        heapq.heappush(self._heap, (time_ns, next(self._number), due))
-        if self._sleep_scope is not None and self._heap[0][2] is due:
+        scheduled = ScheduledAction(action)
+        heapq.heappush(self._heap, _HeapEntry(time_ns, next(self._number), scheduled))
+        is_earliest = self._heap[0].scheduled is scheduled
+        if is_earliest and self._sleep_scope is not None:
             self._sleep_scope.deadline = self._next_deadline()
-        return due
+        return scheduled
 
     async def sleep_until(self, time_ns: int) -> None:
         """Sleep until `time_ns`. This is a checkpoint even if that time has passed."""
@@ -59,19 +61,20 @@ class Timers:
         """Call the actions that are due now. Those that become due meanwhile wait, so that I/O is not starved."""
         now_ns = self.now_ns()
         if self._heap:
-            self.delays.record_delay(RUNNER, now_ns - self._heap[0][0])
+            self.delays.record_delay(RUNNER, now_ns - self._heap[0].due_ns)
         for _ in range(len(self._heap)):
-            if not self._heap or self._heap[0][0] > now_ns:
+            if not self._heap or self._heap[0].due_ns > now_ns:
                 return
-            due_ns, _number, due = heapq.heappop(self._heap)
-            if due.action is not None:
-                self.delays.record_timer(now_ns - due_ns)
-                due.action()
+            entry = heapq.heappop(self._heap)
+            if entry.scheduled.action is not None:
+                self.delays.record_timer(now_ns - entry.due_ns)
+                entry.scheduled.action()
 
     def _next_deadline(self) -> float:
         if not self._heap:
             return math.inf
-        return trio.current_time() + (self._heap[0][0] - self.now_ns()) / 1e9 * self._slowdown
+        left_ns = self._heap[0].due_ns - self.now_ns()
+        return trio.current_time() + left_ns / 1e9 * self._slowdown
 
 
 class ScheduledAction:
@@ -84,3 +87,11 @@ class ScheduledAction:
 
     def cancel(self) -> None:
         self.action = None
+
+
+class _HeapEntry(NamedTuple):
+    """Sorts by time, and then by the order of the calls."""
+
+    due_ns: int
+    number: int
+    scheduled: ScheduledAction

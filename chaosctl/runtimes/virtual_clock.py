@@ -90,7 +90,8 @@ class VirtualClock(trio.abc.Clock):
     def clear(self) -> None:
         """Discard all pending events at the end of the run."""
         self._heap.clear()
-        self.steps, self.max_steps = 0, MAX_CLEANUP_STEPS
+        self.steps = 0
+        self.max_steps = MAX_CLEANUP_STEPS
 
     def end(self, failure: BaseException) -> None:
         """Cancel the main task. Only the first failure is kept."""
@@ -136,17 +137,26 @@ class VirtualClock(trio.abc.Clock):
         deadline_ns = _deadline_ns(deadline)
         while not self._runnable and self.steps <= self.max_steps:  # `current_time` reports too many steps.
             self.steps += 1
-            if not heap or heap[0][0] > deadline_ns or (heap[0][0] == deadline_ns and self._random().getrandbits(1)):
+            if not heap:
                 return self._advance_to(deadline_ns)
-            time_ns, _, event = heappop(heap)
-            if not event.is_cancelled:
-                if time_ns != self.now_ns:
-                    self.now_ns = time_ns
-                    self.steps = 0
-                    if self._event_count - MAX_BURST_EVENTS > time_ns // self._ns_per_event and not self.is_over:
-                        self._end_flood()
-                event.run()
+            time_ns, _order, event = heap[0]
+            if time_ns > deadline_ns or (time_ns == deadline_ns and self._deadline_wins_tie()):
+                return self._advance_to(deadline_ns)
+
+            heappop(heap)
+            if event.is_cancelled:
+                continue
+            if time_ns != self.now_ns:
+                self.now_ns = time_ns
+                self.steps = 0
+                allowed_events = MAX_BURST_EVENTS + time_ns // self._ns_per_event
+                if self._event_count > allowed_events and not self.is_over:
+                    self._end_flood()
+            event.run()
         return self.now_ns
+
+    def _deadline_wins_tie(self) -> bool:
+        return bool(self._random().getrandbits(1))
 
     def _advance_to(self, deadline_ns: int) -> int:
         if self.now_ns < deadline_ns < NEVER_NS:
