@@ -30,7 +30,9 @@ class Command(Fault):
         return ()
 
     def aim(self, occurrence: Occurrence, control: Control) -> str:  # noqa: ARG002 - only the command knows its target.
-        occurrence.details = {"start": self.start} | ({"end": self.end} if self.end else {})
+        occurrence.details = {"start": self.start}
+        if self.end:
+            occurrence.details["end"] = self.end
         return ""
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:

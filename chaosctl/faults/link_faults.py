@@ -1,6 +1,9 @@
 """Faults of messages: delay, loss, duplicate, reorder, reset and bandwidth.
 
 `LinkFault` selects the messages. Each kind then describes what happens to them by setting fields of an `Effect`.
+
+The *ends* of a message are its sender and receiver. In a pattern, a message is named by its type. In an application it
+is named by a *label* that chaosctl reads from the traffic, such as "COMMIT (INSERT orders)".
 """
 
 from typing import Any, Literal, Self
@@ -82,26 +85,22 @@ class LinkFault(Fault):
             return ""
         if any(is_leader_missing(end, control) for end in (self.target, self.source, self.dest)):
             return "no node was leader"
+
         occurrence.details = self.details()
-        concerns: MessageFilter | None
-        if self.match is not None:
-            concerns = self._select_by_match(self.match, occurrence, control)
-        elif self.target is not None:
-            concerns = self._select_by_target(self.target, occurrence, control)
-        else:
-            concerns = self._select_by_ends(occurrence, control)
+        concerns = self._select(occurrence, control)
         if concerns is None:
             return "its target was empty"
-        occurrence.effect = effect = Effect(concerns)
+
+        effect = Effect(concerns)
         if control.has_labels and self.can_aim:
-            occurrence.label = (self.match or self).message
+            occurrence.label = self.match.message if self.match else self.message
             effect.is_aimed = occurrence.label is not None
         if self.match is not None:
-            effect.skip, effect.limit = self.match.nth - 1, self.match.count
-            ends = (self.match.source, self.match.dest)
-            has_many_links = None not in ends and not all(is_single_name(end or "", control) for end in ends)
-            effect.per_link = has_many_links and not control.has_labels
+            effect.skip = self.match.nth - 1
+            effect.limit = self.match.count
+            effect.per_link = _counts_per_link(self.match, control)
         self.impose(effect)
+        occurrence.effect = effect
         return ""
 
     def impose(self, effect: Effect) -> None:
@@ -116,17 +115,31 @@ class LinkFault(Fault):
     def _aim_at_message(self, message: LabelledMessage, occurrence: Occurrence, control: Control) -> None:
         """Affect one message, and last as long as it is delayed."""
         occurrence.targets = in_order((message.source, message.dest), control)
-        occurrence.details = self.details() | {"from": [message.source], "to": [message.dest], "message": message.label}
+        occurrence.details = self.details() | {
+            "from": [message.source],
+            "to": [message.dest],
+            "message": message.label,
+        }
         occurrence.effect = effect = Effect.on_message(message.id)
         self.impose(effect)
         occurrence.length_ns = 0
         if effect.delay is not None:
             delay_s = effect.delay(control.random)
-            effect.delay, occurrence.length_ns = Fixed(delay_s), round(delay_s * 1e9)
+            effect.delay = Fixed(delay_s)
+            occurrence.length_ns = round(delay_s * 1e9)
+
+    def _select(self, occurrence: Occurrence, control: Control) -> MessageFilter | None:
+        """Store the targets in `occurrence`, and return a filter for their messages. None means an empty target."""
+        if self.match is not None:
+            return self._select_by_match(self.match, occurrence, control)
+        if self.target is not None:
+            return self._select_by_target(self.target, occurrence, control)
+        return self._select_by_ends(occurrence, control)
 
     def _select_by_target(self, target: Target, occurrence: Occurrence, control: Control) -> MessageFilter | None:
         occurrence.targets = resolve(target, control)
-        nodes, message = frozenset(occurrence.targets), self.message
+        nodes = frozenset(occurrence.targets)
+        message = self.message
 
         def concerns(source: str, dest: str, message_type: str) -> bool:
             return (source in nodes or dest in nodes) and message in (None, message_type)
@@ -151,7 +164,8 @@ class LinkFault(Fault):
         return concerns if all(resolved.values()) else None
 
     def _select_by_match(self, match: Match, occurrence: Occurrence, control: Control) -> MessageFilter:
-        is_source, is_dest = matcher(match.source, control), matcher(match.dest, control)
+        is_source = matcher(match.source, control)
+        is_dest = matcher(match.dest, control)
 
         def concerns(source: str, dest: str, message_type: str) -> bool:
             return match.message in (None, message_type) and is_source(source) and is_dest(dest)
@@ -253,3 +267,11 @@ class Bandwidth(LinkFault):
 
     def impose(self, effect: Effect) -> None:
         effect.bandwidth = float(self.bytes_per_second)
+
+
+def _counts_per_link(match: Match, control: Control) -> bool:
+    """Return whether `nth` and `count` apply to each link by itself, as in "the third message to each follower"."""
+    if control.has_labels or match.source is None or match.dest is None:
+        return False
+    is_one_link = is_single_name(match.source, control) and is_single_name(match.dest, control)
+    return not is_one_link

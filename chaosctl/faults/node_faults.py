@@ -36,8 +36,10 @@ class NodeFault(Fault):
         if is_leader_missing(self.target, control):
             return "no node was leader"
         occurrence.targets = resolve(self.target or by or "", control)
-        if isinstance(self.target, str) and self.target in control.placement:
-            occurrence.targets = _involved(occurrence)[:1] or occurrence.targets  # Other replicas keep running.
+        is_role = isinstance(self.target, str) and self.target in control.placement
+        involved = _involved(occurrence)
+        if is_role and involved:
+            occurrence.targets = involved[:1]  # Other replicas keep running.
         occurrence.details = self.details()
         return "" if occurrence.targets else "its target matched no node"
 
@@ -90,14 +92,16 @@ class Crash(NodeFault):
     def aim(self, occurrence: Occurrence, control: Control) -> str:
         """Also lose the message that fired the trigger, if its sender or receiver is killed."""
         why_not = super().aim(occurrence, control)
-        if occurrence.message and self.signal == "KILL" and set(_involved(occurrence)) & set(control.live()):
+        kills_an_end = self.signal == "KILL" and any(node in control.live() for node in _involved(occurrence))
+        if occurrence.message and kills_an_end:
             occurrence.effect = Effect.on_message(occurrence.message.id, reset=1.0)
         return why_not
 
     def apply(self, occurrence: Occurrence, nodes: Nodes) -> None:
         grace_s = self.kill_after if self.signal == "TERM" else 0.0
+        lost_syncs = self.lost if self.disk == "lose-tail" else 0
         for node in occurrence.targets:
-            nodes.crash(node, occurrence, self.disk, self.lost if self.disk == "lose-tail" else 0, grace_s)
+            nodes.crash(node, occurrence, self.disk, lost_syncs, grace_s)
 
     def undo(self, occurrence: Occurrence, nodes: Nodes) -> None:
         for node in occurrence.targets:
@@ -263,7 +267,9 @@ class Disk(NodeFault):
                 nodes.revive(node)
 
     def details(self) -> dict[str, Any]:
-        return {"mode": self.mode} | ({"sync": self.sync} if self.sync is not None else {})
+        if self.sync is None:
+            return {"mode": self.mode}
+        return {"mode": self.mode, "sync": self.sync}
 
 
 class Disconnect(NodeFault):
@@ -314,4 +320,6 @@ class Operator(NodeFault):
 def _involved(occurrence: Occurrence) -> list[str]:
     """Return the targets that send or receive the labelled message which fired the trigger, the sender first."""
     message = occurrence.message
-    return [node for node in (message.source, message.dest) if node in occurrence.targets] if message else []
+    if message is None:
+        return []
+    return [node for node in (message.source, message.dest) if node in occurrence.targets]

@@ -30,7 +30,7 @@ class Nodes:
         self._paused: dict[str, list[Occurrence]] = defaultdict(list)
         self._impairments: dict[tuple[str, type[Message]], list[_Impairment]] = defaultdict(list)
         self._clocks: dict[str, MachineClock] = defaultdict(MachineClock)
-        self._disks: dict[str, tuple[str, int]] = {}  # `disk` and `lost` for each node's restart.
+        self._damage: dict[str, _DiskDamage] = defaultdict(_DiskDamage)
         self._full: dict[str, list[Occurrence]] = defaultdict(list)
 
     def crash(self, node: str, occurrence: Occurrence, disk: str = "keep", lost: int = 0, grace_s: float = 0.0) -> None:
@@ -48,13 +48,15 @@ class Nodes:
         if disk == "lose-unsynced":
             self.control.cut_power(node)
         self._down[node].append(occurrence)
-        before, lost_before = self._disks.get(node, ("keep", 0))
-        self._disks[node] = (max(before, disk, key=_DISK_SEVERITY.index), max(lost_before, lost))
+        damage = self._damage[node]
+        damage.disk = max(damage.disk, disk, key=_DISK_SEVERITY.index)
+        damage.lost = max(damage.lost, lost)
 
     def restart(self, node: str, occurrence: Occurrence) -> None:
         """Start a node again, unless another crash keeps it down."""
         if not self._release(node, occurrence, self._down):
-            self.control.restart(node, *self._disks.pop(node))
+            damage = self._damage.pop(node)
+            self.control.restart(node, damage.disk, damage.lost)
 
     def revive(self, node: str) -> None:
         """Start a node again that another fault has killed, unless a crash keeps it down."""
@@ -139,7 +141,8 @@ class Nodes:
             if name == node and impairments and node in self.control.live():
                 latest = impairments[-1]
                 latest.occurrence.affected.add(node)
-                self.control.send_control(node, self._clocks[node].message() if kind is Clock else latest.message)
+                message = self._clocks[node].message() if kind is Clock else latest.message
+                self.control.send_control(node, message)
 
 
 class _Impairment(NamedTuple):
@@ -147,6 +150,13 @@ class _Impairment(NamedTuple):
 
     occurrence: Occurrence
     message: Message
+
+
+class _DiskDamage(msgspec.Struct):
+    """What a crashed node will find on its disk when it restarts. The fields are those of `Crash`."""
+
+    disk: str = "keep"
+    lost: int = 0
 
 
 class MachineClock(msgspec.Struct):

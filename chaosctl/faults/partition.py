@@ -82,7 +82,8 @@ class Partition(Fault):
         return "" if occurrence.cuts else "it had no link to block"
 
     def _split(self, occurrence: Occurrence, groups: list[list[str]], control: Control) -> None:
-        occurrence.groups, occurrence.cuts = _sides(groups, control), _rows(between(groups))
+        occurrence.groups = _sides(groups, control)
+        occurrence.cuts = _rows(between(groups))
 
     def _block_one_way(self, occurrence: Occurrence, control: Control) -> None:
         """Block one direction. A missing `from` or `to` means all other nodes."""
@@ -129,11 +130,15 @@ def bridge(centre: str, others: Sequence[str]) -> list[Cut]:
 
 
 def majorities_ring(ring: Sequence[str]) -> list[Cut]:
-    """Let each node receive only from the majority around it in the ring, so that all majorities differ."""
-    total, majority = len(ring), len(ring) // 2 + 1
+    """Let each node receive only from the majority around it in the ring, so that all majorities differ.
+
+    In the ring a, b, c, d, e, the node a receives from e, a and b, and the node b from a, b and c.
+    """
+    majority = len(ring) // 2 + 1
     cuts = []
     for index, node in enumerate(ring):
-        reachable = {ring[(index + step - majority // 2) % total] for step in range(majority)}
+        first = index - majority // 2
+        reachable = {ring[position % len(ring)] for position in range(first, first + majority)}
         cuts += [(other, node) for other in ring if other not in reachable]
     return cuts
 
@@ -163,7 +168,11 @@ def _blocking_effect(occurrence: Occurrence, control: Control) -> Effect:
 
 def _sides(groups: list[list[str]], control: Control) -> list[list[str]]:
     """Return the nodes of each group, or [] unless they form at least two disjoint sides."""
-    sides = [side for group in groups if (side := [name for name in group if name in control.nodes])]
+    sides = []
+    for group in groups:
+        nodes = [name for name in group if name in control.nodes]
+        if nodes:
+            sides.append(nodes)
     are_disjoint = sum(len(side) for side in sides) == len(control.nodes)
     return sides if are_disjoint and len(sides) > 1 else []
 
@@ -175,7 +184,7 @@ def _cut_off_from_services(occurrence: Occurrence) -> frozenset[str]:
     """
     if not occurrence.groups or any(end in SERVICES for cut in occurrence.cuts for end in cut):
         return frozenset()
-    largest = max(reversed(occurrence.groups), key=len)
+    largest = max(reversed(occurrence.groups), key=len)  # Of equal groups, the last one.
     return frozenset(node for side in occurrence.groups if side is not largest for node in side)
 
 

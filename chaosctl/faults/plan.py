@@ -1,4 +1,8 @@
-"""Chooses the times of all faults before the run starts, so that they depend on the seed and not on the system."""
+"""Chooses the times of all faults before the run starts, so that they depend on the seed and not on the system.
+
+A *window* is the period in which one repetition of a fault is due. For example, `at = "1s"`, `every = "3s"` and
+`duration = "500ms"` give windows from 1 s to 1.5 s, from 4 s to 4.5 s, and so on until the workload ends.
+"""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from chaosctl.experiment.model import FaultTable
 from chaosctl.faults.control import Control
@@ -46,7 +46,7 @@ class Schedule:
         self._nodes = Nodes(control)
         self._planned: list[PlannedFault] = []
         self._armed: list[PlannedFault] = []  # Faults whose trigger can still fire.
-        self._at_points: dict[tuple[str, str, int], _Scheduled] = {}  # By (node, point, nth).
+        self._at_points: dict[_PointPass, _Scheduled] = {}
         self._without_target: list[_Scheduled] = []  # Due, but waiting for a target.
         self._active: dict[int, _Scheduled] = {}
         self._labels = SeenLabels()
@@ -106,7 +106,7 @@ class Schedule:
 
     def saw_point(self, node: str, point: str, nth: int) -> None:
         """Report that a node has reached an armed point for the `nth` time."""
-        occurrence = self._at_points.pop((node, point, nth), None)
+        occurrence = self._at_points.pop(_PointPass(node, point, nth), None)
         if occurrence is not None:  # The node has crashed or stalled by itself.
             occurrence.closes_ns = self._closes_ns(occurrence.window)
             occurrence.planned.fault.aim(occurrence, self._control)
@@ -137,7 +137,8 @@ class Schedule:
 
     def active(self) -> list[str]:
         """Return the names of the faults that are active now, in the order in which they began."""
-        return [occurrence.planned.fault.name or occurrence.planned.fault.kind for occurrence in self._active.values()]
+        faults = [occurrence.planned.fault for occurrence in self._active.values()]
+        return [fault.name or fault.kind for fault in faults]
 
     # Opening windows.
 
@@ -228,7 +229,8 @@ class Schedule:
 
     def _apply(self, occurrence: _Scheduled) -> None:
         """Log an occurrence, apply it, and schedule its end."""
-        planned, fault = occurrence.planned, occurrence.planned.fault
+        planned = occurrence.planned
+        fault = occurrence.planned.fault
         if occurrence.number < 0:
             occurrence.number = self._take_number()
         self._log(
@@ -243,12 +245,14 @@ class Schedule:
         self._active[occurrence.number] = occurrence
         planned.active += 1
         planned.happened += 1
+
         end = partial(self._end, occurrence)
         if occurrence.effect is not None:
             occurrence.effect.occurrence = occurrence.number
             occurrence.effect.on_spent = lambda: self._control.call_at(self._control.now_ns(), end)
             self._control.add_effect(occurrence.effect)
         fault.apply(occurrence, self._nodes)
+
         if fault.is_instant:
             end()
             return
@@ -297,9 +301,13 @@ class Schedule:
 
     def _ends_ns(self, occurrence: _Scheduled) -> int | None:
         """Return when an occurrence that starts now ends by time, at the latest when its window closes."""
-        after_ns = occurrence.window.ends_after_ns if occurrence.length_ns is None else occurrence.length_ns
-        ends = [occurrence.closes_ns, None if after_ns is None else self._control.now_ns() + after_ns]
-        return min((end for end in ends if end is not None), default=None)
+        length_ns = occurrence.length_ns
+        if length_ns is None:
+            length_ns = occurrence.window.ends_after_ns
+        if length_ns is None:
+            return occurrence.closes_ns
+        end_ns = self._control.now_ns() + length_ns
+        return end_ns if occurrence.closes_ns is None else min(end_ns, occurrence.closes_ns)
 
     def _call_during_load(self, time_ns: int, action: Callable[[], object]) -> None:
         """Run an action at `time_ns`, or now if that has passed. Skip it if the workload ends first."""
@@ -319,7 +327,8 @@ class Schedule:
 
     def _log(self, planned: PlannedFault, number: int, phase: str, **fields: Any) -> None:
         """Write a row of faults.jsonl."""
-        time_ns, kind = self._control.now_ns(), planned.fault.kind
+        time_ns = self._control.now_ns()
+        kind = planned.fault.kind
         self._record(FaultRow(time=time_ns, occurrence=number, name=planned.name, kind=kind, phase=phase, **fields))
 
     # Named points, at which nodes crash or stall by themselves.
@@ -359,10 +368,13 @@ class Schedule:
         """Make a node crash or stall by itself at successive passes of the point, one pass per window."""
         at_point = planned.fault.at_point
         for index, window in enumerate(planned.windows):
-            nth, number = point.nth + index, self._take_number()
-            while point.name == EVERY_POINT and (node, point.name, nth) in self._at_points:  # Already taken.
-                nth += 1
-            self._at_points[node, point.name, nth] = _Scheduled(planned=planned, window=window, by=node, number=number)
+            nth = point.nth + index
+            while point.name == EVERY_POINT and _PointPass(node, point.name, nth) in self._at_points:
+                nth += 1  # Another occurrence has taken this pass.
+            number = self._take_number()
+            occurrence = _Scheduled(planned=planned, window=window, by=node, number=number)
+            self._at_points[_PointPass(node, point.name, nth)] = occurrence
+
             stall_ns = (window.length_ns or 0) if at_point == "stall" else 0
             details: dict[str, Any] = {"point": f"{node}/{point.name}#{nth}"}
             if at_point == "stall":
@@ -379,6 +391,14 @@ class _Scheduled(Occurrence, kw_only=True):
     closes_ns: int | None = None
     """Run time at which the window closes. None: when the workload ends."""
     until: Trigger | None = None
+
+
+class _PointPass(NamedTuple):
+    """The `nth` time that a node reaches a named point."""
+
+    node: str
+    point: str
+    nth: int
 
 
 def _awaited_messages(faults: Sequence[Fault]) -> set[str]:

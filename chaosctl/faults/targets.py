@@ -35,9 +35,11 @@ def resolve(target: Target, control: Control, taken: Collection[str] = ()) -> li
 def resolve_groups(groups: Iterable[Sequence[str]], control: Control) -> list[list[str]]:
     """Resolve the groups of a partition. The remaining nodes form a last group, and empty groups are dropped."""
     resolved: list[list[str]] = []
+    named: set[str] = set()
     for group in groups:
-        resolved.append(resolve(group, control, {node for earlier in resolved for node in earlier}))
-    named = {node for group in resolved for node in group}
+        nodes = resolve(group, control, taken=named)
+        resolved.append(nodes)
+        named.update(nodes)
     resolved.append([node for node in control.nodes if node not in named])
     return [group for group in resolved if group]
 
@@ -45,8 +47,9 @@ def resolve_groups(groups: Iterable[Sequence[str]], control: Control) -> list[li
 def resolve_ends(target: Target, control: Control) -> frozenset[str]:
     """Resolve a `from` or `to`. Names of clients and services pass through unchanged."""
     words = words_of(target)
-    others = [word for word in words if word not in (*control.nodes, *control.placement, *WORDS)]
-    return frozenset([*resolve([word for word in words if word not in others], control), *others])
+    node_words = [word for word in words if word in (*control.nodes, *control.placement, *WORDS)]
+    other_names = [word for word in words if word not in node_words]
+    return frozenset(resolve(node_words, control) + other_names)
 
 
 def words_of(target: Target | None) -> list[str]:
@@ -84,8 +87,7 @@ def matcher(name: str | None, control: Control) -> Callable[[str], bool]:
     if is_single_name(name, control):
         return lambda other: other == name
     if name in LEADER_WORDS:
-        count = 1 if name == "leader" else None
-        return lambda other: other in control.leaders()[:count]
+        return lambda other: other in _leaders(name, control)
     hosts = frozenset(control.nodes if name == "all" else control.placement[name])
     return lambda other: other in hosts
 
@@ -100,7 +102,7 @@ def _resolve_word(word: str, control: Control, taken: Collection[str]) -> Collec
     if word in (*control.nodes, *control.servers, *SERVICES):
         return [word]
     if word in LEADER_WORDS:  # Takes precedence over a role that is also called "leader".
-        return control.leaders()[: 1 if word == "leader" else None]
+        return _leaders(word, control)
     if word in control.placement:
         return control.placement[word]
     if word in ("random", "minority", "majority"):
@@ -108,6 +110,12 @@ def _resolve_word(word: str, control: Control, taken: Collection[str]) -> Collec
     if word in ("all", "rest"):
         return control.nodes if word == "all" else free
     raise BadInput(f'unknown target "{word}". Valid: {", ".join(control.nodes)}.')
+
+
+def _leaders(word: str, control: Control) -> list[str]:
+    """Return the newest leader for "leader", and all nodes that claim to lead for "leaders"."""
+    leaders = control.leaders()
+    return leaders[:1] if word == "leader" else leaders
 
 
 def _sample(word: str, free: list[str], control: Control) -> list[str]:

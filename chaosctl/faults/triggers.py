@@ -33,7 +33,7 @@ class Trigger:
         self._is_dest = matcher(when.dest, control)
         self._is_node = matcher(self.point.node if self.point else when.node, control)
         self._is_per_link = when.source is not None and when.dest is not None
-        self._seen_per_link: dict[tuple[str, str], int] = {}
+        self._seen_per_link: Counter[tuple[str, str]] = Counter()
         self._armed_ns = control.now_ns()
         self._seen_per_request: Counter[int | None] = Counter()
         self._labels = SeenLabels()  # Of all messages between `from` and `to`.
@@ -46,17 +46,22 @@ class Trigger:
             return False
         if not self._is_per_link:
             return self.seen >= self.when.nth
-        count = self._seen_per_link[process, dest] = self._seen_per_link.get((process, dest), 0) + 1
-        return count >= self.when.nth
+        self._seen_per_link[process, dest] += 1
+        return self._seen_per_link[process, dest] >= self.when.nth
 
     def saw_labelled(self, message: LabelledMessage) -> bool:
         """Count a message of an application if it matches, and return whether the trigger fires."""
         if not self._is_source(message.source) or not self._is_dest(message.dest):
             return False
         self._labels.add(message.label)
-        is_of_new_request = message.request_ns is not None and message.request_ns >= self._armed_ns
-        if message.label != self.message or (self.when.with_id and not is_of_new_request) or not self._count_match():
+        if message.label != self.message:
             return False
+        is_of_new_request = message.request_ns is not None and message.request_ns >= self._armed_ns
+        if self.when.with_id and not is_of_new_request:
+            return False
+        if not self._count_match():
+            return False
+
         request = message.request_ns if self.when.with_id else None
         self._seen_per_request[request] += 1
         return self._seen_per_request[request] >= self.when.nth
@@ -75,6 +80,14 @@ class Trigger:
 
     def __str__(self) -> str:
         """Explain why the trigger has not fired, for the report."""
+        seen = max(self._seen_per_request.values(), default=self.seen)
+        matches = f"only {seen}" if seen else "none"
+        reason = f"it waits for {self._describe_wanted()}, but {matches} matched"
+        hint = self._labels.hint(self.when.message)
+        return f"{reason}. {hint}" if hint else reason
+
+    def _describe_wanted(self) -> str:
+        """Return a phrase such as `"vote" message number 3 from n1`."""
         when = self.when
         if when.message:
             wanted = f'"{when.message}" message'
@@ -90,10 +103,7 @@ class Trigger:
         wanted += "".join(f" {word} {place}" for word, place in places if place)
         if when.with_id:
             wanted += " with the ID of a request"
-        seen = max(self._seen_per_request.values(), default=self.seen)
-        matches = f"only {seen}" if seen else "none"
-        hint = self._labels.hint(when.message)
-        return f"it waits for {wanted}, but {matches} matched" + (f". {hint}" if hint else "")
+        return wanted
 
     def _count_match(self) -> bool:
         """Count a match with the trigger's probability, and return whether it was counted."""
