@@ -31,7 +31,9 @@ class RoleCalls:
     """The calls of one role; `Role` documents them. A call that sends passes a named point before and after."""
 
     def __init__(self, node: Incarnation, role: str, *, is_replicated: bool) -> None:
-        self._node, self._role, self._is_replicated = node, role, is_replicated
+        self._node = node
+        self._role = role
+        self._is_replicated = is_replicated
         self.node_id = node.node_id
         self.nodes = node.nodes
         self.placement = node.placement
@@ -52,13 +54,15 @@ class RoleCalls:
         await self._backend_store.open()
 
     async def send(self, dest: str, body: Message) -> None:
-        node, point = self._node, Point.of_message(self._role, "send", type(body))
+        node = self._node
+        point = Point.of_message(self._role, "send", type(body))
         await node.points.reach(point.pre)
         node.transmit(node.composer.request(dest, body, node.composer.next_id()))
         await node.points.reach(point.post)
 
     async def reply(self, request: Message, body: Message) -> None:
-        node, point = self._node, Point.of_message(self._role, "reply", type(body))
+        node = self._node
+        point = Point.of_message(self._role, "reply", type(body))
         if not self._is_replicated and node.store.has_unsynced_write() and not isinstance(body, Error):
             self.emit(AnsweredEarly(answer=tag_of(type(body))))
         if isinstance(body, Error):
@@ -92,7 +96,8 @@ class RoleCalls:
         if isinstance(event, str):
             name = event
         else:
-            name, fields = tag_of(type(event)), fields_of(event)
+            name = tag_of(type(event))
+            fields = fields_of(event)
         self._node.events.emit(self.node_id, self._role, name, fields, durable=durable, held=self._backend_store.held)
 
     def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
@@ -174,7 +179,8 @@ class _Rpc:
     message: Message
 
     def __init__(self, answer: type[Message]) -> None:
-        self.answer, self.is_answered = answer, trio.Event()
+        self.answer = answer
+        self.is_answered = trio.Event()
 
 
 class BackendStore(Store, Protocol):

@@ -5,6 +5,9 @@ Only after that sync do the rows become visible and unlocked; an earlier reader 
 
 A commit that has started completes even if its caller is cancelled. As with a real database, the caller then does not
 know the outcome.
+
+A *prepared* transaction is on disk and keeps its locks, but is not committed yet: the first phase of two-phase commit.
+Its *gid* is the global ID by which a coordinator later commits it or rolls it back.
 """
 
 from __future__ import annotations
@@ -38,19 +41,17 @@ class EmbeddedDatabase:
     """
 
     def __init__(self, store: NodeStore, points: Points, role: str, locks: RowLocks, incarnation: int) -> None:
-        self._store, self.points, self._role, self._locks = store, points, role, locks
+        self._store = store
+        self.points = points
+        self._role = role
+        self._locks = locks
         self._row_prefix = f"{role}/{DATABASE_PREFIX}row/"
         self._prepared_prefix = f"{role}/{DATABASE_PREFIX}prepared/"
         # Durable rows only. The store also has unsynced ones.
         self.rows = Tables(self._stored_under(self._row_prefix), incarnation)
-        recovered = {
-            gid: value_decoder(Prepared)(value) for gid, value in self._stored_under(self._prepared_prefix).items()
-        }
-        self._prepared = dict(sorted(recovered.items(), key=lambda item: item[1].number))
-        self._preparing: set[str] = set()
-        self._last_number = max((prepared.number for prepared in recovered.values()), default=0)
-        for prepared in self._prepared.values():
-            self._locks.reacquire(prepared.locked)
+        self._prepared = self._recover_prepared()
+        self._preparing: set[str] = set()  # The gids whose prepare is written, but not synced yet.
+        self._last_number = max((prepared.number for prepared in self._prepared.values()), default=0)
 
     async def open(self) -> None:
         """Do nothing: there is no server to wait for."""
@@ -70,16 +71,19 @@ class EmbeddedDatabase:
 
     async def prepare(self, transaction: EmbeddedTransaction, point: str, then: Then | None) -> None:
         """Store a transaction's writes and locks without committing. Raises RpcError if the gid is in use."""
-        gid, crash_point = transaction.gid, Point.of(self._role, point)
+        gid = transaction.gid
+        crash_point = Point.of(self._role, point)
         assert gid is not None, "a transaction that is to be prepared begins with its gid"
         await self.points.reach(crash_point.pre)
         if gid in self._prepared or gid in self._preparing:
             raise RpcError(ErrorCode.TXN_CONFLICT, f"{gid} is already prepared here")
+
         self._last_number += 1
         writes = {key: msgspec.Raw(value) for key, value in transaction.writes.items() if value is not None}
         deletes = [key for key, value in transaction.writes.items() if value is None]
         prepared = Prepared(self._last_number, sorted(transaction.locked), writes, deletes)
         transaction.detach()
+
         self._preparing.add(gid)
         if then is not None:
             then()
@@ -90,7 +94,8 @@ class EmbeddedDatabase:
 
     async def commit(self, transaction: EmbeddedTransaction) -> None:
         """Make a transaction's writes durable, then visible."""
-        writes, locked = transaction.writes, transaction.locked
+        writes = transaction.writes
+        locked = transaction.locked
         transaction.detach()
         if writes:
             self._write_rows(writes)
@@ -116,6 +121,15 @@ class EmbeddedDatabase:
         await self._store.sync()  # Even for an unknown gid: a concurrent call may still be syncing its outcome.
         await self.points.reach(crash_point.post)
         return prepared is not None
+
+    def _recover_prepared(self) -> dict[str, Prepared]:
+        """Return the stored prepared transactions by gid, oldest first, and lock their rows again."""
+        decode = value_decoder(Prepared)
+        stored = {gid: decode(value) for gid, value in self._stored_under(self._prepared_prefix).items()}
+        oldest_first = sorted(stored, key=lambda gid: stored[gid].number)
+        for gid in oldest_first:
+            self._locks.reacquire(stored[gid].locked)
+        return {gid: stored[gid] for gid in oldest_first}
 
     def _mark_prepared(self, gid: str, prepared: Prepared) -> None:
         self._preparing.discard(gid)
@@ -207,7 +221,9 @@ class EmbeddedTransaction(LocalTransaction):
 
     def __init__(self, database: EmbeddedDatabase, locks: RowLocks, gid: str | None, crash_point: Point) -> None:
         super().__init__(database, gid)
-        self._rows, self._locks, self._point = database.rows, locks, crash_point
+        self._rows = database.rows
+        self._locks = locks
+        self._point = crash_point
         self.locked: set[str] = set()
 
     async def __aenter__(self) -> Self:
@@ -257,7 +273,9 @@ class EmbeddedTransaction(LocalTransaction):
 
     def detach(self) -> None:
         """End the transaction and leave the release of its locks to the caller."""
-        self.writes, self.locked, self.is_over = {}, set(), True
+        self.writes = {}
+        self.locked = set()
+        self.is_over = True
 
 
 class SupportsPrepare(Protocol):
@@ -271,7 +289,8 @@ class RowLocks:
     """Exclusive row locks, granted in order of arrival. `timeout` is in seconds on the node's clock."""
 
     def __init__(self, clock: NodeClock, timeout: float) -> None:
-        self._clock, self._timeout = clock, timeout
+        self._clock = clock
+        self._timeout = timeout
         self._waiters: dict[str, ParkingLot] = {}  # Has an entry for each locked row.
 
     async def acquire(self, key: str) -> None:

@@ -52,15 +52,24 @@ class Dispatcher:
     """Routes the input of one incarnation of a node."""
 
     def __init__(self, node: Incarnation, workers: Workers, roles: Mapping[str, Role], orders: OrderHandlers) -> None:
-        self._events, self._rpcs, self._workers = node.events, node.rpcs, workers
-        self._composer, self._transmit = node.composer, node.transmit
-        self._orders, self._requests = orders, node.requests
+        self._events = node.events
+        self._rpcs = node.rpcs
+        self._workers = workers
+        self._composer = node.composer
+        self._transmit = node.transmit
+        self._orders = orders
+        self._requests = node.requests
+
         self._handlers: dict[type[Message], Handler] = {Init: self._repeat_init_ok}
         hosted = {type(role): role for role in roles.values()}
-        self._decode, self._tags, handlers = handler_table(tuple(hosted))
-        for kind, (role, name) in handlers.items():
-            handle = self._handle_once if issubclass(kind, Request) else self._handle
-            self._handlers[kind] = partial(handle, getattr(hosted[role], name))
+        table = handler_table(tuple(hosted))
+        self._decode = table.decode
+        self._tags = table.tags
+        for kind, method in table.handlers.items():
+            handler = getattr(hosted[method.role], method.name)
+            run_handler = self._handle_once if issubclass(kind, Request) else self._handle
+            self._handlers[kind] = partial(run_handler, handler)
+
         error_handlers = [getattr(role, "on_error", None) for role in roles.values()]
         self._on_error = [partial(self._handle, handler) for handler in error_handlers if handler is not None]
 
@@ -158,7 +167,8 @@ class Workers:
     """
 
     def __init__(self, spawn: Callable[..., None], drop: Callable[[str], None]) -> None:
-        self._spawn, self._drop = spawn, drop
+        self._spawn = spawn
+        self._drop = drop
         self._idle: list[_Worker] = []
         self._context = copy_context()
         self._backlog: list[tuple[Handler, Message]] = []
@@ -249,6 +259,7 @@ def handled_by(role: type[Role]) -> dict[type[Message], str]:
 
 
 def _message_of(role: type[Role], name: str) -> type[Message]:
+    """Return the message class that a role's handler takes. Raises BadInput if the handler is malformed."""
     method = f"{role.__module__}.{role.__qualname__}.{name}"
     function = getattr(role, name)
     if not inspect.iscoroutinefunction(function):
@@ -257,8 +268,10 @@ def _message_of(role: type[Role], name: str) -> type[Message]:
     kind: Any = get_type_hints(function).get(parameters[0]) if len(parameters) == 1 else None
     if not (isinstance(kind, type) and issubclass(kind, Message)):
         raise BadInput(f"{method} must take one message, annotated with its class")
-    if name != f"on_{tag_of(kind)}":
-        raise BadInput(f'{method} takes {kind.__name__}, whose type is "{tag_of(kind)}": call it on_{tag_of(kind)}')
-    if tag_of(kind) in map(tag_of, RESERVED):
-        raise BadInput(f'{method}: the type "{tag_of(kind)}" belongs to the node itself')
+
+    tag = tag_of(kind)
+    if name != f"on_{tag}":
+        raise BadInput(f'{method} takes {kind.__name__}, whose type is "{tag}": call it on_{tag}')
+    if tag in map(tag_of, RESERVED):
+        raise BadInput(f'{method}: the type "{tag}" belongs to the node itself')
     return kind

@@ -47,7 +47,9 @@ class Events:
     def __init__(self, settings: Settings, composer: Composer, store: NodeStore, transmit: Callable[[bytes], None]):
         self._is_enabled = settings.events
         self._incarnation = settings.incarnation
-        self._composer, self._store, self._transmit = composer, store, transmit
+        self._composer = composer
+        self._store = store
+        self._transmit = transmit
         self._number = 0
         self._sent: list[str] = []  # Keys of events that were sent, but may still be in the output buffer.
         self._dropped: Counter[str] = Counter()

@@ -119,7 +119,8 @@ class NodeClock:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._since_ns, self._reading = 0, 0.0  # A run time, and the reading at that time without the offset.
-        self.rate, self.offset = 1.0, 0.0
+        self.rate = 1.0
+        self.offset = 0.0
 
     def set(self, rate: float, offset: float, drifted: float | None = None) -> None:
         """Change the rate and the offset (s). Sleeps in progress keep their length.
@@ -128,10 +129,12 @@ class NodeClock:
         """
         now_ns = self._host.now_ns()
         if drifted is not None:
-            self._since_ns, self._reading = now_ns, now_ns / 1e9 + drifted
+            self._since_ns = now_ns
+            self._reading = now_ns / 1e9 + drifted
         elif rate != self.rate:
             self._since_ns, self._reading = now_ns, self.now() - self.offset
-        self.rate, self.offset = rate, offset
+        self.rate = rate
+        self.offset = offset
 
     def now(self) -> float:
         """Return the local time in seconds."""

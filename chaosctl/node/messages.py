@@ -153,4 +153,6 @@ class RpcError(Exception):
 
     def __init__(self, code: int, text: str = "", leader: str | None = None) -> None:
         super().__init__(f"{code}: {text}")
-        self.code, self.text, self.leader = code, text, leader
+        self.code = code
+        self.text = text
+        self.leader = leader

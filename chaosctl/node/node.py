@@ -34,7 +34,9 @@ class Node:
     """One incarnation of one node. Raises BadInput if its settings do not fit the pattern."""
 
     def __init__(self, host: Host, pattern: Pattern, settings: Settings, backends: Backends | None = None) -> None:
-        self._host, self._pattern, self._settings = host, pattern, settings
+        self._host = host
+        self._pattern = pattern
+        self._settings = settings
         self._backends = backends or Backends()
         self._classes = pattern.role_classes(settings.broken)
         self._options = _read_options(pattern, settings.options)
@@ -76,14 +78,17 @@ class Node:
         hosted = {name: self._classes[name] for name, hosts in node.placement.items() if node.node_id in hosts}
         calls = {name: RoleCalls(node, name, is_replicated=role.is_replicated) for name, role in hosted.items()}
         roles = {name: role(calls[name]) for name, role in hosted.items()}
+
         workers = Workers(self._spawn, node.events.drop)
         self._dispatcher = Dispatcher(node, workers, roles, self._order_handlers(node, workers, roles))
         self._spawn(node.store.commit_forever, partial(self._fail, node.events))
+
         for line in self._early:
             self._dispatcher.receive(line)
         self._early.clear()
         if self._dropped:
             node.events.problem(f"{self._dropped} messages were dropped: {MAX_EARLY_MESSAGES} waited for init already")
+
         for role_calls in calls.values():
             await role_calls.open()
         for role in roles.values():
@@ -92,7 +97,8 @@ class Node:
         workers.open()
 
     def _create_incarnation(self, init: Init) -> Incarnation:
-        settings, nodes = self._settings, tuple(init.node_ids)
+        settings = self._settings
+        nodes = tuple(init.node_ids)
         if init.node_id not in nodes:
             raise BadInput(f"this node is called {init.node_id}, which is not one of {', '.join(nodes) or 'none'}")
         placement = self._pattern.place(init.node_ids, settings.placement or {})
@@ -149,14 +155,16 @@ class Node:
             is_done = True
         finally:
             if not is_done:  # Failed or cancelled. Like a killed process, the node must send nothing more.
-                self._has_ended, self._dispatcher = True, None
+                self._has_ended = True
+                self._dispatcher = None
 
     async def _fail(self, events: Events, why: str) -> None:
         events.problem(why)
         await self._end(why)
 
     async def _end(self, why: str) -> None:
-        self._has_ended, self._dispatcher = True, None
+        self._has_ended = True
+        self._dispatcher = None
         await self._host.crash(why)
 
 

@@ -124,7 +124,8 @@ class Pattern:
 
     def place(self, nodes: list[str], given: Mapping[str, list[str]]) -> Placement:
         """Complete the experiment's placement, `given`, with the pattern's defaults."""
-        given = {role: given[partner] for role, partner in self.beside.items() if partner in given} | dict(given)
+        beside_given = {role: given[partner] for role, partner in self.beside.items() if partner in given}
+        given = {**beside_given, **given}
         taken = given.get(self.apart, []) if self.apart else []
         if self.placement is not None and not taken:
             return {**self.placement(nodes), **given}
@@ -153,11 +154,13 @@ class Pattern:
             return dict(self.roles)
         if broken not in self.broken:
             raise BadInput(f'{self.name} has no broken variant "{broken}". Valid: {", ".join(self.broken) or "none"}')
-        variants = (self.broken[broken], *self.broken[broken].also)
-        return {
-            name: next((variant for variant in variants if issubclass(variant, role)), role)
-            for name, role in self.roles.items()
-        }
+        variant = self.broken[broken]
+        replacements = (variant, *variant.also)
+        classes = {}
+        for name, role in self.roles.items():
+            subclasses = [replacement for replacement in replacements if issubclass(replacement, role)]
+            classes[name] = subclasses[0] if subclasses else role
+        return classes
 
 
 class DatabaseOptions(Options, frozen=True):
@@ -204,7 +207,8 @@ def load_pattern(name: str) -> Pattern:
     if is_own_file(name):
         activate_file(name)
         return cast("Pattern", load_own(name, "Pattern(...) in a variable", lambda value: isinstance(value, Pattern)))
-    return cast("Pattern", load(load("chaosctl.patterns:PATTERNS")[name]))
+    import_paths = load("chaosctl.patterns:PATTERNS")  # Loaded late, because the patterns import this module.
+    return cast("Pattern", load(import_paths[name]))
 
 
 def majority(members: int) -> int:

@@ -51,7 +51,9 @@ class Points:
         report: Callable[[dict[str, Any]], None],
         crash: Callable[[str], Awaitable[None]],
     ) -> None:
-        self._host, self._report, self._crash = host, report, crash
+        self._host = host
+        self._report = report
+        self._crash = crash
         self._earlier_counts = dict(host.recall_points())
         self._counts: dict[str, int] = {}
         self._armed: dict[str, list[ArmedPoint]] = {}

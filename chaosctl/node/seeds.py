@@ -18,7 +18,8 @@ class LazyRandom:
     """A `stream` that is created on first use. Seeding is slow, and many streams are never used."""
 
     def __init__(self, seed: int, purpose: str) -> None:
-        self._seed, self._purpose = seed, purpose
+        self._seed = seed
+        self._purpose = purpose
         self._random: Random | None = None
 
     def __call__(self) -> Random:

@@ -43,7 +43,8 @@ class NodeStore:
         self._in_flight: _Batch | None = None
         self._is_requested = False
         self._committer = ParkingLot()
-        self._sync_s, self._fault_delay_s = disk_sync, 0.0
+        self._sync_s = disk_sync
+        self._fault_delay_s = 0.0
         self._fault_errno = 0
         self.before_commit: Callable[[], None] = lambda: None
         self.after_commit: Callable[[int, int, int], None] = lambda _writes, _duration_ns, _late_ns: None
@@ -86,7 +87,8 @@ class NodeStore:
     def set_fault(self, disk: Disk) -> None:
         """Start or end a disk fault."""
         if disk.heal:
-            self._fault_delay_s, self._fault_errno = 0.0, 0
+            self._fault_delay_s = 0.0
+            self._fault_errno = 0
         if disk.slow is not None:
             self._fault_delay_s = disk.slow
         if disk.fsync_error is not None:
@@ -116,7 +118,8 @@ class NodeStore:
     async def _commit(self, writes: dict[str, bytes | None]) -> None:
         if self._fault_errno:
             raise OSError(self._fault_errno, os.strerror(self._fault_errno))
-        start_ns, expected_s = self._host.now_ns(), self._sync_s + self._fault_delay_s
+        start_ns = self._host.now_ns()
+        expected_s = self._sync_s + self._fault_delay_s
         await self._host.disk.commit(writes, expected_s)
         duration_ns = self._host.now_ns() - start_ns
         self.after_commit(len(writes), duration_ns, duration_ns - round(expected_s * 1e9))
@@ -126,7 +129,9 @@ class RoleStore:
     """Implements `role.Store` with the keys under `<role>/` of the node's store."""
 
     def __init__(self, store: NodeStore, points: Points, role: str) -> None:
-        self._store, self._points, self._role = store, points, role
+        self._store = store
+        self._points = points
+        self._role = role
         self._prefix = f"{role}/"
         self.held = None
 
