@@ -1,4 +1,8 @@
-"""Finds the IDs of requests in messages, in the encodings that drivers and job queues use."""
+"""Finds the IDs of requests in messages, in the encodings that drivers and job queues use.
+
+A message is cut into *blocks* of 8 bytes. If it contains a long ID, one of its blocks lies wholly inside that ID. So a
+comparison of two sets rules out most messages, and only the others are scanned.
+"""
 
 import re
 from base64 import b64encode, urlsafe_b64encode
@@ -61,8 +65,13 @@ class _Search:
 
 def _inside_base64(text: bytes) -> set[bytes]:
     """Base64 encodes groups of three bytes. Return the whole groups of `text`, for each place where one can begin."""
-    tails = (text[skipped:] for skipped in range(3))
-    return {encode(tail[: len(tail) // 3 * 3]) for tail in tails for encode in (b64encode, urlsafe_b64encode)}
+    encodings = set()
+    for skipped in range(3):
+        tail = text[skipped:]
+        whole_groups = tail[: len(tail) - len(tail) % 3]
+        encodings.add(b64encode(whole_groups))
+        encodings.add(urlsafe_b64encode(whole_groups))
+    return encodings
 
 
 def _has_word(message: bytes, word: bytes) -> bool:

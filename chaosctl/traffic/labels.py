@@ -1,4 +1,8 @@
-"""The wording that all protocols share, and the masking that makes a label the same for every request."""
+"""The wording that all protocols share, and the masking that makes a label the same for every request.
+
+A label names a message by what it does: `GET /orders/17` has the label `GET /orders/*`, and its response has
+`answer to GET /orders/*`. Faults select messages by their labels.
+"""
 
 import re
 from enum import StrEnum
@@ -11,9 +15,18 @@ MAX_NAME_LENGTH = 60
 MAX_LISTED = 4
 
 _UUID = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}", re.IGNORECASE)
-_ADDRESS = re.compile(r"(?<![^:/])[^:/]*(?:@|%40)[^:/]*")
+_ADDRESS = re.compile(r"(?<![^:/])[^:/]*(?:@|%40)[^:/]*")  # An email address, which may be URL-encoded.
 _SEGMENT = re.compile(r"[^:/.{}]+")
-_WORD = re.compile(r"(?![a-f]{6,}$)[A-Z]?[a-z]{1,19}(?:[A-Z][a-z]{2,19})*|v[0-9]|\*|")
+_WORD = re.compile(
+    r"""
+    (?![a-f]{6,}$)                          # Not a hexadecimal ID that happens to have no digit,
+    [A-Z]?[a-z]{1,19}(?:[A-Z][a-z]{2,19})*  # but "orders", "Orders" or "orderItems".
+    | v[0-9]                                # The version of an API.
+    | \*                                    # Masked already.
+    |                                       # Nothing, as between two underscores.
+    """,
+    re.VERBOSE,
+)
 
 
 class Outcome(StrEnum):
@@ -46,8 +59,12 @@ class Summary:
         self.labels: list[str] = []
 
     def add(self, label: str) -> None:
-        if label and label not in self.labels and len(self.labels) <= MAX_LISTED:
-            self.labels.append(label if len(self.labels) < MAX_LISTED else "...")
+        if not label or label in self.labels:
+            return
+        if len(self.labels) < MAX_LISTED:
+            self.labels.append(label)
+        elif len(self.labels) == MAX_LISTED:
+            self.labels.append("...")
 
     def after(self, verb: str) -> str:
         """Return a label such as `COMMIT (INSERT orders, INSERT outbox)`."""

@@ -12,14 +12,39 @@ from chaosctl.traffic.labels import Meaning, Outcome
 from chaosctl.traffic.stream import MAX_KEPT_BYTES, Reading, Stream, Unreadable, check_bound
 
 # Capabilities. MariaDB's own begin at bit 32.
-COMPRESS, SSL, DEPRECATE_EOF, ZSTD, QUERY_ATTRIBUTES, CACHE_METADATA = (1 << bit for bit in (5, 11, 24, 26, 27, 36))
+COMPRESS = 1 << 5
+SSL = 1 << 11
+DEPRECATE_EOF = 1 << 24
+ZSTD = 1 << 26
+QUERY_ATTRIBUTES = 1 << 27
+CACHE_METADATA = 1 << 36
+
 # Flags of the server's status.
-IN_TRANSACTION, AUTOCOMMIT, MORE_RESULTS, CURSOR_EXISTS = 0x01, 0x02, 0x08, 0x40
+IN_TRANSACTION = 0x01
+AUTOCOMMIT = 0x02
+MORE_RESULTS = 0x08
+CURSOR_EXISTS = 0x40
+
 # Commands.
-QUIT, QUERY, FIELD_LIST, CHANGE_USER, BINLOG_DUMP, BINLOG_DUMP_GTID = 0x01, 0x03, 0x04, 0x11, 0x12, 0x1E
-PREPARE, EXECUTE, LONG_DATA, CLOSE, FETCH, BULK_EXECUTE = 0x16, 0x17, 0x18, 0x19, 0x1C, 0xFA
+QUIT = 0x01
+QUERY = 0x03
+FIELD_LIST = 0x04
+CHANGE_USER = 0x11
+BINLOG_DUMP = 0x12
+BINLOG_DUMP_GTID = 0x1E
+PREPARE = 0x16
+EXECUTE = 0x17
+LONG_DATA = 0x18
+CLOSE = 0x19
+FETCH = 0x1C
+BULK_EXECUTE = 0xFA
+
 # How packets from the server begin.
-OK, LOCAL_FILE, EOF, ERROR, PROGRESS = b"\x00", b"\xfb", b"\xfe", b"\xff", b"\xff\xff\xff"
+OK = b"\x00"
+LOCAL_FILE = b"\xfb"
+EOF = b"\xfe"
+ERROR = b"\xff"
+PROGRESS = b"\xff\xff\xff"
 
 LAST_PREPARED = b"\xff\xff\xff\xff"
 """In place of a statement's ID, so that a client can execute it before it knows the ID."""
@@ -48,7 +73,7 @@ class MariaDb:
 
     def read_client(self, stream: Stream) -> Reading[None]:
         _, login = yield from _read_packet(stream)
-        self._capabilities &= _integer(login[:4] + login[28:32])
+        self._capabilities &= _client_capabilities(login)
         if self._capabilities & SSL:
             raise Unreadable("TLS")
         if self._capabilities & (COMPRESS | ZSTD):
@@ -63,8 +88,7 @@ class MariaDb:
 
     def read_server(self, stream: Stream) -> Reading[None]:
         greeting = yield from _read_reply(stream)
-        fields = greeting.partition(b"\0")[2]  # After the server's version.
-        self._capabilities = _integer(fields[13:15] + fields[18:20] + fields[27:31])
+        self._capabilities = _server_capabilities(greeting)
         self._unanswered.append(Request(CHANGE_USER))  # The first login is answered like a later one.
         while True:
             first = yield from _read_reply(stream)
@@ -86,7 +110,8 @@ class MariaDb:
             request = Request(command, statement=sql.scan(body, sql.MARIADB)[0])
             self._prepared[LAST_PREPARED] = request.statement
         elif command in (EXECUTE, BULK_EXECUTE):
-            request = Request(command, self._transactions.execute([self._prepared.get(body[:4], sql.UNKNOWN)]))
+            statement = self._prepared.get(body[:4], sql.UNKNOWN)
+            request = Request(command, self._transactions.execute([statement]))
         elif command == FETCH:
             request = Request(command, self._transactions.execute([sql.Statement("FETCH")]))
         elif command == CLOSE:
@@ -109,15 +134,22 @@ class MariaDb:
         if request.command in (FETCH, FIELD_LIST):
             return (yield from self._read_rows(stream, packet))
         if request.command == PREPARE:
-            self._prepared[packet[1:5]] = request.statement
-            check_bound(self._prepared, "prepared statements")
-            columns, parameters = _integer(packet[5:7]), _integer(packet[7:9])
-            for count in (parameters, columns):
-                if count:
-                    yield from self._read_definitions(stream, count)
+            yield from self._read_prepared(stream, request.statement, packet)
         elif packet.startswith(OK):
             self._on_ok(packet)
         return Outcome.OK
+
+    def _read_prepared(self, stream: Stream, statement: sql.Statement, packet: bytes) -> Reading[None]:
+        """Remember the ID that the server gave a statement, and skip the definitions that follow."""
+        statement_id = packet[1:5]
+        columns = _integer(packet[5:7])
+        parameters = _integer(packet[7:9])
+        self._prepared[statement_id] = statement
+        check_bound(self._prepared, "prepared statements")
+        if parameters:
+            yield from self._read_definitions(stream, parameters)
+        if columns:
+            yield from self._read_definitions(stream, columns)
 
     def _read_results(self, stream: Stream, request: Request, packet: bytes) -> Reading[Outcome]:
         is_empty = True
@@ -196,6 +228,22 @@ def _read_reply(stream: Stream) -> Reading[bytes]:
         _, payload = yield from _read_packet(stream)
         if not payload.startswith(PROGRESS):
             return payload
+
+
+def _server_capabilities(greeting: bytes) -> int:
+    """Join the three fields over which the initial handshake spreads the 64 bits."""
+    _version, _, fields = greeting.partition(b"\0")
+    lower = fields[13:15]
+    upper = fields[18:20]
+    mariadb_only = fields[27:31]
+    return _integer(lower + upper + mariadb_only)
+
+
+def _client_capabilities(login: bytes) -> int:
+    """Join the two fields over which the handshake response spreads the 64 bits."""
+    standard = login[:4]
+    mariadb_only = login[28:32]
+    return _integer(standard + mariadb_only)
 
 
 def _split_length(data: bytes) -> tuple[int, bytes]:

@@ -2,6 +2,9 @@
 
 In the extended protocol a request ends with its Execute, not with the Sync after it: the server runs a COMMIT as soon
 as it reads the Execute. Parse alone has no label, so labels stay the same when a driver begins to prepare a statement.
+
+Parse names a *prepared statement*, Bind gives it parameters and names the result a *portal*, and Execute runs a portal.
+A result ends with a *tag* such as "UPDATE 3", whose last word is the number of rows.
 """
 
 from collections import deque
@@ -11,14 +14,31 @@ from chaosctl.traffic import sql
 from chaosctl.traffic.labels import Meaning, Outcome, mask
 from chaosctl.traffic.stream import Reading, Stream, Unreadable, check_bound
 
-SSL_REQUEST, GSS_REQUEST, CANCEL_REQUEST = 80877103, 80877104, 80877102
+SSL_REQUEST = 80877103
+GSS_REQUEST = 80877104
+CANCEL_REQUEST = 80877102
 MAX_NAME_BYTES = 63
 """The server ignores the rest of a name too."""
 
 # From the client.
-QUERY, PARSE, BIND, DESCRIBE, EXECUTE, CLOSE, SYNC, FUNCTION_CALL, COPY_DONE, COPY_FAIL = b"QPBDECSFcf"
+QUERY = ord("Q")
+PARSE = ord("P")
+BIND = ord("B")
+DESCRIBE = ord("D")
+EXECUTE = ord("E")
+CLOSE = ord("C")
+SYNC = ord("S")
+FUNCTION_CALL = ord("F")
+COPY_DONE = ord("c")
+COPY_FAIL = ord("f")
+
 # From the server.
-COMPLETE, SUSPENDED, EMPTY_QUERY, ERROR, READY, NOTIFICATION = b"CsIEZA"
+COMPLETE = ord("C")
+SUSPENDED = ord("s")
+EMPTY_QUERY = ord("I")
+ERROR = ord("E")
+READY = ord("Z")
+NOTIFICATION = ord("A")
 
 
 class Request(NamedTuple):
@@ -62,18 +82,22 @@ class PostgreSql:
                 stream.end_message(self._on_ready(body))
             elif kind == NOTIFICATION:
                 self._notifications += 1  # Each is an exchange of its own. Transactions have the positive numbers.
-                stream.end_message(Meaning(f"notification {mask(_name(body[4:]))}", -self._notifications))
+                channel = _name(body[4:])  # After the process ID of the sender.
+                stream.end_message(Meaning(f"notification {mask(channel)}", exchange=-self._notifications))
             elif kind in (COMPLETE, SUSPENDED, EMPTY_QUERY, ERROR) and self._unanswered:
                 self._on_result(stream, kind, body)
 
     def _read_startup(self, stream: Stream) -> Reading[None]:
         while True:
             header = yield from stream.read(8)
-            size, code = int.from_bytes(header[:4]), int.from_bytes(header[4:])
+            size = int.from_bytes(header[:4])
+            code = int.from_bytes(header[4:])
             if code not in (SSL_REQUEST, GSS_REQUEST):
                 break
             self._asks_for_encryption = True
-        if code >> 16 != 3 and code != CANCEL_REQUEST:
+
+        major_version = code >> 16
+        if major_version != 3 and code != CANCEL_REQUEST:
             raise Unreadable("unknown protocol")
         parameters = yield from stream.read(size - 8)
         if b"\0replication\0database\0" in b"\0" + parameters:

@@ -76,12 +76,16 @@ class Redis:
         if verb in ("MONITOR", "SYNC", "PSYNC") or (verb == "CLIENT" and arguments[0].upper() == b"REPLY"):
             raise Unreadable("a mode without one reply per command")
         if verb == "MULTI":
-            self._queued, self._has_queued_write = Summary(), False
+            self._queued = Summary()
+            self._has_queued_write = False
         elif verb in ("EXEC", "DISCARD"):
-            queued, self._queued = self._queued or Summary(), None
-            return Meaning(queued.after(verb), next(self._exchanges), verb == "EXEC" and self._has_queued_write)
+            queued = self._queued or Summary()
+            self._queued = None
+            commits = verb == "EXEC" and self._has_queued_write
+            return Meaning(queued.after(verb), next(self._exchanges), commits)
         elif not _HOUSEKEEPING.fullmatch(verb):
-            label, may_write = _label(verb, arguments), not _READ.fullmatch(verb)
+            label = _label(verb, arguments)
+            may_write = not _READ.fullmatch(verb)
             if self._queued is None:
                 return Meaning(label, next(self._exchanges), may_write)
             self._queued.add(label)
@@ -100,14 +104,21 @@ class Redis:
         if not self._unanswered:
             return None
         request = self._unanswered.popleft()
-        if reply.kind in b"-!":
-            return request.answer(Outcome.ERROR)
-        # A Lua array cannot hold nil, so the scripts of job queues say "nothing" with zeros.
-        has_only_zeros = is_array and request.label.startswith("script") and set(reply.words) == {b"0"}
-        return request.answer(Outcome.EMPTY if has_only_zeros or not reply.words else Outcome.OK)
+        return request.answer(_outcome(request, reply))
+
+
+def _outcome(request: Meaning, reply: Value) -> Outcome:
+    if reply.kind in b"-!":  # Simple error, bulk error.
+        return Outcome.ERROR
+    # A Lua array cannot hold nil, so the scripts of job queues say "nothing" with zeros.
+    is_script_array = reply.kind == b"*" and request.label.startswith("script")
+    if is_script_array and set(reply.words) == {b"0"}:
+        return Outcome.EMPTY
+    return Outcome.OK if reply.words else Outcome.EMPTY
 
 
 def _label(verb: str, arguments: list[bytes]) -> str:
+    """Return the verb and the masked first key of a command, such as `GET user:*`."""
     keys = arguments[:1]
     if verb.startswith(("EVAL", "FCALL")):
         script, key_count, *rest = arguments
@@ -120,7 +131,8 @@ def _label(verb: str, arguments: list[bytes]) -> str:
     elif verb in ("BLMPOP", "BZMPOP"):
         keys = arguments[2:]
     elif verb in ("XREAD", "XREADGROUP"):
-        keys = arguments[[word.upper() for word in arguments].index(b"STREAMS") + 1 :]
+        streams_index = [word.upper() for word in arguments].index(b"STREAMS")
+        keys = arguments[streams_index + 1 :]
     return f"{verb} {mask(keys[0])}" if keys else verb
 
 
@@ -138,7 +150,8 @@ def _read_value(stream: Stream) -> Reading[Value]:
     while missing:
         missing -= 1
         line = yield from stream.read_line()
-        kind, text = line[:1], line[1:-2]
+        kind = line[:1]
+        text = line[1:-2]
         if kind in b"*~>":  # Array, set, push.
             missing += max(int(text), 0)
         elif kind == b"%":  # Map.

@@ -2,6 +2,9 @@
 
 This scans and does not parse. It runs on every query that passes the proxy, and must accept any dialect and text that
 was cut off. Literals and comments are removed first, so that no value can reach a label.
+
+For example, `insert into shop.orders values (7, 'book')` has the label `INSERT orders`. Below, `tokens` are the names,
+keywords, brackets and commas of a statement as written, and `words` are the same in upper case.
 """
 
 import re
@@ -150,14 +153,13 @@ def _describe_writing_parts(tokens: list[str], words: list[str]) -> Statement | 
 
 def _describe_select(tokens: list[str], words: list[str]) -> Statement:
     """Name a SELECT after its first source, or else a function that it calls. An unknown function may write."""
-    # A bracket after AS belongs to a type or an alias.
-    calls = (index for index in range(1, len(words) - 1) if words[index + 1] == "(" and words[index - 1] != "AS")
     built_in = ""  # The last choice: `unnest(defer_jobs())` is about the jobs.
-    for index in chain(_sources(words), calls):
+    for index in chain(_sources(words), _function_calls(words)):
         if words[index] in _NO_NAMES:
             continue
         name = _name(tokens[index])
-        if words[index + 1 : index + 2] != ["("]:
+        is_function = index + 1 < len(words) and words[index + 1] == "("
+        if not is_function:
             return Statement(f"SELECT {name}")
         if not _READING_FUNCTION.fullmatch(name):
             return Statement(f"SELECT {name}()", may_write=True)
@@ -179,6 +181,13 @@ def _sources(words: list[str]) -> Iterator[int]:
             yield index + 1
 
 
+def _function_calls(words: list[str]) -> Iterator[int]:
+    """Yield the index of each word before an opening bracket. After AS, such a word is a type or an alias."""
+    for index in range(1, len(words) - 1):
+        if words[index + 1] == "(" and words[index - 1] != "AS":
+            yield index
+
+
 def _is_comparison(words: list[str], index: int) -> bool:
     return words[index - 1] == "DISTINCT" and words[index - 2] in ("IS", "NOT")
 
@@ -191,4 +200,6 @@ def _write_label(tokens: list[str], index: int) -> str:
 
 def _name(token: str) -> str:
     """Return a name without its schema, its quotes, and generated parts such as the date of a partition."""
-    return _GENERATED.sub("*", token.rpartition(".")[2].strip('"`'))[:MAX_NAME_LENGTH]
+    unqualified = token.rpartition(".")[2]
+    unquoted = unqualified.strip('"`')
+    return _GENERATED.sub("*", unquoted)[:MAX_NAME_LENGTH]

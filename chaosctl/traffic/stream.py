@@ -46,7 +46,7 @@ class Stream:
         self._chunk = chunk
         self._position = self._start = 0
         next(self._parsing)
-        _keep(self._message, chunk[self._start :])
+        _append_bounded(self._message, chunk[self._start :])
 
     def peek(self) -> Reading[bytes]:
         """Return the next byte, and leave it unread."""
@@ -61,7 +61,7 @@ class Stream:
         kept = bytearray()
         while True:
             piece = self._take(size)
-            _keep(kept, piece)
+            _append_bounded(kept, piece)
             size -= len(piece)
             if not size:
                 return bytes(kept)
@@ -71,9 +71,9 @@ class Stream:
         """Read a line with its end, and return the first `MAX_KEPT_BYTES` of it."""
         kept = bytearray()
         while (end := self._chunk.find(b"\n", self._position)) < 0:
-            _keep(kept, self._take(len(self._chunk)))
+            _append_bounded(kept, self._take(len(self._chunk)))
             yield
-        _keep(kept, self._take(end + 1 - self._position))
+        _append_bounded(kept, self._take(end + 1 - self._position))
         return bytes(kept)
 
     def read_some(self) -> Reading[bytes]:
@@ -91,7 +91,7 @@ class Stream:
         The message is searched for IDs, unless the parser gives them.
         """
         if meaning and meaning.label:
-            _keep(self._message, self._chunk[self._start : self._position])
+            _append_bounded(self._message, self._chunk[self._start : self._position])
             frame = Frame(
                 start=self._start,
                 end=self._position,
@@ -125,5 +125,5 @@ def check_bound(table: Sized, content: str) -> None:
         raise Unreadable(f"more than {MAX_OPEN:,} {content}")
 
 
-def _keep(kept: bytearray, piece: bytes) -> None:
+def _append_bounded(kept: bytearray, piece: bytes) -> None:
     kept += piece[: MAX_KEPT_BYTES - len(kept)]
