@@ -118,7 +118,8 @@ class NodeClock:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self._since_ns, self._reading = 0, 0.0  # A run time, and the reading at that time without the offset.
+        self._since_ns = 0
+        self._reading = 0.0  # At the run time `_since_ns`, without the offset.
         self.rate = 1.0
         self.offset = 0.0
 
@@ -132,7 +133,8 @@ class NodeClock:
             self._since_ns = now_ns
             self._reading = now_ns / 1e9 + drifted
         elif rate != self.rate:
-            self._since_ns, self._reading = now_ns, self.now() - self.offset
+            self._reading = self.now() - self.offset  # First, because `now` depends on `_since_ns`.
+            self._since_ns = now_ns
         self.rate = rate
         self.offset = offset
 

@@ -79,7 +79,8 @@ def assemble(
 def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no_power_cut: str) -> Conductor:
     """Add the clients and the faults to a system."""
     experiment = plan.experiment
-    clock, members = control.clock, control.members
+    clock = control.clock
+    members = control.members
 
     wire = _ClientWire(clock, control.router, journal)
     clients = Clients(experiment.workload, plan.workload, plan.served, wire, plan.seed)
@@ -101,6 +102,10 @@ def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no
     schedule = Schedule(timed_faults, control, partial(_record_fault, plan, journal, health), plan.faults_end_ns)
     steps = Steps(plan, schedule, recovery, timer, members, journal, clock, application, why_no_power_cut)
     lateness = Lateness(plan, journal.runtime, journal)
+    trials = None
+    if application and experiment.has_trials:
+        trials = _make_trials(application, control, schedule)
+
     return Conductor(
         plan=plan,
         clock=clock,
@@ -119,12 +124,14 @@ def _make_conductor(plan: Plan, control: SystemControl, journal: Journal, why_no
         preflight=wire.preflight,
         application=application,
         steps=steps if experiment.stepwise else None,
-        trials=_make_trials(application, control, schedule) if application and experiment.has_trials else None,
+        trials=trials,
     )
 
 
 def _make_trials(application: Application, control: SystemControl, schedule: Schedule) -> Trials:
-    plan, clients, traffic = application.plan, application.clients, control.router.traffic
+    plan = application.plan
+    clients = application.clients
+    traffic = control.router.traffic
     assert traffic is not None, "the messages of an application have labels"
     requests = Requests(plan, application, clients, control.members, control.clock)
     clients.on_outcome.append(requests.saw_outcome)

@@ -1,10 +1,9 @@
 """Timers and waits in run time, which counts nanoseconds from the moment at which the nodes were ready."""
 
 from collections.abc import Callable
-from typing import Any
 
 from chaosctl.runner.journal import Journal
-from chaosctl.runtimes.runtime import Runtime
+from chaosctl.runtimes.runtime import Runtime, Timer
 
 POLL_NS = 10_000_000
 
@@ -17,7 +16,7 @@ class RunClock:
         self._runtime = runtime
         self._journal = journal
 
-    def call_at(self, time_ns: int, action: Callable[[], object]) -> Any:
+    def call_at(self, time_ns: int, action: Callable[[], object]) -> Timer:
         """Schedule `action`, and return a timer with a `cancel` method."""
         return self._runtime.call_at(time_ns + (self._journal.zero_ns or 0), action)
 

@@ -44,9 +44,7 @@ class Commands:
 
     def are_ending(self) -> bool:
         """Return whether an end command is still running."""
-        return any(
-            process.stdin and process.stdin.closed and process.poll() is None for process, _ in self._running.values()
-        )
+        return any(process.is_ending for process in self._running.values())
 
     def finish(self) -> None:
         """Wait for all commands, and record each failure as a problem of the run."""
@@ -65,5 +63,12 @@ class Commands:
 
 
 class _Process(NamedTuple):
+    """The child process of one occurrence, and how long to wait for it at the end of the run."""
+
     popen: subprocess.Popen[bytes]
     timeout_s: float
+
+    @property
+    def is_ending(self) -> bool:
+        was_told_to_end = self.popen.stdin is not None and self.popen.stdin.closed
+        return was_told_to_end and self.popen.poll() is None

@@ -2,6 +2,11 @@
 
 `run.conduct` calls them in order, and `assembly.py` builds the collaborators. The conductor only acts and records.
 The verdict is derived from the recording afterwards.
+
+    start -> workload with faults -> grace period -> wait for reads -> settle -> final reads -> wait for writes
+
+In the *grace period* the workload runs without faults. While the system *settles* it gets no requests, so replicas can
+catch up. The *final reads* then show what it has kept.
 """
 
 from collections.abc import Sequence
@@ -85,7 +90,9 @@ class Conductor:
         """
         await self.servers.start_all()
         system = self.plan.experiment.system
-        for nodes in filter(None, system.start_order()):
+        for nodes in system.start_order():
+            if not nodes:
+                continue
             await self.members.start_all(nodes)
             if not self.members.is_any_up() or (system.has_services and self.members.not_ready):
                 raise RunError(self._why_not_ready())
@@ -196,7 +203,8 @@ class Conductor:
         by_reason: dict[str, list[str]] = {}
         for node in self.members.names:
             if node in self.members.not_ready:
-                by_reason.setdefault(self.members.not_ready[node] + self._stdout_hint(node), []).append(node)
+                reason = self.members.not_ready[node] + self._stdout_hint(node)
+                by_reason.setdefault(reason, []).append(node)
         reasons = (f"{_abbreviate(nodes)} {reason}" for reason, nodes in by_reason.items())
         return "the system did not start: " + "; ".join(reasons)
 
@@ -212,4 +220,5 @@ class Conductor:
 def _abbreviate(names: Sequence[str]) -> str:
     """Return a list such as "n1, n2, n3 and 4 more"."""
     more = len(names) - MAX_NAMES_SHOWN
-    return ", ".join(names[:MAX_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+    shown = ", ".join(names[:MAX_NAMES_SHOWN])
+    return f"{shown} and {more} more" if more > 0 else shown

@@ -4,6 +4,9 @@ A system has recovered when every node answers each kind of operation that it an
 succeeded before succeeds again. `Health.unproven` lists what is still missing for that.
 
 Some systems serve an operation only at their leader. There the other nodes may refuse it, a former leader too.
+
+A *route* is one kind of operation through one node, such as writes through n2. The *load* is the workload's ordinary
+stream of operations. A *probe* is an extra operation that `recovery.py` sends to find out whether a route serves.
 """
 
 from collections import defaultdict
@@ -119,7 +122,8 @@ class Health:
         """Return whether to wait for a route: some node has served its kind, and no leader serves it instead."""
         if self._all_serve and self.routes[route].error != "not-supported":
             return True
-        return any(peer.has_served for peer in self._of_kind(route.kind).values()) and not self._other_leader(route)
+        was_ever_served = any(peer.has_served for peer in self._of_kind(route.kind).values())
+        return was_ever_served and not self._other_leader(route)
 
     def redirect(self, route: Route) -> str | None:
         """Return the leader to ask instead, if nodes refused this kind of operation even before any fault."""
@@ -180,7 +184,8 @@ class Health:
 
     def _other_leader(self, route: Route) -> str | None:
         """Return the one node that serves what this node refuses, unless several nodes used to serve it."""
-        peers, error = self._of_kind(route.kind), self.routes[route].error
+        peers = self._of_kind(route.kind)
+        error = self.routes[route].error
         is_refusing = bool(error) and error not in NO_ANSWER_ERRORS
         if not is_refusing or self._is_leaderless(route.kind):
             return None
@@ -189,9 +194,12 @@ class Health:
 
     def _is_leaderless(self, kind: str) -> bool:
         """Return whether several nodes served this kind before any fault, other than as successive leaders."""
+        if kind in self._shared:
+            return True
         peers = self._of_kind(kind).values()
-        servers = sum(peer.served_before_faults for peer in peers)
-        return kind in self._shared or (servers > 1 and not any(peer.failed_before_faults for peer in peers))
+        serving_nodes = sum(peer.served_before_faults for peer in peers)
+        has_any_failed = any(peer.failed_before_faults for peer in peers)
+        return serving_nodes > 1 and not has_any_failed
 
     def _of_kind(self, kind: str) -> dict[str, RouteState]:
         return {route.node: state for route, state in self.routes.items() if route.kind == kind}

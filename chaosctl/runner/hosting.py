@@ -11,7 +11,7 @@ import trio
 
 from chaosctl.history.recorder import Recorder
 from chaosctl.node.host import ArmedPoint
-from chaosctl.node.points import EVERY_POINT
+from chaosctl.node.points import EVERY_PASS, EVERY_POINT
 from chaosctl.runner.assembly import assemble
 from chaosctl.runner.conductor import Conductor
 from chaosctl.runner.interrupts import Interrupts
@@ -46,7 +46,8 @@ def host_on_processes(
                     plan, runtime, recorder, folder, origin_ns=runtime.origin_ns, why_no_power_cut=why_no_power_cut
                 )
                 if carrier is not None:
-                    network, report = conductor.router.network, conductor.journal.reached_past_network
+                    network = conductor.router.network
+                    report = conductor.journal.reached_past_network
                     nursery.start_soon(carrier.carry, network, runtime, runtime.roots, report, conductor.router.traffic)
                 await _track_ending(main, conductor, ending)
                 nursery.cancel_scope.cancel()
@@ -89,7 +90,7 @@ def host_in_simulation(
         conductor = assemble(plan, runtime, recorder)
         if report_points:
             for node in plan.nodes:
-                conductor.members.arm(node, ArmedPoint(EVERY_POINT, 0, "report"))
+                conductor.members.arm(node, ArmedPoint(EVERY_POINT, EVERY_PASS, "report"))
         try:
             with interrupts.cancellable() if interrupts else nullcontext():
                 await _track_ending(main, conductor, ending)

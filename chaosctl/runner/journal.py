@@ -58,7 +58,8 @@ class Journal:
                 self.recorder.event(row)
         self._early.clear()
         for operation in self._early_operations:
-            operation.time, operation.waited = 0, self.zero_ns - operation.time  # It was due before the run.
+            operation.waited = self.zero_ns - operation.time  # It was due before the run.
+            operation.time = 0
             self.recorder.operation(operation)
         self._early_operations.clear()
 

@@ -6,7 +6,7 @@
 from chaosctl.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
-from chaosctl.runtimes.delays import MAX_LATENESS_RATIO, slowdown_for
+from chaosctl.runtimes.delays import MAX_LATENESS_RATIO, Delay, slowdown_for
 from chaosctl.runtimes.runtime import Runtime
 from chaosctl.workloads.operation_log import Tally
 
@@ -39,28 +39,41 @@ class Lateness:
         delay = self._runtime.take_delay()
         if not (delay.longest_ns or delay.mean_ns or self._sync_delay_ns):
             return  # Always the case in a simulation.
-        shortest, timeout = self._plan.shortest_delay, self._plan.shortest_timeout
-        limit_s, key = timeout if delay.longest_ns > timeout.seconds * 1e9 else shortest
-        if delay.longest_ns > limit_s * 1e9:
-            zero_ns = self._journal.zero_ns or 0
-            self._journal.event(
-                MachineBusy,
-                process=delay.process,
-                delay_ns=delay.longest_ns,
-                timeout_ns=round(limit_s * 1e9),
-                timeout_key=key,
-                delays=tuple((at_ns - zero_ns, ns) for at_ns, ns in delay.per_window if ns > limit_s * 1e9),
-                slowdown_needed=self._slowdown_needed(delay.longest_ns, shortest.seconds),
-            )
-        late_ns = delay.mean_ns + self._sync_delay_ns / max(1, message_count)
-        if late_ns > MAX_LATENESS_RATIO * self._plan.latency * 1e9:
-            needed = self._slowdown_needed(late_ns, MAX_LATENESS_RATIO * self._plan.latency)
-            self._journal.event(MessagesLate, mean_ns=round(late_ns), slowdown_needed=needed)
+        self._record_stalls(delay)
+        sync_delay_per_message_ns = self._sync_delay_ns / max(1, message_count)
+        self._record_late_messages(delay.mean_ns + sync_delay_per_message_ns)
 
     def record_lag(self, tally: Tally) -> None:
         """Record an event if chaosctl itself sent too many operations late."""
         if tally.lagged > MAX_LAGGED_SHARE * tally.invoked:
             self._journal.event(RateNotKept, late=tally.lagged, due=tally.invoked, lag_ns=tally.max_lag_ns)
+
+    def _record_stalls(self, delay: Delay) -> None:
+        """Record the times at which a process had no CPU for too long, with the larger limit that was exceeded."""
+        limit = self._plan.shortest_timeout
+        if delay.longest_ns <= limit.seconds * 1e9:
+            limit = self._plan.shortest_delay
+        limit_ns = limit.seconds * 1e9
+        if delay.longest_ns <= limit_ns:
+            return
+
+        zero_ns = self._journal.zero_ns or 0
+        stalls = [(start_ns - zero_ns, length_ns) for start_ns, length_ns in delay.per_window if length_ns > limit_ns]
+        self._journal.event(
+            MachineBusy,
+            process=delay.process,
+            delay_ns=delay.longest_ns,
+            timeout_ns=round(limit_ns),
+            timeout_key=limit.key,
+            delays=tuple(stalls),
+            slowdown_needed=self._slowdown_needed(delay.longest_ns, self._plan.shortest_delay.seconds),
+        )
+
+    def _record_late_messages(self, mean_delay_ns: float) -> None:
+        limit_s = MAX_LATENESS_RATIO * self._plan.latency
+        if mean_delay_ns > limit_s * 1e9:
+            needed = self._slowdown_needed(mean_delay_ns, limit_s)
+            self._journal.event(MessagesLate, mean_ns=round(mean_delay_ns), slowdown_needed=needed)
 
     def _slowdown_needed(self, delay_ns: float, limit_s: float) -> float:
         """Return the slowdown that would have kept a delay below the limit, or 0 if none helps."""

@@ -88,9 +88,8 @@ class NodeListener:
         try:
             report = _decode_report(body)
         except msgspec.MsgspecError:
-            self._journal.event(
-                MalformedLine, node=node, line=bytes(body)[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
-            )
+            excerpt = bytes(body)[:MAX_QUOTED_BYTES].decode("utf-8", "replace")
+            self._journal.event(MalformedLine, node=node, line=excerpt)
             return
         match report:
             case EventReport():
@@ -120,12 +119,14 @@ class NodeListener:
             self._script.saw_event(event)
 
     def _on_point(self, node: str, report: PointReport) -> None:
-        point, nth = report.point, report.nth
+        point = report.point
+        nth = report.nth
         self._journal.event(PointReached, node=node, point=point, nth=nth)
         member = self._members.members[node]
         member.points_seen[point] = nth
         if report.armed:  # This trigger fires once, so do not arm it again after a restart.
-            point, nth = EVERY_POINT, report.armed
+            point = EVERY_POINT
+            nth = report.armed
             member.armed = [armed for armed in member.armed if (armed.name, armed.nth) != (point, nth)]
         self._schedule.saw_point(node, point, nth)
         if report.action == "crash":

@@ -35,7 +35,8 @@ def connect_service(plan: Plan, folder: RunFolder) -> Iterator["TcpProxy | Packe
 
     The ports are known only now, so this also writes the instructions for each node's adapter.
     """
-    system, service = plan.experiment.system, plan.experiment.system.service
+    system = plan.experiment.system
+    service = plan.experiment.system.service
     if not system.has_services:
         yield None
         return
@@ -63,13 +64,18 @@ def mount_disks(plan: Plan, folder: RunFolder) -> Iterator[str]:
 
     If this machine cannot do that, raise Missing. A stepwise run can skip the fault, so yield the reason instead.
     """
+    if not plan.loses_power:
+        yield ""
+        return
+
     with ExitStack() as stack:
-        why_not = enter_namespace() if plan.loses_power and os.geteuid() == 0 else ""
-        try:
-            if plan.loses_power and not why_not:
-                stack.enter_context(disks(Path(folder.data_directory(node)) for node in plan.nodes))
-        except Missing as missing:
-            why_not = str(missing)
+        why_not = enter_namespace() if os.geteuid() == 0 else ""
+        if not why_not:
+            data_folders = [Path(folder.data_directory(node)) for node in plan.nodes]
+            try:
+                stack.enter_context(disks(data_folders))
+            except Missing as missing:
+                why_not = str(missing)
         if why_not and not plan.experiment.stepwise:
             raise Missing(why_not)
         yield why_not

@@ -10,7 +10,7 @@ because some programs match on them.
 from collections import deque
 from collections.abc import Callable
 from random import Random
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 
@@ -54,38 +54,46 @@ class LinKv:
 
 
 class SeqKv:
-    """A sequentially consistent key-value store: reads may be stale, but never go back in time for one client."""
+    """A sequentially consistent key-value store: reads may be stale, but never go back in time for one client.
+
+    Each change creates a new state of the whole store. States are numbered from 0, the empty one.
+    """
 
     def __init__(self, random: Callable[[], Random]) -> None:
         self._random = random
         self._newest = 0
-        self._values: dict[bytes, deque[tuple[int, Any]]] = {}
-        self._seen: dict[str, int] = {}
+        self._versions: dict[bytes, deque[_Version]] = {}  # By key, oldest first.
+        self._seen: dict[str, int] = {}  # The last state that each client saw.
 
     def answer(self, src: str, body: Body) -> Body:
         """Read any state since the last one that `src` saw. Changes always apply to the newest state."""
         lowest = max(self._seen.get(src, 0), self._newest - KEPT_STATES + 1, 0)
         random = self._random()
         state = lowest if random.random() < OLDEST_SHARE else random.randint(lowest, self._newest)
-        reply, change = _apply(body, self._at(_key(body), state))
+
+        key = _key(body)
+        reply, change = _apply(body, self._value_at(key, state))
         if change is not _Absent:  # Try again on the newest state, where a cas may fail.
-            reply, change = _apply(body, self._at(_key(body), self._newest))
+            reply, change = _apply(body, self._value_at(key, self._newest))
+            if change is not _Absent:
+                self._add_state(key, change)
             state = self._newest
-        if change is not _Absent:
-            self._newest = state = self._newest + 1
-            self._put(_key(body), change)
         self._seen[src] = state
         return reply
 
-    def _at(self, key: bytes, state: int) -> Any:
-        values = [value for since, value in self._values.get(key, ()) if since <= state]
-        return values[-1] if values else _Absent
+    def _value_at(self, key: bytes, state: int) -> object:
+        for version in reversed(self._versions.get(key, ())):
+            if version.time <= state:
+                return version.value
+        return _Absent
 
-    def _put(self, key: bytes, value: Any) -> None:
-        history = self._values.setdefault(key, deque())
-        history.append((self._newest, value))
-        while len(history) > 1 and history[1][0] <= self._newest - KEPT_STATES:  # The first one is too old to be read.
-            history.popleft()
+    def _add_state(self, key: bytes, value: object) -> None:
+        self._newest += 1
+        versions = self._versions.setdefault(key, deque())
+        versions.append(_Version(self._newest, value))
+        # A version is needed until its successor is older than all states that can be read.
+        while len(versions) > 1 and versions[1].time <= self._newest - KEPT_STATES:
+            versions.popleft()
 
 
 class LwwKv:
@@ -94,22 +102,30 @@ class LwwKv:
     def __init__(self, random: Callable[[], Random]) -> None:
         self._random = random
         self._clocks = [0] * REPLICAS
-        self._replicas: list[dict[bytes, tuple[int, Any]]] = [{} for _ in range(REPLICAS)]
+        self._replicas: list[dict[bytes, _Version]] = [{} for _ in range(REPLICAS)]
 
     def answer(self, src: str, body: Body) -> Body:  # noqa: ARG002 - the sender makes no difference.
         """Merge one random replica into another, then apply the request to a random replica."""
         source, target = self._random().sample(range(REPLICAS), 2)
-        for key, (time, value) in self._replicas[source].items():
-            if key not in self._replicas[target] or self._replicas[target][key][0] <= time:
-                self._replicas[target][key] = (time, value)
-        self._clocks[target] = max(self._clocks[target], self._clocks[source])
+        self._merge(source, target)
+
         chosen = self._random().randrange(REPLICAS)
-        replica, key = self._replicas[chosen], _key(body)
-        reply, change = _apply(body, replica[key][1] if key in replica else _Absent, may_create=False)
+        replica = self._replicas[chosen]
+        key = _key(body)
+        current = replica[key].value if key in replica else _Absent
+        reply, change = _apply(body, current, may_create=False)
         if change is not _Absent:
             self._clocks[chosen] += 1
-            replica[key] = (self._clocks[chosen], change)
+            replica[key] = _Version(self._clocks[chosen], change)
         return reply
+
+    def _merge(self, source: int, target: int) -> None:
+        """Copy each version of the source, unless the target has a newer one."""
+        replica = self._replicas[target]
+        for key, version in self._replicas[source].items():
+            if key not in replica or replica[key].time <= version.time:
+                replica[key] = version
+        self._clocks[target] = max(self._clocks[target], self._clocks[source])
 
 
 class LinTso:
@@ -125,6 +141,13 @@ class LinTso:
         return {"type": "ts_ok", "ts": self._next - 1}
 
 
+class _Version(NamedTuple):
+    """A value and when it was written: the number of a state in seq-kv, and a Lamport time in lww-kv."""
+
+    time: int
+    value: object
+
+
 class _Absent:
     """Sentinel for no value. None would not do, because null is a valid value."""
 
@@ -136,8 +159,10 @@ def _key(body: Body) -> bytes:
 def _apply(body: Body, value: Any, *, may_create: bool = True) -> tuple[Body, Any]:
     """Apply a request to a key's value. Return the reply, and the new value or `_Absent` if it is unchanged."""
     match body.get("type"):
+        case "read" if value is _Absent:
+            return _missing(), _Absent
         case "read":
-            return (_missing() if value is _Absent else {"type": "read_ok", "value": value}), _Absent
+            return {"type": "read_ok", "value": value}, _Absent
         case "write":
             return {"type": "write_ok"}, body.get("value")
         case "cas":
@@ -147,7 +172,8 @@ def _apply(body: Body, value: Any, *, may_create: bool = True) -> tuple[Body, An
 
 
 def _cas(body: Body, value: Any, *, may_create: bool) -> tuple[Body, Any]:
-    expected, new = body.get("from"), body.get("to")
+    expected = body.get("from")
+    new = body.get("to")
     if value is _Absent:
         if may_create and body.get("create_if_not_exists"):
             return {"type": "cas_ok"}, new

@@ -29,7 +29,8 @@ from chaosctl.runtimes.runtime import KILLED, Launch, Runtime
 INIT_CLIENT = "c0"
 """The sender of init. No client of the workload has this id."""
 
-INIT_MSG_ID, GREETING_MSG_ID = 1, 2
+INIT_MSG_ID = 1
+GREETING_MSG_ID = 2
 
 INIT_TIMEOUT_NS = 10_000_000_000
 """Maelstrom's timeout, in real time. Time that the node spent waiting for a CPU does not count."""

@@ -31,8 +31,10 @@ MAX_DRAWS = 200
 RETRY_S = 1.0
 """Pause after an operation that failed: a service may first have to elect a leader."""
 
-MAX_READS, READ_RETRY_S = 20, 0.2
-"""Attempts to read a written value, and the pause between them: replicas may need a moment."""
+MAX_READS = 20
+"""Attempts to read a written value: replicas may need a moment."""
+
+READ_RETRY_S = 0.2
 
 WRITTEN_FIELDS = {"write": "value", "enqueue": "value", "cas": "to"}
 """Operations that store a value, with the field of the request that holds it."""
@@ -126,13 +128,16 @@ class Preflight:
 
     async def _try_both_cas_outcomes(self, key: int, current: int, wrong: int, new_values: Iterator[int]) -> None:
         """Try a `cas` from the key's current value, then one from a value that it never had."""
-        for old, new in zip((current, wrong), new_values, strict=False):
-            if old != current:
-                await self._try_mismatching_cas(key, old, new)
-                return
-            await self._try_matching_cas(key, old, new)
-            if not await self._wait_for_value(key, new):
-                return  # A cas that never works is a finding for the checks, and no error in the file.
+        new = next(new_values, None)
+        if new is None:
+            return
+        await self._try_matching_cas(key, current, new)
+        if not await self._wait_for_value(key, new):
+            return  # A cas that never works is a finding for the checks, and no error in the file.
+
+        new = next(new_values, None)
+        if new is not None:
+            await self._try_mismatching_cas(key, wrong, new)
 
     async def _try_matching_cas(self, key: int, old: int, new: int) -> None:
         """Raise RunError if the `cas` changes the value, but the file's `success` reads its answer as a failure."""

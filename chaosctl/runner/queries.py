@@ -23,7 +23,9 @@ class Queries:
     """Reads the effects and the pending work of an application."""
 
     def __init__(self, plan: Plan, members: Members, clock: RunClock) -> None:
-        self._plan, self._members, self._clock = plan, members, clock
+        self._plan = plan
+        self._members = members
+        self._clock = clock
         self._existing: dict[str, set[str]] = {}
         self._numbers = count()
 
@@ -36,25 +38,31 @@ class Queries:
 
     async def read(self, *, with_pending: bool = True) -> Reading:
         """Run all queries. Pending work comes first, so that work which ends meanwhile is seen in one or the other."""
-        expect, reading = self._plan.experiment.expect, Reading()
-        for name, query in expect.pending.items() if with_pending else ():
+        expect = self._plan.experiment.expect
+        reading = Reading()
+        pending_queries = expect.pending if with_pending else {}
+        for name, query in pending_queries.items():
             result = await self._ask(query)
-            if result.error or len(result.rows) != 1 or not result.rows[0].isdecimal():
-                why = result.error or f"must return one number, not {str(result.rows)[:60]}."
-                return Reading(error=f"expect.pending.{name}: {why}")
+            error = result.error or _why_not_one_number(result)
+            if error:
+                return Reading(error=f"expect.pending.{name}: {error}")
             reading.pending[name] = int(result.rows[0])
+
         for name, effect in expect.effects.items():
             result = await self._ask(effect)
             if result.error:
                 return Reading(error=f"expect.effects.{name}: {result.error}")
-            reading.effects[name] = sorted(row for row in result.rows if row not in self._existing.get(name, ()))
+            existing = self._existing.get(name, ())
+            reading.effects[name] = sorted(row for row in result.rows if row not in existing)
         return reading
 
     async def _ask(self, query: Query) -> QueryResult:
         service = query.service or services_for(query, self._plan.experiment.system)[0]
-        node = next(filter(self._members.is_listening, self._plan.placement[service]), None)
-        if node is None:
+        listening = [node for node in self._plan.placement[service] if self._members.is_listening(node)]
+        if not listening:
             return QueryResult(error=f"{service} is down.")
+
+        node = listening[0]
         file = Path(self._members.directory(node)).with_name(f"query-{next(self._numbers)}.json")
         (source,) = query.sources().values()
         self._members.send_control(node, QueryRequest(source, query.answer, str(file)))
@@ -62,6 +70,13 @@ class Queries:
             lambda: not file.exists() and self._members.is_listening(node), timeout_ns=round(MAX_QUERY_S * 1e9)
         )
         return _take_result(file) or QueryResult(error=f"{node} did not answer.")
+
+
+def _why_not_one_number(result: QueryResult) -> str:
+    """Return an error message, or "" if the result is a single whole number."""
+    if len(result.rows) == 1 and result.rows[0].isdecimal():
+        return ""
+    return f"must return one number, not {str(result.rows)[:60]}."
 
 
 def _take_result(file: Path) -> QueryResult | None:

@@ -2,6 +2,9 @@
 
 Usually the load has already shown that the system recovered (see `health`), and there is no wait. Otherwise clients
 send probes: operations of the workload, to the nodes that have not shown it yet, with exponential backoff.
+
+A *route* is one kind of operation through one node. A *round* sends a probe on the routes that are still in doubt, and
+waits for the outcomes.
 """
 
 from collections.abc import Awaitable, Callable, Iterator
@@ -25,7 +28,8 @@ PARALLEL_ROUNDS = 2
 OTHER_PROBE_SHARE = 0.25
 """While an operation is refused, this share of its probes is of any kind, which may fulfil its precondition."""
 
-MIN_PAUSE_NS, MAX_PAUSE_NS = 10_000_000, 250_000_000
+MIN_PAUSE_NS = 10_000_000
+MAX_PAUSE_NS = 250_000_000
 
 PERMANENT_ERRORS = frozenset({"not-supported", "malformed"})
 """Retrying does not help against these."""
@@ -66,7 +70,8 @@ class Recovery(msgspec.Struct, frozen=True):
 
     async def read_finally(self, timeout_ns: int) -> list[Unserved]:
         """Repeat the final reads until all are answered. Each answer starts the timeout again."""
-        pending, pauses = self.workload.final(), _backoff()
+        pending = self.workload.final()
+        pauses = _backoff()
         deadline_ns = self.now_ns() + timeout_ns
         while pending:
             answered = self.clients.tally.final_answers
@@ -74,17 +79,21 @@ class Recovery(msgspec.Struct, frozen=True):
             await self.pause(next(pauses))
             pending = self.clients.unanswered_finals
             if self.clients.tally.final_answers > answered:
-                deadline_ns, pauses = self.now_ns() + timeout_ns, _backoff()
+                deadline_ns = self.now_ns() + timeout_ns
+                pauses = _backoff()
             elif self.now_ns() >= deadline_ns or all(self._fails_permanently(read) for read in pending):
                 break
         routes = sorted({self._route(read) for read in pending if read.f not in self.workload.exclusive})
         return self._unserved(routes) or [Unserved(*route, "refused", is_final=True) for route in routes]
 
     async def _probe(self, routes: Callable[[], list[Route]], timeout_ns: int, *, may_write: bool) -> list[Unserved]:
-        deadline_ns, pauses = self.now_ns() + timeout_ns, _backoff()
+        """Send rounds of probes until `routes` returns none or the time is over. Return how the rest fail."""
+        deadline_ns = self.now_ns() + timeout_ns
+        pauses = _backoff()
         self.health.is_probing = True
         is_solo_round = chain([False] * PARALLEL_ROUNDS, cycle([True, False]))
-        while (pending := routes()) and self.now_ns() < deadline_ns:
+        pending = routes()
+        while pending and self.now_ns() < deadline_ns:
             asked = list(dict.fromkeys([*pending, *self.health.successors(pending)]))
             self.random.shuffle(asked)
             if may_write and next(is_solo_round):
@@ -92,6 +101,7 @@ class Recovery(msgspec.Struct, frozen=True):
             for route in asked:
                 self._send_probe(route, may_write=may_write)
             await self.pause(next(pauses))
+            pending = routes()
         self.health.is_probing = False
         return self._unserved(pending)
 
@@ -117,13 +127,16 @@ class Recovery(msgspec.Struct, frozen=True):
         return Route(invocation.node or "", self.workload.kind_of(invocation))
 
     def _redirected(self, read: Invocation) -> Invocation:
-        return replace(read, node=self.health.redirect(self._route(read)) or read.node)
+        """Return the read addressed to the leader, if its own node is a follower that refuses it."""
+        leader = self.health.redirect(self._route(read))
+        return replace(read, node=leader or read.node)
 
     def _fails_permanently(self, read: Invocation) -> bool:
         return self.health.routes[self._route(read)].error in PERMANENT_ERRORS
 
     def _unserved(self, routes: list[Route]) -> list[Unserved]:
-        return [unserved for route in sorted(routes) if (unserved := self.health.unserved(route))]
+        failures = [self.health.unserved(route) for route in sorted(routes)]
+        return [failure for failure in failures if failure is not None]
 
 
 def _backoff() -> Iterator[int]:

@@ -24,15 +24,20 @@ class RecoveryTimer:
 
     async def run(self, wait: Wait) -> bool:
         """Call `wait`, and return whether the system recovered."""
-        since_ns, timeout_ns = self._journal.now_ns(), self._timeout_ns
-        self._has_given_up |= self._members.is_any_gone()
+        if self._members.is_any_gone():
+            self._has_given_up = True
         if self._has_given_up:
             await wait(0)  # The final reads are still sent once.
             return False
-        unserved = await wait(timeout_ns)
+
+        since_ns = self._journal.now_ns()
+        unserved = await wait(self._timeout_ns)
         if unserved:
             self._has_given_up = True
-            self._journal.event(NotRecovered, since_ns=since_ns, timeout_ns=timeout_ns, unserved=unserved)
-        elif (waited_ns := self._journal.now_ns() - since_ns) >= MIN_REPORTED_WAIT_NS:
+            self._journal.event(NotRecovered, since_ns=since_ns, timeout_ns=self._timeout_ns, unserved=unserved)
+            return False
+
+        waited_ns = self._journal.now_ns() - since_ns
+        if waited_ns >= MIN_REPORTED_WAIT_NS:
             self._journal.event(RecoveredLate, waited_ns=waited_ns)
-        return not unserved and not self._members.is_any_gone()
+        return not self._members.is_any_gone()

@@ -80,7 +80,8 @@ def run_on_processes(
     plan.experiment.code.activate()
     check_machine(plan)
     folder = RunFolder(plan, results, "processes", slowdown)
-    recorder, ending = Recorder.to_folder(folder.path), Ending()
+    recorder = Recorder.to_folder(folder.path)
+    ending = Ending()
     with folder.saving_on_error(recorder, ending):
         host_on_processes(partial(conduct, watch=watch, search=search), plan, folder, recorder, ending, slowdown)
         return _conclude(plan, folder, recorder, ending)
@@ -145,7 +146,8 @@ def judge_in_simulation(
     With `report_points`, nodes emit `point_reached` at every named point.
     """
     collect_previous_run()
-    recorder, ending = Recorder.in_memory(messages_wanted=messages_wanted), Ending()
+    recorder = Recorder.in_memory(messages_wanted=messages_wanted)
+    ending = Ending()
     host_in_simulation(conduct, plan, recorder, ending, report_points=report_points)
     recording = _recording(plan, recorder, ending, is_simulated=True)
     expect = plan.experiment.expect
@@ -169,10 +171,14 @@ def run_slow_enough(
     if slowdown > 1:
         why = "This machine is busy" if nodes <= MANY_NODES else f"{nodes} nodes share this machine"
         notify(f"{why}: running {slowdown:g} times slower.")
+
     first = run_on_processes(plan, results, watch, slowdown)
-    needed = min(MAX_AUTO_SLOWDOWN, slowdown_needed(first.recording)) if first.exit_code == ExitCode.UNKNOWN else 0
+    if first.exit_code != ExitCode.UNKNOWN:
+        return first
+    needed = min(MAX_AUTO_SLOWDOWN, slowdown_needed(first.recording))
     if needed <= slowdown:
         return first
+
     notify(f"This machine became busy during the run: repeating it {needed:g} times slower.")
     repeated = run_on_processes(plan, results, watch, needed)
     if first.verdict.has_suspected_check and repeated.verdict.verdict == "pass":

@@ -54,7 +54,9 @@ class RunFolder:
     """
 
     def __init__(self, plan: Plan, results: Path, runtime: str, slowdown: float = 1.0) -> None:
-        self._plan, self._runtime, self._slowdown = plan, runtime, slowdown
+        self._plan = plan
+        self._runtime = runtime
+        self._slowdown = slowdown
         self._tested_versions = {"system": plan.system_class.version()} if plan.system_class else {}
         if code := plan.experiment.code:
             self._tested_versions["your code"] = code.digest
@@ -127,5 +129,6 @@ class RunFolder:
         """Yield the last stderr lines of each node that exited on its own or did not answer init."""
         for node, problems in ending.problems.items():
             if problems.keys() & {"died", "no-init-ok"}:
-                for line in folder.last_lines(self.path / "nodes" / node / "stderr.log")[-MAX_STDERR_LINES:]:
+                lines = folder.last_lines(self.path / "nodes" / node / "stderr.log")
+                for line in lines[-MAX_STDERR_LINES:]:
                     yield f"{node}: {printable(line, MAX_STDERR_LINE_CHARS)}"

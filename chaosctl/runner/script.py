@@ -19,7 +19,9 @@ class Script:
 
     def __init__(self, steps: Sequence[Step], workload: Workload, control: Control, clients: Clients) -> None:
         self.waiting: list[tuple[Step, Trigger]] = []
-        self._steps, self._control, self._clients = steps, control, clients
+        self._steps = steps
+        self._control = control
+        self._clients = clients
         self._workload = workload
 
     @property

@@ -104,6 +104,7 @@ class Servers:
         for state in self._servers.values():
             if state.has_small_disk:  # Not in a worker thread, which may be outside the mount namespace.
                 small_disk.put_on_small_disk(state.folder)
+
         for name in self._servers:
             self._start(name)
         for name, state in self._servers.items():
@@ -176,7 +177,8 @@ class Servers:
     def _start(self, name: str) -> None:
         state = self._servers[name]
         state.incarnation += 1
-        state.is_running, state.started_ns = True, self._runtime.now_ns()
+        state.is_running = True
+        state.started_ns = self._runtime.now_ns()
         settings = Settings(directory=str(state.folder))
         (command,) = state.server.start()
         promise = PROMISES[state.server.options.sync] if name == MESSAGE_BROKER else ""

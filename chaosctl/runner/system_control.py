@@ -29,11 +29,18 @@ class SystemControl:
         self.random = stream(plan.seed, "faults")
 
         # Methods of `Control` that a collaborator implements unchanged.
-        self.now_ns, self.call_at = clock.now_ns, clock.call_at
-        self.leaders, self.arm, self.terminate = members.leaders, members.arm, members.terminate
-        self.fill, self.free = servers.fill, servers.free
-        self.begin_command, self.end_command = commands.begin, commands.end
-        self.home, self.add_effect, self.remove_effect = router.home, router.network.add_effect, router.remove_effect
+        self.now_ns = clock.now_ns
+        self.call_at = clock.call_at
+        self.leaders = members.leaders
+        self.arm = members.arm
+        self.terminate = members.terminate
+        self.fill = servers.fill
+        self.free = servers.free
+        self.begin_command = commands.begin
+        self.end_command = commands.end
+        self.home = router.home
+        self.add_effect = router.network.add_effect
+        self.remove_effect = router.remove_effect
 
     def live(self) -> list[str]:
         return [*self.members.live(), *self.backend_servers.live()]
