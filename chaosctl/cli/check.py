@@ -68,9 +68,8 @@ def check(
     histories = [name for name in names if _is_history(Path(name))]
     run_names = [name for name in names if name not in histories]
     options = HistoryOptions(model, checks or (), initial, keyed, null_is_unknown)
-    if run_names and options != HistoryOptions():
-        what = "--model, --check, --initial, --keyed and --null-is-unknown"
-        raise BadInput(f"{what} only apply to files with a history. For a run, the experiment defines this.")
+    if run_names:
+        _reject_history_options(options)
 
     codes: list[ExitCode] = []
     drawing: str | None = None
@@ -99,9 +98,16 @@ def check(
 
     if diagnostics:
         raise BadInput(list(dict.fromkeys(diagnostics)))
-    if svg is not None:
+    if svg:
         _write_drawing(drawing, svg)
     raise typer.Exit(ExitCode.worst(codes))
+
+
+def _reject_history_options(options: HistoryOptions) -> None:
+    """Raise BadInput if one of the options is set."""
+    if options != HistoryOptions():
+        what = "--model, --check, --initial, --keyed and --null-is-unknown"
+        raise BadInput(f"{what} only apply to files with a history. For a run, the experiment defines this.")
 
 
 def _is_history(path: Path) -> bool:
