@@ -107,7 +107,7 @@ def test_an_incompatible_trio_is_rejected_with_advice(part: str, monkeypatch: py
     monkeypatch.setattr(trio_run, "_r", random.Random(1))
     monkeypatch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", False)
     monkeypatch.setattr(fixed_order, "TRIO_RUN", IncompatibleTrio())
-    with pytest.raises(OrderNotFixed, match=rf"trio {trio.__version__} .* Install trio 0\.\d+, or run without"):
+    with pytest.raises(OrderNotFixed, match=rf"trio {trio.__version__} .* Install trio 0\.\d+, or use real"):
         order_of_tasks(1)
 
 
