@@ -146,11 +146,8 @@ class SystemDriver:
         """Call a method with the idle client that was used last, or a new one. A client that fails is dropped."""
         with self._lock:
             client = idle.pop() if idle else None
-        try:
-            with self._calling(self.system.connect):
-                client = self.system.connect() if client is None else client
-        except Indeterminate as error:
-            raise Refused(f"no connection: {error}", ErrorCode.TEMPORARILY_UNAVAILABLE) from error
+        if client is None:
+            client = self._connect()
         try:
             with self._calling(method):
                 answer = method(client, *arguments)
@@ -160,6 +157,13 @@ class SystemDriver:
             raise
         idle.append(client)
         return answer
+
+    def _connect(self) -> Any:
+        try:
+            with self._calling(self.system.connect):
+                return self.system.connect()
+        except Indeterminate as error:
+            raise Refused(f"no connection: {error}", ErrorCode.TEMPORARILY_UNAVAILABLE) from error
 
     @contextmanager
     def _calling(self, method: Callable[..., Any], *, may_fail: bool = True) -> Iterator[None]:

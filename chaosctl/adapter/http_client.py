@@ -1,46 +1,34 @@
-"""An HTTP client on urllib3 that never repeats a request, and knows whether a failed request was sent.
+"""An HTTP/1.1 client that never repeats a request, and knows whether a failed request was sent.
 
-It uses urllib3's connections without its pool. That pool reports a failed TLS handshake like a failed read, and
-cannot give up idle connections for the sake of a single-threaded server.
+It uses sockets directly. A general client library needs more time for a request than a fast server does, which would
+limit the load and count as the server's latency.
 """
 
+import select
+import socket
 import ssl
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, nullcontext
+from contextlib import closing, contextmanager
+from email.message import Message
 from functools import cached_property
-from http.client import HTTPException
 from http.cookiejar import CookieJar
+from io import BytesIO
 from urllib.parse import urlsplit
 from urllib.request import Request
+from urllib.response import addinfourl
 
-import msgspec
-from urllib3 import HTTPHeaderDict, HTTPResponse
-from urllib3.connection import HTTPConnection, HTTPSConnection
-from urllib3.exceptions import HTTPError
-from urllib3.util import wait_for_read
-
+from chaosctl.adapter.http_messages import Response, ResponseReader, encode_request
+from chaosctl.adapter.stopwatch import STOPWATCH
 from chaosctl.systems.system import Indeterminate, Refused
 
-MAX_BODY_BYTES = 16 * 1024 * 1024
-
-MAX_FIRST_ANSWER_S = 0.05
+MAX_FIRST_ANSWER_MS = 50
 """A new connection that is silent for longer may be waiting until another one closes."""
 
-TRANSPORT_ERRORS = (OSError, HTTPError, HTTPException, ValueError)
+READ_BYTES = 1 << 16
 
-
-class Response(msgspec.Struct, frozen=True):
-    """A complete answer. The body is decompressed."""
-
-    status: int
-    body: bytes
-    location: str | None
-
-    @property
-    def is_2xx(self) -> bool:
-        return 200 <= self.status < 300
+TRANSPORT_ERRORS = (OSError, ValueError)
 
 
 class HttpClient:
@@ -54,7 +42,7 @@ class HttpClient:
         self._ca_file = ca_file
         self._hostname = hostname
         self._lock = threading.Lock()
-        self._idle: dict[str, list[HTTPConnection]] = defaultdict(list)
+        self._idle: dict[str, list[socket.socket]] = defaultdict(list)
         self._starved: Counter[str] = Counter()  # By origin: new connections that the server does not serve yet.
         self._cookies = CookieJar()
         self.cookie_values: tuple[str, ...] = ()
@@ -63,21 +51,27 @@ class HttpClient:
         """Return the answer. Raises Refused if nothing was sent, and Indeterminate if no complete answer came."""
         parts = urlsplit(url)
         origin = f"{parts.scheme}://{parts.netloc}"
+        host = parts.netloc.rpartition("@")[2]
+        try:
+            request = encode_request(method, url[len(origin) :] or "/", self._headers(url, host, headers), body)
+        except ValueError as error:
+            raise Refused(f"{method} {url}: {error}") from error
         reused = self._take_idle(origin)
         connection = reused or self._connect(origin)
         try:
-            target = url[len(origin) :] or "/"
-            connection.request(method, target, body, self._headers(url, headers), preload_content=False)
-            is_starved = not reused and not wait_for_read(connection.sock, MAX_FIRST_ANSWER_S)
-            with self._without_idle_connections(origin) if is_starved else nullcontext():
-                response = connection.getresponse()
-            content = _read_body(response)
+            with closing(ResponseReader()) as reader, STOPWATCH:
+                connection.sendall(request)
+                if not reused and not _is_readable(connection, MAX_FIRST_ANSWER_MS):
+                    with self._without_idle_connections(origin):
+                        reader.feed(connection.recv(READ_BYTES))
+                while reader.response is None:
+                    reader.feed(connection.recv(READ_BYTES))
         except TRANSPORT_ERRORS as error:
             connection.close()
-            raise Indeterminate(f"{method} {url}: {type(error).__name__} {error}".strip()) from error
-        self._store_cookies(url, response)
-        self._release(origin, connection)
-        return Response(response.status, content, response.headers.get("Location"))
+            raise Indeterminate(f"{method} {url}: {error}") from error
+        self._store_cookies(url, reader.response.cookies)
+        self._release(origin, connection, keeps_alive=reader.keeps_alive)
+        return reader.response
 
     def with_timeout(self, timeout_s: float) -> "HttpClient":
         """Return a client with another timeout, which shares the cookies of this one."""
@@ -93,51 +87,53 @@ class HttpClient:
                 while idle:
                     idle.pop().close()
 
-    def _take_idle(self, origin: str) -> HTTPConnection | None:
-        with self._lock:
-            while idle := self._idle[origin]:
-                if (connection := idle.pop()).is_connected:
-                    return connection
-                connection.close()
-        return None
-
-    def _release(self, origin: str, connection: HTTPConnection) -> None:
-        """Keep a connection for the next request, unless another one waits for the server."""
-        with self._lock:
-            if self._starved[origin]:
-                connection.close()
-            else:
-                self._idle[origin].append(connection)
-
-    def _store_cookies(self, url: str, response: HTTPResponse) -> None:
-        if "Set-Cookie" in response.headers:
+    def _take_idle(self, origin: str) -> socket.socket | None:
+        while True:
             with self._lock:
-                self._cookies.extract_cookies(response, Request(url))  # type: ignore[arg-type]  # It needs only info().
-                self.cookie_values = tuple(cookie.value or "" for cookie in self._cookies)
+                if not self._idle[origin]:
+                    return None
+                connection = self._idle[origin].pop()
+            if not _is_readable(connection):  # Outside the lock, because other threads run during a system call.
+                return connection
+            connection.close()  # The server has closed it, or has sent what nobody asked for.
 
-    def _connect(self, origin: str) -> HTTPConnection:
+    def _release(self, origin: str, connection: socket.socket, *, keeps_alive: bool) -> None:
+        """Keep a connection for the next request, unless it ends or another one waits for the server."""
+        with self._lock:
+            if keeps_alive and not self._starved[origin]:
+                self._idle[origin].append(connection)
+                return
+        connection.close()
+
+    def _store_cookies(self, url: str, cookies: list[str]) -> None:
+        if not cookies:
+            return
+        headers = Message()
+        for cookie in cookies:
+            headers.add_header("Set-Cookie", cookie)
+        with self._lock, addinfourl(BytesIO(), headers, url) as response:
+            self._cookies.extract_cookies(response, Request(url))  # type: ignore[arg-type]  # It needs only info().
+            self.cookie_values = tuple(cookie.value or "" for cookie in self._cookies)
+
+    def _connect(self, origin: str) -> socket.socket:
         parts = urlsplit(origin)
         try:
-            host, port, timeout = parts.hostname or "", parts.port, self._timeout_s
-            connection: HTTPConnection
-            if parts.scheme == "https":
-                connection = HTTPSConnection(
-                    host, port or 443, timeout=timeout, ssl_context=self._tls, server_hostname=self._hostname
-                )
-            else:
-                connection = HTTPConnection(host, port or 80, timeout=timeout)
-            connection.connect()
+            tls = self._tls if parts.scheme == "https" else None
+            host, port = parts.hostname or "", parts.port or (443 if tls else 80)
+            with STOPWATCH:  # An overloaded server is slow to accept.
+                connection = socket.create_connection((host, port), self._timeout_s)
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                return tls.wrap_socket(connection, server_hostname=self._hostname or host) if tls else connection
         except TRANSPORT_ERRORS as error:
             hint = " (see `ca_file` and `tls_name`)" if isinstance(error, ssl.SSLCertVerificationError) else ""
-            raise Refused(f"no connection to {parts.netloc}: {error.__cause__ or error}{hint}") from error
-        return connection
+            raise Refused(f"no connection to {parts.netloc}: {error}{hint}") from error
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:
         return ssl.create_default_context(cafile=self._ca_file)
 
-    def _headers(self, url: str, given: Mapping[str, str]) -> HTTPHeaderDict:
-        headers = HTTPHeaderDict({"Accept-Encoding": "gzip"})
+    def _headers(self, url: str, host: str, given: Mapping[str, str]) -> dict[str, str]:
+        headers = {"Host": host, "User-Agent": "chaosctl", "Accept-Encoding": "gzip"}
         if self.cookie_values:
             with self._lock:
                 self._cookies.add_cookie_header(request := Request(url))
@@ -158,10 +154,7 @@ class HttpClient:
                 self._starved[origin] -= 1
 
 
-def _read_body(response: HTTPResponse) -> bytes:
-    """Read and close a response. Raises one of TRANSPORT_ERRORS if its body is incomplete or too large."""
-    with response:
-        content = response.read(MAX_BODY_BYTES)
-        if response.read(1):  # This read also raises if bytes are missing.
-            raise ValueError(f"the answer has more than {MAX_BODY_BYTES} bytes")
-    return content
+def _is_readable(connection: socket.socket, timeout_ms: int = 0) -> bool:
+    poll = select.poll()
+    poll.register(connection, select.POLLIN)
+    return bool(poll.poll(timeout_ms))

@@ -7,16 +7,19 @@ No request is ever repeated, not even a GET: it may change something.
 import threading
 from collections.abc import Callable
 from http import HTTPStatus
+from random import Random
 from typing import Any, ClassVar
 from urllib.parse import urljoin, urlsplit
-from uuid import uuid4
+from uuid import UUID
 
 import msgspec
 
 from chaosctl.adapter.expectation import Expectation
-from chaosctl.adapter.http_client import HttpClient, Response
+from chaosctl.adapter.http_client import HttpClient
 from chaosctl.adapter.http_exchange import REDIRECTS, Exchange, Mismatch, Request
+from chaosctl.adapter.http_messages import Response
 from chaosctl.adapter.json_paths import find, parse
+from chaosctl.adapter.stopwatch import STOPWATCH
 from chaosctl.experiment.placeholders import Values, fill_text, placeholders
 from chaosctl.masking import mask_bytes
 from chaosctl.systems.system import Indeterminate, Node, Options, Refused, System
@@ -75,6 +78,7 @@ class HttpService(System):
         ready = urlsplit(self._ready_url)
         self._origin = f"{ready.scheme}://{ready.netloc}"
         self._client = HttpClient(timeout, options.ca_file, options.tls_name)
+        self._random = Random()  # For IDs. uuid4 makes a system call, and so a switch of threads.
         self._setup_done = 0
         self._login_lock = threading.Lock()
         self._token: str | None = None
@@ -167,7 +171,8 @@ class HttpService(System):
 
     def _operation_values(self, client: HttpClient, operation: Operation) -> Values:
         """Return the values of all placeholders in the request of an operation."""
-        values = {**self._values, **self._log_in(client), "id": str(uuid4()), **operation}
+        new_id = UUID(int=self._random.getrandbits(128), version=4)
+        values = {**self._values, **self._log_in(client), "id": str(new_id), **operation}
         prefix, key = self.options.key_prefix, operation.get("key")
         if prefix and key is not None:
             values["key"] = prefix * KEYS_PER_PREFIX + key if isinstance(key, int) else f"{key}-{prefix}"
@@ -187,7 +192,9 @@ class HttpService(System):
         """Return the value of `{token}`, after a login if there is no valid one. Raises Refused."""
         if (request := self.options.login) is None:
             return {}
-        if not self._login_lock.acquire(timeout=self.timeout):
+        with STOPWATCH:  # Another thread may be waiting for the answer to its login.
+            has_lock = self._login_lock.acquire(timeout=self.timeout)
+        if not has_lock:
             raise Refused("login: no answer")
         try:
             if (token := self._token) is None:

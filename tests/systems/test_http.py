@@ -55,8 +55,8 @@ class FakeService(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def serving(kind=ThreadingHTTPServer, tls=None):
-    with kind(("127.0.0.1", 0), FakeService) as server:
+def serving(kind=ThreadingHTTPServer, tls=None, handler=FakeService):
+    with kind(("127.0.0.1", 0), handler) as server:
         server.requests, server.clients, server.answer, server.headers = [], [], (200, b""), {}
         if tls:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
@@ -156,6 +156,58 @@ def test_a_refused_connection_is_a_definite_failure():
 def test_a_truncated_response_is_indeterminate(server, headers, body):
     server.answer, server.headers = (200, body), headers | {"Connection": "close"}
     assert outcome(driver_for(server.server_port, read={"answer": ""}), READ) == "info"
+
+
+class RawService(FakeService):
+    """Sends the bytes in `server.answer`, and closes the connection."""
+
+    def do_GET(self):
+        self.wfile.write(self.server.answer)
+        self.close_connection = True
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        b"HTTP/1.0 200 OK\r\n\r\n42",
+        b"HTTP/1.1 200 OK\nContent-Length: 2\n\n42",
+        b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n4\r\n1\r\n2\r\n0\r\n\r\n",
+        b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n42",
+        b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n42HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n7",
+    ],
+)
+def test_every_framing_of_a_response_gives_the_same_value(answer):
+    with serving(handler=RawService) as server:
+        server.answer = answer
+        assert driver_for(server.server_port, read={"answer": ""}).do(READ) == 42
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        b"SSH-2.0\r\n",
+        b"HTTP/1.1 200 OK\r\nServer: cut",
+        b"HTTP/1.1 100 Continue\r\n\r\n",
+        b"HTTP/1.0 200 OK\r\nContent-Encoding: gzip\r\n\r\n" + gzip.compress(b"42", mtime=0)[:-4],
+    ],
+)
+def test_a_malformed_response_is_indeterminate(answer):
+    with serving(handler=RawService) as server:
+        server.answer = answer
+        assert outcome(driver_for(server.server_port, read={"answer": ""}), READ) == "info"
+
+
+@pytest.mark.parametrize(("encoding", "encode"), [("identity", bytes), ("gzip", gzip.compress)])
+def test_a_response_above_16_mib_is_indeterminate(server, encoding, encode):
+    server.answer, server.headers = (200, encode(bytes(2**24 + 1))), {"Content-Encoding": encoding}
+    with pytest.raises(Indeterminate, match="more than"):
+        driver_for(server.server_port).do(WRITE)
+
+
+def test_a_value_cannot_add_a_header(server):
+    driver = driver_for(server.server_port, headers={"Key": "{value}"})
+    assert outcome(driver, WRITE | {"value": "1\r\nAdmin: yes"}) == "fail"
+    assert server.requests == []
 
 
 def test_a_value_is_found_behind_gzip_a_list_and_base64(server):

@@ -1,0 +1,142 @@
+"""HTTP/1.1 requests and responses as bytes (RFC 9112), without I/O. httptools does the parsing."""
+
+import re
+import zlib
+from collections.abc import Mapping
+
+import httptools
+import msgspec
+
+MAX_RESPONSE_BYTES = 16 * 1024 * 1024
+"""Bounds a response as it is sent, and its body after decompression."""
+
+GZIP_OR_ZLIB = zlib.MAX_WBITS + 32
+"""Makes zlib detect the format from its header."""
+
+METHODS_WITH_BODY = ("POST", "PUT", "PATCH")
+
+_TARGET = re.compile(r"[!-~]+")
+_HEADER = re.compile(r"[!-9;-~]+: [\t -~\x80-\xff]*")
+
+
+class Response(msgspec.Struct, frozen=True):
+    """A complete answer. The body is decompressed."""
+
+    status: int
+    body: bytes
+    location: str | None
+    cookies: list[str]
+    """The values of its Set-Cookie headers."""
+
+    @property
+    def is_2xx(self) -> bool:
+        return 200 <= self.status < 300
+
+
+def encode_request(method: str, target: str, headers: Mapping[str, str], body: bytes | None) -> bytes:
+    """Return a request. Of headers whose names differ only in case, the last wins.
+
+    Raises ValueError for a character that HTTP does not allow, such as a line break.
+    """
+    if not _TARGET.fullmatch(target):
+        raise ValueError("the path has a character that must be percent-encoded")
+    lines = {name.lower(): f"{name}: {value}" for name, value in headers.items()}
+    for name, line in lines.items():
+        if not _HEADER.fullmatch(line):
+            raise ValueError(f"the header {name!r} has a character that HTTP does not allow")
+    content = body or b""
+    if content or method in METHODS_WITH_BODY:
+        lines["content-length"] = f"Content-Length: {len(content)}"
+    head = "\r\n".join([f"{method} {target} HTTP/1.1", *lines.values()])
+    return head.encode("latin-1") + b"\r\n\r\n" + content
+
+
+class ResponseReader:
+    """Collects the response to one request. httptools calls the `on_` methods."""
+
+    def __init__(self) -> None:
+        self.response: Response | None = None
+        """None until it is complete."""
+        self.keeps_alive = False
+        """Whether the connection can take another request."""
+        self._parser = httptools.HttpResponseParser(self)
+        # Browsers and curl accept these mistakes of hand-written servers too.
+        self._parser.set_dangerous_leniencies(lenient_optional_cr_before_lf=True, lenient_chunked_length=True)
+        self._received_bytes = 0
+        self._status = 0  # Until the headers are complete.
+        self._headers: dict[bytes, str] = {}
+        self._cookies: list[str] = []
+        self._body = bytearray()
+
+    def feed(self, data: bytes) -> None:
+        """Take the next bytes, or b"" at the end of the stream.
+
+        Raises ValueError if the response is malformed, incomplete or too large.
+        """
+        if not data:
+            self._end_of_stream()
+            return
+        self._received_bytes += len(data)
+        _check_size(self._received_bytes)
+        try:
+            self._parser.feed_data(data)
+        except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+            self.keeps_alive = False
+            if self.response is None:  # Otherwise only surplus bytes are wrong, such as a body after status 204.
+                raise ValueError(f"the answer is malformed: {error.__context__ or error}") from error
+
+    def close(self) -> None:
+        """Free the buffers at once. The parser refers back to this object, so they would wait for a collection."""
+        del self._parser
+
+    def on_message_begin(self) -> None:
+        if self.response is not None:
+            raise ValueError("a second response")
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        name, text = name.lower(), value.decode("latin-1").strip()
+        if name == b"set-cookie":
+            self._cookies.append(text)
+        else:
+            self._headers[name] = text
+
+    def on_headers_complete(self) -> None:
+        self._status = self._parser.get_status_code()
+
+    def on_body(self, data: bytes) -> None:
+        self._body += data
+
+    def on_message_complete(self) -> None:
+        if self._status < 200:  # An interim response, such as 100 Continue.
+            self._status, self._headers = 0, {}
+            return
+        self.keeps_alive = self._parser.should_keep_alive()
+        body = _decompress(bytes(self._body), self._headers.get(b"content-encoding", "").lower())
+        self.response = Response(self._status, body, self._headers.get(b"location"), self._cookies)
+
+    def _end_of_stream(self) -> None:
+        """Complete a body without a declared length, which ends with its connection (section 6.3)."""
+        is_chunked = "chunked" in self._headers.get(b"transfer-encoding", "").lower()
+        if not self._status or is_chunked or b"content-length" in self._headers:
+            raise ValueError("the connection was closed without a complete answer")
+        self.on_message_complete()
+
+
+def _decompress(body: bytes, encoding: str) -> bytes:
+    """Return a body without its Content-Encoding. Raises ValueError."""
+    if not body or encoding not in ("gzip", "x-gzip", "deflate"):
+        return body
+    stream = zlib.decompressobj(GZIP_OR_ZLIB)
+    try:
+        content = stream.decompress(body, MAX_RESPONSE_BYTES + 1)
+    except zlib.error as error:
+        raise ValueError(f"cannot decompress the body: {error}") from error
+    _check_size(len(content))
+    if not stream.eof or stream.unused_data:
+        raise ValueError(f"the body is not one complete {encoding} stream")
+    return content
+
+
+def _check_size(size: int) -> None:
+    if size > MAX_RESPONSE_BYTES:
+        raise ValueError(f"the answer has more than {MAX_RESPONSE_BYTES} bytes")
