@@ -2,6 +2,7 @@
 
 To the runner it is a node: it speaks Maelstrom's protocol on stdin and stdout. It answers `init` when the service is
 ready, and ends when the service ends. A crash kills it together with the service. A pause does not stop it.
+Beside its `body`, each answer has `service_ns`: how long the operation waited for the service.
 
 A graceful stop has three steps, so that the adapter itself drops no request. The runner sends `terminate`, and goes on
 sending requests. The adapter reports when the service has ended. The runner then sends `exit` as its last line.
@@ -15,8 +16,8 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any, NoReturn
@@ -25,6 +26,8 @@ import msgspec
 
 from chaosctl.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
 from chaosctl.adapter.query import QueryRequest
+from chaosctl.adapter.stopwatch import STOPWATCH
+from chaosctl.adapter.workers import Workers
 from chaosctl.errors import ADAPTER_EXIT, REFUSED, SERVICE_EXIT
 from chaosctl.events import TERMINATED
 from chaosctl.linux.namespaces import enter
@@ -85,17 +88,18 @@ def _serve(
     driver: SystemDriver, programs: list[Process], output: "_Output", stopping: threading.Event, timeout_s: float
 ) -> NoReturn:
     """Handle the operations of clients and the commands of the runner, until `exit` or the end of stdin."""
-    threads = ThreadPoolExecutor(driver.system.max_clients)
+    workers = Workers(driver.system.max_clients)
     for message in map(msgspec.json.decode, sys.stdin.buffer):
         if message["src"] != RUNNER:
-            threads.submit(_perform, driver, message, output.answer, time.monotonic() + timeout_s)
+            queued_ns = time.monotonic_ns() if workers.are_all_busy else None
+            workers.submit(partial(_perform, driver, message, output, time.monotonic() + timeout_s, queued_ns))
         elif message["body"]["type"] == "query":
-            threads.submit(driver.answer_query, msgspec.convert(message["body"], QueryRequest))
+            workers.submit(partial(driver.answer_query, msgspec.convert(message["body"], QueryRequest)))
         elif message["body"]["type"] == "terminate":
             stopping.set()
             threading.Thread(target=_terminate, args=(programs, output.report), daemon=True).start()
         elif message["body"]["type"] == "exit":
-            threads.shutdown()
+            workers.finish()
             _exit("the service ended after SIGTERM", status=0, prefix=SERVICE_EXIT)
     _exit("the runner has gone")
 
@@ -187,26 +191,31 @@ def _wait_until_ready(steps: list[Callable[[], str]], timeout: float) -> None:
 
 
 def _perform(
-    driver: SystemDriver, message: JsonObject, answer: Callable[[JsonObject, JsonObject], None], deadline: float
+    driver: SystemDriver, message: JsonObject, output: "_Output", deadline: float, queued_ns: int | None
 ) -> None:
-    """Do one operation and answer it. An error says whether the operation may have happened."""
-    operation = message["body"]
+    """Do one operation and answer it. `queued_ns` is when it arrived, if all threads were busy then."""
+    STOPWATCH.reset(queued_ns)
+    reply = _reply_to(message["body"], driver, deadline)
+    try:
+        output.answer(message, reply, STOPWATCH.elapsed_ns())
+    except TypeError as error:
+        _abort(f"{message['body']['type']} of the system description returned a value that is not JSON: {error}")
+
+
+def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> JsonObject:
+    """Do one operation and return its reply. An error says whether the operation may have happened."""
     name = operation["type"]
-    field = driver.system.value_field(name)
     try:
         if time.monotonic() > deadline:
             raise Refused("no connection was free within the timeout")
         value = mask(driver.do(operation))
     except Refused as refused:
-        answer(message, {"type": "error", "code": int(refused.code), "text": mask(str(refused))})
+        return {"type": "error", "code": int(refused.code), "text": mask(str(refused))}
     except Indeterminate as error:
         code = ErrorCode.TEMPORARILY_UNAVAILABLE if name in READ_ONLY else ErrorCode.CRASH
-        answer(message, {"type": "error", "code": int(code), "text": mask(str(error))})
-    else:
-        try:
-            answer(message, {"type": f"{name}_ok"} | ({field: value} if field else {}))
-        except TypeError as error:
-            _abort(f"{name} of the system description returned a value that is not JSON: {error}")
+        return {"type": "error", "code": int(code), "text": mask(str(error))}
+    field = driver.system.value_field(name)
+    return {"type": f"{name}_ok"} | ({field: value} if field else {})
 
 
 class _Output:
@@ -217,8 +226,8 @@ class _Output:
         self._event_numbers = count(1)
         self._lock = threading.Lock()
 
-    def answer(self, request: JsonObject, body: JsonObject) -> None:
-        self._send(request["src"], body | {"in_reply_to": request["body"]["msg_id"]})
+    def answer(self, request: JsonObject, body: JsonObject, service_ns: int | None = None) -> None:
+        self._send(request["src"], body | {"in_reply_to": request["body"]["msg_id"]}, service_ns)
 
     def report(self, event: str, term: int | None = None) -> None:
         """Report an event of this node, as the nodes of built-in patterns do."""
@@ -226,8 +235,9 @@ class _Output:
         fields = {} if term is None else {"term": term}
         self._send(RUNNER, {"type": "event", "event": event, "role": "server", "id": event_id, "fields": fields})
 
-    def _send(self, dest: str, body: JsonObject) -> None:
-        line = msgspec.json.encode({"src": self._node, "dest": dest, "body": body}, enc_hook=_to_builtin) + b"\n"
+    def _send(self, dest: str, body: JsonObject, service_ns: int | None = None) -> None:
+        message = {"src": self._node, "dest": dest, "body": body, "service_ns": service_ns}
+        line = msgspec.json.encode(message, enc_hook=_to_builtin) + b"\n"
         with self._lock:
             while line:
                 written = os.write(1, line)

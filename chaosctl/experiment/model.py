@@ -407,7 +407,7 @@ class Network(Table):
     """The network between nodes, and between clients and nodes."""
 
     latency: Latency = Constant.model_construct(mean=0.001)
-    """Time that a message takes: a duration, or one of the distributions below."""
+    """Time that a message takes: a duration, or one of the distributions below. Default: 1 ms, but 0 for services."""
     loss: float = Field(0.0, ge=0, le=1)
     """Share of messages that is lost, 0 to 1."""
     duplicate: float = Field(0.0, ge=0, le=1)

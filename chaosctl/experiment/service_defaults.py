@@ -70,6 +70,9 @@ def _add_service_defaults(data: TomlTable, catalogue: Catalogue, diagnostics: Di
     if "services" in system or data["expect"].get("effects"):
         system.setdefault("on_exit", "restart")  # Many programs exit when they lose a connection.
 
+    if isinstance(network := data.setdefault("network", {}), dict):
+        network.setdefault("latency", "0s")  # Real programs have a latency of their own, which is the one to report.
+
     is_ambiguous = "command" in system or "pattern" in system  # Validation rejects these beside a service.
     needs_plan = _omits_faults(data) and not is_ambiguous
     _add_workload_defaults(data, system_class, needs_plan=needs_plan)

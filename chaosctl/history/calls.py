@@ -34,8 +34,14 @@ class Call(NamedTuple):
         return self.invoked.time - self.invoked.waited
 
     @property
-    def latency_ns(self) -> int:
+    def elapsed_ns(self) -> int:
+        """The time from when it was due until it ended."""
         return self.ended_ns - self.due_ns
+
+    @property
+    def latency_ns(self) -> int:
+        """The elapsed time without chaosctl's own overhead."""
+        return self.elapsed_ns - self.last.overhead
 
     @property
     def outcome(self) -> str:

@@ -47,6 +47,8 @@ class Operation(msgspec.Struct, kw_only=True, omit_defaults=True, gc=False):
     """Whether this is a final read."""
     waited: int = 0
     """In an invocation, nanoseconds between when it was due and when it was sent."""
+    overhead: int = 0
+    """In the answer of a service, nanoseconds spent in chaosctl's timer, pipes and adapter. Only latency omits them."""
     refused: bool = False
     """Whether it failed by a rule of the application, such as a lack of funds."""
     probe: bool = False

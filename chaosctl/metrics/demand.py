@@ -87,7 +87,7 @@ class Demand:
 
     def is_affected(self, call: Call) -> bool:
         """Return whether an operation got no answer in time, or a slow one."""
-        return not call.in_time or call.latency_ns > self._slow_ns[call.invoked.f]
+        return not call.in_time or call.elapsed_ns > self._slow_ns[call.invoked.f]
 
     def charged_at(self, call: Call) -> int:
         """Return the time at which an operation counts, which is normally when it was due.
@@ -130,7 +130,7 @@ class Demand:
         """Return whether an answer came after a fault, and took far longer than any from that node during it."""
         if not call.in_time or call.ended_ns < fault_end_ns:
             return False
-        return call.latency_ns > WAITED_FACTOR * self._slowest_in_fault[call.invoked.node, fault_end_ns]
+        return call.elapsed_ns > WAITED_FACTOR * self._slowest_in_fault[call.invoked.node, fault_end_ns]
 
     def _fault_end_after(self, time_ns: int) -> int | None:
         """Return when the next fault ends, if one is active at this time."""
@@ -143,7 +143,7 @@ class Demand:
             end_ns = self._fault_end_after(call.due_ns)
             if end_ns is not None and call.in_time and call.ended_ns < end_ns:
                 key = (call.invoked.node, end_ns)
-                slowest[key] = max(slowest[key], call.latency_ns)
+                slowest[key] = max(slowest[key], call.elapsed_ns)
         return slowest
 
     def _sliced(self) -> dict[Slice, list[Sample]]:
@@ -234,7 +234,7 @@ def _slow_latencies(calls: Sequence[Call], phases: Phases) -> defaultdict[str, i
     latencies: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
     for call in calls:
         if call.in_time and FAULTS not in (phases.phase(call.due_ns), phases.phase(call.ended_ns)):
-            latencies[call.invoked.f, call.invoked.node].append(call.latency_ns)
+            latencies[call.invoked.f, call.invoked.node].append(call.elapsed_ns)
     slow_ns: defaultdict[str, int] = defaultdict(int)
     for (f, _node), of_node in latencies.items():  # The slowest node counts: a follower has to ask its leader.
         slow_ns[f] = max(slow_ns[f], SLOW_FACTOR * median_low(of_node))

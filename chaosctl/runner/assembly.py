@@ -142,6 +142,7 @@ def _make_trials(application: Application, control: SystemControl, schedule: Sch
 def _connect(conductor: Conductor, runtime: Runtime) -> None:
     router = conductor.router
     router.clients = conductor.clients
+    router.has_adapters = conductor.plan.experiment.system.has_services
     router.services = services(LazyRandom(conductor.plan.seed, "services"))
     router.listener = conductor.listener
     if router.traffic is not None:

@@ -60,6 +60,8 @@ class Envelope(msgspec.Struct, gc=False):
     src: str
     dest: str
     body: msgspec.Raw
+    service_ns: int | None = None
+    """In the answer of an adapter: how long it waited for its service."""
 
 
 class Header(msgspec.Struct, gc=False):
@@ -98,6 +100,8 @@ class Router:
         self.listener: Listener | None = None
         self.traffic: Traffic | None = None
         """Only for an application. It then logs sent messages, and shows them to the triggers."""
+        self.has_adapters = False
+        """Whether the nodes are our adapters. No other program is believed about its own latency."""
         self.count = 0
         """Messages sent so far, which is also the id of the latest."""
         self._runtime = runtime
@@ -175,6 +179,8 @@ class Router:
             if self.clients is not None:
                 self.clients.node_is_back(node)
         elif self._is_client(envelope.dest):
+            if self.has_adapters and self.clients and envelope.service_ns is not None:
+                self.clients.adapter_answered(envelope.dest, header.in_reply_to, envelope.service_ns)
             self._send(node, envelope, header, line)
         else:
             self._report_line(node, UnknownDestination, line, f"there is no node or client {envelope.dest!r}")
@@ -254,6 +260,8 @@ class Router:
     def _deliver(self, message: Message, line: bytes) -> DropReason | None:
         """Pass a line to its destination. Return None on success."""
         if message.dest in self._nodes:
+            if self.has_adapters and self.clients:
+                self.clients.adapter_was_asked(message.process)
             return self._deliver_to_node(message.dest, line)
         if message.dest in self.services:
             return self._deliver_to_service(message, line)

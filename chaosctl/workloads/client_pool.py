@@ -104,5 +104,11 @@ class Pending(msgspec.Struct, eq=False):
     """The node that was asked last."""
     sent_ns: int
     cancel_timeout: Callable[[], object]
+    lag_ns: int = 0
+    """How late chaosctl's timer was for it."""
+    delivered_ns: int = 0
+    """When the request left the network for the adapter of a service."""
+    overhead_ns: int = 0
+    """See `Operation.overhead`."""
     found_node_down: bool = False
     """Whether the request reached only a node that was down, and so cannot take effect."""

@@ -41,6 +41,9 @@ BACKOFF_NS = 200_000_000
 MAX_LAG_NS = 100_000_000
 """If chaosctl gets to an operation later than this after it was due, it has not kept the rate."""
 
+MAX_OVERHEAD_NS = 5_000_000
+"""Latency leaves out at most this much of chaosctl's own time. A longer stall may hide one of the service."""
+
 MAX_WAIT_SHARE = 0.9
 """Share of the timeout that an operation may wait for a client. The rest is for its answer."""
 
@@ -153,8 +156,20 @@ class Clients:
             self._silent_nodes.discard(pending.node)
         is_redirected = outcome.type == "fail" and self._redirect(pending, reply)
         if not is_redirected:
-            self._complete(pending, outcome)
+            self._complete(pending, outcome, pending.overhead_ns)
         return True
+
+    def adapter_was_asked(self, client_id: str) -> None:
+        """Note that a request has crossed the network. A later copy only makes the overhead seem smaller."""
+        client = self._pool.find(client_id)
+        if client is not None and client.pending is not None:
+            client.pending.delivered_ns = self._wire.now_ns()
+
+    def adapter_answered(self, client_id: str, msg_id: int | None, service_ns: int) -> None:
+        """Note chaosctl's overhead, before an answer enters the network. The service took `service_ns` for it."""
+        if pending := self._find_pending(client_id, msg_id):
+            adapter_ns = max(0, self._wire.now_ns() - pending.delivered_ns - service_ns)
+            pending.overhead_ns = min(pending.lag_ns + adapter_ns, MAX_OVERHEAD_NS)
 
     def has_asked(self, client_id: str, msg_id: int | None) -> bool:
         """Return whether this client may have sent a request with that msg_id."""
@@ -217,8 +232,8 @@ class Clients:
         invocation = self._workload.next(turn.number, self._random)
         if invocation is None:
             return
-        due = Due(invocation, due_ns)
         lag_ns = self._wire.now_ns() - due_ns
+        due = Due(invocation, due_ns, lag_ns)
         if lag_ns > min(MAX_LAG_NS, self._timeout_ns):
             self.tally.lagged += 1
         self.tally.max_lag_ns = max(self.tally.max_lag_ns, lag_ns)
@@ -242,7 +257,7 @@ class Clients:
             home = due.invocation.node
         client = self._pool.acquire(home)
         if client is None:
-            self._backlogs[home].append(due)
+            self._backlogs[home].append(due._replace(lag_ns=0))  # On time, it would only have waited longer.
         else:
             self._invoke(client, due)
 
@@ -276,7 +291,7 @@ class Clients:
         now_ns = self._wire.now_ns()
         # A whole timeout from now: an answer that is too late for availability still helps the checks.
         timer = self._wire.call_at(now_ns + self._timeout_ns, lambda: self._time_out(client))
-        client.pending = Pending(client, due.invocation, node, now_ns, timer.cancel)
+        client.pending = Pending(client, due.invocation, node, now_ns, timer.cancel, due.lag_ns)
         self._log.invoked(client.sender, node, due.invocation, due.time_ns)
         self._send(client.pending)
 
@@ -329,10 +344,10 @@ class Clients:
         else:
             self._complete(pending, outcome_without_reply(self._workload, pending.invocation, error))
 
-    def _complete(self, pending: Pending, outcome: Outcome) -> None:
+    def _complete(self, pending: Pending, outcome: Outcome, overhead_ns: int = 0) -> None:
         client, invocation = pending.client, pending.invocation
         pending.cancel_timeout()
-        row = self._record_outcome(client.sender, pending.node, invocation, outcome)
+        row = self._record_outcome(client.sender, pending.node, invocation, outcome, overhead_ns)
         for callback in self.on_outcome:
             callback(invocation, invocation.node or client.home, pending.sent_ns, row)
         if self._is_loading and not row.is_answer and (retry := self._workload.retry(invocation)):
@@ -354,12 +369,14 @@ class Clients:
 
         self._wire.call_at(due.time_ns, submit)
 
-    def _record_outcome(self, sender: Sender, node: str, invocation: Invocation, outcome: Outcome) -> Operation:
+    def _record_outcome(
+        self, sender: Sender, node: str, invocation: Invocation, outcome: Outcome, overhead_ns: int = 0
+    ) -> Operation:
         """Record how an operation ended, and queue the final read that follows from it, if any."""
         if invocation.probe and not invocation.retries:
             self.probes -= 1
         next_final = self._workload.ended(invocation, outcome)
-        row = self._log.completed(sender, node, invocation, outcome)
+        row = self._log.completed(sender, node, invocation, outcome, overhead_ns)
         if invocation.final:
             self._end_final_read(invocation, row)
         if next_final is not None:
@@ -408,6 +425,8 @@ class Due(NamedTuple):
 
     invocation: Invocation
     time_ns: int
+    lag_ns: int = 0
+    """How late chaosctl's timer was for it."""
 
 
 class Timer(Protocol):

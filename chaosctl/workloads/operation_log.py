@@ -28,9 +28,12 @@ class OperationLog:
             self.tally.invoked += 1
         self._record(row)
 
-    def completed(self, sender: "Sender", node: str, invocation: Invocation, outcome: Outcome) -> Operation:
+    def completed(
+        self, sender: "Sender", node: str, invocation: Invocation, outcome: Outcome, overhead_ns: int
+    ) -> Operation:
         """Record the outcome of an operation, and return its row."""
         row = self._new_row(outcome.type, sender, node, invocation)
+        row.overhead = overhead_ns
         if outcome.type == "ok":
             row.value = outcome.value
         if outcome.error is not None:
