@@ -13,6 +13,7 @@ from benchmarks.rows import Row
 SCRIPTS = (
     "application",
     "growth",
+    "http_load",
     "linearizability",
     "long_histories",
     # These come last: a simulation tunes the garbage collector of this process, which would change the times above.
