@@ -20,6 +20,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
+from queue import SimpleQueue
 from typing import Any, NoReturn
 
 import msgspec
@@ -100,6 +101,7 @@ def _serve(
             threading.Thread(target=_terminate, args=(programs, output.report), daemon=True).start()
         elif message["body"]["type"] == "exit":
             workers.finish()
+            output.close()
             _exit("the service ended after SIGTERM", status=0, prefix=SERVICE_EXIT)
     _exit("the runner has gone")
 
@@ -219,12 +221,17 @@ def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> J
 
 
 class _Output:
-    """Writes the node's messages to stdout, from any thread."""
+    """Writes the node's messages to stdout, from any thread.
+
+    One thread writes all lines that are ready in one call, so under load the runner wakes once for many answers.
+    """
 
     def __init__(self, node: str, incarnation: int) -> None:
         self._node, self._incarnation = node, incarnation
         self._event_numbers = count(1)
-        self._lock = threading.Lock()
+        self._lines: SimpleQueue[bytes] = SimpleQueue()  # An empty line ends the writer.
+        self._writer = threading.Thread(target=self._write_lines, daemon=True)
+        self._writer.start()
 
     def answer(self, request: JsonObject, body: JsonObject, service_ns: int | None = None) -> None:
         self._send(request["src"], body | {"in_reply_to": request["body"]["msg_id"]}, service_ns)
@@ -235,13 +242,25 @@ class _Output:
         fields = {} if term is None else {"term": term}
         self._send(RUNNER, {"type": "event", "event": event, "role": "server", "id": event_id, "fields": fields})
 
+    def close(self) -> None:
+        """Wait until all messages so far are written."""
+        self._lines.put(b"")
+        self._writer.join()
+
     def _send(self, dest: str, body: JsonObject, service_ns: int | None = None) -> None:
         message = {"src": self._node, "dest": dest, "body": body, "service_ns": service_ns}
-        line = msgspec.json.encode(message, enc_hook=_to_builtin) + b"\n"
-        with self._lock:
-            while line:
-                written = os.write(1, line)
-                line = line[written:]
+        self._lines.put(msgspec.json.encode(message, enc_hook=_to_builtin) + b"\n")
+
+    def _write_lines(self) -> None:
+        lines: list[bytes] = []
+        while b"" not in lines:
+            lines = [self._lines.get()]
+            while not self._lines.empty():
+                lines.append(self._lines.get())
+            data = b"".join(lines)
+            while data:
+                written = os.write(1, data)
+                data = data[written:]
 
 
 def _to_builtin(value: object) -> object:
