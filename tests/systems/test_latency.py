@@ -27,6 +27,26 @@ class Register(http.server.BaseHTTPRequestHandler):
 http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Register).serve_forever()
 """
 
+ONE_CONNECTION = """
+import time
+from chaosctl.systems.system import System
+
+class Slow(System):
+    ports = (80,)
+    workloads = ("key-value",)
+    max_clients = 1
+    value = None
+
+    def start(self): return [["sleep", "600"]]
+    def connect(self): return object()
+    def is_ready(self, client): return True
+    def read(self, client, key): return self.value
+
+    def write(self, client, key, value):
+        time.sleep(0.02)
+        self.value = value
+"""
+
 SERVICE = """
 name = "slow"
 duration = "1s"
@@ -77,6 +97,13 @@ def test_the_wait_behind_earlier_requests_counts(calls_with):
     calls = calls_with("workload.clients=1", "workload.max_clients=1")
     for position, call in enumerate(calls, start=1):
         assert call.due_ns + call.latency_ns >= calls[0].due_ns + position * 20 * MS
+
+
+@pytest.mark.conformance
+def test_the_wait_for_a_connection_of_the_adapter_counts(calls_with, tmp_path):
+    (tmp_path / "slow.py").write_text(ONE_CONNECTION)
+    first, _, last = calls_with('system.service={ kind = "slow.py" }')
+    assert last.due_ns + last.latency_ns >= first.due_ns + (3 * 20 - 5) * MS
 
 
 def test_a_delay_on_the_links_of_clients_counts(calls_with):
