@@ -161,7 +161,7 @@ class Steps(msgspec.Struct):
         workload, now_ns = self.plan.workload, self.clock.now_ns
         recovery = replace(self.recovery, pause=self._finish_probes)
         await self._finish_earlier_operations()
-        await self.clock.wait_while(self.members.is_any_starting)
+        await self.clock.wait_while(self.members.is_any_starting, timeout_ns=self.members.init_timeout_ns)
         if self.members.is_any_gone():
             return []
         deadline_ns = now_ns() + timeout_ns
