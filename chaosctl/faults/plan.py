@@ -16,6 +16,7 @@ from chaosctl.experiment.model import FaultTable
 from chaosctl.experiment.values import Range
 from chaosctl.faults.fault import Fault
 from chaosctl.faults.triggers import Trigger
+from chaosctl.network.labelled import Hold
 
 
 def plan(faults: Sequence[Fault], random: Random, load_ns: int) -> list[PlannedFault]:
@@ -49,6 +50,8 @@ class PlannedFault(msgspec.Struct, eq=False):
     has_begun: bool = False
     """Whether the origin has passed."""
     trigger: Trigger | None = None
+    hold: Hold | None = None
+    """Keeps back the message that fires the trigger."""
     active: int = 0
     """Number of occurrences that are in effect now."""
     happened: int = 0

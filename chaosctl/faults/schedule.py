@@ -194,6 +194,8 @@ class Schedule:
             self._armed.remove(planned)
         if repeats:
             self._schedule_window(planned, self._control.now_ns())
+        if message is not None and planned.hold is not None:
+            message.hold = planned.hold
         self._open_window(planned, window, by, message)
 
     def _open_window(

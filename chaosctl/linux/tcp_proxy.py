@@ -392,6 +392,9 @@ class _Pipe:
         """Hand each segment to the receiver when it arrives, in order."""
         async for segment, due_ns, messages in self._in_flight:
             await self._arrive(segment, due_ns)
+            for message in messages:
+                if message.hold is not None:
+                    await message.hold()
             if segment is _Flag.RST:
                 await self._receiver.flush()
                 raise ConnectionResetError

@@ -1,6 +1,11 @@
 """A message of an application, as triggers, faults and the message log see it."""
 
+from collections.abc import Awaitable, Callable
+
 import msgspec
+
+Hold = Callable[[], Awaitable[None]]
+"""Returns when a message may be delivered."""
 
 
 class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
@@ -24,3 +29,5 @@ class LabelledMessage(msgspec.Struct, kw_only=True, eq=False):
     """When the newest of those requests was first sent. None if there is none since time 0."""
     faults: set[int] = msgspec.field(default_factory=set)
     """The occurrences that have affected it on its connection so far."""
+    hold: Hold | None = None
+    """The proxy awaits this after any delay. Messages of clients do not pass the proxy."""

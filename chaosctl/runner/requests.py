@@ -94,8 +94,12 @@ class Requests:
 
         await self.clock.wait_while(is_any_down, timeout_ns=self.members.init_timeout_ns)
 
+    def silence_ns(self) -> int:
+        """Return for how long there have been only background messages."""
+        return self.clock.now_ns() - self._busy_ns
+
     async def wait_for_quiet(self, timeout_ns: int, quiet_ns: int = QUIET_NS) -> None:
-        await self.clock.wait_while(lambda: self.clock.now_ns() - self._busy_ns < quiet_ns, timeout_ns=timeout_ns)
+        await self.clock.wait_while(lambda: self.silence_ns() < quiet_ns, timeout_ns=timeout_ns)
 
     async def read_until(self, is_done: Callable[[], bool], timeout_ns: int) -> bool:
         """Read the effects until `is_done` or the timeout, and return whether it is done."""

@@ -153,16 +153,42 @@ class Trials:
 
     async def _send_into_fault(self, request: Invocation, planned: PlannedFault) -> None:
         """Send a request, and return when it and the fault have ended. Other requests overtake a delayed message."""
+        is_delay = planned.fault.kind == "delay"
+        is_overtaken = trio.Event()
+        if is_delay and planned.fault.selects_only_its_trigger():
+            planned.hold = is_overtaken.wait
+
         async with trio.open_nursery() as nursery:
             is_over = trio.Event()
             nursery.start_soon(self._send_and_follow, request, planned, is_over)
             await self.clock.wait_while(lambda: not planned.happened and not is_over.is_set())
             self.schedule.withdraw(planned)
-            if planned.happened and planned.fault.kind == "delay":
-                if retry := self.plan.workload.retry(request):
-                    nursery.start_soon(self.requests.send, replace(retry, retries=1, probe=True))
-                nursery.start_soon(self.requests.send, self.requests.new(request.f)[-1])
+            if is_delay and planned.happened:
+                await self._overtake(request, nursery)
+            is_overtaken.set()
         await self.clock.wait_while(self.schedule.is_busy)
+
+    async def _overtake(self, request: Invocation, nursery: trio.Nursery) -> None:
+        """Send a retry of `request` and a new request. Return when they have come as far as they can.
+
+        They may need a lock that the delayed request holds. They then fall silent, and end later in `nursery`.
+        """
+        unfinished = [self.requests.new(request.f)[-1]]
+        if retry := self.plan.workload.retry(request):
+            unfinished.insert(0, replace(retry, retries=1, probe=True))
+        since_ns = self.clock.now_ns()
+
+        async def send(rival: Invocation) -> None:
+            await self.requests.send(rival)
+            unfinished.remove(rival)
+
+        def may_advance() -> bool:
+            silence_ns = min(self.requests.silence_ns(), self.clock.now_ns() - since_ns)
+            return silence_ns < (self._patience_ns // 2 if unfinished else AFTERMATH_NS)
+
+        for rival in unfinished:
+            nursery.start_soon(send, rival)
+        await self.clock.wait_while(may_advance, timeout_ns=2 * self._patience_ns)
 
     async def _send_and_follow(self, request: Invocation, planned: PlannedFault, is_over: trio.Event) -> None:
         """Send a request, and set `is_over` when the fault has hit it, or no more of its messages are expected."""

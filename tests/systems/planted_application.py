@@ -5,6 +5,7 @@ With BUG=stuck, the worker hangs instead. With BUG=drops, it skips the order. Wi
 With REFUNDS=yes, it refunds every fourth order. With BUG=refunds-twice, the bank does that again after an error.
 With BUG=late, the first order with an error waits for the second error.
 With BUG=twice-at-times, the bank charges again, and the worker also repeats the first payment that had an error.
+With BUG=slow-race, the API pays. It takes a second, and then checks for an earlier payment without a lock.
 """
 
 import json
@@ -12,7 +13,7 @@ import os
 import socket
 import sys
 import time
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
 from pathlib import Path
 
 BUG, ROLE = os.environ.get("BUG"), sys.argv[1]
@@ -34,8 +35,12 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self):
         table, key = ("orders", f"o-{self.path[1:]}") if ROLE == "api" else ("payments", self.path[1:])
-        if key not in rows(table) or (ROLE == "bank" and BUG in ("twice", "twice-at-times")):
+        if key not in rows(table) or (ROLE == "bank" and BUG in ("twice", "twice-at-times", "slow-race")):
             insert(table, key)
+        if (ROLE, BUG) == ("api", "slow-race"):
+            time.sleep(1)
+            if key not in rows("payments"):
+                pay(key)
         self.answer({"order": key})
 
     def do_DELETE(self):
@@ -84,8 +89,9 @@ elif ROLE == "worker":
     connection = socket.create_server(("127.0.0.1", 0))  # Shows chaosctl that the worker has started.
     while True:
         waiting = rows("orders")[len(rows("handled")) :]
-        if waiting and pay(waiting[0]):
+        if waiting and (BUG == "slow-race" or pay(waiting[0])):
             insert("handled", waiting[0])
         time.sleep(0.02)
 else:
-    HTTPServer(("127.0.0.1", int(sys.argv[2])), Handler).serve_forever()
+    server = ThreadingHTTPServer if (ROLE, BUG) == ("api", "slow-race") else HTTPServer
+    server(("127.0.0.1", int(sys.argv[2])), Handler).serve_forever()

@@ -88,6 +88,20 @@ def test_a_search_that_was_cut_short_does_not_pass():
 
 
 @pytest.mark.conformance
+def test_a_delayed_message_waits_for_a_retry_that_takes_longer_than_the_delay():
+    Path("race.toml").write_text(f"""name = "race"
+application = "{planted("slow-race")}"
+[[faults]]
+request = "order"
+kind = "delay"
+when = {{ from = "api", to = "bank", message = "POST /o-*" }}
+amount = "100ms"
+""")
+    done = chaosctl("run", "race.toml", "--json")
+    assert (done.returncode, "more than once" in done.stdout) == (1, True), done.stderr or done.stdout
+
+
+@pytest.mark.conformance
 def test_a_worker_that_only_a_restart_repairs_fails():
     (finding,) = explore(planted("stuck"), "--limit=4", "--set=recovery_timeout=5s")["findings"]
     assert (finding["verdict"], finding["title"]) == ("fail", "The application did not recover.")

@@ -27,7 +27,7 @@ FAULTS: dict[str, type[FaultTable]] = {"reset": Reset, "delay": Delay, "crash": 
 """In the order in which they are tried. Crashes come last, because a restart also repairs a stuck program."""
 
 OVERTAKE_S = 0.7
-"""A delay that gives other requests the time to overtake."""
+"""The shortest delay, in which pollers get a turn. A trial extends it until other requests have overtaken."""
 
 
 class Point(NamedTuple):
