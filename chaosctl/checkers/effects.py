@@ -89,7 +89,7 @@ def _judge_incomplete(recording: Recording, final: FinalReading, incomplete: lis
         *evidence,
         since_ns=final.since_ns,
         until_ns=final.until_ns,
-        needs_ns=final.until_ns - final.since_ns,
+        needs_ns=final.until_ns - final.since_ns - final.overtime_ns,
         waits_for=recording.info.nodes,
         incomplete=len(incomplete),
     )

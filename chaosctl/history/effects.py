@@ -73,6 +73,8 @@ class FinalReading(msgspec.Struct, frozen=True):
     until_ns: int
     never_stored: list[str] = []
     """The keys of requests for which no commit reached a server, so that no queue can have their work."""
+    overtime_ns: int = 0
+    """The part of the wait that only made up for time lost on a busy machine."""
 
     @property
     def is_conclusive(self) -> bool:

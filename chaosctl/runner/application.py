@@ -6,7 +6,7 @@ only if the `pending` queries show that no work is left. The check `effects` jud
 
 import math
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
 import msgspec
@@ -21,6 +21,8 @@ from chaosctl.runner.clock import RunClock
 from chaosctl.runner.journal import Journal
 from chaosctl.runner.plan import Plan
 from chaosctl.runner.queries import Queries
+from chaosctl.verdict.liveness import MIN_DELAY_SHARE
+from chaosctl.verdict.machine import lost_to_delays_ns
 from chaosctl.workloads.clients import Clients
 from chaosctl.workloads.workload import Invocation
 
@@ -93,11 +95,16 @@ class Application:
         while True:
             asked_ns, reading = self.clock.now_ns(), await self.queries.read()
             incomplete = sum(trace.is_incomplete for trace in self._traces(reading))
-            if ending := wait.ending(reading, incomplete, asked_ns):
+            if ending := wait.ending(reading, incomplete, asked_ns, self._machine_delays()):
                 break
             await self.clock.sleep(READ_INTERVAL_NS)
-        final = FinalReading(self._contracts, reading, ending, since_ns, asked_ns, self.never_stored)
+        final = FinalReading(self._contracts, reading, ending, since_ns, asked_ns, self.never_stored, wait.overtime_ns)
         self.journal.event(EffectsRead, final=final)
+
+    def _machine_delays(self) -> list[tuple[int, int]]:
+        """Return the start in run time and the length of each wait for a processor."""
+        zero_ns = self.journal.zero_ns or 0
+        return [(start_ns - zero_ns, length_ns) for start_ns, length_ns in self.journal.runtime.peek_delays()]
 
     async def _succeed_once(self, operation: str, key: str) -> None:
         deadline_ns = self.clock.now_ns() + self._timeout_ns
@@ -159,9 +166,31 @@ class FinalWait:
         self._since_ns = self._changed_ns = self._progress_ns = since_ns
         self._previous: Reading | None = None
         self._least_work = math.inf
+        self._due_ns: int | None = None  # When the wait would have ended on a quiet machine.
+        self.overtime_ns = 0
 
-    def ending(self, reading: Reading, incomplete: int, now_ns: int) -> Ending | None:
-        """Take the next reading with its number of incomplete IDs. Return why the wait is over, or None."""
+    def ending(
+        self, reading: Reading, incomplete: int, now_ns: int, delays: Sequence[tuple[int, int]] = ()
+    ) -> Ending | None:
+        """Take the next reading with its number of incomplete IDs. Return why the wait is over, or None.
+
+        `delays` are those of the machine, by start and length. An effect counts as lost only after enough undisturbed
+        time, so the wait makes up for them, by at most the timeout.
+        """
+        ending = self._ending_on_quiet_machine(reading, incomplete, now_ns)
+        if ending != "idle" or not incomplete:
+            self._due_ns = None
+            self.overtime_ns = 0
+            return ending
+
+        if self._due_ns is None:
+            self._due_ns = now_ns
+        self.overtime_ns = now_ns - self._due_ns
+        min_delay_ns = MIN_DELAY_SHARE * (self._due_ns - self._since_ns)
+        lost_ns = lost_to_delays_ns(delays, self._since_ns, now_ns, min_delay_ns)
+        return ending if self.overtime_ns >= min(lost_ns, self._timeout_ns) else None
+
+    def _ending_on_quiet_machine(self, reading: Reading, incomplete: int, now_ns: int) -> Ending | None:
         # The queries are no snapshot: work may move from one to another between them. So one idle reading is too few.
         is_stable = reading == self._previous and now_ns - self._changed_ns >= self._settle_ns
         if reading != self._previous:

@@ -151,13 +151,17 @@ class DelayMonitor:
         """Return the delays since the last call, and reset them."""
         process, longest_ns = max(self.longest_ns.items(), key=lambda item: item[1], default=("", 0))
         mean_ns = round(self._late_ns / max(1, self._timers))
-        delay = Delay(process, longest_ns, mean_ns, per_window=tuple(self._by_window.values()))
+        delay = Delay(process, longest_ns, mean_ns, per_window=self.peek())
 
         self._by_window.clear()
         self.longest_ns.clear()
         self._late_ns = 0.0
         self._timers = 0
         return delay
+
+    def peek(self) -> tuple[tuple[int, int], ...]:
+        """Return `Delay.per_window` so far, without a reset."""
+        return tuple(self._by_window.values())
 
     def record_timer(self, late_ns: int) -> None:
         """Add a timer's lateness to the mean, without the part that epoll's rounding explains."""

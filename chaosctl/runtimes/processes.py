@@ -148,6 +148,9 @@ class Processes:
         incarnation = self._running.get(node)
         return incarnation is not None and incarnation.inbox.put(line)
 
+    def peek_delays(self) -> tuple[tuple[int, int], ...]:
+        return self._timers.delays.peek()
+
     def kept_waiting_ns(self, node: str) -> int:
         """Return the run time that the node has spent waiting for its start and for a CPU."""
         process = self._running.get(node)

@@ -64,6 +64,9 @@ class Runtime(Protocol):
     def take_delay(self) -> Delay:
         """Return how long the machine kept processes waiting since the last call, the runner included."""
 
+    def peek_delays(self) -> tuple[tuple[int, int], ...]:
+        """Return `Delay.per_window` since the last `take_delay`, without a reset."""
+
     def kept_waiting_ns(self, node: str) -> int:
         """Return for how much run time the machine kept the node's last incarnation from starting and running."""
 

@@ -133,6 +133,9 @@ class Simulation:
         """Return no delay: simulated time stands still while the machine is busy."""
         return Delay()
 
+    def peek_delays(self) -> tuple[tuple[int, int], ...]:
+        return ()
+
     def kept_waiting_ns(self, node: str) -> int:  # noqa: ARG002
         return 0
 

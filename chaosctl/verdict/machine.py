@@ -4,6 +4,8 @@ The runner records three events: `machine_busy` if a process waited for a proces
 `messages_late` if messages were late on average, and `rate_not_kept` if chaosctl sent operations late.
 """
 
+from collections.abc import Iterable
+
 from chaosctl.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.history.events import events_of
 from chaosctl.history.phases import Phases, merged
@@ -33,8 +35,13 @@ SCRIPT = "workload.script"
 
 def lost_ns(recording: Recording, start_ns: int, end_ns: int, min_delay_ns: float = 0) -> int:
     """Return how much of an interval was disturbed by delays that were longer than a timeout and `min_delay_ns`."""
+    return lost_to_delays_ns(_delays(recording), start_ns, end_ns, min_delay_ns)
+
+
+def lost_to_delays_ns(delays: Iterable[tuple[float, float]], start_ns: int, end_ns: int, min_delay_ns: float) -> int:
+    """Like `lost_ns`, for a run that is still going on. Each delay is its start and its length, in ns."""
     total_ns = 0
-    for disturbed_from_ns, disturbed_until_ns in _disturbed(recording, min_delay_ns):
+    for disturbed_from_ns, disturbed_until_ns in _disturbed(delays, min_delay_ns):
         overlap_ns = min(disturbed_until_ns, end_ns) - max(disturbed_from_ns, start_ns)
         total_ns += max(0, overlap_ns)
     return total_ns
@@ -67,7 +74,7 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
 
     match unit:
         case "ms":
-            longest_ns = max((end - start for start, end in _disturbed(recording)), default=0)
+            longest_ns = max((end - start for start, end in _disturbed(_delays(recording))), default=0)
             return (longest_ns + late_ns + lag_ns) / 1e6
         case "s":
             return (disturbed_ns + late_ns + lag_ns) / 1e9
@@ -141,13 +148,17 @@ def slowdown_advised(recording: Recording) -> float:
     return needed if needed <= MAX_ADVISED_SLOWDOWN else 0
 
 
-def _disturbed(recording: Recording, min_delay_ns: float = 0) -> list[tuple[int, int]]:
+def _delays(recording: Recording) -> list[tuple[float, float]]:
+    """Return the start and length of each delay that was longer than a timeout."""
+    events = [event for event in events_of(recording, MachineBusy) if event.timeout_key != SCRIPT]
+    return [delay for event in events for delay in event.delays]
+
+
+def _disturbed(delays: Iterable[tuple[float, float]], min_delay_ns: float = 0) -> list[tuple[int, int]]:
     """Return the intervals that delays disturbed."""
     return merged(
         (round(start_ns), round(start_ns + DELAY_COST * length_ns))
-        for event in events_of(recording, MachineBusy)
-        if event.timeout_key != SCRIPT
-        for start_ns, length_ns in event.delays
+        for start_ns, length_ns in delays
         if length_ns >= min_delay_ns
     )
 

@@ -102,3 +102,12 @@ def test_the_final_wait_ends_early_only_if_nothing_is_pending(pending, incomplet
     readings = (Reading(pending={"queue": pending(now)} if pending else {}) for now in range(200))
     endings = ((now, wait.ending(reading, incomplete, now * SECOND)) for now, reading in enumerate(readings))
     assert next((now, ending) for now, ending in endings if ending) == expected
+
+
+@pytest.mark.parametrize(("incomplete", "stall", "overtime"), [(1, 1, 3), (1, 100, 30), (0, 1, 0)])
+def test_the_final_wait_makes_up_for_a_busy_machine_before_it_calls_an_effect_lost(incomplete, stall, overtime):
+    """A stall costs three times its length."""
+    wait = FinalWait(0, settle_ns=5 * SECOND, timeout_ns=30 * SECOND, deadline_ns=0)
+    idle = Reading(pending={"queue": 0})
+    end = next(now for now in range(200) if wait.ending(idle, incomplete, now * SECOND, [(SECOND, stall * SECOND)]))
+    assert (end, wait.overtime_ns) == (5 + overtime, overtime * SECOND)
