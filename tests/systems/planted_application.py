@@ -6,6 +6,7 @@ With REFUNDS=yes, it refunds every fourth order. With BUG=refunds-twice, the ban
 With BUG=late, the first order with an error waits for the second error.
 With BUG=twice-at-times, the bank charges again, and the worker also repeats the first payment that had an error.
 With BUG=slow-race, the API pays. It takes a second, and then checks for an earlier payment without a lock.
+With BUG=new-paths, each call to the bank has another path. With BUG=unreadable, the worker also sends it noise.
 """
 
 import json
@@ -34,7 +35,7 @@ class Handler(BaseHTTPRequestHandler):
         self.answer({"payments": [{"order": row} for row in rows("payments")], "backlog": backlog})
 
     def do_POST(self):
-        table, key = ("orders", f"o-{self.path[1:]}") if ROLE == "api" else ("payments", self.path[1:])
+        table, key = ("orders", f"o-{self.path[1:]}") if ROLE == "api" else ("payments", Path(self.path).name)
         if key not in rows(table) or (ROLE == "bank" and BUG in ("twice", "twice-at-times", "slow-race")):
             insert(table, key)
         if (ROLE, BUG) == ("api", "slow-race"):
@@ -63,8 +64,13 @@ def ask_bank(method, order):
     if BUG == "exits":
         sys.exit("cannot pay")
     try:
+        if BUG == "unreadable":
+            with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"]))) as bank:
+                bank.sendall(b"\x16\x03\x01\x00\x10" + bytes(12) + b"\r\n\r\n")  # Like the start of TLS.
+                bank.recv(1)
         with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"]))) as bank:
-            bank.sendall(f"{method} /{order} HTTP/1.0\r\n\r\n".encode())
+            folder = "/" + "/".join("x" * (len(rows("handled")) + 1)) if BUG == "new-paths" else ""
+            bank.sendall(f"{method} {folder}/{order} HTTP/1.0\r\n\r\n".encode())
             return bank.makefile().read()
     except OSError:
         time.sleep(3600 if BUG == "stuck" else 0.1)

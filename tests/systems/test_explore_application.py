@@ -85,6 +85,27 @@ def test_a_search_that_was_cut_short_does_not_pass():
     result = explore(planted("none"), "--limit=1")
     assert (result["verdict"], result["findings"]) == ("unknown", [])
     assert "--limit" in result["why"]
+    for form in ("--markdown", "--all"):
+        report = chaosctl("report", form).stdout
+        assert "unknown" in report[:200].lower()
+        assert "--limit" in report
+    junit = Path(chaosctl("report", "--junit").stdout.strip())
+    assert '<error message="unknown' in junit.read_text()
+
+
+@pytest.mark.conformance
+@pytest.mark.parametrize(
+    ("bug", "option", "gap"),
+    [
+        ("none", "--time=1ms", "did not run"),
+        ("new-paths", "--limit=1", "worker takes part in each request"),
+        ("unreadable", "--limit=1", "cannot read the traffic between worker and bank"),
+    ],
+)
+def test_what_got_no_fault_is_the_reason_for_unknown(bug, option, gap):
+    result = explore(planted(bug), option)
+    assert result["verdict"] == "unknown"
+    assert gap in str(result["gaps"])
 
 
 @pytest.mark.conformance

@@ -13,7 +13,7 @@ from typing import NamedTuple, Protocol
 from chaosctl.checkers.check import count_text
 from chaosctl.history.effects import Contract, Trace
 from chaosctl.history.trials import Symptom, Trial, symptom_of
-from chaosctl.runner.requests import MessageKind
+from chaosctl.runner.requests import MessageKind, Requests
 from chaosctl.runner.trials import MAX_DRAWS, SAMPLES, Sample, Trials
 from chaosctl.search.application.points import Candidate, Point, candidates_at, points_of
 from chaosctl.search.explore import Breadth
@@ -81,6 +81,7 @@ class FaultSearch:
         self._progress = progress
         self._suspects: dict[Candidate, Suspect] = {}
         self._announced: set[Cause] = set()
+        self._unfollowed: list[str] = []
         self._why_stopped = "the search was interrupted"
 
     async def run(self, trials: Trials) -> None:
@@ -121,7 +122,11 @@ class FaultSearch:
         return list(groups.values())
 
     def gaps(self) -> Iterator[str]:
-        """Yield a sentence for all that was planned and not tested."""
+        """Yield a sentence for all that should have been tested and was not."""
+        if not self.planned:
+            yield "No fault was tried."
+        for service in self._unfollowed:
+            yield f"{service} takes part in each request, but got no fault: none of its messages came every time."
         if left := len(self.planned) - len(self.trials):
             yield f"{count_text(left, 'fault')} did not run, because {self._why_stopped}."
         for candidate, trial in self.trials.items():
@@ -133,10 +138,12 @@ class FaultSearch:
         requests = trials.requests
         points: list[Point] = []
         seen: set[MessageKind] = set()
+        involved: set[str] = set()
         for operation in trials.samples:
             for samples in await self._samples_by_outcome(trials, operation):
                 points += [point for point in points_of(operation, samples, requests) if point not in points]
                 seen.update(requests.kind_of(message) for sample in samples for message in sample)
+                involved |= set.intersection(*(_active_services(sample, requests) for sample in samples))
         self.points = [point for point in points if point.commits or point.nth <= self._breadth.occurrences]
         self.planned = candidates_at(self.points, trials.plan)
 
@@ -145,6 +152,8 @@ class FaultSearch:
         self._leave_out("Messages that only some requests cause", seen - covered - requests.idle)
         self._leave_out("Repeats beyond --occurrences", {point.kind for point in points if point not in self.points})
         ends = {end for kind in covered for end in (kind.source, kind.dest)}
+        # A service that no request sets to work, such as a nightly job, is named but does not prevent a pass.
+        self._unfollowed = sorted(involved - ends)
         if absent := [service for service in trials.plan.placement if service not in ends]:
             self.not_tested.append(f"Services in which no request could be followed: {', '.join(absent)}.")
 
@@ -186,3 +195,9 @@ class FaultSearch:
             word = "Late or lost" if suspect.symptom.kind == "incomplete" else "Found"
             text = f"{word} after {suspect.last_ns / 1e9:.0f} s: {suspect.symptom.title} Fault: {suspect.candidate}"
             self._progress.say(printable(text))
+
+
+def _active_services(sample: Sample, requests: Requests) -> set[str]:
+    """Return the senders and receivers of the messages that the idle application does not have."""
+    kinds = {requests.kind_of(message) for message in sample} - requests.idle
+    return {kind.source for kind in kinds} | {kind.dest for kind in kinds}
