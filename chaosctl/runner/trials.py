@@ -2,6 +2,10 @@
 
     warm up | arm the fault, send the request | the fault ends | each replica serves, new requests have effects | ...
 
+A sample is a request without a fault, from which the search learns the messages. A probe is a request that shows
+whether the application works. Patience is a time that is far longer than a healthy request takes. An operation has
+several outcomes if it can end in more than one correct way, such as paid or refunded.
+
 A trial does not wait for work that a queue brings back slowly. The checks judge all IDs after the run's final wait.
 """
 
@@ -41,6 +45,7 @@ AFTERMATH_NS = 300_000_000
 """Messages such as an ack follow a request's last effect. A sample ends after a pause of this length."""
 
 MIN_PATIENCE_NS = 2_000_000_000
+"""The patience grows to three times the slowest sample."""
 
 RESTART_AFTER = "10ms"
 
@@ -68,7 +73,7 @@ class Trials:
         self._alternatives = {name: contract.outcomes for name, contract in contracts if len(contract.outcomes) > 1}
         deadline_s = self.plan.experiment.expect.deadline or 0
         self._timeout_ns = round(max(self.plan.recovery_timeout, deadline_s) * 1e9)
-        self._patience_ns = MIN_PATIENCE_NS  # Far more than a healthy request takes.
+        self._patience_ns = MIN_PATIENCE_NS
         self._has_been_stuck = False
 
     async def warm_up(self) -> None:
@@ -119,6 +124,7 @@ class Trials:
         return trial
 
     async def _sample(self, request: Invocation) -> Sample:
+        """Send a request without a fault, and return its messages. A slow one raises the patience."""
         since_ns = self.clock.now_ns()
         await self.requests.send(request)
         await self.requests.read_until(lambda: self.requests.are_complete([request.value]), self._timeout_ns)
@@ -127,20 +133,25 @@ class Trials:
         return self.requests.messages_since(since_ns)
 
     async def _try(self, fault: FaultTable) -> Trial:
+        """Send a request into the fault, let the application recover, and return what changed."""
         assert fault.request is not None, "the loader requires the request of a trial"
         known = {trace.id for trace in self.application.traces}
         surplus_before = self.application.surplus()
+
         draws = MAX_DRAWS if fault.request in self._alternatives else 1  # Some outcomes may lack the message.
         for _ in range(draws):
-            since_ns, request = self.clock.now_ns(), self.requests.new(fault.request)[0]
+            since_ns = self.clock.now_ns()
+            request = self.requests.new(fault.request)[0]
             planned = self.schedule.add(fault)
             await self._send_into_fault(request, planned)
             if planned.happened or not self.requests.outcome_of(request.value):
                 break
+
         await self.requests.wait_for_restarts()
         await self.requests.wait_for_quiet(AFTERMATH_NS)
         if fault.kind != "delay" and self._was_never_stored(request, since_ns):
             self.application.never_stored.append(request.value)
+
         unserved = await self._recover()
         await self._wait_briefly_for_new_ids(known)
         return Trial(
@@ -246,40 +257,56 @@ class Trials:
         services = self.plan.experiment.system.all_services()
         programs = [name for name in self.plan.placement if not (services[name].kind or services[name].stub)]
         # Workers come last. They resume their work at once, and a service that is still down would be a new fault.
+        listeners = [name for name in programs if services[name].ready]
         workers = [name for name in programs if not services[name].ready]
-        for names in filter(None, ([name for name in programs if name not in workers], workers)):
-            restart = {"name": "restart", "target": names, "restart_after": RESTART_AFTER}
-            self.schedule.add(Crash.model_validate(restart))
-            await self.clock.wait_while(self.schedule.is_busy)
-            await self.requests.wait_for_restarts()
-        if not await self._probe(4 * self._patience_ns):
-            return True
-        self.is_broken = bool(await self._probe(self._timeout_ns))
-        return False
+        await self._restart(listeners)
+        await self._restart(workers)
+
+        unserved = await self._probe(4 * self._patience_ns)
+        if unserved:
+            self.is_broken = bool(await self._probe(self._timeout_ns))
+        return not unserved
+
+    async def _restart(self, services: list[str]) -> None:
+        """Kill these services, and wait until they listen again."""
+        if not services:
+            return
+        self.schedule.add(Crash.model_validate({"name": "restart", "target": services, "restart_after": RESTART_AFTER}))
+        await self.clock.wait_while(self.schedule.is_busy)
+        await self.requests.wait_for_restarts()
 
     async def _probe(self, timeout_ns: int) -> list[Unserved]:
         """Send rounds of new requests until one round has succeeded and has its effects. Return what still fails."""
-        deadline_ns, wait_ns = self.clock.now_ns() + timeout_ns, self._patience_ns
-        served: list[list[str]] = []
+        deadline_ns = self.clock.now_ns() + timeout_ns
+        wait_ns = self._patience_ns
+        answered_rounds: list[list[str]] = []
+
+        def is_any_round_complete() -> bool:
+            return any(self.requests.are_complete(keys) for keys in answered_rounds)
+
         while True:
             probes = [request for operation in self._operations for request in self.requests.new(operation)]
-            if unserved := [gap for probe in probes if (gap := await self._send_probe(probe))]:
+            unserved = await self._send_probes(probes)
+            if unserved:
                 await self.clock.sleep(BACKOFF_NS)
             else:
-                served.append([probe.value for probe in probes])
-                if await self.requests.read_until(lambda: any(map(self.requests.are_complete, served)), wait_ns):
+                answered_rounds.append([probe.value for probe in probes])
+                if await self.requests.read_until(is_any_round_complete, wait_ns):
                     return []
                 unserved = [Unserved("The application", "new requests completely", "their effects stayed away.")]
                 wait_ns = min(2 * wait_ns, deadline_ns - self.clock.now_ns())  # Many rounds would be a backlog.
             if self.clock.now_ns() >= deadline_ns:
                 return unserved
 
-    async def _send_probe(self, probe: Invocation) -> Unserved | None:
-        """Only the first attempt counts, because a retry at another replica would hide a dead one."""
-        row = await self.requests.send(probe)
-        if row.is_answer:
-            return None
-        return Unserved(probe.node or "", probe.f, ": ".join(map(str, row.error or ())), is_required=True)
+    async def _send_probes(self, probes: list[Invocation]) -> list[Unserved]:
+        """Return the probes whose first attempt failed. A retry at another replica would hide a dead one."""
+        unserved = []
+        for probe in probes:
+            first_attempt = await self.requests.send(probe)
+            if not first_attempt.is_answer:
+                error = ": ".join(str(part) for part in first_attempt.error or ())
+                unserved.append(Unserved(probe.node or "", probe.f, error, is_required=True))
+        return unserved
 
 
 Search = Callable[[Trials], Awaitable[None]]
