@@ -25,6 +25,7 @@ NOT_RUN = {
     "make demo": "has a test of its own",
     "make test": "is what runs this test",
     "pip install .": SETS_UP,
+    "pip install '.[cluster]'": SETS_UP,
     "pip install 'psycopg[binary]' redis": SETS_UP,
     "pip install ./chaosctl-*.whl": SETS_UP,
     "pip wheel --no-deps .": SETS_UP,

@@ -115,7 +115,7 @@ def test_input_error_wins_in_an_exception_group():
 
 
 def test_bug_during_a_run_keeps_the_recording(chaosctl, tmp_path, monkeypatch):
-    def measure_all(_recording: object) -> None:
+    def measure_all(*_arguments: object) -> None:
         raise KeyError("x")
 
     monkeypatch.setattr("chaosctl.runner.run.measure_all", measure_all)
