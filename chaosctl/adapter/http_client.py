@@ -2,15 +2,16 @@
 
 It uses sockets directly. A general client library needs more time for a request than a fast server does, which would
 limit the load and count as the server's latency.
+
+Idle connections are kept by *origin*: the scheme, host and port of a URL, such as `http://127.0.0.1:8080`.
 """
 
-import select
 import socket
 import ssl
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from email.message import Message
 from functools import cached_property
 from http.cookiejar import CookieJar
@@ -19,14 +20,13 @@ from urllib.parse import urlsplit
 from urllib.request import Request
 from urllib.response import addinfourl
 
-from chaosctl.adapter.http_messages import Response, ResponseReader, encode_request
+from chaosctl.adapter.http_connection import Connection
+from chaosctl.adapter.http_messages import Response, encode_request
 from chaosctl.adapter.stopwatch import STOPWATCH
 from chaosctl.systems.system import Indeterminate, Refused
 
 MAX_FIRST_ANSWER_MS = 50
 """A new connection that is silent for longer may be waiting until another one closes."""
-
-READ_BYTES = 1 << 16
 
 TRANSPORT_ERRORS = (OSError, ValueError)
 
@@ -42,7 +42,7 @@ class HttpClient:
         self._ca_file = ca_file
         self._hostname = hostname
         self._lock = threading.Lock()
-        self._idle: dict[str, list[socket.socket]] = defaultdict(list)
+        self._idle: dict[str, list[Connection]] = defaultdict(list)
         self._starved: Counter[str] = Counter()  # By origin: new connections that the server does not serve yet.
         self._cookies = CookieJar()
         self.cookie_values: tuple[str, ...] = ()
@@ -56,28 +56,24 @@ class HttpClient:
             request = encode_request(method, url[len(origin) :] or "/", self._headers(url, host, headers), body)
         except ValueError as error:
             raise Refused(f"{method} {url}: {error}") from error
-        reused = self._take_idle(origin)
-        connection = reused or self._connect(origin)
+
+        connection = self._take_idle(origin) or self._connect(origin)
         try:
-            with closing(ResponseReader()) as reader, STOPWATCH:
-                connection.sendall(request)
-                if not reused and not _is_readable(connection, MAX_FIRST_ANSWER_MS):
-                    with self._without_idle_connections(origin):
-                        reader.feed(connection.recv(READ_BYTES))
-                while reader.response is None:
-                    reader.feed(connection.recv(READ_BYTES))
+            with STOPWATCH:
+                response = self._round_trip(origin, connection, request)
         except TRANSPORT_ERRORS as error:
-            connection.close()
             raise Indeterminate(f"{method} {url}: {error}") from error
-        self._store_cookies(url, reader.response.cookies)
-        self._release(origin, connection, keeps_alive=reader.keeps_alive)
-        return reader.response
+        finally:
+            self._release(origin, connection)
+        self._store_cookies(url, response.cookies)
+        return response
 
     def with_timeout(self, timeout_s: float) -> "HttpClient":
         """Return a client with another timeout, which shares the cookies of this one."""
         self.close()  # A single-threaded server must be free for it.
         other = HttpClient(timeout_s, self._ca_file, self._hostname)
-        other._cookies, other.cookie_values = self._cookies, self.cookie_values
+        other._cookies = self._cookies
+        other.cookie_values = self.cookie_values
         return other
 
     def close(self) -> None:
@@ -87,20 +83,29 @@ class HttpClient:
                 while idle:
                     idle.pop().close()
 
-    def _take_idle(self, origin: str) -> socket.socket | None:
+    def _round_trip(self, origin: str, connection: Connection, request: bytes) -> Response:
+        is_new = not connection.is_reusable
+        connection.send(request)
+        if is_new and not connection.is_readable(within_ms=MAX_FIRST_ANSWER_MS):
+            with self._without_idle_connections(origin):
+                return connection.receive()
+        return connection.receive()
+
+    def _take_idle(self, origin: str) -> Connection | None:
+        """Return the most recently used connection that is still open, if any."""
         while True:
             with self._lock:
                 if not self._idle[origin]:
                     return None
                 connection = self._idle[origin].pop()
-            if not _is_readable(connection):  # Outside the lock, because other threads run during a system call.
+            if not connection.is_readable():  # Outside the lock, because other threads run during a system call.
                 return connection
             connection.close()  # The server has closed it, or has sent what nobody asked for.
 
-    def _release(self, origin: str, connection: socket.socket, *, keeps_alive: bool) -> None:
+    def _release(self, origin: str, connection: Connection) -> None:
         """Keep a connection for the next request, unless it ends or another one waits for the server."""
         with self._lock:
-            if keeps_alive and not self._starved[origin]:
+            if connection.is_reusable and not self._starved[origin]:
                 self._idle[origin].append(connection)
                 return
         connection.close()
@@ -115,15 +120,19 @@ class HttpClient:
             self._cookies.extract_cookies(response, Request(url))  # type: ignore[arg-type]  # It needs only info().
             self.cookie_values = tuple(cookie.value or "" for cookie in self._cookies)
 
-    def _connect(self, origin: str) -> socket.socket:
+    def _connect(self, origin: str) -> Connection:
+        """Open a connection. Raises Refused."""
         parts = urlsplit(origin)
         try:
             tls = self._tls if parts.scheme == "https" else None
-            host, port = parts.hostname or "", parts.port or (443 if tls else 80)
+            host = parts.hostname or ""
+            default_port = 443 if tls else 80
             with STOPWATCH:  # An overloaded server is slow to accept.
-                connection = socket.create_connection((host, port), self._timeout_s)
-                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                return tls.wrap_socket(connection, server_hostname=self._hostname or host) if tls else connection
+                connected = socket.create_connection((host, parts.port or default_port), self._timeout_s)
+                connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                if tls:
+                    connected = tls.wrap_socket(connected, server_hostname=self._hostname or host)
+            return Connection(connected, self._timeout_s)
         except TRANSPORT_ERRORS as error:
             hint = " (see `ca_file` and `tls_name`)" if isinstance(error, ssl.SSLCertVerificationError) else ""
             raise Refused(f"no connection to {parts.netloc}: {error}{hint}") from error
@@ -135,8 +144,9 @@ class HttpClient:
     def _headers(self, url: str, host: str, given: Mapping[str, str]) -> dict[str, str]:
         headers = {"Host": host, "User-Agent": "chaosctl", "Accept-Encoding": "gzip"}
         if self.cookie_values:
+            request = Request(url)
             with self._lock:
-                self._cookies.add_cookie_header(request := Request(url))
+                self._cookies.add_cookie_header(request)
             headers.update(request.unredirected_hdrs)
         headers.update(given)
         return headers
@@ -152,9 +162,3 @@ class HttpClient:
         finally:
             with self._lock:
                 self._starved[origin] -= 1
-
-
-def _is_readable(connection: socket.socket, timeout_ms: int = 0) -> bool:
-    poll = select.poll()
-    poll.register(connection, select.POLLIN)
-    return bool(poll.poll(timeout_ms))

@@ -2,11 +2,13 @@
 
 import gzip
 import shutil
+import socket
 import ssl
 import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
 
 import pytest
@@ -75,7 +77,7 @@ def server():
         yield server
 
 
-def driver_for(port, read=(), write=(), scheme="http", **options):
+def driver_for(port, read=(), write=(), scheme="http", timeout=20, **options):
     operations = {
         "read": {"method": "GET", "path": "/kv/{key}", "answer": "node.value", "missing": 404} | dict(read),
         "dequeue": {"method": "DELETE", "path": "/first", "answer": "message", "missing": 404},
@@ -84,7 +86,7 @@ def driver_for(port, read=(), write=(), scheme="http", **options):
     options |= {"ready": f"{scheme}://127.0.0.1:{port}/health", "operations": operations}
     names = ["n1", "n2", "n3"]
     node = Node("n1", names, "/data", {80: "here:1"}, {name: {80: f"{name}:80"} for name in names})
-    OPEN_DRIVERS.append(SystemDriver(Instructions(None, options, node, [], 1, 20)))
+    OPEN_DRIVERS.append(SystemDriver(Instructions(None, options, node, [], 1, timeout)))
     return OPEN_DRIVERS[-1]
 
 
@@ -202,6 +204,37 @@ def test_a_response_above_16_mib_is_indeterminate(server, encoding, encode):
     server.answer, server.headers = (200, encode(bytes(2**24 + 1))), {"Content-Encoding": encoding}
     with pytest.raises(Indeterminate, match="more than"):
         driver_for(server.server_port).do(WRITE)
+
+
+class TricklingService(FakeService):
+    """Sends the first bytes of `server.answer`, and repeats the second until the client hangs up."""
+
+    def do_GET(self):
+        start, repeated = self.server.answer
+        self.close_connection = True
+        with suppress(OSError):
+            self.wfile.write(start)
+            while True:
+                self.wfile.write(repeated)
+                time.sleep(0.005)
+
+
+@pytest.mark.parametrize("answer", [(b"HTTP/1.1 200 OK\r\n\r\n", b"1"), (b"", b"HTTP/1.1 102 Processing\r\n\r\n")])
+def test_a_response_that_never_ends_times_out(answer):
+    with serving(handler=TricklingService) as server:
+        server.answer = answer
+        with pytest.raises(Indeterminate, match="timed out"):
+            driver_for(server.server_port, timeout=0.05).do(READ)
+
+
+def test_a_connection_that_timed_out_is_closed_so_that_its_late_answer_reaches_nobody():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        with pytest.raises(Indeterminate, match="timed out"):
+            driver_for(listener.getsockname()[1], timeout=0.05).do(WRITE)
+        accepted, _ = listener.accept()
+        accepted.settimeout(20)
+        with accepted, accepted.makefile("rb") as stream:
+            assert stream.read().endswith(b'{"new": 5}')  # Reads until the client has closed.
 
 
 def test_a_value_cannot_add_a_header(server):
