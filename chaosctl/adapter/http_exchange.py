@@ -139,7 +139,8 @@ class Exchange(msgspec.Struct, frozen=True):
         if self.request.is_success(self.document, self.values):
             return
         why = f"{self.summary} does not match `success`"
-        has_other_shape = isinstance(self.request.success, dict) and not isinstance(self.document, dict | list)
+        has_paths = isinstance(self.request.success, dict) or bool(self.request.same)
+        has_other_shape = has_paths and not isinstance(self.document, dict | list)
         if self.document is None or has_other_shape:
             raise Indeterminate(why)
         if self.name in CONDITIONAL:

@@ -13,6 +13,9 @@ MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 GZIP_OR_ZLIB = zlib.MAX_WBITS + 32
 """Makes zlib detect the format from its header."""
 
+UNSUPPORTED_ENCODINGS = ("br", "zstd", "compress")
+"""Other unknown values of Content-Encoding are mistakes such as "utf-8", and leave the body readable."""
+
 METHODS_WITH_BODY = ("POST", "PUT", "PATCH")
 
 _TARGET = re.compile(r"[!-~]+")
@@ -115,7 +118,10 @@ class ResponseReader:
         self.response = Response(self._status, body, self._headers.get(b"location"), self._cookies)
 
     def _end_of_stream(self) -> None:
-        """Complete a body without a declared length, which ends with its connection (section 6.3)."""
+        """Complete a body without a declared length, which ends with its connection (section 6.3).
+
+        HTTP cannot tell such a body from one that was cut short.
+        """
         is_chunked = "chunked" in self._headers.get(b"transfer-encoding", "").lower()
         if not self._status or is_chunked or b"content-length" in self._headers:
             raise ValueError("the connection was closed without a complete answer")
@@ -124,6 +130,8 @@ class ResponseReader:
 
 def _decompress(body: bytes, encoding: str) -> bytes:
     """Return a body without its Content-Encoding. Raises ValueError."""
+    if body and encoding in UNSUPPORTED_ENCODINGS:
+        raise ValueError(f"cannot decompress {encoding}; remove it from the header Accept-Encoding")
     if not body or encoding not in ("gzip", "x-gzip", "deflate"):
         return body
     stream = zlib.decompressobj(GZIP_OR_ZLIB)

@@ -188,6 +188,7 @@ def test_every_framing_of_a_response_gives_the_same_value(answer):
     "answer",
     [
         b"SSH-2.0\r\n",
+        b"HTTP/1.0 200 OK\r\nContent-Encoding: br\r\n\r\n\x8b\x00\x8042\x03",
         b"HTTP/1.1 200 OK\r\nServer: cut",
         b"HTTP/1.1 100 Continue\r\n\r\n",
         b"HTTP/1.0 200 OK\r\nContent-Encoding: gzip\r\n\r\n" + gzip.compress(b"42", mtime=0)[:-4],
@@ -263,6 +264,14 @@ def test_a_value_is_found_behind_gzip_a_list_and_base64(server):
 def test_the_body_can_decide_about_success(server, success, body, expected):
     server.answer = 200, body
     assert outcome(driver_for(server.server_port, write={"success": success}), WRITE) == expected
+
+
+@pytest.mark.parametrize(
+    ("body", "expected"), [(b'{"a": 1, "b": 1}', "ok"), (b'{"a": 1, "b": 2}', "fail"), (b'{"a": 1, "b"', "info")]
+)
+def test_only_a_readable_body_shows_that_two_values_differ(server, body, expected):
+    server.answer = 200, body
+    assert outcome(driver_for(server.server_port, write={"same": ["a", "b"]}), WRITE) == expected
 
 
 def test_a_header_goes_with_the_operations_that_have_its_field(server):
