@@ -12,6 +12,7 @@ operations without faults. In this preflight, errors also say what to correct in
 """
 
 import json
+from collections.abc import Callable
 from functools import partial
 from http import HTTPStatus
 from urllib.parse import quote
@@ -33,6 +34,9 @@ CONDITIONAL = {"cas": (400, 404, 422), "transfer": (400, 422), "release": (400, 
 
 REDIRECTS = (HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT)
 """The redirects that keep method and body."""
+
+NOT_HANDLED = frozenset({*REDIRECTS, HTTPStatus.TOO_MANY_REQUESTS})
+"""Statuses that tell the client to ask elsewhere or later."""
 
 
 class Request(msgspec.Struct, frozen=True):
@@ -62,9 +66,10 @@ class Request(msgspec.Struct, frozen=True):
 
     def is_success(self, document: object, values: Values) -> bool:
         """Return whether a response body has equal values at all paths of `same`, and matches `success`."""
-        compared = [find(document, path) for path in self.same]
-        if any(value is ABSENT or value != compared[0] for value in compared):
-            return False
+        if self.same:
+            first, *others = [find(document, path) for path in self.same]
+            if first is ABSENT or any(other != first for other in others):
+                return False
         return self.success is None or _matches(document, fill(self.success, values))
 
 
@@ -78,8 +83,13 @@ class Exchange(msgspec.Struct, frozen=True):
     status: int
     document: object
     """The parsed body of the response."""
-    summary: str
-    """Request and response in one line, without secrets. Every error begins with it."""
+    summarize: Callable[[], str]
+    """Builds `summary`. Masking is slow, and only errors need it."""
+
+    @property
+    def summary(self) -> str:
+        """Request and response in one line, without secrets. Every error begins with it."""
+        return self.summarize()
 
     @property
     def has_missing_status(self) -> bool:
@@ -125,7 +135,7 @@ class Exchange(msgspec.Struct, frozen=True):
     def raise_for_status(self) -> None:
         """Raise Refused or Indeterminate unless the status is 2xx."""
         status = self.status
-        if status in (*self.request.refused, *REDIRECTS, HTTPStatus.TOO_MANY_REQUESTS):
+        if status in self.request.refused or status in NOT_HANDLED:
             raise Refused(self.summary)
         if status in BAD_REQUEST and status not in CONDITIONAL.get(self.name, ()):
             raise Mismatch(self.name, self.summary, status=status)

@@ -3,6 +3,7 @@
 import re
 import zlib
 from collections.abc import Mapping
+from functools import lru_cache
 
 import httptools
 import msgspec
@@ -43,10 +44,7 @@ def encode_request(method: str, target: str, headers: Mapping[str, str], body: b
     """
     if not _TARGET.fullmatch(target):
         raise ValueError("the path has a character that must be percent-encoded")
-    lines = {name.lower(): f"{name}: {value}" for name, value in headers.items()}
-    for name, line in lines.items():
-        if not _HEADER.fullmatch(line):
-            raise ValueError(f"the header {name!r} has a character that HTTP does not allow")
+    lines = {name.lower(): _header_line(name, value) for name, value in headers.items()}
     content = body or b""
     if content or method in METHODS_WITH_BODY:
         lines["content-length"] = f"Content-Length: {len(content)}"
@@ -126,6 +124,14 @@ class ResponseReader:
         if not self._status or is_chunked or b"content-length" in self._headers:
             raise ValueError("the connection was closed without a complete answer")
         self.on_message_complete()
+
+
+@lru_cache(maxsize=256)  # Most headers are the same in every request.
+def _header_line(name: str, value: str) -> str:
+    line = f"{name}: {value}"
+    if not _HEADER.fullmatch(line):
+        raise ValueError(f"the header {name.lower()!r} has a character that HTTP does not allow")
+    return line
 
 
 def _decompress(body: bytes, encoding: str) -> bytes:

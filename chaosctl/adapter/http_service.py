@@ -78,6 +78,8 @@ class HttpService(System):
         ready = urlsplit(self._ready_url)
         self._origin = f"{ready.scheme}://{ready.netloc}"
         self._client = HttpClient(timeout, options.ca_file, options.tls_name)
+        templates = msgspec.to_builtins([options.operations, options.headers])
+        self._needs_ids = any(match["name"] == "id" for match in placeholders(templates))
         self._random = Random()  # For IDs. uuid4 makes a system call, and so a switch of threads.
         self._setup_done = 0
         self._login_lock = threading.Lock()
@@ -166,14 +168,19 @@ class HttpService(System):
         request = self.options.operations[name]
         values = self._operation_values(client, operation)
         response = self._send(client, request, values)
-        summary = f"{request.method} {request.render_path(values)}: {self._describe(response)}"
-        return Exchange(name, request, values, response.status, parse(response.body), summary)
+
+        def summarize() -> str:
+            return f"{request.method} {request.render_path(values)}: {self._describe(response)}"
+
+        return Exchange(name, request, values, response.status, parse(response.body), summarize)
 
     def _operation_values(self, client: HttpClient, operation: Operation) -> Values:
         """Return the values of all placeholders in the request of an operation."""
-        new_id = UUID(int=self._random.getrandbits(128), version=4)
-        values = {**self._values, **self._log_in(client), "id": str(new_id), **operation}
-        prefix, key = self.options.key_prefix, operation.get("key")
+        values = {**self._values, **self._log_in(client), **operation}
+        if self._needs_ids and "id" not in values:
+            values["id"] = str(UUID(int=self._random.getrandbits(128), version=4))
+        prefix = self.options.key_prefix
+        key = operation.get("key")
         if prefix and key is not None:
             values["key"] = prefix * KEYS_PER_PREFIX + key if isinstance(key, int) else f"{key}-{prefix}"
         return values
@@ -186,7 +193,8 @@ class HttpService(System):
         if response.status in NEEDS_LOGIN and self.options.login:
             response = self._send(client, request, self._values | self._log_in(client))
         summary = f"{key}: {request.method} {request.path}: status {response.status}"
-        Exchange("setup", request, self._values, response.status, parse(response.body), summary).raise_unless_accepted()
+        exchange = Exchange("setup", request, self._values, response.status, parse(response.body), lambda: summary)
+        exchange.raise_unless_accepted()
 
     def _log_in(self, client: HttpClient) -> dict[str, str]:
         """Return the value of `{token}`, after a login if there is no valid one. Raises Refused."""
@@ -210,7 +218,7 @@ class HttpService(System):
         """Log in. No error shows the body of the answer, which may hold a secret."""
         response = self._send(client, request, self._values)
         summary = f"login: {request.method} {request.path}: status {response.status}"
-        return Exchange("login", request, self._values, response.status, parse(response.body), summary).token()
+        return Exchange("login", request, self._values, response.status, parse(response.body), lambda: summary).token()
 
     # Requests
 

@@ -83,4 +83,6 @@ def stands_alone(template: str, values: Values) -> bool:
 
 def as_text(value: object) -> str:
     """Return a text as it is, and any other value as JSON."""
+    if type(value) is int:  # Most keys and values are, and json.dumps is slow to start.
+        return str(value)
     return value if isinstance(value, str) else json.dumps(value)

@@ -10,6 +10,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
+from uuid import UUID
 
 import pytest
 
@@ -130,6 +131,14 @@ def test_requests_and_answers_follow_their_templates(server):
     server.answer = 200, b'{"node": {"value": "5"}}'
     assert driver.do(READ) == 5
     assert server.requests == [("PUT", "/kv/1", b'{"new": 5}'), ("GET", "/kv/1", b"")]
+
+
+@pytest.mark.parametrize("options", [{"headers": {"Id": "{id}"}}, {"write": {"headers": {"Id": "{id}"}}}])
+def test_each_request_gets_a_new_id(server, options):
+    driver = driver_for(server.server_port, **options)
+    driver.do(WRITE)
+    driver.do(WRITE)
+    assert len({UUID(headers["Id"]) for _, headers in server.clients}) == 2
 
 
 def test_the_missing_status_means_that_the_key_does_not_exist(server):
