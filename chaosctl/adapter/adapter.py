@@ -28,6 +28,7 @@ import msgspec
 from chaosctl.adapter.driver import INSTRUCTIONS_FILE, Instructions, SystemDriver
 from chaosctl.adapter.query import QueryRequest
 from chaosctl.adapter.stopwatch import STOPWATCH
+from chaosctl.adapter.tcp_sockets import has_listener
 from chaosctl.adapter.workers import Workers
 from chaosctl.errors import ADAPTER_EXIT, REFUSED, SERVICE_EXIT
 from chaosctl.events import TERMINATED
@@ -47,9 +48,6 @@ SET_CHILD_SUBREAPER = 36
 
 POLL_S = 0.02
 
-TCP_LISTEN = "0A"
-"""The state of a listening socket in /proc/net/tcp."""
-
 JsonObject = dict[str, Any]
 Process = subprocess.Popen[bytes]
 
@@ -66,11 +64,13 @@ def main() -> None:
     ctypes.CDLL(None).prctl(SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     instructions = msgspec.json.decode(Path("..", INSTRUCTIONS_FILE).read_bytes(), type=Instructions)
     enter(instructions.namespaces)  # Before anything starts a thread.
+
     incarnation = read_settings(os.environ).incarnation
     is_first_start = incarnation == 0
     has_disk = Path("..", DISK).exists()
     if has_disk and not is_first_start:
         _restore_power(instructions.start_timeout)
+
     driver = SystemDriver(instructions, _abort)
     stopping = threading.Event()
     programs = _start_service(driver, instructions, stopping, needs_setup=is_first_start)
@@ -92,17 +92,21 @@ def _serve(
     workers = Workers(driver.system.max_clients)
     for message in map(msgspec.json.decode, sys.stdin.buffer):
         if message["src"] != RUNNER:
+            deadline = time.monotonic() + timeout_s
             queued_ns = time.monotonic_ns() if workers.are_all_busy else None
-            workers.submit(partial(_perform, driver, message, output, time.monotonic() + timeout_s, queued_ns))
-        elif message["body"]["type"] == "query":
-            workers.submit(partial(driver.answer_query, msgspec.convert(message["body"], QueryRequest)))
-        elif message["body"]["type"] == "terminate":
-            stopping.set()
-            threading.Thread(target=_terminate, args=(programs, output.report), daemon=True).start()
-        elif message["body"]["type"] == "exit":
-            workers.finish()
-            output.close()
-            _exit("the service ended after SIGTERM", status=0, prefix=SERVICE_EXIT)
+            workers.submit(partial(_perform, driver, message, output, deadline, queued_ns))
+            continue
+        match message["body"]["type"]:
+            case "query":
+                query = msgspec.convert(message["body"], QueryRequest)
+                workers.submit(partial(driver.answer_query, query))
+            case "terminate":
+                stopping.set()
+                threading.Thread(target=_terminate, args=(programs, output.report), daemon=True).start()
+            case "exit":
+                workers.finish()
+                output.close()
+                _exit("the service ended after SIGTERM", status=0, prefix=SERVICE_EXIT)
     _exit("the runner has gone")
 
 
@@ -115,9 +119,11 @@ def _start_service(
         return []
     ports = [int(address.rpartition(":")[2]) for address in instructions.node.listening.values()]
     _wait_for_ports(ports, instructions.start_timeout)
+
     programs = [_start(command, driver.system) for command in commands]
     for program in programs:
         threading.Thread(target=_watch, args=(program, stopping), daemon=True).start()
+
     steps = [driver.try_setup, driver.why_not_ready] if needs_setup else [driver.why_not_ready]
     _wait_until_ready(steps, instructions.start_timeout)
     return programs
@@ -133,7 +139,8 @@ def _restore_power(timeout: float) -> None:
 def _start(command: list[str], system: System) -> Process:
     variables = {key: value for key, value in os.environ.items() if key != SETTINGS_VARIABLE}
     variables.update(system.environment)
-    folder = variables["PWD"] = system.working_folder or str(Path.cwd())
+    folder = system.working_folder or str(Path.cwd())
+    variables["PWD"] = folder
     try:
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, env=variables, cwd=folder)
     except OSError as error:
@@ -144,22 +151,8 @@ def _wait_for_ports(ports: list[int], timeout: float) -> None:
     """Wait until the previous, killed incarnation has released its ports."""
     # The kernel may need a moment to free the memory of a large process, and closes its ports after that.
     deadline = time.monotonic() + timeout
-    while _has_listener(ports) and time.monotonic() < deadline:
+    while has_listener(ports) and time.monotonic() < deadline:
         time.sleep(POLL_S)
-
-
-def _has_listener(ports: list[int]) -> bool:
-    """Return whether anything listens at one of these ports, at any address."""
-    wanted = {f"{port:04X}" for port in ports}
-    for table in ("tcp", "tcp6"):
-        path = Path("/proc/net", table)
-        if not path.exists():
-            continue
-        for row in path.read_text().splitlines()[1:]:
-            _number, local, _remote, state, *_ = row.split()
-            if state == TCP_LISTEN and local.rpartition(":")[2] in wanted:
-                return True
-    return False
 
 
 def _watch(service: Process, stopping: threading.Event) -> None:
@@ -216,8 +209,11 @@ def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> J
     except Indeterminate as error:
         code = ErrorCode.TEMPORARILY_UNAVAILABLE if name in READ_ONLY else ErrorCode.CRASH
         return {"type": "error", "code": int(code), "text": mask(str(error))}
-    field = driver.system.value_field(name)
-    return {"type": f"{name}_ok"} | ({field: value} if field else {})
+
+    reply = {"type": f"{name}_ok"}
+    if field := driver.system.value_field(name):
+        reply[field] = value
+    return reply
 
 
 class _Output:
@@ -227,7 +223,8 @@ class _Output:
     """
 
     def __init__(self, node: str, incarnation: int) -> None:
-        self._node, self._incarnation = node, incarnation
+        self._node = node
+        self._incarnation = incarnation
         self._event_numbers = count(1)
         self._lines: SimpleQueue[bytes] = SimpleQueue()  # An empty line ends the writer.
         self._writer = threading.Thread(target=self._write_lines, daemon=True)

@@ -1,4 +1,8 @@
-"""Calls the methods of a System for one node: it keeps the clients, and decides what each exception means."""
+"""Calls the methods of a System for one node: it keeps the clients, and decides what each exception means.
+
+A *client* is what `System.connect` returns, such as a database connection. A *probe* is a call that is no operation of
+the workload: the setup, a query, or the question whether the node is ready or leads.
+"""
 
 import inspect
 import sys
@@ -61,8 +65,10 @@ class SystemDriver:
     def __init__(self, instructions: Instructions, abort: Callable[[str], NoReturn] = sys.exit) -> None:
         kind = instructions.kind
         system: type[System] = load_system(kind) if kind else load(instructions.system_class)
-        options = msgspec.convert(expand(instructions.options, str if kind else as_literal), system.Options)
+        quote = str if kind else as_literal  # In an HTTP template, braces in a secret must not become placeholders.
+        options = msgspec.convert(expand(instructions.options, quote), system.Options)
         node = msgspec.structs.replace(instructions.node, password=expand(instructions.node.password))
+
         self._clients: list[Any] = []
         self._probe_clients: list[Any] = []  # Apart, so that probes do not change what operations see.
         self._lock = threading.Lock()
@@ -73,8 +79,12 @@ class SystemDriver:
 
     def commands(self) -> list[list[str]]:
         """Return the commands that start the node."""
+        commands = []
         with self._calling(self.system.start, may_fail=False):
-            return [[find_program(program) or program, *map(str, words)] for program, *words in self.system.start()]
+            for program, *arguments in self.system.start():
+                path = find_program(program) or program
+                commands.append([path, *map(str, arguments)])
+        return commands
 
     def try_setup(self) -> str:
         """Call the system's `setup`, if it has one. Return the error, or "" on success."""
@@ -118,14 +128,18 @@ class SystemDriver:
         unfinished.rename(query.file)
 
     def watch_leader(self, report: Callable[[str, int], None]) -> NoReturn:
-        """Report when this node begins or ceases to lead, with the term."""
+        """Report when this node begins or ceases to lead, and when it stops or resumes answering as the leader."""
         became_leader, stepped_down = LEADER_EVENTS
-        last_term, was_silent = None, False
+        last_term = None  # None while it does not lead.
+        was_silent = False
         while True:
             try:
-                term, is_silent = self._term_led(), False
+                term = self._term_led()
+                is_silent = False
             except (Refused, Indeterminate):
-                term, is_silent = last_term, True  # A leader that does not answer may still lead.
+                term = last_term  # A leader that does not answer may still lead.
+                is_silent = True
+
             if term != last_term:
                 if last_term is not None:
                     report(stepped_down, last_term)
@@ -133,7 +147,9 @@ class SystemDriver:
                     report(became_leader, term)
             elif term is not None and is_silent != was_silent:
                 report(LEADER_SILENT if is_silent else LEADER_CONFIRMED, term)
-            last_term, was_silent = term, is_silent
+
+            last_term = term
+            was_silent = is_silent
             time.sleep(LEADER_POLL_S)
 
     def _term_led(self) -> int | None:
@@ -186,8 +202,8 @@ class SystemDriver:
             return False
         if method in (self.system.setup, self.system.is_ready) and isinstance(error, LookupError):
             return False  # A starting server may leave fields out.
-        # A method with the wrong parameters fails in this file.
-        is_own = traceback.extract_tb(error.__traceback__)[-1].filename in (self._user_file, __file__)
+        raised_in = traceback.extract_tb(error.__traceback__)[-1].filename
+        is_own = raised_in in (self._user_file, __file__)  # A method with the wrong parameters fails in this file.
         return isinstance(error, BUGS) or (is_own and isinstance(error, BUGS_IN_OWN_CODE))
 
     def _describe(self, error: Exception, method: Callable[..., Any]) -> str:
@@ -195,7 +211,9 @@ class SystemDriver:
         text = " ".join(f"{type(error).__name__}: {error}".split())
         if self._user_file is None:
             return text
-        return f"{_location(error, method, self._user_file)}: {getattr(method, '__name__', 'it')} raised {text}"
+        location = _location(error, method, self._user_file)
+        name = getattr(method, "__name__", "it")
+        return f"{location}: {name} raised {text}"
 
 
 def _location(error: Exception, method: Callable[..., Any], file: str) -> str:

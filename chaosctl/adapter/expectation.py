@@ -1,6 +1,7 @@
 """The value that the preflight expects in an HTTP response.
 
-The runner sends it along with the operation. Only the adapter sees the whole body, and can suggest a better JSON path.
+The preflight tries each operation before the run, without faults. The runner sends its expectation along with the
+operation, because only the adapter sees the whole body, and can suggest a better JSON path.
 """
 
 from typing import Literal
@@ -31,4 +32,6 @@ class Expectation(msgspec.Struct, frozen=True):
             return not isinstance(value, bool) and value in self.written
         if self.shape == "a table of numbers":
             return isinstance(value, dict) and all(type(item) in (int, float) for item in value.values())
-        return isinstance(value, list) if self.shape == "a list" else type(value) in (int, float)
+        if self.shape == "a list":
+            return isinstance(value, list)
+        return type(value) in (int, float)

@@ -95,7 +95,8 @@ class ResponseReader:
             raise ValueError("a second response")
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        name, text = name.lower(), value.decode("latin-1").strip()
+        name = name.lower()
+        text = value.decode("latin-1").strip()
         if name == b"set-cookie":
             self._cookies.append(text)
         else:
@@ -109,7 +110,8 @@ class ResponseReader:
 
     def on_message_complete(self) -> None:
         if self._status < 200:  # An interim response, such as 100 Continue.
-            self._status, self._headers = 0, {}
+            self._status = 0
+            self._headers = {}
             return
         self.keeps_alive = self._parser.should_keep_alive()
         body = _decompress(bytes(self._body), self._headers.get(b"content-encoding", "").lower())

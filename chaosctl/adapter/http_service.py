@@ -2,6 +2,9 @@
 
 This module starts the program, logs in and sends requests. `http_exchange.py` decides what a response means.
 No request is ever repeated, not even a GET: it may change something.
+
+Requests are templates. Their *values* fill the placeholders: those of the node, such as `{name}`, the `{token}` of the
+login, and the arguments of the operation, such as `{key}`.
 """
 
 import threading
@@ -143,7 +146,8 @@ class HttpService(System):
         """Send an operation and return its value. Raises Refused or Indeterminate."""
         preflight = operation.get("preflight")
         if preflight is not None:
-            return self._preflight(client, operation, msgspec.convert(preflight, Expectation) if preflight else None)
+            expected = msgspec.convert(preflight, Expectation) if preflight else None
+            return self._preflight(client, operation, expected)
         exchange = self._send_operation(client, operation)
         self._raise_if_logged_out(exchange)
         return exchange.result(expected=None)
@@ -157,9 +161,8 @@ class HttpService(System):
         try:
             return self._send_operation(client, operation).result(expected)
         except Mismatch as mismatch:
-            raise Refused(
-                mismatch.explain(self.options.table, expected.after if expected else ""), mismatch.code
-            ) from mismatch
+            advice = mismatch.explain(self.options.table, after=expected.after if expected else "")
+            raise Refused(advice, mismatch.code) from mismatch
 
     def _send_operation(self, client: HttpClient, operation: Operation) -> Exchange:
         name = operation["type"]
@@ -198,14 +201,16 @@ class HttpService(System):
 
     def _log_in(self, client: HttpClient) -> dict[str, str]:
         """Return the value of `{token}`, after a login if there is no valid one. Raises Refused."""
-        if (request := self.options.login) is None:
+        request = self.options.login
+        if request is None:
             return {}
         with STOPWATCH:  # Another thread may be waiting for the answer to its login.
             has_lock = self._login_lock.acquire(timeout=self.timeout)
         if not has_lock:
             raise Refused("login: no answer")
         try:
-            if (token := self._token) is None:
+            token = self._token  # Read once: another thread clears it when the service rejects it.
+            if token is None:
                 token = self._token = self._new_token(client, request)
                 self._all_tokens |= {token}
         except Indeterminate as error:
@@ -230,24 +235,30 @@ class HttpService(System):
         body = request.render_body(values)
         headers = {} if body is None else {"Content-Type": "application/json"}
         headers |= self._headers(request.headers, values)
+
         for _ in range(max_redirects + 1):
             response = client.send(request.method, url, headers, body)
             if response.status not in REDIRECTS or response.location is None:
                 break
-            target = urlsplit(urljoin(url, response.location))
-            # A direct connection to another node would bypass partitions.
-            url = target._replace(netloc=self.options.proxies.get(target.netloc, target.netloc)).geturl()
+            url = self._through_proxy(urljoin(url, response.location))
+
         if response.status == HTTPStatus.UNAUTHORIZED and values.get("token") == self._token:
             self._token = None
         return response
 
+    def _through_proxy(self, url: str) -> str:
+        """Return a URL to which faults apply. A direct connection to another node would bypass partitions."""
+        parts = urlsplit(url)
+        address = self.options.proxies.get(parts.netloc, parts.netloc)
+        return parts._replace(netloc=address).geturl()
+
     def _headers(self, own: dict[str, str], values: Values) -> dict[str, str]:
         """Return the headers of a request, without those that need a value which this request does not have."""
-        return {
-            name: fill_text(text, values)
-            for name, text in (self.options.headers | own).items()
-            if all(match["name"] in values for match in placeholders(text))
-        }
+        headers = {}
+        for name, template in (self.options.headers | own).items():
+            if all(match["name"] in values for match in placeholders(template)):
+                headers[name] = fill_text(template, values)
+        return headers
 
     def _describe(self, response: Response) -> str:
         """Return the status and the start of the body. It goes into the results, so tokens and cookies are masked."""

@@ -1,11 +1,14 @@
-"""One replica of the user's program: an HTTP service, or a worker without a port."""
+"""One replica of the user's program: an HTTP service, or a worker without a port.
+
+A service with `once = true`, such as a migration, is no replica. One node runs it to its end before any program starts.
+"""
 
 import os
 import subprocess
 import sys
 import time
 from collections.abc import Mapping
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
@@ -15,6 +18,7 @@ from chaosctl.adapter.http_exchange import Request
 from chaosctl.adapter.http_service import HttpOptions, HttpService, Operation
 from chaosctl.adapter.json_paths import find, parse, suggest
 from chaosctl.adapter.query import MAX_QUERY_S
+from chaosctl.adapter.tcp_sockets import has_tcp_socket
 from chaosctl.experiment.placeholders import fill, fill_text
 from chaosctl.linux.process_tree import descendants
 from chaosctl.node.messages import ErrorCode
@@ -27,9 +31,6 @@ MAX_SILENT_START_S = 5.0
 """A worker counts as ready after this time in any case. Its connections may be too short to be seen."""
 
 POLL_S = 0.05
-
-INODE_COLUMN = 9
-"""The position of a socket's inode in a row of /proc/net/tcp."""
 
 
 class Command(msgspec.Struct, frozen=True):
@@ -76,7 +77,8 @@ class Program(HttpService):
         """Ask `ready`. A program without it is ready when it listens or connects."""
         if self.options.ready:
             return super().is_ready(client)
-        return _has_tcp_socket() or time.monotonic() - self._started_s > MAX_SILENT_START_S
+        running_s = time.monotonic() - self._started_s
+        return has_tcp_socket(descendants(os.getpid())) or running_s > MAX_SILENT_START_S
 
     def value_field(self, operation: str) -> str | None:
         return "id" if self.options.has_effects else super().value_field(operation)
@@ -96,10 +98,13 @@ class Program(HttpService):
         summary = f"GET {source}: {self._describe(response)}"
         if not response.is_2xx:
             raise Refused(summary)
-        list_path, _, item_path = (part.strip(".") for part in answer.partition("*"))
-        found = find(parse(response.body), list_path)
-        values = [find(item, item_path) for item in found] if isinstance(found, list) else [found]
-        if not isinstance(found, list | int) or not all(map(_is_id, values)):
+
+        list_path, _, item_path = answer.partition("*")
+        selected = find(parse(response.body), list_path.strip("."))
+        values = [selected]
+        if isinstance(selected, list):
+            values = [find(item, item_path.strip(".")) for item in selected]
+        if not isinstance(selected, list | int) or not all(map(_is_id, values)):
             raise Refused(f'{summary} has no IDs or number at "{answer}". Set `answer`, such as "orders.*.id".')
         return values
 
@@ -109,27 +114,33 @@ class Program(HttpService):
             return super()._perform(client, operation)
         # The user chooses the names, so an operation called "transfer" must not get the rules of the bank workload.
         exchange = msgspec.structs.replace(self._send_operation(client, operation), name="")
-        if "preflight" not in operation:
+        is_preflight = "preflight" in operation
+        if not is_preflight:
             self._raise_if_logged_out(exchange)
         exchange.raise_for_status()
         exchange.raise_for_body()
+
         path = exchange.request.answer
-        found = find(exchange.document, path) if path else operation["id"]
-        if not _is_id(found):
-            why = f'{exchange.summary} has no ID at "{path}".{suggest(exchange.document, path, _is_id)}'
-            raise Refused(why, ErrorCode.NOT_SUPPORTED) if "preflight" in operation else Indeterminate(why)
-        return str(found)
+        effect_id = find(exchange.document, path) if path else operation["id"]
+        if _is_id(effect_id):
+            return str(effect_id)
+        hint = suggest(exchange.document, path, _is_id)
+        why = f'{exchange.summary} has no ID at "{path}".{hint}'
+        if is_preflight:
+            raise Refused(why, ErrorCode.NOT_SUPPORTED)
+        raise Indeterminate(why)
 
     def _node_values(self) -> dict[str, object]:
         return super()._node_values() | self.options.addresses
 
     def _run(self, command: Command) -> str:
         """Return what a command prints. Its stderr goes to this node's log. Raises Refused if it fails."""
+        variables = {name: fill_text(text, self._values) for name, text in command.environment.items()}
         try:
             result = subprocess.run(
                 [fill_text(word, self._values) for word in command.words],
                 cwd=fill(command.folder, self._values),
-                env=os.environ | {name: fill_text(text, self._values) for name, text in command.environment.items()},
+                env=os.environ | variables,
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
                 errors="replace",
@@ -142,9 +153,8 @@ class Program(HttpService):
             raise Refused(f"{command.name} cannot start: {error.strerror}.") from error
         sys.stderr.write(result.stderr)
         if result.returncode:
-            lines = (result.stdout + result.stderr).strip().splitlines() or ["no output"]
-            errors = [line for line in lines if "error" in line.lower() and not line.startswith(" ")]
-            raise Refused(f"{command.name} failed with status {result.returncode}: {(errors or lines)[-1]}")
+            why = _last_error(result.stdout + result.stderr)
+            raise Refused(f"{command.name} failed with status {result.returncode}: {why}")
         return result.stdout
 
 
@@ -152,12 +162,10 @@ def _is_id(value: object) -> bool:
     return type(value) in (int, str)
 
 
-def _has_tcp_socket() -> bool:
-    """Return whether a process that this adapter started listens or is connected."""
-    tables = [path.read_text() for path in (Path("/proc/net/tcp"), Path("/proc/net/tcp6")) if path.exists()]
-    sockets = {f"socket:[{row.split()[INODE_COLUMN]}]" for table in tables for row in table.splitlines()[1:]}
-    for pid in descendants(os.getpid()):
-        with suppress(OSError):  # The process may exit, or close a file.
-            if any(str(file.readlink()) in sockets for file in Path(f"/proc/{pid}/fd").iterdir()):
-                return True
-    return False
+def _last_error(output: str) -> str:
+    """Return the last line that names an error, or else the last line. Indented lines belong to a stack trace."""
+    lines = output.strip().splitlines()
+    for line in reversed(lines):
+        if "error" in line.lower() and not line.startswith(" "):
+            return line
+    return lines[-1] if lines else "no output"
