@@ -8,7 +8,7 @@ from uuid import uuid4
 
 from msgspec.structs import replace
 
-from chaosctl.experiment.model import Service
+from chaosctl.experiment.model import Request, Service
 from chaosctl.workloads.workload import CONDITION_FAILED, Invocation, Outcome, Workload
 
 HOLDING_SHARE = 0.2
@@ -26,8 +26,12 @@ class ApplicationWorkload(Workload):
 
     def declare(self, services: Mapping[str, Service]) -> None:
         """Take the operations from the file. Must be called before any other method."""
-        self._requests = {f: request for service in services.values() for f, request in service.operations.items()}
-        self._replicas = {f: self.placement[name] for name, service in services.items() for f in service.operations}
+        self._requests: dict[str, Request] = {}  # All three are by operation.
+        self._replicas: dict[str, tuple[str, ...]] = {}
+        for name, service in services.items():
+            for operation, request in service.operations.items():
+                self._requests[operation] = request
+                self._replicas[operation] = self.placement[name]
         self._turns = {f: cycle(replicas) for f, replicas in self._replicas.items()}
         self.refusals = dict.fromkeys(self._requests, CONDITION_FAILED)  # type: ignore[misc]  # Known only now.
 
@@ -53,7 +57,8 @@ class ApplicationWorkload(Workload):
         replicas = self._replicas[invocation.f]
         if invocation.retries >= self._requests[invocation.f].retries or invocation.node not in replicas:
             return None
-        return replace(invocation, node=replicas[(replicas.index(invocation.node) + 1) % len(replicas)])
+        position = replicas.index(invocation.node)
+        return replace(invocation, node=replicas[(position + 1) % len(replicas)])
 
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return nothing: operations with different IDs do not conflict, and would only build up a backlog."""

@@ -55,20 +55,15 @@ class Bank(Workload):
         hosts = self.placement.get(AUDITED_ROLE)
         self.audited = hosts or self.nodes
         # The checks need the opening balances. If nobody declares them, audits must come before any transfer.
-        self._awaiting_first_audit = set(self.nodes) if hosts is None and self.options.balance is None else set()
+        has_known_balances = hosts is not None or self.options.balance is not None
+        self._awaiting_first_audit = set() if has_known_balances else set(self.nodes)
 
     def next(self, client: int, random: Random) -> Invocation | None:
         if self._awaiting_first_audit:
             return Invocation("audit", node=random.choice(sorted(self._awaiting_first_audit)))
         if random.random() < self.options.audits:
             return Invocation("audit", node=random.choice(self.audited))
-        numbers = [0, 1] if random.random() < self.options.hot else range(self.options.accounts)
-        source, dest = random.sample(numbers, 2)
-        value = {"from": f"a{source}", "to": f"a{dest}", "amount": random.randint(1, self.options.most)}
-        others = [number for number in range(self.options.accounts) if number not in (source, dest)]
-        if others and self.options.guaranteed and random.random() < self.options.guaranteed:
-            value["guarantor"] = f"a{random.choice(others)}"
-        return Invocation("transfer", value)
+        return self._random_transfer(random)
 
     def scripted(self, f: str, value: Any) -> Invocation:
         """Return a transfer of `{ from, to, amount }`, maybe with a `guarantor`, or an audit of the step's node."""
@@ -81,7 +76,8 @@ class Bank(Workload):
     def request(self, invocation: Invocation) -> dict[str, Any]:
         if invocation.f == "audit":
             return {"type": "audit"}
-        return {"type": "guaranteed_transfer" if "guarantor" in invocation.value else "transfer", **invocation.value}
+        kind = "guaranteed_transfer" if "guarantor" in invocation.value else "transfer"
+        return {"type": kind, **invocation.value}
 
     def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
         if invocation.f == "transfer":
@@ -92,6 +88,16 @@ class Bank(Workload):
 
     def final(self) -> list[Invocation]:
         return [Invocation("audit", node=node, final=True) for node in self.audited]
+
+    def _random_transfer(self, random: Random) -> Invocation:
+        numbers = [0, 1] if random.random() < self.options.hot else range(self.options.accounts)
+        source, dest = random.sample(numbers, 2)
+        value = {"from": f"a{source}", "to": f"a{dest}", "amount": random.randint(1, self.options.most)}
+
+        others = [number for number in range(self.options.accounts) if number not in (source, dest)]
+        if others and self.options.guaranteed and random.random() < self.options.guaranteed:
+            value["guarantor"] = f"a{random.choice(others)}"
+        return Invocation("transfer", value)
 
 
 def balances_of(reply: dict[str, Any]) -> dict[str, int]:

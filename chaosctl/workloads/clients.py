@@ -11,6 +11,9 @@ Without a `rate` the loop is closed: a client sends its next operation when the 
 
 An operation without an answer may still take effect later. As in Jepsen, its result is `info`, and the client
 continues as a new process.
+
+Besides this load, clients send *probes*, which test the system around a fault and count in no metric, and *final
+reads*, which show the checks what the system has kept in the end.
 """
 
 from __future__ import annotations
@@ -237,6 +240,7 @@ class Clients:
         if lag_ns > min(MAX_LAG_NS, self._timeout_ns):
             self.tally.lagged += 1
         self.tally.max_lag_ns = max(self.tally.max_lag_ns, lag_ns)
+
         if lag_ns > self._timeout_ns:
             self._skip(due, turn.home, BEHIND)
         elif self._should_shed(invocation, turn.home):
@@ -245,7 +249,10 @@ class Clients:
             self._submit(due, turn.home)
 
     def _should_shed(self, invocation: Invocation, node: str) -> bool:
-        """Return whether to drop an operation. One ambiguous operation is enough to notice a silent node's return."""
+        """Return whether to drop an operation.
+
+        A silent node gets one operation of `Workload.ambiguous` at a time. That is enough to notice its return.
+        """
         is_limited = invocation.f in self._workload.ambiguous and node in self._silent_nodes
         if is_limited and any(pending.invocation.f == invocation.f for pending in self._pending_at(node)):
             return True
@@ -274,6 +281,7 @@ class Clients:
         backlog = self._backlogs[client.home]
         while backlog and now_ns - backlog[0].time_ns > MAX_WAIT_SHARE * self._timeout_ns:
             self._skip(backlog.popleft(), client.home, NO_CLIENT)
+
         is_closed_loop = self._is_loading and self._table.rate is None and not client.is_spare
         if backlog:
             self._invoke(client, backlog.popleft())
@@ -345,13 +353,19 @@ class Clients:
             self._complete(pending, outcome_without_reply(self._workload, pending.invocation, error))
 
     def _complete(self, pending: Pending, outcome: Outcome, overhead_ns: int = 0) -> None:
-        client, invocation = pending.client, pending.invocation
+        """Record the end of an operation, and free its client."""
+        client = pending.client
+        invocation = pending.invocation
         pending.cancel_timeout()
         row = self._record_outcome(client.sender, pending.node, invocation, outcome, overhead_ns)
         for callback in self.on_outcome:
             callback(invocation, invocation.node or client.home, pending.sent_ns, row)
-        if self._is_loading and not row.is_answer and (retry := self._workload.retry(invocation)):
-            self._schedule_retry(retry, client.home)
+
+        if self._is_loading and not row.is_answer:
+            retry = self._workload.retry(invocation)
+            if retry is not None:
+                self._schedule_retry(retry, client.home)
+
         client.pending = None
         client.msg_id += 1  # A late reply to this operation must not match the next one.
         if outcome.type == "info":

@@ -24,7 +24,9 @@ class Consensus(Workload):
         return Invocation("propose", self._proposed)
 
     def scripted(self, f: str, value: Any) -> Invocation:
-        if (f == "propose") != (value is not None):
+        needs_value = f == "propose"
+        has_value = value is not None
+        if has_value != needs_value:
             raise ValueError("a propose takes a value, a learn takes none")
         return Invocation(f, value)
 

@@ -6,6 +6,12 @@ repeatedly, until it has returned every known message or makes no progress.
 Many programs return a whole log at once, and read each message from a service. Two things keep such a poll within its
 timeout: a full log is replaced by a new one, and a final poll asks for one log. Keys are numbers as text, as in
 Maelstrom, because programs parse them to choose the owner of a log.
+
+    operation               value              result
+    send                    ["1", 7]           4, the offset of message 7 in log "1"
+    poll                    {"1": 4}           {"1": [[4, 7], [5, 9]]}, pairs of offset and message
+    commit_offsets          {"1": 5}           the same
+    list_committed_offsets  ["1"]              {"1": 5}
 """
 
 from collections import Counter
@@ -22,6 +28,10 @@ MAX_FINAL_ATTEMPTS = 20
 """Final reads without progress after which clients move on. The node's own storage may lag."""
 
 Offsets = dict[str, int]
+"""An offset for each key."""
+
+Log = list[list[Any]]
+"""Pairs of `[offset, message]`."""
 
 
 class KafkaOptions(Options, frozen=True):
@@ -91,7 +101,8 @@ class Kafka(Workload):
     def request(self, invocation: Invocation) -> dict[str, Any]:
         match invocation.f:
             case "send":
-                return {"type": "send", "key": invocation.value[0], "msg": invocation.value[1]}
+                key, message = invocation.value
+                return {"type": "send", "key": key, "msg": message}
             case "list_committed_offsets":
                 return {"type": invocation.f, "keys": invocation.value}
             case _:
@@ -103,7 +114,7 @@ class Kafka(Workload):
             case "send":
                 return Outcome("ok", whole(reply["offset"]))
             case "poll":
-                logs = {key: [[whole(offset), msg] for offset, msg in log or ()] for key, log in reply["msgs"].items()}
+                logs = {key: _parse_log(log) for key, log in reply["msgs"].items()}
                 return Outcome("ok", logs)
             case "commit_offsets":
                 return Outcome("ok", invocation.value)
@@ -121,7 +132,7 @@ class Kafka(Workload):
             case "send":
                 _advance(self._newest, {invocation.value[0]: outcome.value})
             case "poll":
-                highest = {key: max(offset for offset, _ in log) for key, log in outcome.value.items() if log}
+                highest = {key: _highest_offset(log) for key, log in outcome.value.items() if log}
                 _advance(self._newest, highest)
                 _advance(self._polled, highest)
             case "commit_offsets":
@@ -155,7 +166,7 @@ class Kafka(Workload):
         remaining = find_remaining(invocation, outcome.value)
         return Invocation(invocation.f, remaining, node=invocation.node, final=True) if remaining else None
 
-    def _offsets_to_poll(self, poll: Invocation, logs: dict[str, list[list[Any]]]) -> Offsets:
+    def _offsets_to_poll(self, poll: Invocation, logs: dict[str, Log]) -> Offsets:
         """Return where a node's next final poll starts: further on in the same log, or at the start of the next."""
         reached: Offsets = dict(poll.value)
         for key in reached:
@@ -179,6 +190,16 @@ class Kafka(Workload):
         should_continue = not is_complete and attempts < MAX_FINAL_ATTEMPTS
         self._attempts[series] = attempts if should_continue else 0
         return should_continue
+
+
+def _parse_log(log: Log | None) -> Log:
+    """Validate the offsets of a polled log. Go encodes an empty one as null."""
+    return [[whole(offset), message] for offset, message in log or ()]
+
+
+def _highest_offset(log: Log) -> int:
+    offsets: list[int] = [offset for offset, _message in log]
+    return max(offsets)
 
 
 def _advance(known: Offsets, seen: Offsets) -> None:

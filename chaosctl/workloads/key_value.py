@@ -40,7 +40,8 @@ class KeyValue(Workload):
     def __post_init__(self) -> None:
         self._next_value = count(1)
         self._last_seen: dict[int, int | None] = dict.fromkeys(range(self.options.keys))
-        self._key, self._left_on_key = -1, 0
+        self._key = -1  # The key of the last operation.
+        self._left_on_key = 0  # How many more operations use that key.
         self._keys = list(range(self.options.keys))  # Those in use.
         self._preserved: list[int] = []  # Keys taken out of use, so that no later write hides a loss.
         self._read_back_count = 0  # Preserved keys that were read back.
@@ -48,9 +49,12 @@ class KeyValue(Workload):
     def next(self, client: int, random: Random) -> Invocation | None:
         """Return a read, a write of a new value, or a cas from the value that was last seen."""
         if not self._left_on_key:
-            self._key, self._left_on_key = self._next_key(random), self.options.in_a_row
+            self._key = self._next_key(random)
+            self._left_on_key = self.options.in_a_row
         self._left_on_key -= 1
-        key, roll = self._key, random.random()
+
+        key = self._key
+        roll = random.random()
         if roll < self.options.reads:
             return Invocation("read", [key, None])
         value = next(self._next_value)
@@ -63,12 +67,14 @@ class KeyValue(Workload):
         key = random.choice(self._keys)
         if self.options.cas and self._last_seen[key] is not None and random.random() < 1 / 2:
             return [Invocation("cas", [key, [self._last_seen[key], next(self._next_value)]]) for _ in range(count)]
-        self._key, self._left_on_key = key, count
+        self._key = key
+        self._left_on_key = count
         return super().race(count, random)
 
     def last_writes(self, count: int, random: Random) -> list[Invocation]:
         """Return writes, first of the keys that `preserve` will replace."""
-        return [Invocation("write", [key, next(self._next_value)]) for key in islice(cycle(self._keys[::-1]), count)]
+        keys = islice(cycle(reversed(self._keys)), count)
+        return [Invocation("write", [key, next(self._next_value)]) for key in keys]
 
     def preserve(self) -> None:
         """Replace half of the keys with new ones. The others show what becomes of writes on top of recovered data."""
@@ -103,7 +109,8 @@ class KeyValue(Workload):
             case "write":
                 return {"type": "write", "key": key, "value": value}
             case _:
-                return {"type": "cas", "key": key, "from": value[0], "to": value[1]}
+                old, new = value
+                return {"type": "cas", "key": key, "from": old, "to": new}
 
     def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
         """Return `[key, value]`, and remember the value for a later cas."""
@@ -126,5 +133,7 @@ class KeyValue(Workload):
 
     def _next_key(self, random: Random) -> int:
         """Choose a random key. After several operations in a row, choose a different one if possible."""
-        others = [key for key in self._keys if key != self._key or self.options.in_a_row == 1]
+        if self.options.in_a_row == 1:
+            return random.choice(self._keys)
+        others = [key for key in self._keys if key != self._key]
         return random.choice(others or [self._key])

@@ -1,5 +1,7 @@
 """The `lock` workload: clients compete for one lock.
 
+Each acquire names a new *owner*: "c2-5" is the fifth acquire of client c2.
+
 An acquire without an answer may have succeeded. So the workload tracks every possible holder and releases the lock in
 its name. Otherwise one timeout could block the rest of the run.
 """
@@ -54,8 +56,8 @@ class Lock(Workload):
 
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return acquires if the lock is free. Otherwise free it for the next race."""
-        if not self.is_holding and (releases := self._release_all()):
-            return releases
+        if not self.is_holding and any(self._owners.values()):
+            return self._release_all()
         return super().race(count, random)
 
     def read_back(self) -> list[Invocation]:
@@ -83,7 +85,7 @@ class Lock(Workload):
         owner = invocation.value["owner"]
         client = owner.partition("-")[0]
         self._owners[client] = [other for other in self._owners[client] if other != owner]
-        if (invocation.f, outcome.type) == ("acquire", "info"):
+        if invocation.f == "acquire" and outcome.type == "info":
             self._unanswered.append(owner)
         if _may_hold_after(invocation, outcome):
             self._owners[client].append(owner)

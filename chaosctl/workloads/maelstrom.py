@@ -148,7 +148,8 @@ class Broadcast(Growing):
     Options = BroadcastOptions
     options: BroadcastOptions
     operations = ("read", "broadcast")
-    update_field, read_field = "message", "messages"
+    update_field = "message"
+    read_field = "messages"
 
     def greeting(self, node: str) -> dict[str, Any]:
         return {"type": "topology", "topology": neighbours(self.options.topology, self.nodes)}
@@ -186,10 +187,13 @@ def neighbours(topology: Topology, nodes: tuple[str, ...]) -> dict[str, list[str
 
 
 def _edges(topology: Topology, count: int) -> list[tuple[int, int]]:
+    """Return the pairs of neighbours among `count` nodes, by their positions."""
     if topology == "line":
         return [(i, i + 1) for i in range(count - 1)]
     if topology == "grid":
         width = ceil(sqrt(count))
         across = [(i, i + 1) for i in range(count - 1) if (i + 1) % width]
-        return across + [(i, i + width) for i in range(count - width)]
-    return [((i - 1) // TREE_FANOUT[topology], i) for i in range(1, count)]
+        down = [(i, i + width) for i in range(count - width)]
+        return across + down
+    fanout = TREE_FANOUT[topology]
+    return [((child - 1) // fanout, child) for child in range(1, count)]

@@ -49,13 +49,15 @@ class Mergeable(Workload):
             return Invocation(f, [value, None])
         if f != "read" and isinstance(value, list) and len(value) == 2:
             return Invocation(f, value)
-        raise ValueError(f"a {f} takes {'a key' if f == 'read' else '[key, element or amount]'}")
+        form = "a key" if f == "read" else "[key, element or amount]"
+        raise ValueError(f"a {f} takes {form}")
 
     def request(self, invocation: Invocation) -> dict[str, Any]:
         key, value = invocation.value
         if invocation.f == "read":
             return {"type": "read", "key": key}
-        return {"type": invocation.f, "key": key, "amount" if invocation.f == "increment" else "element": value}
+        field = "amount" if invocation.f == "increment" else "element"
+        return {"type": invocation.f, "key": key, field: value}
 
     def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
         key, value = invocation.value
@@ -83,12 +85,14 @@ class Set(Mergeable):
     refusals: ClassVar[dict[str, tuple[str, ...]]] = {"remove": CONDITION_FAILED}
 
     def next(self, client: int, random: Random) -> Invocation | None:
-        key, roll = random.randrange(self.options.keys), random.random()
+        key = random.randrange(self.options.keys)
+        roll = random.random()
         if roll < self.options.reads:
             return Invocation("read", [key, None])
         removable = self._last_read.get(key)
         if roll < self.options.reads + self.options.removes and removable:
-            return Invocation("remove", [key, removable.pop(random.randrange(len(removable)))])
+            element = removable.pop(random.randrange(len(removable)))
+            return Invocation("remove", [key, element])
         return Invocation("add", [key, next(self._next_element)])
 
 

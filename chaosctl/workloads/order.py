@@ -50,7 +50,8 @@ class OrderWorkload(Workload):
         if random.random() < self.options.audits:
             return Invocation("audit", node=random.choice(self.audited))
         item = 0 if random.random() < self.options.hot else random.randrange(self.options.items)
-        customer, price = random.randrange(self.options.customers), random.randint(1, self.options.most)
+        customer = random.randrange(self.options.customers)
+        price = random.randint(1, self.options.most)
         return Invocation("buy", {"customer": f"c{customer}", "item": f"i{item}", "price": price})
 
     def scripted(self, f: str, value: Any) -> Invocation:

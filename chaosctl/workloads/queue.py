@@ -75,10 +75,16 @@ class Queue(Workload):
         deliveries = self._deliveries[str(outcome.value)]
         if deliveries == 1:
             self._left -= 1
-        # Both bounds end the draining of a broken queue, which invents messages or repeats them for ever.
-        return invocation if invocation.final and self._left >= 0 and deliveries < MAX_DELIVERIES else None
+
+        # A broken queue may never be empty.
+        invents_messages = self._left < 0
+        repeats_for_ever = deliveries >= MAX_DELIVERIES
+        if invents_messages or repeats_for_ever:
+            return None
+        return invocation if invocation.final else None
 
     def final(self) -> list[Invocation]:
         """Return the dequeues that empty the queue, at least one through every node."""
-        others = [self.nodes[number % len(self.nodes)] for number in range(min(self._left, MAX_DRAINS))]
-        return [Invocation("dequeue", node=node, final=True) for node in (*others, *self.nodes)]
+        extra_count = min(self._left, MAX_DRAINS)
+        extra_nodes = [self.nodes[number % len(self.nodes)] for number in range(extra_count)]
+        return [Invocation("dequeue", node=node, final=True) for node in (*extra_nodes, *self.nodes)]

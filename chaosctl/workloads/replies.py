@@ -12,14 +12,20 @@ from chaosctl.workloads.workload import Invocation, Outcome, Workload
 
 MAX_QUOTED_CHARS = 60
 
+DEFINITE = frozenset(ErrorCode) - INDEFINITE
+"""The errors after which an operation has not happened. A code that nobody defined proves nothing."""
+
 
 def outcome_of(workload: Workload, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
     """Return how a reply ends an operation. A reply of the wrong shape gives info with the error "malformed"."""
     kind = reply.get("type")
     if kind == "error":
         return _error_outcome(workload, invocation, reply)
-    if kind not in {f"{workload.request(invocation)['type']}_ok", f"{invocation.f}_ok"}:
-        return _malformed(f"the answer to {invocation.f} " + (f"is not a {kind}" if kind else "has no type"))
+    request_type = workload.request(invocation)["type"]
+    if kind not in (f"{request_type}_ok", f"{invocation.f}_ok"):
+        problem = f"is not a {kind}" if kind else "has no type"
+        return _malformed(f"the answer to {invocation.f} {problem}")
+
     try:
         return workload.outcome(invocation, reply)
     except KeyError as error:
@@ -40,11 +46,12 @@ def _error_outcome(workload: Workload, invocation: Invocation, reply: dict[str, 
     code = reply.get("code")
     if type(code) is not int:
         return _malformed(f"an error whose code is {str(code)[:MAX_QUOTED_CHARS]}")
-    found_nothing = code == ErrorCode.KEY_DOES_NOT_EXIST and invocation.f == "read"
-    if found_nothing and (absent := workload.absent(invocation)) is not None:
-        return absent
-    is_definite = code in set(ErrorCode) - INDEFINITE
-    return Outcome("fail" if is_definite else "info", error=[error_name(code), str(reply.get("text", ""))])
+    if code == ErrorCode.KEY_DOES_NOT_EXIST and invocation.f == "read":
+        empty_read = workload.absent(invocation)
+        if empty_read is not None:
+            return empty_read
+    error = [error_name(code), str(reply.get("text", ""))]
+    return Outcome("fail" if code in DEFINITE else "info", error=error)
 
 
 def _malformed(why: str) -> Outcome:

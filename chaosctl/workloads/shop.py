@@ -58,7 +58,8 @@ class Shop(Workload):
                 raise ValueError(f"{f} take no value")
             return Invocation(f)
         if not isinstance(value, int) or value < 0:
-            raise ValueError(f"{f} takes a whole number: {'an order' if f == 'track' else 'an item, from 0'}")
+            meaning = "an order" if f == "track" else "an item, from 0"
+            raise ValueError(f"{f} takes a whole number: {meaning}")
         if f != "order":
             return Invocation(f, value)
         self._ordered += 1
@@ -69,7 +70,8 @@ class Shop(Workload):
             return {"type": "place", **invocation.value}
         if invocation.f in AUDITS:
             return {"type": invocation.f}
-        return {"type": invocation.f, "number" if invocation.f == "track" else "item": invocation.value}
+        field = "number" if invocation.f == "track" else "item"
+        return {"type": invocation.f, field: invocation.value}
 
     def outcome(self, invocation: Invocation, reply: dict[str, Any]) -> Outcome:
         match invocation.f:

@@ -1,5 +1,8 @@
 """The `txn-list-append` and `txn-rw-register` workloads: random transactions, with Maelstrom's messages.
 
+A transaction is a list of *micro-operations*, each a read or a write of one key. The reply repeats it with the reads
+filled in: `[["append", 3, 2], ["r", 3, null]]` may become `[["append", 3, 2], ["r", 3, [1, 2]]]`.
+
 Each value is written to its key only once, so a read identifies the write that it saw. A key is retired after
 `writes_per_key` writes, which keeps lists short. K. Kingsbury and P. Alvaro, "Elle" (VLDB 2020), section 7.
 """
@@ -60,22 +63,29 @@ class _Txn(Workload):
             raise ValueError(
                 f"the answer has {len(answer)} micro-operations, but the request had {len(invocation.value)}"
             )
-        for (f, key, value), (reply_f, reply_key, reply_value) in zip(invocation.value, answer, strict=True):
-            if (reply_f, reply_key) != (f, key) or (f != "r" and reply_value != value):
-                raise ValueError(f"{[f, key, value]} was answered by {[reply_f, reply_key, reply_value]}")
-            if f == "r" and self.write == "append" and not isinstance(reply_value, list | None):
-                raise ValueError(f"key {key} was read as {reply_value}, which is neither a list nor null")
+        for sent, answered in zip(invocation.value, answer, strict=True):
+            self._check_micro_operation(sent, answered)
         return Outcome("ok", answer)
 
     def final(self) -> list[Invocation]:
         """Return a transaction that reads the keys in use, through every node."""
-        return [
-            Invocation("txn", [["r", key, None] for key in self._keys], node=node, final=True) for node in self.nodes
-        ]
+        reads = [["r", key, None] for key in self._keys]
+        return [Invocation("txn", reads, node=node, final=True) for node in self.nodes]
 
     def kind_of(self, invocation: Invocation) -> str:
         """Tell read-only transactions apart: they do not show that writes work."""
         return "read-only txn" if all(part[0] == "r" for part in invocation.value) else "txn"
+
+    def _check_micro_operation(self, sent: list[Any], answered: list[Any]) -> None:
+        """Raise ValueError unless the answer repeats a write, or fills in a read."""
+        f, key, value = sent
+        reply_f, reply_key, reply_value = answered
+        is_read = f == "r"
+        changes_write = not is_read and reply_value != value
+        if reply_f != f or reply_key != key or changes_write:
+            raise ValueError(f"{sent} was answered by {list(answered)}")
+        if is_read and self.write == "append" and not isinstance(reply_value, list | None):
+            raise ValueError(f"key {key} was read as {reply_value}, which is neither a list nor null")
 
     def _random_micro_operation(self, random: Random) -> list[Any]:
         slot = random.randrange(len(self._keys))
@@ -84,7 +94,8 @@ class _Txn(Workload):
             return ["r", key, None]
         self._written[key] += 1
         if self._written[key] == self.options.writes_per_key:
-            self._keys[slot], self._new_key = self._new_key, self._new_key + 1
+            self._keys[slot] = self._new_key
+            self._new_key += 1
         return [self.write, key, self._written[key]]
 
     def _parse_micro_operation(self, part: Any) -> list[Any] | None:

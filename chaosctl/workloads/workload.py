@@ -1,7 +1,14 @@
 """The base class of workloads, and the types that it exchanges with the clients.
 
 A workload chooses operations (`next`), turns them into messages (`request`) and interprets the replies (`outcome`).
-Timing, timeouts and recording are left to `clients.py`.
+Timing, timeouts and recording are left to `clients.py`. For example, in `key-value`:
+
+    next     Invocation("read", [3, None])
+    request  {"type": "read", "key": 3}
+    reply    {"type": "read_ok", "value": 7}
+    outcome  Outcome("ok", [3, 7])
+
+The *load* is the operations that `next` chooses. *Final reads* follow it, and show the checks what the system kept.
 """
 
 from dataclasses import dataclass
@@ -133,7 +140,8 @@ class Workload:
 
     def race(self, count: int, random: Random) -> list[Invocation]:
         """Return about `count` operations that conflict if they are sent at the same moment."""
-        return [operation for client in range(count) if (operation := self.next(client, random))]
+        operations = [self.next(client, random) for client in range(count)]
+        return [operation for operation in operations if operation is not None]
 
     def last_writes(self, count: int, random: Random) -> list[Invocation]:
         """Return about `count` operations to send just before a crash."""
