@@ -38,7 +38,7 @@ from chaosctl.linux.process_tree import descendants
 from chaosctl.masking import mask
 from chaosctl.node.host import SETTINGS_VARIABLE, read_settings
 from chaosctl.node.messages import RUNNER, ErrorCode
-from chaosctl.systems.system import READ_ONLY, Indeterminate, Refused, System
+from chaosctl.systems.system import Indeterminate, Refused, System
 
 PROGRAM = "import sys; sys.path[:] = sys.argv[1:]; from chaosctl.adapter.adapter import main; main()"
 """Uses the runner's import path. With `-m`, a module in the node's data folder could shadow one of ours."""
@@ -207,7 +207,7 @@ def _reply_to(operation: JsonObject, driver: SystemDriver, deadline: float) -> J
     except Refused as refused:
         return {"type": "error", "code": int(refused.code), "text": mask(str(refused))}
     except Indeterminate as error:
-        code = ErrorCode.TEMPORARILY_UNAVAILABLE if name in READ_ONLY else ErrorCode.CRASH
+        code = ErrorCode.TEMPORARILY_UNAVAILABLE if driver.system.is_read_only(name) else ErrorCode.CRASH
         return {"type": "error", "code": int(code), "text": mask(str(error))}
 
     reply = {"type": f"{name}_ok"}

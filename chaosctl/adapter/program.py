@@ -83,6 +83,10 @@ class Program(HttpService):
     def value_field(self, operation: str) -> str | None:
         return "id" if self.options.has_effects else super().value_field(operation)
 
+    def is_read_only(self, operation: str) -> bool:
+        """Return False for every operation of an application: even one called "audit" must have effects."""
+        return not self.options.has_effects and super().is_read_only(operation)
+
     def query(self, client: HttpClient, source: str | list[str], answer: str) -> list[object]:
         """Return the lines that a command prints, or the values in the answer to a GET request."""
         if isinstance(source, list):

@@ -155,6 +155,10 @@ class System:
         """Return the field of the answer that holds an operation's value, or None if it has no value."""
         return VALUE_FIELDS.get(operation)
 
+    def is_read_only(self, operation: str) -> bool:
+        """Return whether an operation changes nothing, so that it may count as failed if its result is unknown."""
+        return operation in READ_ONLY
+
     def query(self, client: Any, source: Any, answer: str) -> list[Any]:
         """Return the values of a query in `[expect]`. Only the services of an application implement this."""
         raise NotImplementedError

@@ -88,6 +88,34 @@ operations.write.post = "/keys/{{key}}/{{value}}"
 kind = "redis"
 """
 
+FAILING_SERVER = """
+import http.server, itertools, sys
+
+statuses = itertools.cycle([200, 200, 500])
+
+class Handler(http.server.SimpleHTTPRequestHandler):
+    def do_POST(self):
+        with open("applied", "a") as applied:
+            print(self.path[1:], file=applied)
+        self.send_response(next(statuses))
+        self.end_headers()
+
+http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+
+AUDITS = """name = "audits"
+duration = "400ms"
+grace = "0s"
+settle = "0s"
+faults = []
+workload = { rate = 20, timeout = "5s" }
+expect.effects.entry.command = ["cat", "applied"]
+[system.services.api]
+start = ["python3", "server.py", "{port:80}"]
+ready = "http://{listen:80}/"
+operations.audit.post = "/{id}"
+"""
+
 LOST_REQUESTS = '{ kind = "reset", from = "worker", to = "bank", at = "1s", duration = "1s" }'
 
 
@@ -112,6 +140,14 @@ def run(tmp_path, monkeypatch):
 def test_lost_answers_show_whether_a_payment_is_idempotent(run, bug, valid):
     check = run(SHOP, f"system.environment.BUG={bug}").verdict.checks["effects"]
     assert check.valid == valid, check.why
+
+
+@pytest.mark.conformance
+def test_a_write_with_the_name_of_a_read_is_indeterminate_after_a_server_error(run, tmp_path):
+    (tmp_path / "server.py").write_text(FAILING_SERVER)
+    (tmp_path / "applied").touch()
+    outcomes = {call.outcome for call in calls_of(run(AUDITS).recording)}
+    assert outcomes - {"ok"} == {"info"}
 
 
 @pytest.mark.conformance
