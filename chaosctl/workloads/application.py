@@ -8,7 +8,7 @@ from uuid import uuid4
 
 from msgspec.structs import replace
 
-from chaosctl.experiment.model import Request, Service
+from chaosctl.experiment.model import Action, Service
 from chaosctl.workloads.workload import CONDITION_FAILED, Invocation, Outcome, Workload
 
 HOLDING_SHARE = 0.2
@@ -26,7 +26,7 @@ class ApplicationWorkload(Workload):
 
     def declare(self, services: Mapping[str, Service]) -> None:
         """Take the operations from the file. Must be called before any other method."""
-        self._requests: dict[str, Request] = {}  # All three are by operation.
+        self._requests: dict[str, Action] = {}  # All three are by operation.
         self._replicas: dict[str, tuple[str, ...]] = {}
         for name, service in services.items():
             for operation, request in service.operations.items():
