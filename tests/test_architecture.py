@@ -1,7 +1,8 @@
 """Structural rules of the source code: layering, import cycles, docstrings, and what each pattern must include."""
 
 import ast
-import re
+import tomllib
+from collections.abc import Iterator
 from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -19,6 +20,7 @@ SOURCE = ROOT / "chaosctl"
 
 IMPORTED_ANYWHERE = {"errors", "registry", "events", "masking", "text", "progress"}
 
+# The packages that each package may import, besides itself and IMPORTED_ANYWHERE.
 ALLOWED_IMPORTS = {
     "errors": set(),
     "registry": set(),
@@ -77,16 +79,33 @@ def trees() -> dict[Path, ast.Module]:
     return {path: ast.parse(path.read_text(encoding="utf-8")) for path in sorted(SOURCE.rglob("*.py"))}
 
 
+def nodes_of_type(*types: type[ast.AST]) -> Iterator[tuple[Path, ast.AST]]:
+    """Yield every syntax node of these types in chaosctl, with its file."""
+    for path, tree in trees().items():
+        for node in ast.walk(tree):
+            if isinstance(node, types):
+                yield path, node
+
+
+def module_name(path: Path) -> str:
+    parts = path.relative_to(ROOT).with_suffix("").parts
+    return ".".join(parts).removesuffix(".__init__")
+
+
+def imported_names(tree: ast.Module) -> set[str]:
+    """Return the full name of everything that a module imports: `from a.b import c` gives "a.b.c"."""
+    names = set()
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Import):
+            names |= {alias.name for alias in node.names}
+        elif isinstance(node, ast.ImportFrom):
+            names |= {f"{node.module}.{alias.name}" for alias in node.names}
+    return names
+
+
 def imports_of(tree: ast.Module) -> set[str]:
     """Return the packages of chaosctl that a module imports, wherever in the file."""
-    packages: set[str] = set()
-    for node in ast.walk(tree):
-        names = []
-        if isinstance(node, ast.ImportFrom) and node.module:
-            names = [node.module] if node.module != "chaosctl" else [f"chaosctl.{alias.name}" for alias in node.names]
-        elif isinstance(node, ast.Import):
-            names = [alias.name for alias in node.names]
-        packages |= {name.split(".")[1] for name in names if name.startswith("chaosctl.")}
+    packages = {name.split(".")[1] for name in imported_names(tree) if name.startswith("chaosctl.")}
     return packages - {"__version__"}
 
 
@@ -104,38 +123,37 @@ def test_a_module_imports_downwards_only() -> None:
 
 def test_no_import_cycles() -> None:
     """Imports inside functions and under TYPE_CHECKING count too."""
-    paths = {".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): path for path in trees()}
+    modules = {module_name(path): tree for path, tree in trees().items()}
+    graph = TopologicalSorter()
+    for importer, tree in modules.items():
+        for name in imported_names(tree):
+            parent, _, _ = name.rpartition(".")
+            graph.add(importer, name if name in modules else parent)
+    graph.prepare()  # Raises CycleError, which lists the cycle.
 
-    def imported_module(node: ast.Import | ast.ImportFrom, name: str) -> str | None:
-        if isinstance(node, ast.Import):
+
+def called_name(call: ast.Call) -> str:
+    """Return "f" for both `f()` and `x.f()`."""
+    match call.func:
+        case ast.Name(id=name) | ast.Attribute(attr=name):
             return name
-        return f"{node.module}.{name}" if f"{node.module}.{name}" in paths else node.module
-
-    graph = {
-        name: {
-            imported_module(node, alias.name)
-            for node in ast.walk(trees()[path])
-            if isinstance(node, ast.Import | ast.ImportFrom)
-            for alias in node.names
-        }
-        for name, path in paths.items()
-    }
-    TopologicalSorter(graph).prepare()  # Raises CycleError, which lists the cycle.
+    return ""
 
 
 def test_checks_and_metrics_read_only_events_that_are_reported() -> None:
     """Renaming an event's class must not leave a check that looks for the old name."""
-    calls = (node for tree in trees().values() for node in ast.walk(tree) if isinstance(node, ast.Call))
-    names = {
-        item.value
-        for call in calls
-        if getattr(call.func, "id", getattr(call.func, "attr", "")) in {"node_events", "events"}
-        for item in call.args
-        if isinstance(item, ast.Constant)
-    }
-    reported = {name for item in SHIPPED_PATTERNS for name in event_names(load_pattern(item).all_role_classes())}
-    assert "prepared" in names
-    assert names <= reported | {tag_of(AnsweredEarly)}
+    read = set()
+    for _, call in nodes_of_type(ast.Call):
+        if called_name(call) in {"node_events", "events"}:
+            read |= {argument.value for argument in call.args if isinstance(argument, ast.Constant)}
+
+    reported = {tag_of(AnsweredEarly)}
+    for pattern in SHIPPED_PATTERNS:
+        roles = load_pattern(pattern).all_role_classes()
+        reported.update(event_names(roles))
+
+    assert "prepared" in read
+    assert read <= reported
 
 
 def test_every_module_has_a_docstring() -> None:
@@ -143,35 +161,35 @@ def test_every_module_has_a_docstring() -> None:
 
 
 def test_function_bodies_have_at_most_fifty_lines() -> None:
-    functions = [
-        (str(path), node)
-        for path, tree in trees().items()
-        for node in ast.walk(tree)
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
-    ]
-    assert not [(path, node.name) for path, node in functions if (node.end_lineno or 0) - node.body[0].lineno >= 50]
+    too_long = []
+    for path, function in nodes_of_type(ast.FunctionDef, ast.AsyncFunctionDef):
+        body_lines = function.end_lineno - function.body[0].lineno + 1
+        if body_lines > 50:
+            too_long.append(f"{path}: {function.name}")
+    assert not too_long
+
+
+def is_broad(handler: ast.ExceptHandler) -> bool:
+    return handler.type is None or ast.unparse(handler.type) in {"Exception", "BaseException"}
 
 
 def test_at_most_six_broad_excepts() -> None:
-    broad = [
-        path.parent.name
-        for path, tree in trees().items()
-        for node in ast.walk(tree)
-        if isinstance(node, ast.ExceptHandler)
-        and (node.type is None or (isinstance(node.type, ast.Name) and node.type.id in {"Exception", "BaseException"}))
-    ]
-    assert set(broad) <= {"chaosctl", "verdict", "runner", "runtimes", "systems", "adapter"}  # Users' classes.
-    assert len(broad) <= 6
+    """Only packages that call the classes of users may catch every exception."""
+    packages = [path.parent.name for path, handler in nodes_of_type(ast.ExceptHandler) if is_broad(handler)]
+    assert set(packages) <= {"chaosctl", "verdict", "runner", "runtimes", "systems", "adapter"}
+    assert len(packages) <= 6
 
 
 @pytest.mark.parametrize("name", SHIPPED_PATTERNS)
 def test_pattern_has_checks_broken_variants_and_experiments(name: str) -> None:
     pattern = load_pattern(name)
-    texts = [text_of(item) for item in EXPERIMENTS if item.startswith(f"{name}/")]
-    correct = [text for text in texts if not re.search(r"^broken = ", text, re.MULTILINE)]
     assert pattern.checks
     assert len(pattern.broken) >= 2
+
+    experiments = [tomllib.loads(text_of(path)) for path in EXPERIMENTS if path.startswith(f"{name}/")]
+    correct = [experiment for experiment in experiments if "broken" not in experiment["system"]]
     assert len(correct) >= 4
-    assert any("[[faults]]" not in text and not re.search(r"^faults = ", text, re.MULTILINE) for text in correct)
-    for variant in pattern.broken:
-        assert any(re.search(rf'^broken = "{variant}"', text, re.MULTILINE) for text in texts), f"no file for {variant}"
+    assert any("faults" not in experiment for experiment in correct)
+
+    tested_variants = {experiment["system"].get("broken") for experiment in experiments}
+    assert set(pattern.broken) <= tested_variants

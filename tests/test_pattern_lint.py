@@ -4,6 +4,7 @@ Otherwise a pattern could behave differently in the two runtimes, or in two runs
 """
 
 import ast
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -37,10 +38,9 @@ def _violation(node: ast.AST) -> str:
         return _violation_of_import(node)
     if isinstance(node, ast.Call):
         return _violation_of_call(node)
-    if isinstance(node, ast.For | ast.AsyncFor | ast.comprehension) and _is_set(node.iter):
-        return (
-            "goes through a set, whose order differs from process to process: sort it" if _order_matters(node) else ""
-        )
+    # Comprehensions over sets are allowed: they may feed any() or sum(), where the order does not matter.
+    if isinstance(node, ast.For | ast.AsyncFor) and _is_set(node.iter):
+        return "goes through a set, whose order differs from process to process: sort it"
     if isinstance(node, ast.ExceptHandler) and _catches_all(node):
         return "catches BaseException: a crash would not end it"
     return ""
@@ -75,11 +75,6 @@ def _name_of(call: ast.Call) -> str:
     return call.func.id if isinstance(call.func, ast.Name) else getattr(call.func, "attr", "")
 
 
-def _order_matters(node: ast.AST) -> bool:
-    """Return whether the order of iteration matters. A comprehension may only feed any() or sum()."""
-    return isinstance(node, ast.For | ast.AsyncFor)
-
-
 def _is_set(node: ast.expr) -> bool:
     if isinstance(node, ast.Set | ast.SetComp):
         return True
@@ -103,57 +98,80 @@ def racy_sends(source: str, changing: set[str]) -> list[str]:
     Another handler may start a new ballot during the await. The loop would then send an old command under the new
     ballot. Build the message before the loop, or pass the ballot as an argument.
     """
-    found = set()
-    for role in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.ClassDef)):
-        methods = {each.name: each for each in role.body if isinstance(each, ast.AsyncFunctionDef)}
-        reassigned = _attributes_assigned(role, {*methods, *_sync_methods(role)})
-        constant = _attributes_assigned(role, {"__init__"}) - reassigned
-        changed = changing - constant
-        for loop in (node for method in methods.values() for node in ast.walk(method) if isinstance(node, ast.For)):
-            awaited = {
-                name for node in ast.walk(loop) if isinstance(node, ast.Await) for name in _attributes_read(node.value)
-            }
+    races = set()
+    for role in _find(ast.parse(source), ast.ClassDef):
+        races.update(_races_in(role, changing - _constant_attributes(role)))
+    return [f"{line}: self.{name} may have changed since the loop began" for line, name in sorted(races)]
+
+
+def _races_in(role: ast.ClassDef, changing: set[str]) -> Iterator[tuple[int, str]]:
+    """Yield the line and attribute of each racy message, in a loop or in a method that the loop awaits."""
+    methods = {node.name: node for node in role.body if isinstance(node, ast.AsyncFunctionDef)}
+    for method in methods.values():
+        for loop in _find(method, ast.For):
+            awaited = _awaited_attributes(loop)
             if awaited:
-                found |= {(line, name) for line, name in _message_attributes(loop) if name in changed}
-            for method in (methods[name] for name in awaited if name in methods):
-                found |= {(line, name) for line, name in _message_attributes(method) if name in changed & TERMS}
-    return [f"{line}: self.{name} may have changed since the loop began" for line, name in sorted(found)]
+                yield from _uses_in_messages(loop, changing)
+            for name in awaited & methods.keys():
+                yield from _uses_in_messages(methods[name], changing & TERMS)
 
 
-def _sync_methods(role: ast.ClassDef) -> set[str]:
-    return {each.name for each in role.body if isinstance(each, ast.FunctionDef)} - {"__init__"}
+def _uses_in_messages(tree: ast.AST, attributes: set[str]) -> Iterator[tuple[int, str]]:
+    """Yield the line and name wherever one of these attributes of `self` is passed to a message class."""
+    for call in _find(tree, ast.Call):
+        is_class = _name_of(call)[:1].isupper()
+        if not is_class:
+            continue
+        for argument in call.args + call.keywords:
+            for name in _self_attributes(argument, ast.Load) & attributes:
+                yield call.lineno, name
 
 
-def _attributes_assigned(tree: ast.AST, methods: set[str] | None = None) -> set[str]:
-    """Return the attributes of `self` that these methods assign (by default, all but `__init__` and `start`)."""
-    functions = [node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
-    chosen = [f for f in functions if (f.name in methods if methods else f.name not in {"__init__", "start"})]
-    return {name for function in chosen for name in _self_attributes(function, ast.Store)}
+def _awaited_attributes(loop: ast.For) -> set[str]:
+    """Return the attributes of `self`, such as methods, that appear in the `await` expressions of a loop."""
+    names = set()
+    for expression in _find(loop, ast.Await):
+        names |= _self_attributes(expression, ast.Load)
+    return names
 
 
-def _attributes_read(tree: ast.AST) -> list[str]:
-    return _self_attributes(tree, ast.Load)
+def _constant_attributes(role: ast.ClassDef) -> set[str]:
+    """Return the attributes of `self` that only `__init__` assigns."""
+    return _self_attributes(role, ast.Store) - _assigned_outside(role, {"__init__"})
 
 
-def _self_attributes(tree: ast.AST, context: type[ast.expr_context]) -> list[str]:
-    nodes = [node for node in ast.walk(tree) if isinstance(node, ast.Attribute) and isinstance(node.ctx, context)]
-    return [node.attr for node in nodes if isinstance(node.value, ast.Name) and node.value.id == "self"]
+def _assigned_outside(tree: ast.AST, methods: set[str]) -> set[str]:
+    """Return the attributes of `self` that any function other than these methods assigns."""
+    names = set()
+    for function in _find(tree, ast.FunctionDef, ast.AsyncFunctionDef):
+        if function.name not in methods:
+            names |= _self_attributes(function, ast.Store)
+    return names
 
 
-def _message_attributes(tree: ast.AST) -> list[tuple[int, str]]:
-    """Return the line and name of each attribute of `self` that is passed to a message class."""
-    calls = [node for node in ast.walk(tree) if isinstance(node, ast.Call)]
-    messages = [call for call in calls if _name_of(call)[:1].isupper()]
-    parts = [(call.lineno, part) for call in messages for part in (*call.args, *(each.value for each in call.keywords))]
-    return [(line, name) for line, part in parts for name in _attributes_read(part)]
+def _self_attributes(tree: ast.AST, context: type[ast.expr_context]) -> set[str]:
+    """Return the attributes of `self` that are read (`ast.Load`) or assigned (`ast.Store`)."""
+    names = set()
+    for node in _find(tree, ast.Attribute):
+        is_on_self = isinstance(node.value, ast.Name) and node.value.id == "self"
+        if is_on_self and isinstance(node.ctx, context):
+            names.add(node.attr)
+    return names
+
+
+def _find(tree: ast.AST, *types: type[ast.AST]) -> list[ast.AST]:
+    return [node for node in ast.walk(tree) if isinstance(node, types)]
 
 
 @pytest.mark.parametrize("folder", sorted({path.parent for path in PATTERNS}), ids=lambda folder: folder.name)
 def test_patterns_have_no_racy_sends(folder: Path) -> None:
     sources = {path.name: path.read_text() for path in PATTERNS if path.parent == folder}
-    changing = set().union(*(_attributes_assigned(ast.parse(source)) for source in sources.values())) - NODE_ATTRIBUTES
-    found = {name: racy_sends(source, changing) for name, source in sources.items()}
-    assert {name: lines for name, lines in found.items() if lines} == {}
+    changing = set()
+    for source in sources.values():
+        changing |= _assigned_outside(ast.parse(source), {"__init__", "start"})
+
+    for name, source in sources.items():
+        assert racy_sends(source, changing - NODE_ATTRIBUTES) == [], name
 
 
 @pytest.mark.parametrize(
@@ -166,8 +184,15 @@ def test_patterns_have_no_racy_sends(folder: Path) -> None:
     ],
 )
 def test_lint_finds_racy_sends(loop: str, count: int) -> None:
-    propose = "async def propose(self, slot): await self.send(slot, Accept(ballot=self.ballot))"
-    assert len(racy_sends(f"class P:\n async def lead(self):\n  {loop}\n {propose}", {"ballot"})) == count
+    source = f"""
+class Proposer:
+    async def lead(self):
+        {loop}
+
+    async def propose(self, slot):
+        await self.send(slot, Accept(ballot=self.ballot))
+"""
+    assert len(racy_sends(source, changing={"ballot"})) == count
 
 
 @pytest.mark.parametrize("path", PATTERNS, ids=lambda path: f"{path.parent.name}/{path.name}")

@@ -79,28 +79,35 @@ class Story:
         self.events(events)
 
     def events(self, text: str) -> "Story":
-        for clause in filter(None, (part.strip() for part in re.split(r";|\n", text))):
+        """Add one event per clause. Semicolons or line breaks separate the clauses."""
+        for clause in re.split(r";|\n", text):
             words = clause.split()
+            if not words:
+                continue
             if words[0].startswith("@"):
                 self._now_ms = _time_ms(words.pop(0))
             else:
                 self._now_ms += 1
-            is_runner = words[0].startswith("!")
-            node, _, incarnation = words[0].lstrip("!").partition("/")
-            fields = {key: _value(value) for key, _, value in (word.partition("=") for word in words[2:])}
-            self._numbers[words[0]] += 1
-            self._events.append(
-                Event(
-                    time=round(self._now_ms * MS),
-                    node=node,
-                    event=words[1],
-                    role="runner" if is_runner else ROLES.get(words[1], ""),
-                    incarnation=int(incarnation or 0),
-                    id="" if is_runner else f"{node}/{incarnation or 0}/{self._numbers[words[0]]}",
-                    fields=fields,
-                )
-            )
+            source, name, *assignments = words
+            self._add_event(source, name, _fields(assignments))
         return self
+
+    def _add_event(self, source: str, name: str, fields: dict[str, object]) -> None:
+        """Add an event at the current time. `source` is written as `n1`, `n1/1` or `!n1`."""
+        node, _, restarts = source.lstrip("!").partition("/")
+        incarnation = int(restarts or 0)
+        if source.startswith("!"):
+            role = "runner"
+            event_id = ""
+        else:
+            self._numbers[source] += 1
+            role = ROLES.get(name, "")
+            event_id = f"{node}/{incarnation}/{self._numbers[source]}"
+
+        time_ns = round(self._now_ms * MS)
+        self._events.append(
+            Event(time=time_ns, node=node, event=name, role=role, incarnation=incarnation, id=event_id, fields=fields)
+        )
 
     def again(self, position: int) -> "Story":
         """Resend the event at `position` after all others, as a restarted node does."""
@@ -109,7 +116,7 @@ class Story:
 
     def call(self, f: str, begin_ms: float, end_ms: float | None, outcome: str = "ok", **row) -> "Story":
         """Add an operation: `outcome` may name an error ("fail:abort"); without an end it was never answered."""
-        process, result = sum(row.type == "invoke" for row in self._rows), row.pop("result", None)
+        process, result = sum(earlier.type == "invoke" for earlier in self._rows), row.pop("result", None)
         defaults = {"process": process, "f": f, "node": "n1", "client": f"c{process}"} | row
         self._rows.append(Operation(index=0, time=round(begin_ms * MS), type="invoke", **defaults))
         if end_ms is not None:
@@ -127,6 +134,7 @@ class Story:
         return self.call(f, begin_ms, begin_ms + STEP_MS if is_answered else None, outcome, **row)
 
     def fault(self, from_ms: float, to_ms: float | None, touched: int = 1, **row) -> "Story":
+        """Add a fault that affected `touched` messages or nodes. It never heals if `to_ms` is None."""
         defaults = {"occurrence": len(self._faults), "name": "split", "kind": "partition"} | row
         self._faults.append(FaultRow(time=round(from_ms * MS), phase="applied", **defaults))
         if to_ms is not None:
@@ -134,6 +142,7 @@ class Story:
         return self
 
     def fault_row(self, phase: str, at_ms: float = 0, **row) -> "Story":
+        """Add a single row of a fault, such as "never" for one that did not start."""
         defaults = {"occurrence": len(self._faults), "name": "split", "kind": "partition"} | row
         self._faults.append(FaultRow(time=round(at_ms * MS), phase=phase, **defaults))
         return self
@@ -145,10 +154,9 @@ class Story:
         sent = MessageRow(
             time=number * MS, id=number, status="sent", process=process, src=process, dest=dest, type=kind, body=raw
         )
-        self._messages += [
-            sent,
-            *(MessageRow(time=number * MS, id=number, status="delivered") for _ in range(delivered)),
-        ]
+        self._messages.append(sent)
+        for _ in range(delivered):
+            self._messages.append(MessageRow(time=sent.time, id=number, status="delivered"))
         return self
 
     def check(self, name: str) -> CheckResult:
@@ -175,6 +183,15 @@ def _time_ms(text: str) -> float:
         if text.startswith(anchor):
             return anchor_ms + float(text.removeprefix(anchor) or 0)
     return float(text.removeprefix("@"))
+
+
+def _fields(assignments: list[str]) -> dict[str, object]:
+    """Parse words of the form `field=value`."""
+    fields = {}
+    for assignment in assignments:
+        name, _, text = assignment.partition("=")
+        fields[name] = _value(text)
+    return fields
 
 
 def _value(text: str):

@@ -6,26 +6,40 @@ from chaosctl.history.records import MessageRow
 from tests.checkers.stories import MS, Story
 
 RUN_LENGTH_MS = 20_000
+REQUEST_INTERVAL_MS = 100
+FAULT_START_MS = 900
+FAULT_END_MS = 1500
 
 
 class Requests(Story):
-    """Clients ask n2; the run ends 20 s after it began."""
+    """Builds a run of 20 s in which clients send requests to n2."""
 
     def __init__(self, **declared) -> None:
         super().__init__("@-5 !n2 ready", **declared)
         self.call("read", RUN_LENGTH_MS - 10, RUN_LENGTH_MS)
 
-    def ask(self, from_ms: int, times: int = 3, *, answered_after_ms: int | None = None) -> "Requests":
-        """Deliver requests to n2. It answers none if `answered_after_ms` is None."""
-        for number in range(times):
-            begin_ms = from_ms + number * 100
-            client = f"c{len(self._messages)}"
-            self.log(begin_ms, process=client, dest="n2", type="write", msg_id=1)
-            if answered_after_ms is not None:
-                self.log(begin_ms + answered_after_ms, process="n2", dest=client, type="write_ok", in_reply_to=1)
+    def ignored(self, at_ms: int, count: int = 3) -> "Requests":
+        """Deliver `count` requests that n2 never answers."""
+        for number in range(count):
+            self._request(at_ms + number * REQUEST_INTERVAL_MS)
         return self
 
+    def answered(self, at_ms: int, took_ms: int = 5) -> "Requests":
+        """Deliver three requests, each of which n2 answers after `took_ms`."""
+        for number in range(3):
+            begin_ms = at_ms + number * REQUEST_INTERVAL_MS
+            client = self._request(begin_ms)
+            self.log(begin_ms + took_ms, process="n2", dest=client, type="write_ok", in_reply_to=1)
+        return self
+
+    def _request(self, at_ms: int) -> str:
+        """Deliver a request from a new client, and return the name of that client."""
+        client = f"c{len(self._messages)}"
+        self.log(at_ms, process=client, dest="n2", type="write", msg_id=1)
+        return client
+
     def log(self, at_ms: int, status: str = "delivered", why: str = "", **sent) -> "Requests":
+        """Record that a message was sent, and that it was delivered or dropped at once."""
         number = len(self._messages)
         self._messages.append(MessageRow(time=at_ms * MS, id=number, status="sent", **sent))
         self._messages.append(MessageRow(time=at_ms * MS, id=number, status=status, why=why))
@@ -36,34 +50,64 @@ class Requests(Story):
 
 
 def test_a_silent_node_fails_and_is_named():
-    result = Requests().ask(0, answered_after_ms=5).ask(1000).check("answers")
+    result = Requests().answered(at_ms=0).ignored(at_ms=1000).check("answers")
     assert result.valid == "fail"
     assert result.why == 'n2 never answered 3 requests, although no fault was near. The first was "write" at 1.000 s.'
 
 
+def test_later_answers_do_not_excuse_ignored_requests():
+    assert Requests().ignored(at_ms=1000).answered(at_ms=2000).verdict() == "fail"
+
+
+def test_a_run_without_delivered_requests_is_unknown():
+    assert Requests().verdict() == "unknown"
+
+
+def test_two_ignored_requests_are_too_few_to_fail():
+    assert Requests().ignored(at_ms=1000, count=2).answered(at_ms=2000).verdict() == "pass"
+    assert Requests().ignored(at_ms=1000, count=2).verdict() == "pass"  # `progress` checks for a node that hangs.
+
+
+def test_a_slow_node_is_not_silent():
+    assert Requests().answered(at_ms=1000, took_ms=15_000).verdict() == "pass"
+
+
+def test_a_node_that_was_slow_before_may_still_answer():
+    story = Requests().answered(at_ms=0, took_ms=9000)
+    story.ignored(at_ms=5000)
+    story.answered(at_ms=6000, took_ms=1)
+    assert story.verdict() == "pass"
+
+
+def test_a_lost_message_between_nodes_explains_silence():
+    story = Requests().log(at_ms=0, status="dropped", why="loss", process="n1", dest="n2")
+    assert story.ignored(at_ms=1000, count=9).verdict() == "pass"
+
+
+def test_an_active_fault_explains_silence():
+    story = Requests().fault(FAULT_START_MS, FAULT_END_MS)
+    story.ignored(at_ms=FAULT_START_MS + 100)
+    story.answered(at_ms=9000)
+    assert story.verdict() == "pass"
+
+
+@pytest.mark.parametrize(("since_fault_ms", "expected"), [(500, "pass"), (7500, "fail")])
+def test_only_a_recent_fault_explains_silence(since_fault_ms, expected):
+    story = Requests().fault(FAULT_START_MS, FAULT_END_MS)
+    story.ignored(at_ms=FAULT_END_MS + since_fault_ms)
+    assert story.verdict() == expected
+
+
 @pytest.mark.parametrize(
-    ("story", "expected"),
+    "events",
     [
-        (lambda: Requests().ask(1000).ask(2000, answered_after_ms=5), "fail"),  # n2 answers only the later requests.
-        (Requests, "unknown"),  # No request was delivered.
-        (lambda: Requests().ask(1000, 2).ask(2000, answered_after_ms=5), "pass"),  # Too few to tell.
-        (lambda: Requests().ask(1000, 2), "pass"),  # `progress` checks for a node that hangs.
-        (lambda: Requests().ask(1000, answered_after_ms=15_000), "pass"),  # Slow, but not silent.
-        (
-            lambda: Requests().ask(0, answered_after_ms=9000).ask(5000).ask(6000, answered_after_ms=1),
-            "pass",
-        ),
-        (lambda: Requests().log(0, "dropped", "loss", process="n1", dest="n2").ask(1000, 9), "pass"),
-        (lambda: Requests().fault(900, 1500).ask(1000).ask(9000, answered_after_ms=5), "pass"),  # During a fault.
-        (lambda: Requests().fault(900, 1500).ask(2000), "pass"),  # Soon after a fault.
-        (lambda: Requests().fault(900, 1500).ask(9000), "fail"),  # Long after a fault.
-        (lambda: Requests().events("@1500 !n2 exited; @1600 !n2 ready").ask(1000), "pass"),  # n2 restarted.
-        (lambda: Requests().events("@1500 !n2 exited").ask(1000), "pass"),
-        (lambda: Requests().events("@1500 !n1 exited").ask(1000), "pass"),  # It may wait for n1.
+        "@1500 !n2 exited",
+        "@1500 !n2 exited; @1600 !n2 ready",
+        "@1500 !n1 exited",  # n2 may be waiting for n1.
     ],
 )
-def test_silence_fails_unless_a_fault_explains_it(story, expected):
-    assert story().verdict() == expected
+def test_the_exit_of_a_node_explains_silence(events):
+    assert Requests().events(events).ignored(at_ms=1000).verdict() == "pass"
 
 
 def test_malformed_answers_fail_and_the_first_is_shown():
@@ -73,13 +117,13 @@ def test_malformed_answers_fail_and_the_first_is_shown():
 
 
 def test_unreadable_lines_are_named_as_the_cause_of_silence():
-    story = Requests().ask(0).events('@5 !n2 malformed-line line={"src": why=invalid_character')
+    story = Requests().ignored(at_ms=0).events('@5 !n2 malformed-line line={"src": why=invalid_character')
     result = story.check("answers")
     assert (result.valid, result.why) == ("fail", "n2 sent an unreadable line: invalid_character")
 
 
 def test_unmatched_answers_are_named_as_the_cause_of_silence():
-    story = Requests().ask(0).events("@5 !n2 never-asked line={...} why=nobody_asked")
+    story = Requests().ignored(at_ms=0).events("@5 !n2 never-asked line={...} why=nobody_asked")
     why = "n2 sent answers whose in_reply_to is not the msg_id of a request."
     result = story.check("answers")
     assert (result.valid, result.why) == ("fail", why)
@@ -96,8 +140,10 @@ def test_unmatched_answers_are_named_as_the_cause_of_silence():
     ],
 )
 def test_in_a_simulation_a_running_node_answers_every_request(fault, is_simulated, expected):
-    story = Requests(is_simulated=is_simulated).ask(1000, 1).ask(2000, answered_after_ms=5).fault(900, 1500, **fault)
-    story.call("read", 1000, 2000, "fail:net-timeout", node="n2").call("read", 2000, 2005, node="n2")
+    story = Requests(is_simulated=is_simulated).ignored(at_ms=1000, count=1).answered(at_ms=2000)
+    story.fault(FAULT_START_MS, FAULT_END_MS, **fault)
+    story.call("read", 1000, 2000, "fail:net-timeout", node="n2")
+    story.call("read", 2000, 2005, node="n2")
     assert story.check("progress").valid == expected
 
 
@@ -110,7 +156,8 @@ def test_an_answer_before_the_sync_fails_without_a_crash():
 
 
 def test_a_simulated_node_may_take_longer_than_its_client_waits():
-    story = Requests(is_simulated=True).ask(1000, 1).ask(4000, answered_after_ms=5)
-    story.call("read", 1000, 2000, "fail:net-timeout", node="n2").call("read", 4000, 4005, node="n2")
+    story = Requests(is_simulated=True).ignored(at_ms=1000, count=1).answered(at_ms=4000)
+    story.call("read", 1000, 2000, "fail:net-timeout", node="n2")
+    story.call("read", 4000, 4005, node="n2")
     story.fault(2100, 2200, kind="crash", targets=["n2"])  # It could still have answered then.
     assert story.check("progress").valid == "pass"

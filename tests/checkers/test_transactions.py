@@ -1,34 +1,92 @@
-"""Checks of atomic commit and of bank balances."""
+"""Checks of atomic commit and of bank balances.
+
+Most cases vary one transaction, g: the coordinator n1 moves 5 from account a0 on n2 to account a1 on n3.
+A second transaction is called h. An audit reads the balances of a node. stories.py explains the notation of events.
+"""
 
 import pytest
 
 from tests.checkers.stories import END_MS, Story
 
+OPTIONS = {"accounts": 2, "balance": 100}
+TRANSFER = {"from": "a0", "to": "a1", "amount": 5}
+
+# The balances of each node after g.
+BOTH_APPLIED = {"n2": {"a0": 95}, "n3": {"a1": 105}}
+ONLY_DEBITED = {"n2": {"a0": 95}, "n3": {"a1": 100}}
+
+# The steps of g.
 BEGAN = "n1 began gid=g participants=n2+n3"
 PREPARED = 'n2 prepared gid=g effects={"a0":-5}; n3 prepared gid=g effects={"a1":5}'
 DECIDED = "n1 decided gid=g decision=commit participants=n2+n3"
-DONE = f"{BEGAN}; {PREPARED}; {DECIDED}; n2 committed gid=g; n3 committed gid=g"
-OPTIONS = {"accounts": 2, "balance": 100}
+BOTH_COMMIT = "n2 committed gid=g; n3 committed gid=g"
+
+
+def committed_transfer(gid: str = "g", debit: int = 5, credit: int = 5) -> str:
+    """Return the events of a transaction that takes `debit` from a0 and adds `credit` to a1."""
+    steps = [
+        f"n1 began gid={gid} participants=n2+n3",
+        f'n2 prepared gid={gid} effects={{"a0":-{debit}}}',
+        f'n3 prepared gid={gid} effects={{"a1":{credit}}}',
+        f"n1 decided gid={gid} decision=commit participants=n2+n3",
+        f"n2 committed gid={gid}",
+        f"n3 committed gid={gid}",
+    ]
+    return "; ".join(steps)
+
+
+# Whole transactions.
+DONE = committed_transfer()
+ABORTED = f"{BEGAN}; {PREPARED}; n2 aborted gid=g; n3 aborted gid=g"
+ONLY_N2_COMMITTED = f"{BEGAN}; {PREPARED}; {DECIDED}; n2 committed gid=g"
+SAME_AMOUNT_DONE = committed_transfer("h")
+OTHER_AMOUNT_DONE = committed_transfer("h", debit=6, credit=6)
+OTHER_ABORTED = "n1 began gid=h participants=n2+n3; n2 prepared gid=h effects={}; n2 aborted gid=h"
+
+
+def with_final_audits(story: Story, balances_by_node: dict[str, dict[str, int]]) -> Story:
+    """Add an audit of each node that overlaps the end of the run."""
+    for node, balances in balances_by_node.items():
+        story.call("audit", END_MS - 5, END_MS + 5, node=node, result=balances, final=True)
+    return story
 
 
 @pytest.mark.parametrize(
     ("events", "verdict"),
     [
         (DONE, "pass"),
-        (f"{DONE}; {BEGAN.replace('=g', '=h')}; n2 prepared gid=h effects={{}}; n2 aborted gid=h", "pass"),
-        (f"{BEGAN}; {PREPARED}; n2 aborted gid=g; n3 aborted gid=g", "unknown"),  # Nothing was ever committed.
+        (f"{DONE}; {OTHER_ABORTED}", "pass"),
+        (ABORTED, "unknown"),  # Nothing was ever committed.
         (f"{PREPARED}; n2 committed gid=g; n3 aborted gid=g", "fail"),
         (f"{PREPARED}; n2 aborted gid=g; n3 committed gid=g", "fail"),  # Whatever the order.
         (f"{PREPARED}; n2 committed gid=g; n2/1 aborted gid=g; n3 committed gid=g", "fail"),  # Both on one node.
+    ],
+)
+def test_all_participants_commit_or_none(events, verdict):
+    assert Story(events).check("atomic-commit").valid == verdict
+
+
+@pytest.mark.parametrize(
+    ("events", "verdict"),
+    [
         (f"{BEGAN}; n2 prepared gid=g effects={{}}; n3 voted_no gid=g; n2 committed gid=g", "fail"),
         # The first copy of the prepare found a locked row, the second did not, and that vote counted:
-        (f"{BEGAN}; n3 voted_no gid=g; {PREPARED}; n2 committed gid=g; n3 committed gid=g", "pass"),
+        (f"{BEGAN}; n3 voted_no gid=g; {PREPARED}; {BOTH_COMMIT}", "pass"),
         (f"{BEGAN}; n3 voted_no gid=g; {PREPARED}; @end-10 n2 committed gid=g", "pass"),  # n3 may still commit.
         # A read-only participant has voted yes, so its no to a duplicate prepare does not count:
-        (f"{BEGAN}; {PREPARED}; n4 read_only gid=g; n2 committed gid=g; n3 committed gid=g; n4 voted_no gid=g", "pass"),
-        (f"{BEGAN}; {PREPARED}; n4 read_only gid=h; n2 committed gid=g; n3 committed gid=g; n4 voted_no gid=g", "fail"),
-        (f"{BEGAN}; {PREPARED}; n5 read_only gid=g; n2 committed gid=g; n3 committed gid=g; n4 voted_no gid=g", "fail"),
-        (f"{BEGAN}; {PREPARED}; {DECIDED}; n2 committed gid=g", "fail"),  # n3 never commits.
+        (f"{BEGAN}; {PREPARED}; n4 read_only gid=g; {BOTH_COMMIT}; n4 voted_no gid=g", "pass"),
+        (f"{BEGAN}; {PREPARED}; n4 read_only gid=h; {BOTH_COMMIT}; n4 voted_no gid=g", "fail"),
+        (f"{BEGAN}; {PREPARED}; n5 read_only gid=g; {BOTH_COMMIT}; n4 voted_no gid=g", "fail"),
+    ],
+)
+def test_no_commit_against_a_vote(events, verdict):
+    assert Story(events).check("atomic-commit").valid == verdict
+
+
+@pytest.mark.parametrize(
+    ("events", "verdict"),
+    [
+        (ONLY_N2_COMMITTED, "fail"),  # n3 never commits.
         (f"{BEGAN}; n2 prepared gid=g effects={{}}; n2 committed gid=g", "fail"),  # n3 never prepared.
         (f"{BEGAN}; {PREPARED}; @end-20 {DECIDED}; n2 committed gid=g", "pass"),  # Decided as the run ended.
         # n3 is down:
@@ -36,14 +94,23 @@ OPTIONS = {"accounts": 2, "balance": 100}
         (f"{BEGAN}; {PREPARED}; n2 committed gid=g; n1 dead_lettered message=g", "unknown"),  # Redelivery is possible.
         (f"{BEGAN}; {PREPARED}; n2 committed gid=g; n1 dead_lettered message=h", "fail"),  # Another message.
         ("n2 aborted gid=g", "unknown"),
+    ],
+)
+def test_a_missing_commit_fails_unless_it_may_still_happen(events, verdict):
+    assert Story(events).check("atomic-commit").valid == verdict
+
+
+@pytest.mark.parametrize(
+    ("events", "verdict"),
+    [
         (f"{DONE}; n1 decided gid=g decision=abort participants=n2+n3", "fail"),  # A decision is not reversed.
         (f"n1 decided gid=g decision=abort; {DONE}", "fail"),  # Whatever the order.
-        (f"{DONE}; {DECIDED.replace('n1', 'n1/1')}", "pass"),  # Resent after a restart.
+        (f"{DONE}; n1/1 decided gid=g decision=commit participants=n2+n3", "pass"),  # Resent after a restart.
         (f"{DONE}; n4 decided gid=g decision=abort", "pass"),  # n4 is not the coordinator.
         (f"{DONE}; !n1 started lost_syncs=1; n1/1 decided gid=g decision=abort", "pass"),  # Its disk forgot the first.
     ],
 )
-def test_all_participants_commit_or_none(events, verdict):
+def test_the_coordinator_never_reverses_its_decision(events, verdict):
     assert Story(events).check("atomic-commit").valid == verdict
 
 
@@ -88,13 +155,13 @@ def test_resent_commit_counts_once():
 @pytest.mark.parametrize(
     ("audited", "verdict"),
     [
-        ({"n2": {"a0": 95}, "n3": {"a1": 105}}, "pass"),
+        (BOTH_APPLIED, "pass"),
         ({"n2": {"a0": 90}, "n3": {"a1": 110}}, "fail"),  # Applied twice, although the sum is right.
-        ({"n2": {"a0": 95}, "n3": {"a1": 100}}, "fail"),  # Reported, but not applied.
+        (ONLY_DEBITED, "fail"),  # Reported, but not applied.
     ],
 )
 def test_balances_follow_from_commits(audited, verdict):
-    assert _audited(Story(DONE, options=OPTIONS), audited).check("single-effect").valid == verdict
+    assert with_final_audits(Story(DONE, options=OPTIONS), audited).check("single-effect").valid == verdict
 
 
 @pytest.mark.parametrize(
@@ -108,14 +175,14 @@ def test_balances_follow_from_commits(audited, verdict):
 )
 def test_unreported_commit_is_no_violation(name, backend, verdict):
     story = Story(f'{DONE}; n2 prepared gid=h effects={{"a0":-7}}', options=OPTIONS | {"backend": backend})
-    result = _audited(story, {"n2": {"a0": 88}, "n3": {"a1": 105}}).check(name)
+    result = with_final_audits(story, {"n2": {"a0": 88}, "n3": {"a1": 105}}).check(name)
     assert result.valid == verdict
 
 
 def test_audit_may_include_a_concurrent_commit():
     for balance in (100, 95):
         story = Story(f"{BEGAN}; {PREPARED}; @end n2 committed gid=g", options=OPTIONS)
-        assert _audited(story, {"n2": {"a0": balance}}).check("single-effect").valid == "pass"
+        assert with_final_audits(story, {"n2": {"a0": balance}}).check("single-effect").valid == "pass"
 
 
 @pytest.mark.parametrize(
@@ -139,14 +206,14 @@ def test_nothing_stays_in_doubt(events, verdict):
 @pytest.mark.parametrize(
     ("events", "audited", "verdict"),
     [
-        (DONE, {"n2": {"a0": 95}, "n3": {"a1": 105}}, "pass"),
-        (DONE, {"n2": {"a0": 95}, "n3": {"a1": 100}}, "fail"),
+        (DONE, BOTH_APPLIED, "pass"),
+        (DONE, ONLY_DEBITED, "fail"),
         (DONE, {"n2": {"a0": 95}, "n3": {"a1": 110}}, "fail"),
-        ("", {"n2": {"a0": 95}, "n3": {"a1": 105}}, "pass"),  # The nodes report no events.
-        ("", {"n2": {"a0": 95}, "n3": {"a1": 100}}, "fail"),
-        (f"{BEGAN}; {PREPARED}; n2 committed gid=g", {"n2": {"a0": 95}, "n3": {"a1": 100}}, "fail"),  # n3 is stuck.
+        ("", BOTH_APPLIED, "pass"),  # The nodes report no events.
+        ("", ONLY_DEBITED, "fail"),
+        (f"{BEGAN}; {PREPARED}; n2 committed gid=g", ONLY_DEBITED, "fail"),  # n3 is stuck.
         # Decided as the run ended: n2 has committed, n3 is about to.
-        (f"{BEGAN}; {PREPARED}; @end-10 n2 committed gid=g", {"n2": {"a0": 95}, "n3": {"a1": 100}}, "pass"),
+        (f"{BEGAN}; {PREPARED}; @end-10 n2 committed gid=g", ONLY_DEBITED, "pass"),
         (f"{BEGAN}; {PREPARED}; @end-10 n2 committed gid=g", {"n2": {"a0": 95}, "n3": {"a1": 99}}, "unknown"),
         (DONE, {"n2": {"a0": 95}}, "unknown"),  # n3 was not audited.
         (DONE, {"n2": {"a0": 95, "a1": 105}, "n3": {"a1": 105}}, "unknown"),  # Two nodes hold a1.
@@ -154,12 +221,12 @@ def test_nothing_stays_in_doubt(events, verdict):
     ],
 )
 def test_money_is_conserved(events, audited, verdict):
-    story = _audited(Story(events, options=OPTIONS), audited)
+    story = with_final_audits(Story(events, options=OPTIONS), audited)
     assert story.check("conservation").valid == verdict
 
 
 def test_unknown_without_opening_balances():
-    story = _audited(Story(DONE), {"n2": {"a0": 95}, "n3": {"a1": 105}})
+    story = with_final_audits(Story(DONE), BOTH_APPLIED)
     assert story.check("conservation").valid == "unknown"
 
 
@@ -169,10 +236,10 @@ def test_unknown_without_opening_balances():
         (0, "", "pass"),
         (-1, "", "fail"),
         (None, DONE, "pass"),
-        (None, DONE.replace("-5", "-100"), "pass"),
-        (None, DONE.replace("-5", "-101"), "fail"),
-        (None, DONE.replace("-5", "-60") + '; n2 prepared gid=h effects={"a0":-60}; n2 committed gid=h', "fail"),
-        (None, DONE.replace("-5", "-101") + "; !n2 started wiped=true", "pass"),  # The balance is unknown.
+        (None, committed_transfer(debit=100), "pass"),
+        (None, committed_transfer(debit=101), "fail"),
+        (None, committed_transfer(debit=60) + '; n2 prepared gid=h effects={"a0":-60}; n2 committed gid=h', "fail"),
+        (None, committed_transfer(debit=101) + "; !n2 started wiped=true", "pass"),  # The balance is unknown.
         (None, "", "unknown"),
     ],
 )
@@ -183,26 +250,23 @@ def test_no_account_is_overdrawn(balance, events, verdict):
     assert story.check("no-overdraft").valid == verdict
 
 
-TRANSFER = {"from": "a0", "to": "a1", "amount": 5}
-
-
 @pytest.mark.parametrize(
     ("outcomes", "events", "verdict"),
     [
         (["ok"], DONE, "pass"),
         (["ok", "fail:abort"], DONE, "pass"),
         (["ok", "info:net-timeout"], DONE, "pass"),
-        (["ok"], f"{BEGAN}; {PREPARED}; n2 aborted gid=g; n3 aborted gid=g", "fail"),  # Acknowledged, and undone.
+        (["ok"], ABORTED, "fail"),  # Acknowledged, and undone.
         (["ok", "ok"], DONE, "fail"),
-        (["ok"], f"{BEGAN}; {PREPARED}; {DECIDED}; n2 committed gid=g", "fail"),  # Only n2 committed.
+        (["ok"], ONLY_N2_COMMITTED, "fail"),  # Only n2 committed.
         (["ok"], f"{BEGAN}; {PREPARED}; @end-10 {DECIDED}", "pass"),  # Decided just now.
         (["ok"], f"{BEGAN}; {PREPARED}; {DECIDED}; @end-1000 !n3 killed", "unknown"),  # n3 is down.
         (["fail:abort"], DONE, "fail"),  # Refused, and done.
         (["fail:abort", "ok"], DONE, "pass"),
         (["info:net-timeout"], DONE, "unknown"),  # No definite answer to compare.
-        (["ok"], DONE + "; " + DONE.replace("=g", "=h").replace("5", "6"), "fail"),  # No client requested h.
-        (["ok"], DONE + "; " + DONE.replace("=g", "=h"), "fail"),  # Asked for once, and done twice.
-        (["ok", "info:net-timeout"], DONE + "; " + DONE.replace("=g", "=h"), "pass"),
+        (["ok"], f"{DONE}; {OTHER_AMOUNT_DONE}", "fail"),  # No client requested h.
+        (["ok"], f"{DONE}; {SAME_AMOUNT_DONE}", "fail"),  # Asked for once, and done twice.
+        (["ok", "info:net-timeout"], f"{DONE}; {SAME_AMOUNT_DONE}", "pass"),
         (["ok"], DONE + "; n2 committed gid=h", "unknown"),  # The effects of h are unknown.
         (["ok"], "", "unknown"),
     ],
@@ -229,13 +293,12 @@ def test_answers_match_final_balances(outcomes, final, verdict):
     story = Story(nodes=1).call("audit", 0, 5, node="n1", result={"a0": 100, "a1": 100})
     for outcome in outcomes:
         story.call("transfer", 10, 20, outcome, value=TRANSFER)
-    assert _audited(story, {"n1": final}).check("ack-truth").valid == verdict
+    assert with_final_audits(story, {"n1": final}).check("ack-truth").valid == verdict
 
 
 def test_indeterminate_transfer_may_take_effect():
-    for events in (DONE, f"{BEGAN}; {PREPARED}; n2 aborted gid=g; n3 aborted gid=g"):
-        other = DONE.replace("=g", "=h").replace("5", "6")
-        story = Story(f"{events}; {other}").call("transfer", 0, None, value=TRANSFER)
+    for events in (DONE, ABORTED):
+        story = Story(f"{events}; {OTHER_AMOUNT_DONE}").call("transfer", 0, None, value=TRANSFER)
         story.call("transfer", 0, 20, value=TRANSFER | {"amount": 6})
         assert story.check("ack-truth").valid == "pass"
 
@@ -259,21 +322,15 @@ def test_transfers_are_matched_by_legs():
 def test_early_audits_give_the_opening_balances(final, verdict):
     story = Story(nodes=2).call("audit", 0, 5, node="n1", result={"a0": 100})
     story.call("audit", 0, 5, node="n2", result={"a1": 100}).call("transfer", 10, 20, value=TRANSFER)
-    assert _audited(story, final).check("conservation").valid == verdict
+    assert with_final_audits(story, final).check("conservation").valid == verdict
 
 
 @pytest.mark.parametrize("name", ["atomic-commit", "nothing-in-doubt", "ack-truth", "conservation"])
 def test_incomplete_recording_does_not_fail(name):
-    story = Story(f"{BEGAN}; {PREPARED}; {DECIDED}; n2 committed gid=g", options=OPTIONS)
+    story = Story(ONLY_N2_COMMITTED, options=OPTIONS)
     story.call("transfer", 0, 20, value=TRANSFER)
     story.complete = False
-    assert _audited(story, {"n2": {"a0": 95}, "n3": {"a1": 100}}).check(name).valid == "unknown"
-
-
-def _audited(story: Story, audited: dict[str, dict[str, int]]) -> Story:
-    for node, balances in audited.items():
-        story.call("audit", END_MS - 5, END_MS + 5, node=node, result=balances, final=True)
-    return story
+    assert with_final_audits(story, ONLY_DEBITED).check(name).valid == "unknown"
 
 
 @pytest.mark.parametrize(
@@ -292,6 +349,7 @@ def test_no_reservation_leaks(events, verdict):
     assert Story(events).check("nothing-reserved").valid == verdict
 
 
+# In a heuristic decision, a participant stops waiting and guesses the coordinator's decision.
 HEURISTIC_ABORT = f"{BEGAN}; {PREPARED}; n2 heuristic_decision gid=g decision=abort; n2 aborted gid=g"
 WRONG_ABORT = f"{HEURISTIC_ABORT}; {DECIDED}; n3 committed gid=g"
 REPORTED = "n2 heuristic_mixed gid=g anticipated=abort decision=commit"
@@ -303,7 +361,7 @@ REPORTED = "n2 heuristic_mixed gid=g anticipated=abort decision=commit"
         (DONE, "pass"),
         (f"{WRONG_ABORT}; {REPORTED}", "pass"),
         (WRONG_ABORT, "fail"),
-        (f"{WRONG_ABORT}; {REPORTED.replace('=g', '=h')}", "fail"),  # Another transaction.
+        (f"{WRONG_ABORT}; n2 heuristic_mixed gid=h anticipated=abort decision=commit", "fail"),  # Not about g.
         (HEURISTIC_ABORT, "pass"),  # Without a decision, abort is right.
         (f"{HEURISTIC_ABORT}; {REPORTED}", "fail"),  # A false alarm.
         (HEURISTIC_ABORT.replace("=abort", "=commit"), "fail"),  # Without a decision, commit is wrong.

@@ -14,7 +14,10 @@ PACKAGE = Path(chaosctl.__file__).parent
 
 OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]+")
 
-PRINTED_BY = {f"cli/{entry.function.partition(':')[0]}.py": name for name, entry in COMMANDS.items()} | {
+COMMAND = re.compile(rf"chaosctl ({'|'.join(COMMANDS)})\b")
+
+COMMAND_FILES = {f"cli/{entry.function.partition(':')[0]}.py": name for name, entry in COMMANDS.items()}
+PRINTED_BY = COMMAND_FILES | {
     "cli/histories.py": "check",
     "cli/history_models.py": "check",
     "experiment/diagnostics.py": "run validate sweep explore compare",
@@ -36,12 +39,28 @@ OTHER_PROGRAMS = ("adapter/", "backends/", "experiment/examples.py", "linux/", "
 
 def messages(node):
     """Yield the strings of several words below a node of the syntax tree, without docstrings."""
+    is_docstring = isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
     if isinstance(node, ast.JoinedStr | ast.Constant):
-        if " " in (text := ast.unparse(node)).strip("'\" "):
-            yield text
-    elif not (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)):
+        literal = ast.unparse(node)
+        if " " in literal.strip("'\" "):
+            yield literal
+    elif not is_docstring:
         for child in ast.iter_child_nodes(node):
             yield from messages(child)
+
+
+def commands_that_print(file):
+    for prefix, commands in PRINTED_BY.items():
+        if file.startswith(prefix):
+            return commands.split()
+    return list(COMMANDS)
+
+
+def options_of(command):
+    options = {"--help"}
+    for parameter in Commands().get_command(None, command).params:
+        options.update(parameter.opts, parameter.secondary_opts)
+    return options
 
 
 def advice_in(file):
@@ -49,19 +68,21 @@ def advice_in(file):
     source = (PACKAGE / file).read_text("utf-8")
     if file.startswith(OTHER_PROGRAMS) or not OPTION.search(source):
         return
-    printers = next((names.split() for place, names in PRINTED_BY.items() if file.startswith(place)), COMMANDS)
     for message in messages(ast.parse(source)):
         for option in OPTION.finditer(message):
-            named = re.findall(rf"chaosctl ({'|'.join(COMMANDS)})\b", message[: option.start()])
-            yield from ((option[0], command) for command in named[-1:] or printers)
+            named_before = COMMAND.findall(message[: option.start()])
+            commands = [named_before[-1]] if named_before else commands_that_print(file)
+            for command in commands:
+                yield option[0], command
+
+
+def test_the_search_finds_known_advice():
+    assert ("--slowdown", "run") in advice_in("verdict/machine.py")
 
 
 def test_every_advised_option_exists():
-    known = {("--help", command) for command in COMMANDS}
-    for command in COMMANDS:
-        for parameter in Commands().get_command(None, command).params:
-            known |= {(option, command) for option in parameter.opts + parameter.secondary_opts}
-    files = [path.relative_to(PACKAGE).as_posix() for path in PACKAGE.rglob("*.py")]
-    advised = {(file, option, command) for file in files for option, command in advice_in(file)}
-    assert ("verdict/machine.py", "--slowdown", "run") in advised
-    assert {(file, option) for file, option, command in advised if (option, command) not in known} == set()
+    options = {command: options_of(command) for command in COMMANDS}
+    for path in PACKAGE.rglob("*.py"):
+        file = path.relative_to(PACKAGE).as_posix()
+        for option, command in advice_in(file):
+            assert option in options[command], f"{file} advises {option}, which `chaosctl {command}` lacks"

@@ -19,6 +19,11 @@ def run(*arguments, columns=80):
     return CliRunner().invoke(app, arguments, env={"COLUMNS": str(columns)})
 
 
+def entries(kind):
+    """Return the rows that `chaosctl list KIND --json` prints."""
+    return json.loads(run(kind, "--json").stdout)[kind]
+
+
 def test_whole_catalogue_is_listed():
     known = catalogue()
     listed = json.loads(run("--json").stdout)
@@ -29,22 +34,25 @@ def test_whole_catalogue_is_listed():
 
 @pytest.mark.parametrize("kind", ["patterns", "workloads", "faults", "checks", "metrics"])
 def test_every_name_has_a_description(kind):
-    rows = json.loads(run(kind, "--json").stdout)[kind]
-    assert [row["name"] for row in rows if len(row["text"]) < 20] == []
+    for row in entries(kind):
+        assert len(row["text"]) >= 20, row["name"]
 
 
 def test_overview_fits_one_page():
     lines = run().stdout.splitlines()
     assert len(lines) <= 24
     assert max(map(len, lines)) <= 80
-    assert next(line for line in lines if "two-phase-commit," in line).split()[0] == "transactions"
+
+    group_line = next(line for line in lines if "two-phase-commit," in line)
+    assert group_line.split()[0] == "transactions"
 
 
 @pytest.mark.parametrize("kind", ["experiments", "patterns", "workloads", "faults", "checks", "metrics"])
 def test_piped_lines_are_not_truncated(kind):
     rows = list(json.loads(run(kind, "--json").stdout).values())[-1]
     lines = run(kind).stdout.splitlines()
-    assert [line[2:].split()[0] for line in lines[: len(rows)]] == [row["name"] for row in rows]
+    names = [line[2:].split()[0] for line in lines[: len(rows)]]  # The first two columns may hold a star.
+    assert names == [row["name"] for row in rows]
     assert not any(line.endswith("...") for line in lines)
 
 
@@ -68,9 +76,9 @@ def test_page_of_a_name_shows_its_keys():
 
 @pytest.mark.parametrize("kind", ["patterns", "workloads"])
 def test_every_option_has_a_description(kind):
-    rows = json.loads(run(kind, "--json").stdout)[kind]
-    silent = [(row["name"], option) for row in rows for option, entry in row["options"].items() if not entry["meaning"]]
-    assert silent == []
+    for row in entries(kind):
+        for name, option in row["options"].items():
+            assert option["meaning"], f"{row['name']}: {name}"
 
 
 def test_pattern_lists_its_triggers():

@@ -3,6 +3,7 @@
 These tests only read the page. test_docs.py checks that its tables are what their commands print.
 """
 
+import re
 from pathlib import Path
 
 import pytest
@@ -10,51 +11,104 @@ import pytest
 PAGE = (Path(__file__).parents[2] / "docs" / "results.md").read_text("utf-8")
 
 
-def table(command):
-    """Return the rows of the first table after these words, by label. Numbers have the unit that the page shows."""
-    lines = PAGE[PAGE.index(command) :].split("-->\n")[1].splitlines()[2:-1]
-    rows = (line.strip("| ").split(" | ") for line in lines)
-    return {label: [float(cell.split()[0]) if cell[0].isdigit() else cell for cell in cells] for label, *cells in rows}
+def table(command: str) -> dict[str, list[float | str]]:
+    """Return the rows of the first table after `command`, which is part of a command line on the page.
+
+    The row `| latency | 7 ms | - |` becomes `{"latency": [7.0, "-"]}`.
+    """
+    after_command = PAGE[PAGE.index(command) :]
+    markdown = re.search(r"-->\n(.*?)<!-- end -->", after_command, re.DOTALL)[1]
+    _header, _alignment, *lines = markdown.splitlines()
+
+    rows = {}
+    for line in lines:
+        label, *cells = line.strip("| ").split(" | ")
+        rows[label] = [parse_cell(cell) for cell in cells]
+    return rows
+
+
+def parse_cell(cell: str) -> float | str:
+    """Return a number without its unit, and other text as it is."""
+    number, _, _unit = cell.partition(" ")
+    return float(number) if number[0].isdigit() else cell
+
+
+STORES = ("multi-paxos", "quorum-register", "primary-backup", "single", "no-partition", "eventual")
+"""The columns of the table that compares stores during a partition."""
+
+
+def store_results(store: str) -> dict[str, float | str]:
+    """Return the column of one store, by row label."""
+    return {label: cells[STORES.index(store)] for label, cells in table("cap/{").items()}
+
+
+@pytest.mark.parametrize(
+    ("store", "majority_percent", "minority_percent"),
+    [("multi-paxos", 100, 0), ("quorum-register", 100, 0), ("primary-backup", 0, 0), ("single", 0, 100)],
+)
+def test_consistent_stores_are_unavailable_on_a_side(store, majority_percent, minority_percent):
+    results = store_results(store)
+    assert results["verdict"] == "pass"
+    assert results["lost writes"] == 0
+    assert results["availability, side of three nodes"] == pytest.approx(majority_percent, abs=2)
+    assert results["availability, side of two nodes"] == pytest.approx(minority_percent, abs=2)
 
 
 def test_no_store_is_both_consistent_and_available():
-    rows = table("cap/{")
-    three, two = rows["availability, side of three nodes"], rows["availability, side of two nodes"]
-    assert rows["verdict"] == ["pass"] * 4 + ["fail"] * 2
-    assert three[:4] == pytest.approx([100, 100, 0, 0], abs=2)
-    assert two[:4] == pytest.approx([0, 0, 0, 100], abs=2)
-    assert three[5] == two[5] == 100
-    assert rows["stale reads"][5] > 0
-    assert [lost > 0 for lost in rows["lost writes"]] == [False] * 4 + [True] * 2
+    assert len(table("cap/{")["verdict"]) == len(STORES)
+    for store in ("no-partition", "eventual"):
+        assert store_results(store)["verdict"] == "fail"
+        assert store_results(store)["lost writes"] > 0
+
+    eventual = store_results("eventual")
+    assert eventual["availability, side of three nodes"] == 100
+    assert eventual["availability, side of two nodes"] == 100
+    assert eventual["stale reads"] > 0
 
 
 def test_replicas_need_ten_times_the_messages_and_answer_later():
-    rows, paxos, single = table("cap/{"), 0, 3
-    assert rows["messages per operation"][paxos] == pytest.approx(10 * rows["messages per operation"][single], rel=0.2)
-    assert rows["latency before, median"][paxos] > rows["latency before, median"][single]
+    paxos = store_results("multi-paxos")
+    single = store_results("single")
+    assert paxos["messages per operation"] == pytest.approx(10 * single["messages per operation"], rel=0.2)
+    assert paxos["latency before, median"] > single["latency before, median"]
 
 
 def test_a_majority_loses_nothing_and_equal_halves_stop():
     rows = table("split-brain/{")
-    assert [lost > 0 for lost in rows["lost account entries"]] == [True, False, False]
+    both_serve, minority_refuses, halves_refuse = rows["lost account entries"]
+    assert both_serve > 0
+    assert minority_refuses == halves_refuse == 0
     assert rows["availability, sides of two nodes"] == pytest.approx([100, 0, 0], abs=2)
 
 
 def test_the_timeout_is_most_of_every_election():
     rows = table("takeover/{")
-    timeout_s, heartbeat_s = 0.2, 0.02
-    assert all(timeout_s - heartbeat_s <= time < 0.3 for time in rows["time until the next leader"])
-    served = [80 * (1 - time) for time in rows["time until the next leader"]]  # Four nodes, for the rest of 1 s.
-    assert rows["availability during the fault"] == pytest.approx(served, abs=5)
+    timeout_s = 0.2
+    heartbeat_s = 0.02
+    takeovers_s = rows["time until the next leader"]
+    assert min(takeovers_s) >= timeout_s - heartbeat_s
+    assert max(takeovers_s) < 0.3
+
+    # The fault lasts 1 s. After the takeover, four of five nodes serve their clients.
+    expected_percent = [80 * (1 - takeover_s) for takeover_s in takeovers_s]
+    assert rows["availability during the fault"] == pytest.approx(expected_percent, abs=5)
 
 
 def test_a_hot_standby_saves_the_start_and_pays_for_every_task():
     rows = table("leader-workers/{")
-    start = 0.2 + 60 * 0.0001
-    assert rows["time until the next leader"] == pytest.approx([1.5, 0.8, 0.25, 0.8 + start, 0.25 + start], abs=0.06)
-    assert rows["availability during the fault"][0] == 0
-    for cost in (rows["disk syncs per operation"], rows["latency before, median"]):
-        assert min(cost[1:3]) > max(cost[3:])
+    restart_s = 1.5
+    manual_s = 0.8
+    automatic_s = 0.25
+    cold_start_s = 0.2 + 60 * 0.0001
+    expected_s = [restart_s, manual_s, automatic_s, manual_s + cold_start_s, automatic_s + cold_start_s]
+    assert rows["time until the next leader"] == pytest.approx(expected_s, abs=0.06)
+
+    without_standby, *_ = rows["availability during the fault"]
+    assert without_standby == 0
+
+    for cost in ("disk syncs per operation", "latency before, median"):
+        _, hot_manual, hot_automatic, cold_manual, cold_automatic = rows[cost]
+        assert min(hot_manual, hot_automatic) > max(cold_manual, cold_automatic)
 
 
 def test_workers_help_until_the_leader_is_the_limit():
@@ -68,18 +122,35 @@ def test_separate_services_limit_a_crash_and_replicas_replace_the_crashed_part()
     together, split, replicated = rows["availability during the fault"]
     assert 0 == together < split < replicated == 100
     assert rows["orders accepted during the fault"] == [0, 100, 100]
-    assert rows["messages per operation"][2] > rows["messages per operation"][1]
+
+    _, split_messages, replicated_messages = rows["messages per operation"]
+    assert replicated_messages > split_messages
     assert table("base/{split")["availability without a storefront"] == pytest.approx([0, 50], abs=2)
 
 
-def test_every_transfer_depends_on_two_nodes_and_an_outbox_costs_least():
+def test_every_transfer_depends_on_two_nodes():
     rows = table("transfers/participant-crash")
-    locking, *not_locking = rows["availability during the fault"]
-    left = 22 / 30  # The crashed node has 8 of the 30 accounts, and a quarter of the clients.
-    assert not_locking == pytest.approx([100 * left * 21 / 29] * 2 + [100 * left * 3 / 4] * 2, abs=5)
-    assert 35 < locking < min(not_locking)
-    for *others, outbox in (rows["latency before, median"], rows["disk syncs per transfer"]):
-        assert outbox < min(others)
+    two_phase_commit, tcc, saga, message_transaction, outbox = rows["availability during the fault"]
+
+    # The crashed node has 8 of the 30 accounts, and a quarter of the clients.
+    source_is_up = 22 / 30
+    destination_is_up = 21 / 29
+    client_node_is_up = 3 / 4
+    for percent in (tcc, saga):
+        assert percent == pytest.approx(100 * source_is_up * destination_is_up, abs=5)
+    for percent in (message_transaction, outbox):
+        assert percent == pytest.approx(100 * source_is_up * client_node_is_up, abs=5)
+    assert 35 < two_phase_commit < min(tcc, saga, message_transaction, outbox)
+
+
+@pytest.mark.parametrize("cost", ["latency before, median", "disk syncs per transfer"])
+def test_an_outbox_costs_least(cost):
+    *others, outbox = table("transfers/participant-crash")[cost]
+    assert outbox < min(others)
+
+
+def test_tcc_sends_as_many_messages_as_two_phase_commit():
+    rows = table("transfers/participant-crash")
     two_phase_commit, tcc, *_ = rows["messages per transfer"]
     assert tcc == pytest.approx(two_phase_commit, rel=0.05)
 
@@ -92,10 +163,13 @@ def test_participants_are_in_doubt_until_the_coordinator_is_back():
 
 def test_two_phase_commit_is_slow_with_contention():
     rows = table("transfers/claim")
+    # Transfers are either spread over all accounts, or all use the same two hot accounts.
     spread, hot, outbox_spread, outbox_hot = rows["transfers per second"]
     assert 1 < outbox_spread / spread < 1.5
     assert outbox_hot / hot > 2
-    assert rows["latency, median"][0] < 1.5 * rows["latency, median"][2]
+
+    latency, _, outbox_latency, _ = rows["latency, median"]
+    assert latency < 1.5 * outbox_latency
     assert rows["aborted"] == [0] * 4, "the table compares lock timeouts, not patterns"
 
 

@@ -1,6 +1,7 @@
 """Partitions: the links that each shape blocks, the sides of clients, and the recorded groups."""
 
-from collections.abc import Iterable
+from collections.abc import Container
+from itertools import permutations, product
 from typing import Any
 
 import pytest
@@ -17,24 +18,31 @@ def blocked_links(run: FakeRun, *, leader: str | None = None) -> set[tuple[str, 
     """Return the links that drop messages, and assert that exactly these were recorded."""
     if leader:
         run.emit(leader, "became_leader")
-    nodes = run.control.nodes
-    lost = {(one, other) for one in nodes for other in nodes if run.send(one, other).dropped == "cut"}
-    assert lost == {(one, other) for one, other in run.row("applied").cuts}
-    return lost
+    links = product(run.control.nodes, repeat=2)
+    blocked = {link for link in links if run.send(*link).dropped == "cut"}
+    assert blocked == {tuple(link) for link in run.row("applied").cuts}
+    return blocked
 
 
-def both_ways(pairs: Iterable[str]) -> set[tuple[str, str]]:
-    """Return links written as "14": n1 to n4 and back."""
-    return {(f"n{a}", f"n{b}") for pair in pairs for a, b in (pair, pair[::-1])}
+def links_between(left: list[str], right: list[str]) -> set[tuple[str, str]]:
+    """Return the links between two groups of nodes, in both directions."""
+    return set(product(left, right)) | set(product(right, left))
+
+
+def heard_by(node: str, nodes: list[str], blocked: Container[tuple[str, str]]) -> frozenset[str]:
+    """Return the nodes whose messages reach `node`, including itself."""
+    return frozenset(sender for sender in nodes if (sender, node) not in blocked)
 
 
 def partition(**keys: Any) -> dict[str, Any]:
-    return {"kind": "partition", **{key.removesuffix("_"): value for key, value in keys.items()}}
+    """Return the table of a partition fault. Write `from_` for the key `from`."""
+    table = {key.removesuffix("_"): value for key, value in keys.items()}
+    return {"kind": "partition", **table}
 
 
 def test_only_links_between_groups_are_blocked() -> None:
     run = FakeRun(partition(groups=[["n1", "n4"], ["rest"]]))
-    assert blocked_links(run) == both_ways(["12", "13", "15", "42", "43", "45"])
+    assert blocked_links(run) == links_between(["n1", "n4"], ["n2", "n3", "n5"])
     assert run.row("applied").groups == [["n1", "n4"], ["n2", "n3", "n5"]]
 
 
@@ -59,9 +67,8 @@ def test_minority_is_less_than_half(nodes: int, sizes: list[int]) -> None:
 
 
 def test_partition_never_starts_if_the_minority_is_empty() -> None:
-    assert FakeRun(partition(groups=[["minority"], ["rest"]]), nodes=2).end().row("never").why == (
-        "it had no link to block"
-    )
+    run = FakeRun(partition(groups=[["minority"], ["rest"]]), nodes=2)
+    assert run.end().row("never").why == "it had no link to block"
 
 
 def test_random_groups_are_the_same_for_the_same_seed() -> None:
@@ -74,7 +81,7 @@ def test_random_groups_are_the_same_for_the_same_seed() -> None:
 
 def test_node_in_two_groups_is_a_bridge() -> None:
     run = FakeRun(partition(groups=[["n1", "n2", "n3"], ["n3", "n4", "n5"]]))
-    assert blocked_links(run) == both_ways(["14", "15", "24", "25"])
+    assert blocked_links(run) == links_between(["n1", "n2"], ["n4", "n5"])
     assert run.row("applied").groups == []
 
 
@@ -91,7 +98,7 @@ def test_clients_are_on_the_side_of_their_node() -> None:
     [
         ({"from_": "n1", "to": "n2"}, {("n1", "n2")}),
         ({"from_": "leader"}, {("n3", other) for other in NODES if other != "n3"}),
-        ({"to": ["n1", "n2"]}, {(one, other) for one in NODES[2:] for other in NODES[:2]}),
+        ({"to": ["n1", "n2"]}, set(product(["n3", "n4", "n5"], ["n1", "n2"]))),
     ],
 )
 def test_one_way_partition_blocks_one_direction(ends: dict[str, Any], expected: set[tuple[str, str]]) -> None:
@@ -100,25 +107,24 @@ def test_one_way_partition_blocks_one_direction(ends: dict[str, Any], expected: 
 
 def test_isolate_blocks_only_the_links_of_its_target() -> None:
     run = FakeRun(partition(shape="isolate", target="n2"))
-    assert blocked_links(run) == both_ways(["21", "23", "24", "25"])
+    assert blocked_links(run) == links_between(["n2"], ["n1", "n3", "n4", "n5"])
     assert run.row("applied").groups == [["n2"], ["n1", "n3", "n4", "n5"]]
 
 
 def test_bridge_connects_two_separated_halves() -> None:
-    lost = blocked_links(FakeRun(partition(shape="bridge", target="n3")))
-    assert len(lost) == 8
-    assert not any("n3" in link for link in lost)
+    blocked = blocked_links(FakeRun(partition(shape="bridge", target="n3")))
+    assert len(blocked) == 8
+    assert not any("n3" in link for link in blocked)
 
 
 def test_star_keeps_only_the_links_of_its_centre() -> None:
-    assert blocked_links(FakeRun(partition(shape="star", target="n1"))) == both_ways(
-        ["23", "24", "25", "34", "35", "45"]
-    )
+    run = FakeRun(partition(shape="star", target="n1"))
+    assert blocked_links(run) == set(permutations(["n2", "n3", "n4", "n5"], 2))
 
 
 def test_chain_starts_at_its_target_and_links_neighbours() -> None:
-    lost = blocked_links(FakeRun(partition(shape="chain", target="n4")))
-    peers = {node: [other for other in NODES if other != node and (other, node) not in lost] for node in NODES}
+    blocked = blocked_links(FakeRun(partition(shape="chain", target="n4")))
+    peers = {node: heard_by(node, NODES, blocked) - {node} for node in NODES}
     assert len(peers["n4"]) == 1
     assert sorted(len(others) for others in peers.values()) == [1, 1, 2, 2, 2]
 
@@ -127,7 +133,7 @@ def test_chain_starts_at_its_target_and_links_neighbours() -> None:
 def test_ring_gives_each_node_a_different_majority(total: int) -> None:
     ring = [f"n{number}" for number in range(total)]
     cuts = topology.majorities_ring(ring)
-    peers = [frozenset(other for other in ring if (other, node) not in cuts) for node in ring]
+    peers = [heard_by(node, ring, cuts) for node in ring]
     assert {len(majority) for majority in peers} == {total // 2 + 1}
     assert len(set(peers)) == total
     assert all(node in majority for node, majority in zip(ring, peers, strict=True))

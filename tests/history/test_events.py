@@ -43,16 +43,8 @@ def test_a_metric_has_no_value_if_its_events_are_malformed(token, is_measured):
 
 def test_patterns_emit_every_field_that_is_read():
     """Otherwise, renaming an event or a field in a pattern would silently disable a check."""
-    for name in PATTERNS:
-        load_pattern(name)
-    for module in pkgutil.iter_modules(event_types.__path__):
-        importlib.import_module(f"{event_types.__name__}.{module.name}")
-    emitted = {*_subclasses(Event), AnsweredEarly}
-    for reader in _subclasses(RecordedEvent):
-        if reader.from_runner or reader is LeaderClaim or not reader.__module__.startswith(event_types.__name__):
-            continue
-        if reader.__name__.endswith(("Event", "Change")) or reader.__name__ == "Decision":
-            continue  # Base classes.
+    emitted = _emitted_types()
+    for reader in _read_types():
         writers = [kind for kind in emitted if kind.__struct_config__.tag == reader.__struct_config__.tag]
         assert writers, reader
         inherited = _fields(BecameLeader if reader is LeaseRenewed else RecordedEvent)
@@ -60,8 +52,31 @@ def test_patterns_emit_every_field_that_is_read():
         assert _fields(reader) - inherited <= written, reader
 
 
+def _emitted_types():
+    """Return the event classes that the built-in patterns emit."""
+    for name in PATTERNS:
+        load_pattern(name)  # A subclass exists only once its module is imported.
+    return {*_subclasses(Event), AnsweredEarly}
+
+
+def _read_types():
+    """Yield the classes through which checks and metrics read the events of nodes."""
+    package = event_types.__name__
+    for module in pkgutil.iter_modules(event_types.__path__):
+        importlib.import_module(f"{package}.{module.name}")
+
+    for kind in _subclasses(RecordedEvent):
+        is_base_class = kind.__name__.endswith(("Event", "Change")) or kind.__name__ == "Decision"
+        if is_base_class or kind.from_runner or kind is LeaderClaim:
+            continue
+        if kind.__module__.startswith(package):
+            yield kind
+
+
 def _subclasses(base):
-    return [kind for child in base.__subclasses__() for kind in (child, *_subclasses(child))]
+    for child in base.__subclasses__():
+        yield child
+        yield from _subclasses(child)
 
 
 def _fields(kind):

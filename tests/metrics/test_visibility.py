@@ -1,5 +1,7 @@
 """Lost writes, stale reads and convergence for each data type, from histories that can be counted by hand."""
 
+from typing import NamedTuple
+
 import pytest
 
 from chaosctl.metrics import measure_all
@@ -7,22 +9,34 @@ from tests.metrics.written import Written
 
 
 def history(workload, *steps):
-    """Each step is (f, request, answer). One starts every 100 ms and takes 10 ms. "f!" is final, "f?" unanswered."""
+    """Return a run with one operation per step. One starts every 100 ms and takes 10 ms.
+
+    A step is (operation, request, answer). The operation goes to n1 and succeeds, unless it has a suffix:
+
+        read@n2   goes to n2
+        read!     is a final read
+        read?     gets no answer
+    """
     run = Written(workload=workload)
-    for number, (f, request, answer) in enumerate(steps):
-        name, _, node = f.rstrip("!?").partition("@")
-        run.call(
-            100 * number, 10, "info" if "?" in f else "ok", f=name, node=node or "n1", value=request, final="!" in f
-        )
+    for number, (operation, request, answer) in enumerate(steps):
+        name, _, node = operation.rstrip("!?").partition("@")
+        outcome = "info" if "?" in operation else "ok"
+        is_final = "!" in operation
+        run.call(100 * number, 10, outcome, f=name, node=node or "n1", value=request, final=is_final)
         run.recording.operations[-1].value = answer
     return run
 
 
+def at_least(value):
+    """Mark a value as a lower bound."""
+    return (">=", value)
+
+
 def measured(run, name, phase="all"):
-    """Return the value, or (">=", value) for a lower bound."""
+    """Return the value, or at_least(value) for a lower bound."""
     for row in measure_all(run.recording).values_of(name):
         if (row.phase, row.side) == (phase, ""):
-            return (">=", row.value) if row.is_lower_bound else row.value
+            return at_least(row.value) if row.is_lower_bound else row.value
     return None
 
 
@@ -31,72 +45,125 @@ def acknowledged(f, *values):
     return [(f, value, value) for value in values]
 
 
-# Per workload: (three writes, read operation, its request, answer after all writes, answer after the first).
+class DataType(NamedTuple):
+    """Three writes of a workload, and how to read them."""
+
+    writes: list[tuple]
+    read: str
+    request: object
+    after_all: object
+    """The answer to the read after all three writes."""
+    after_first: object
+    """The answer to the read after only the first write."""
+
+
 DATA_TYPES = {
-    "key-value": (
-        acknowledged("write", [0, 1]) + acknowledged("cas", [0, [1, 2]], [0, [2, 3]]),
-        "read",
-        [0, None],
-        [0, 3],
-        [0, 1],
+    "key-value": DataType(
+        writes=acknowledged("write", [0, 1]) + acknowledged("cas", [0, [1, 2]], [0, [2, 3]]),
+        read="read",
+        request=[0, None],
+        after_all=[0, 3],
+        after_first=[0, 1],
     ),
-    "g-set": (acknowledged("add", 1, 2, 3), "read", None, [1, 2, 3], [1]),
-    "broadcast": (acknowledged("broadcast", 1, 2, 3), "read", None, [3, 2, 1], [1]),
-    "set": (
-        acknowledged("add", [0, 1], [0, 2]) + acknowledged("remove", [0, 1]),
-        "read",
-        [0, None],
-        [0, [2]],
-        [0, [1]],
+    "g-set": DataType(
+        writes=acknowledged("add", 1, 2, 3),
+        read="read",
+        request=None,
+        after_all=[1, 2, 3],
+        after_first=[1],
     ),
-    "g-counter": (acknowledged("add", 2, 2, 2), "read", None, 6, 2),
-    "pn-counter": (acknowledged("add", 4, -2, -2), "read", None, 0, 4),
-    "counter": (acknowledged("increment", [0, 1], [0, 3], [0, 3]), "read", [0, None], [0, 7], [0, 1]),
-    "txn-list-append": (
-        acknowledged("txn", *([["append", 0, n]] for n in (1, 2, 3))),
-        "txn",
-        [["r", 0, None]],
-        [["r", 0, [1, 2, 3]]],
-        [["r", 0, [1]]],
+    "broadcast": DataType(
+        writes=acknowledged("broadcast", 1, 2, 3),
+        read="read",
+        request=None,
+        after_all=[3, 2, 1],
+        after_first=[1],
     ),
-    "txn-rw-register": (
-        acknowledged("txn", *([["w", 0, n]] for n in (1, 2, 3))),
-        "txn",
-        [["r", 0, None]],
-        [["r", 0, 3]],
-        [["r", 0, 1]],
+    "set": DataType(
+        writes=acknowledged("add", [0, 1], [0, 2]) + acknowledged("remove", [0, 1]),
+        read="read",
+        request=[0, None],
+        after_all=[0, [2]],
+        after_first=[0, [1]],
     ),
-    "kafka": ([("send", ["k", n], n) for n in (1, 2, 3)], "poll", {"k": 2}, {"k": [[2, 2], [3, 3]]}, {}),
-    "shop": (acknowledged("order", *({"number": n} for n in (1, 2, 3))), "books", None, [[1], [2], [3]], [[1]]),
+    "g-counter": DataType(
+        writes=acknowledged("add", 2, 2, 2),
+        read="read",
+        request=None,
+        after_all=6,
+        after_first=2,
+    ),
+    "pn-counter": DataType(
+        writes=acknowledged("add", 4, -2, -2),
+        read="read",
+        request=None,
+        after_all=0,
+        after_first=4,
+    ),
+    "counter": DataType(
+        writes=acknowledged("increment", [0, 1], [0, 3], [0, 3]),
+        read="read",
+        request=[0, None],
+        after_all=[0, 7],
+        after_first=[0, 1],
+    ),
+    "txn-list-append": DataType(
+        writes=acknowledged("txn", [["append", 0, 1]], [["append", 0, 2]], [["append", 0, 3]]),
+        read="txn",
+        request=[["r", 0, None]],
+        after_all=[["r", 0, [1, 2, 3]]],
+        after_first=[["r", 0, [1]]],
+    ),
+    "txn-rw-register": DataType(
+        writes=acknowledged("txn", [["w", 0, 1]], [["w", 0, 2]], [["w", 0, 3]]),
+        read="txn",
+        request=[["r", 0, None]],
+        after_all=[["r", 0, 3]],
+        after_first=[["r", 0, 1]],
+    ),
+    "kafka": DataType(
+        writes=[("send", ["k", n], n) for n in (1, 2, 3)],
+        read="poll",
+        request={"k": 2},
+        after_all={"k": [[2, 2], [3, 3]]},
+        after_first={},
+    ),
+    "shop": DataType(
+        writes=acknowledged("order", {"number": 1}, {"number": 2}, {"number": 3}),
+        read="books",
+        request=None,
+        after_all=[[1], [2], [3]],
+        after_first=[[1]],
+    ),
 }
 
 
 @pytest.mark.parametrize("workload", DATA_TYPES)
 def test_late_writes_are_stale_but_not_lost(workload):
-    writes, f, request, new, old = DATA_TYPES[workload]
-    run = history(workload, *writes, (f, request, old), (f, request, new), (f"{f}!", request, new))
+    writes, read, request, new, old = DATA_TYPES[workload]
+    run = history(workload, *writes, (read, request, old), (read, request, new), (f"{read}!", request, new))
     is_register = workload in ("key-value", "txn-rw-register")  # No read shows whether the second write ever arrived.
-    assert measured(run, "lost-writes") == ((">=", 0) if is_register else 0)
+    assert measured(run, "lost-writes") == (at_least(0) if is_register else 0)
     assert measured(run, "stale-reads") == 1 / 2
-    assert measured(run, "convergence-time") == ((">=", 0.19) if "counter" in workload else 0.19)  # 300 - 110 ms
+    assert measured(run, "convergence-time") == (at_least(0.19) if "counter" in workload else 0.19)  # 300 - 110 ms
 
 
 @pytest.mark.parametrize("workload", DATA_TYPES)
 def test_each_write_that_a_final_read_lacks_is_lost(workload):
-    writes, f, request, new, old = DATA_TYPES[workload]
-    run = history(workload, *writes, (f"{f}@n2!", request, old), (f"{f}!", request, new))
-    assert measured(run, "lost-writes") == ((">=", 2) if "counter" in workload else 2)
+    writes, read, request, new, old = DATA_TYPES[workload]
+    run = history(workload, *writes, (f"{read}@n2!", request, old), (f"{read}!", request, new))
+    assert measured(run, "lost-writes") == (at_least(2) if "counter" in workload else 2)
 
 
 @pytest.mark.parametrize("workload", DATA_TYPES)
 def test_zero_lost_writes_need_the_final_reads_of_all_nodes(workload):
-    writes, f, request, new, _ = DATA_TYPES[workload]
-    silent = (f"{f}@n2!?", request, None)
-    assert measured(history(workload, *writes, (f, request, new), silent), "lost-writes") is None
-    assert measured(history(workload, *writes, (f"{f}!", request, new), silent), "lost-writes") == (">=", 0)
+    writes, read, request, new, _ = DATA_TYPES[workload]
+    silent = (f"{read}@n2!?", request, None)
+    assert measured(history(workload, *writes, (read, request, new), silent), "lost-writes") is None
+    assert measured(history(workload, *writes, (f"{read}!", request, new), silent), "lost-writes") == at_least(0)
 
 
-@pytest.mark.parametrize(("received", "unanswered", "lost"), [(3, 0, 0), (1, 0, 2), (1, 2, (">=", 0))])
+@pytest.mark.parametrize(("received", "unanswered", "lost"), [(3, 0, 0), (1, 0, 2), (1, 2, at_least(0))])
 def test_unanswered_dequeues_may_explain_missing_messages(received, unanswered, lost):
     dequeues = [("dequeue", None, n) for n in range(received)] + [("dequeue?", None, None)] * unanswered
     run = history("queue", *acknowledged("enqueue", 0, 1, 2), *dequeues, ("dequeue!", None, None))
@@ -111,19 +178,20 @@ def test_a_later_write_does_not_hide_what_a_register_forgot():
         *acknowledged("read!", [0, 3]),
     ]
     assert measured(history("key-value", *steps).fault(120, 150), "lost-writes") == 2
-    assert measured(history("key-value", *steps), "lost-writes") == (">=", 0)  # The read may only have been stale.
+    assert measured(history("key-value", *steps), "lost-writes") == at_least(0)  # The read may only have been stale.
 
 
 def test_an_append_missing_before_a_later_one_is_lost():
-    steps = acknowledged("txn", [["append", 0, 1]], [["append", 0, 2]], [["r", 0, [2]]]) + acknowledged(
-        "txn!", [["r", 1, None]]
-    )
+    steps = acknowledged("txn", [["append", 0, 1]], [["append", 0, 2]], [["r", 0, [2]]])
+    steps += acknowledged("txn!", [["r", 1, None]])
     assert measured(history("txn-list-append", *steps), "lost-writes") == 1
 
 
 def test_convergence_after_a_fault_counts_from_its_end():
     run = history("g-set", ("add", 1, 1), *[("read", None, [])] * 5, ("read!", None, [1])).fault(0, 450, "partition")
-    assert [measured(run, "convergence-time", phase) for phase in ("all", "faults", "after")] == [0.49, 0.44, 0.05]
+    assert measured(run, "convergence-time") == 0.49
+    assert measured(run, "convergence-time", "faults") == 0.44
+    assert measured(run, "convergence-time", "after") == 0.05
 
 
 @pytest.mark.parametrize(
@@ -133,13 +201,13 @@ def test_a_lag_that_later_writes_can_hide_is_a_lower_bound(workload, f, values):
     first, own, last = values  # At 300 ms, n2 has only its own write. It has lacked the first one for 290 ms.
     steps = acknowledged(f, first) + acknowledged(f"{f}@n2", own) + acknowledged(f, last) + acknowledged("read@n2", own)
     run = history(workload, *steps).fault(0, 250, "partition")
-    assert measured(run, "convergence-time") == (">=", 0.19 if workload == "g-counter" else 0.09)
+    assert measured(run, "convergence-time") == at_least(0.19 if workload == "g-counter" else 0.09)
     assert measured(run, "convergence-time", "after") == 0.05
 
 
 def test_a_longer_lag_does_not_hide_a_write_that_never_arrives():
     steps = [("add", 1, 1), *[("read", None, [])] * 4, ("add", 2, 2), ("read!", None, [1])]
-    assert measured(history("g-set", *steps).fault(0, 50, "partition"), "convergence-time", "after") == (">=", 0.35)
+    assert measured(history("g-set", *steps).fault(0, 50, "partition"), "convergence-time", "after") == at_least(0.35)
 
 
 def test_a_node_that_lacks_the_element_to_remove_has_answered(simulate):
@@ -149,7 +217,7 @@ def test_a_node_that_lacks_the_element_to_remove_has_answered(simulate):
 
 def test_a_write_that_never_arrives_has_no_upper_bound():
     run = history("g-set", ("add", 1, 1), ("read", None, []), ("read!", None, []))
-    assert measured(run, "convergence-time") == (">=", 0.19)
+    assert measured(run, "convergence-time") == at_least(0.19)
 
 
 @pytest.mark.parametrize("name", ["eventual/set-partition", "eventual/siblings-partition"])

@@ -59,7 +59,9 @@ def test_effect_never_makes_a_delivery_earlier(loss: float, duplicate: float, re
 
 @given(st.lists(st.tuples(st.integers(0, 10**7), st.integers(1, 5000)), min_size=1, max_size=30))
 def test_bandwidth_limit_queues_messages_without_loss(sends: list[tuple[int, int]]) -> None:
-    effect, bandwidth, random = Effect(match_all, bandwidth=1e6), 1e6, Random(1)
+    bandwidth = 1e6  # Bytes per second.
+    effect = Effect(match_all, bandwidth=bandwidth)
+    random = Random(1)
     now = last = 0
     for gap, size in sends:
         now += gap
@@ -70,12 +72,17 @@ def test_bandwidth_limit_queues_messages_without_loss(sends: list[tuple[int, int
 
 def test_reordered_message_is_overtaken_by_the_next() -> None:
     effect, random = Effect(match_all, reorder=0.5, delay=EXTRA_DELAY), Random(2)
-    arrivals = [effect.apply([sent + MS], sent, message(), Link(LATENCY), random)[0] for sent in range(0, 100 * MS, MS)]
-    overtaken = sum(one > other for one, other in pairwise(arrivals))
+    arrivals = []
+    for sent_ns in range(0, 100 * MS, MS):
+        [arrival] = effect.apply([sent_ns + MS], sent_ns, message(), Link(LATENCY), random)
+        arrivals.append(arrival)
+
+    overtaken = sum(arrival > next_arrival for arrival, next_arrival in pairwise(arrivals))
     assert 15 < overtaken < 50
 
 
 @given(st.integers(0, 5), st.integers(1, 5))
 def test_skip_and_limit_select_a_range_of_messages(skip: int, limit: int) -> None:
     effect = Effect(match_all, skip=skip, limit=limit)
-    assert [effect.selects(message()) for _ in range(12)] == [skip <= n < skip + limit for n in range(12)]
+    selected = [number for number in range(12) if effect.selects(message())]
+    assert selected == list(range(skip, skip + limit))

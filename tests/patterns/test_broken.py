@@ -2,6 +2,7 @@
 
 import inspect
 import tomllib
+from typing import NamedTuple
 
 import pytest
 
@@ -13,12 +14,24 @@ from tests.conftest import EXPERIMENTS, text_of
 
 VARIANTS = [(pattern, name) for pattern in PATTERNS for name in load_pattern(pattern).broken]
 
-AIMED = {
-    (table["system"]["pattern"], table["system"]["broken"]): (name, table["expect"]["violates"])
-    for name, path in sorted(EXPERIMENTS.items())
-    if "broken" in (table := tomllib.loads(path.read_text(encoding="utf-8")))["system"]
-}
-"""Maps (pattern, variant) to its experiment and the checks that must fail."""
+
+class ExpectedFailure(NamedTuple):
+    experiment: str
+    violates: list[str]
+
+
+def expected_failures() -> dict[tuple[str, str], ExpectedFailure]:
+    """Map each (pattern, variant) to its experiment and the checks that must fail there."""
+    failures = {}
+    for name in sorted(EXPERIMENTS):
+        experiment = tomllib.loads(text_of(name))
+        system = experiment["system"]
+        if "broken" in system:
+            failures[system["pattern"], system["broken"]] = ExpectedFailure(name, experiment["expect"]["violates"])
+    return failures
+
+
+EXPECTED_FAILURES = expected_failures()
 
 
 @pytest.mark.parametrize(("pattern", "variant"), VARIANTS)
@@ -27,17 +40,18 @@ def test_variant_overrides_one_step_and_has_an_experiment(pattern, variant):
     correct = next(role for role in load_pattern(pattern).roles.values() if issubclass(broken, role))
     [step] = [name for name, member in vars(broken).items() if inspect.isfunction(member)]
     assert hasattr(correct, step)
-    assert not hasattr(Role, step)
+    assert not hasattr(Role, step), "the step must belong to the protocol, not to the runtime"
+
     assert broken.violates in CHECKS
     assert broken.violates in (*load_pattern(pattern).checks, "progress")
-    assert broken.violates in AIMED[pattern, variant][1]
+    assert broken.violates in EXPECTED_FAILURES[pattern, variant].violates
 
 
 @pytest.mark.conformance
-@pytest.mark.parametrize(("pattern", "variant"), sorted(AIMED))
+@pytest.mark.parametrize(("pattern", "variant"), sorted(EXPECTED_FAILURES))
 def test_variant_fails_with_other_seeds(pattern, variant, simulate):
     """tests/conformance covers the seed in the file."""
-    experiment, violates = AIMED[pattern, variant]
+    experiment, violates = EXPECTED_FAILURES[pattern, variant]
     own_seed = tomllib.loads(text_of(experiment)).get("seed")
     for seed in sorted({1, 2, 3} - {own_seed}):
         run = simulate(experiment, seed)

@@ -1,7 +1,12 @@
-"""The fault matrix of transactions: every id has a row, every row a case, and every case that explore tries passes."""
+"""The fault matrix of transactions, fault-matrix.md, is complete and true.
+
+The page has one section per pattern, and one row per failure scenario. A row lists the cases that cover it.
+A case is the name of an experiment, or a schedule of one fault, written as `[refused] ACTION PLACE`.
+"""
 
 import re
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -9,52 +14,69 @@ from chaosctl.search.schedules import AT_POINT, TO_MESSAGE, Attempt, Place, Plac
 from tests.conftest import text_of
 
 PAGE = Path(__file__).with_name("fault-matrix.md")
-ROW = re.compile(r"\| (\w\d\d) \| [^|]+ \| ([^|]+) \| [^|]+ \|")
-CASES = re.compile(r"`([^`]+)`")
+ROW = re.compile(r"\| (?P<id>\w\d\d) \| [^|]+ \| (?P<cases>[^|]+) \| [^|]+ \|")
+IN_BACKTICKS = re.compile(r"`([^`]+)`")
 
-IDS = {
-    *(f"x{number:02}" for number in range(1, 24)),
-    *(f"m{number:02}" for number in range(1, 19)),
-    *(f"t{number:02}" for number in range(1, 20)),
-    *(f"o{number:02}" for number in range(1, 14)),
-    *(f"s{number:02}" for number in range(1, 11)),
-}
+ROW_COUNTS = {"x": 23, "m": 18, "t": 19, "o": 13, "s": 10}
+"""The number of rows by the letter of their ids: x01 to x23, and so on."""
 
 
-def rows() -> dict[str, tuple[str, str]]:
-    """Return each id with its pattern and its cell of cases."""
-    found = {}
-    for section in PAGE.read_text(encoding="utf-8").split("\n## ")[1:]:
+class Row(NamedTuple):
+    id: str
+    pattern: str
+    coverage: str
+    """Cases in backticks, or "none: " and a reason."""
+
+    @property
+    def cases(self) -> list[str]:
+        return IN_BACKTICKS.findall(self.coverage)
+
+
+def read_rows() -> list[Row]:
+    _introduction, *sections = PAGE.read_text(encoding="utf-8").split("\n## ")
+    rows = []
+    for section in sections:
         pattern = section.splitlines()[0].strip()
-        found |= {match[1]: (pattern, match[2].replace("\\", "")) for match in ROW.finditer(section)}
-    return found
+        for match in ROW.finditer(section):
+            unescaped = match["cases"].replace("\\", "")
+            rows.append(Row(match["id"], pattern, unescaped))
+    return rows
 
 
-ALL_CASES = [(key, pattern, case) for key, (pattern, cell) in rows().items() for case in CASES.findall(cell)]
-"""A case is the name of an experiment, or a schedule of the form `[refused] ACTION PLACE`."""
-EXPERIMENT_CASES = [(key, pattern, case) for key, pattern, case in ALL_CASES if " " not in case]
-SCHEDULE_CASES = [(key, pattern, case) for key, pattern, case in ALL_CASES if " " in case]
+ROWS = read_rows()
+ALL_CASES = [(row.id, row.pattern, case) for row in ROWS for case in row.cases]
+EXPERIMENT_CASES = [(row_id, pattern, case) for row_id, pattern, case in ALL_CASES if " " not in case]
+SCHEDULE_CASES = [(row_id, pattern, case) for row_id, pattern, case in ALL_CASES if " " in case]
+
+
+def test_every_id_has_a_row():
+    expected = set()
+    for letter, count in ROW_COUNTS.items():
+        expected |= {f"{letter}{number:02}" for number in range(1, count + 1)}
+    assert {row.id for row in ROWS} == expected
 
 
 def test_every_row_has_a_case_or_a_reason():
-    assert rows().keys() == IDS
-    assert not [key for key, (_, cell) in rows().items() if not CASES.search(cell) and not cell.startswith("none: ")]
+    for row in ROWS:
+        assert row.cases or row.coverage.startswith("none: "), row.id
 
 
-@pytest.mark.parametrize(("key", "pattern", "case"), EXPERIMENT_CASES)
-def test_listed_experiment_uses_its_pattern(key, pattern, case):
+@pytest.mark.parametrize(("row_id", "pattern", "case"), EXPERIMENT_CASES)
+def test_listed_experiment_uses_its_pattern(row_id, pattern, case):
     text = text_of(case)
-    assert f'pattern = "{pattern}"' in text, key
+    assert f'pattern = "{pattern}"' in text, row_id
 
 
-@pytest.mark.parametrize(("key", "pattern", "case"), SCHEDULE_CASES)
-def test_schedule_of_the_matrix_happens_and_passes(key, pattern, case):
+@pytest.mark.parametrize(("row_id", "pattern", "case"), SCHEDULE_CASES)
+def test_schedule_of_the_matrix_happens_and_passes(row_id, pattern, case):
     experiment = "explore-refused" if case.startswith("refused ") else "explore"
     action, _, place = case.removeprefix("refused ").partition(" ")
+    assert action in (*AT_POINT, *TO_MESSAGE), row_id
+
     text = text_of(f"{pattern}/{experiment}")
-    outcome = try_schedule(Attempt(text, 1, (PlacedFault(place_of(place), action),)))
-    assert action in (*AT_POINT, *TO_MESSAGE), key
-    assert (outcome.verdict, outcome.missed) == ("pass", False), f"{key}: {case}: {outcome.why}"
+    schedule = (PlacedFault(place_of(place), action),)
+    outcome = try_schedule(Attempt(text, 1, schedule))
+    assert (outcome.verdict, outcome.missed) == ("pass", False), f"{row_id}: {case}: {outcome.why}"
 
 
 def place_of(text: str) -> Place:

@@ -1,20 +1,33 @@
 """Placement of arrow labels in message diagrams."""
 
+from itertools import permutations
+
 from chaosctl.reports.html.labels import placed
 
 
+def arrow(text, *, shift_x=0, end_y=90):
+    """Return an arrow as `placed` takes it: the x and y of its start and its end, and its text."""
+    return (100 + shift_x, 50, 200 + shift_x, end_y, text)
+
+
+def any_overlap(labels):
+    return any(first.is_over(second) for first, second in permutations(labels, 2))
+
+
 def test_labels_do_not_overlap():
-    labels = list(placed([(100, 50, 200, 90, "accept"), (100, 50, 200, 91, "learn"), (100, 50, 200, 92, "commit")]))
+    arrows = [arrow("accept", end_y=90), arrow("learn", end_y=91), arrow("commit", end_y=92)]
+    labels = list(placed(arrows))
     assert [label.text for label in labels] == ["accept", "learn", "commit"]
-    assert not any(one.is_over(other) for one in labels for other in labels if one is not other)
+    assert not any_overlap(labels)
 
 
 def test_equal_neighbours_share_a_label():
-    assert len(list(placed([(100, 50, 200, 90, "beat"), (101, 50, 201, 90, "beat")]))) == 1
+    labels = placed([arrow("beat"), arrow("beat", shift_x=1)])
+    assert [label.text for label in labels] == ["beat"]
 
 
 def test_label_without_room_is_omitted():
-    crowd = [(100.0, 50.0, 200.0, 90.0, f"word-{number}") for number in range(20)]
-    labels = list(placed(crowd))
-    assert 1 < len(labels) < 20
-    assert not any(one.is_over(other) for one in labels for other in labels if one is not other)
+    arrows = [arrow(f"word-{number}") for number in range(20)]
+    labels = list(placed(arrows))
+    assert 1 < len(labels) < len(arrows)
+    assert not any_overlap(labels)

@@ -4,7 +4,7 @@ import xml.etree.ElementTree as ET
 
 from chaosctl.reports.lanes import draw, picture_of
 from chaosctl.verdict.decide import judge_check
-from tests.checkers.stories import Story
+from tests.checkers.stories import MS, Story
 
 SVG = "{http://www.w3.org/2000/svg}"
 
@@ -26,18 +26,17 @@ def picture(story: Story, max_bars: int = 60):
 
 def test_one_lane_per_client_with_the_bad_read_marked():
     lanes = picture(stale_read()).lanes
-    assert {client: [(bar.text, bar.role) for bar in bars] for client, bars in lanes.items()} == {
-        "c0": [("1. write 1", "involved"), ('2. write "new"', "involved")],
-        "c2": [("read = 1", "stuck")],
-    }
+    assert lanes.keys() == {"c0", "c2"}
+    assert [(bar.text, bar.role) for bar in lanes["c0"]] == [("1. write 1", "involved"), ('2. write "new"', "involved")]
+    assert [(bar.text, bar.role) for bar in lanes["c2"]] == [("read = 1", "stuck")]
 
 
 def test_fault_spans_its_rows():
     drawn = picture(stale_read(name="split"))
-    (name, begin, end), count = drawn.faults[0], len(drawn.times_ns)
+    name, begin, end = drawn.faults[0]
     assert name == "split"
-    assert drawn.times_ns[begin] == 20_000_000
-    assert begin < end < count
+    assert drawn.times_ns[begin] == 20 * MS  # The first operation during the fault begins here.
+    assert begin < end < len(drawn.times_ns)
 
 
 def test_legend_lists_valid_answers():
@@ -55,8 +54,12 @@ def test_labels_fit_their_bars():
     drawn = picture(stale_read())
     places = drawn.places()
     assert places == sorted(places)
-    for bar in (bar for lane in drawn.lanes.values() for bar in lane):
-        assert places[-1 if bar.end is None else bar.end] - places[bar.begin] >= 6 * len(bar.text)
+
+    character_width = 6
+    for lane in drawn.lanes.values():
+        for bar in lane:
+            right = places[-1] if bar.end is None else places[bar.end]
+            assert right - places[bar.begin] >= character_width * len(bar.text)
 
 
 def test_a_long_history_is_drawn_from_its_end():

@@ -1,4 +1,8 @@
-"""The report pictured in the README is up to date."""
+"""The picture of a report in the README is up to date.
+
+docs/draw_report.py runs an experiment, saves its HTML report as a sample, and takes a screenshot of that sample.
+Pixels depend on the fonts of a machine, so the test compares the words of the saved sample with those of a new one.
+"""
 
 import re
 import sys
@@ -6,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+# docs/ holds scripts and is not a package.
 sys.path.insert(0, str(Path(__file__).parents[2] / "docs"))
 
 import draw_report
@@ -13,12 +18,16 @@ import draw_report
 
 @pytest.mark.thorough
 def test_picture_is_current():
-    """Pixels depend on the fonts of a machine, so compare the page from which the picture was taken."""
-    pictured = _summary(draw_report.SAMPLE.read_text(encoding="utf-8"))
+    pictured = summary_words(draw_report.SAMPLE.read_text(encoding="utf-8"))
+    current = summary_words(draw_report.sample())
+
     assert "FAIL" in pictured
-    assert pictured == _summary(draw_report.sample()), "the picture is stale: python docs/draw_report.py"
+    assert pictured == current, "the picture is stale: python docs/draw_report.py"
 
 
-def _summary(html):
-    """Return the words from the verdict to the first plot."""
-    return re.sub(r"<[^>]*>", " ", html.partition("<h1")[2].partition("<svg")[0]).split()
+def summary_words(html: str) -> list[str]:
+    """Return the words of a report from its heading, which is the verdict, to its first plot."""
+    start = html.index("<h1")
+    end = html.index("<svg", start)
+    without_tags = re.sub(r"<[^>]*>", " ", html[start:end])
+    return without_tags.split()

@@ -1,4 +1,7 @@
-"""Results hold no secret, and opening them runs no code and follows no link."""
+"""Results hold no secret, and opening them runs no code and follows no link.
+
+Every secret in this file contains "made-up", so one search finds a leak of any of them.
+"""
 
 import json
 import os
@@ -17,27 +20,41 @@ from chaosctl.experiment.credentials import hide_secrets
 from tests.logs import read_log
 
 CREDENTIAL = 'made-up/4711 "{key}" and more'
+"""A secret with characters that JSON, URLs and templates treat specially."""
 
+COMMANDS_THAT_READ_RESULTS = ("check", "report", "replay", "shrink")
+
+# A key-value store that leaks its secrets into its log and its error responses.
 LEAKY_SERVICE = """
 import json, os, sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
-values, answers = {}, []
+
+values = {}
+requests = []
+
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        status, text = 200, values.get(self.path, b"null")
         print(self.headers, sys.argv, os.environ["DB_PASSWORD"], file=sys.stderr)
-        answers.append(self.path)
-        if (self.headers["X-Mine"], self.headers["Authorization"]) != (os.environ["MINE"], "Bearer made-up-1"):
+        requests.append(self.path)
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        credentials = [self.headers["X-Mine"], self.headers["Authorization"]]
+
+        status = 200
+        text = values.get(self.path, b"null")
+        if credentials != [os.environ["MINE"], "Bearer made-up-1"]:
             status = 401
-        elif len(answers) > 10 and len(answers) % 3 == 0:
-            status, text = 500, json.dumps([self.headers["X-Mine"], self.headers["Authorization"]]).encode()
+        elif len(requests) > 10 and len(requests) % 3 == 0:  # The first requests show that the service works.
+            status = 500
+            text = json.dumps(credentials).encode()
         elif body:
             values[self.path] = body
+
         self.send_response(status)
         self.end_headers()
         self.wfile.write(text)
+
     do_PUT = do_GET
+
 HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
 """
 
@@ -59,6 +76,7 @@ operations = { read = { get = "/{key}" }, write = { put = "/{key}", body = "{val
 
 @pytest.fixture(autouse=True)
 def _own_folder_and_environment(tmp_path, monkeypatch):
+    """Work in an empty folder, and remove the environment variables in which secrets were stored."""
     monkeypatch.chdir(tmp_path)
     before = set(os.environ)
     yield
@@ -78,12 +96,19 @@ def test_secrets_reach_the_service_but_not_the_results(tmp_path):
     (tmp_path / "service.py").write_text(LEAKY_SERVICE)
     (tmp_path / "secrets.toml").write_text(EXPERIMENT)
     assert "secrets.toml:5: the environment variable MINE is not set" in chaosctl("run", "secrets.toml")
+
     os.environ["MINE"] = CREDENTIAL
-    assert "made-up" not in chaosctl("run", "secrets.toml") + chaosctl("report", "--html", "--junit")
-    files = {path.name: read_log(path).decode() for path in (tmp_path / "results").rglob("*") if path.is_file()}
-    assert [name for name, text in files.items() if "made-up" in text] == []
-    assert '"type":"ok"' in files["history.jsonl"]
-    assert all("${MINE}" in files[name] for name in ("stderr.log", "events.jsonl.gz", "experiment.toml", "report.html"))
+    assert "made-up" not in chaosctl("run", "secrets.toml")
+    assert "made-up" not in chaosctl("report", "--html", "--junit")
+
+    paths = [path for path in (tmp_path / "results").rglob("*") if path.is_file()]
+    for path in paths:
+        assert b"made-up" not in read_log(path), path
+
+    contents = {path.name: read_log(path).decode() for path in paths}
+    assert '"type":"ok"' in contents["history.jsonl"], "the service did not accept the credentials"
+    for name in ("stderr.log", "events.jsonl.gz", "experiment.toml", "report.html"):
+        assert "${MINE}" in contents[name], name
 
 
 @pytest.mark.parametrize(
@@ -102,17 +127,40 @@ def test_literal_passwords_are_hidden_and_restored(service):
     assert masking.expand(hidden) == service
 
 
-def test_a_log_is_masked_however_the_secret_is_encoded_and_split():
-    reference = masking.store("token", CREDENTIAL)
-    in_base64 = [b64encode(f"{user}:{CREDENTIAL}".encode()).decode() for user in ("a", "ab", "abc")]
-    for form in (CREDENTIAL, CREDENTIAL[:15], json.dumps(CREDENTIAL), quote_plus(CREDENTIAL), *in_base64):
-        log = masking.LogMask()
-        written = (b"".join(log.feed(bytes([byte])) for byte in form.encode()) + log.flush()).decode()
-        assert len(written.replace(reference, "")) <= 9, written
+def basic_auth(user: str) -> str:
+    return b64encode(f"{user}:{CREDENTIAL}".encode()).decode()
+
+
+def mask_byte_by_byte(text: str) -> str:
+    """Return what reaches the log if a program writes `text` one byte at a time."""
+    mask = masking.LogMask()
+    chunks = [mask.feed(bytes([byte])) for byte in text.encode()]
+    chunks.append(mask.flush())
+    return b"".join(chunks).decode()
+
+
+@pytest.mark.parametrize(
+    "leak",
+    [
+        pytest.param(CREDENTIAL, id="plain"),
+        pytest.param(CREDENTIAL[:15], id="truncated"),
+        pytest.param(json.dumps(CREDENTIAL), id="json"),
+        pytest.param(quote_plus(CREDENTIAL), id="url"),
+        # Base64 encodes groups of three bytes, so a secret has three encodings, depending on its offset.
+        pytest.param(basic_auth("a"), id="base64-offset-2"),
+        pytest.param(basic_auth("ab"), id="base64-offset-0"),
+        pytest.param(basic_auth("abc"), id="base64-offset-1"),
+    ],
+)
+def test_a_log_is_masked_however_the_secret_is_encoded_and_split(leak):
+    placeholder = masking.store("token", CREDENTIAL)
+    unmasked = mask_byte_by_byte(leak).replace(placeholder, "")
+    assert len(unmasked) <= 9  # Room for quotes, or for the user name and the last group of base64.
 
 
 @pytest.fixture(scope="module")
 def simulated(tmp_path_factory):
+    """A folder with the experiment a.toml and the results of one simulation of it."""
     folder = tmp_path_factory.mktemp("simulated")
     (folder / "a.toml").write_text('name = "a"\nduration = "100ms"\nsystem = { pattern = "single", nodes = 1 }')
     chaosctl("run", "--simulate", "-q", str(folder / "a.toml"), "--results", str(folder / "results"))
@@ -121,7 +169,7 @@ def simulated(tmp_path_factory):
 
 @pytest.fixture
 def run(simulated, tmp_path):
-    """The folder of a short simulation."""
+    """The run folder in a copy of `simulated`, which the test may change."""
     shutil.copytree(simulated, tmp_path, symlinks=True, dirs_exist_ok=True)
     return (tmp_path / "results/a/latest").resolve(strict=True)
 
@@ -135,21 +183,23 @@ def run(simulated, tmp_path):
     ],
 )
 def test_no_command_runs_code_that_a_run_folder_names(run, tmp_path, system):
-    mark = tmp_path / "ran"
+    mark = tmp_path / "ran"  # The planted code creates this file.
     (run / "mine.py").write_text(f"open({str(mark)!r}, 'w')")
-    (run / "experiment.toml").write_text(
-        f'name = "a"\nduration = "1s"\nfaults = []\n{system.replace("MARK", str(mark))}'
-    )
-    for command in ("check", "report", "replay", "shrink"):
+    system = system.replace("MARK", str(mark))
+    (run / "experiment.toml").write_text(f'name = "a"\nduration = "1s"\nfaults = []\n{system}')
+
+    for command in COMMANDS_THAT_READ_RESULTS:
         chaosctl(command, str(run))
         assert not mark.exists(), command
 
 
 @pytest.mark.parametrize("name", ["history.jsonl", "run.json", "experiment.toml", ".", ".."])
 def test_no_command_reads_through_a_link(run, tmp_path, name):
-    moved = (run / name).resolve()
-    moved.symlink_to(moved.rename(tmp_path / "outside"))
-    for command in ("check", "report", "replay", "shrink"):
+    original = (run / name).resolve()
+    outside = original.rename(tmp_path / "outside")
+    original.symlink_to(outside)
+
+    for command in COMMANDS_THAT_READ_RESULTS:
         assert "is a link" in chaosctl(command, "results/a/latest"), command
 
 

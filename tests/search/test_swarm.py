@@ -1,7 +1,10 @@
-"""Each seed of a swarm draws its own valid faults and option values."""
+"""Each seed of a swarm draws its own valid faults and option values.
+
+`swarmed(experiment, seed)` keeps some of the faults of an experiment, and varies their times, targets and strengths.
+"""
 
 from functools import cache
-from itertools import pairwise
+from itertools import chain, pairwise
 from pathlib import Path
 
 import pytest
@@ -45,35 +48,56 @@ EXPERIMENT = NO_FAULTS + INEFFECTIVE_LOSS + LEADER_CRASH
 
 @cache
 def soak(pattern):
+    """Return the soak experiment of a pattern, which lists many kinds of faults."""
     return load_file(SOAK / f"{pattern}.toml", catalogue())
+
+
+def draw_schedules(pattern, seeds=50):
+    """Return one list of faults per seed, drawn from the soak experiment of a pattern."""
+    return [swarmed(soak(pattern), seed).faults for seed in range(seeds)]
+
+
+def draw_faults(pattern, kind):
+    """Return the faults of one kind from the schedules of all seeds."""
+    faults = chain.from_iterable(draw_schedules(pattern))
+    return [fault for fault in faults if fault.kind == kind]
 
 
 @pytest.mark.scaled
 def test_drawn_experiment_round_trips():
-    for seed, path in enumerate([*list(EXPERIMENTS.values())[:: 1 if IS_FULL else 10], *SOAK.glob("*.toml")]):
+    shipped = list(EXPERIMENTS.values())
+    if not IS_FULL:
+        shipped = shipped[::10]
+    for seed, path in enumerate([*shipped, *SOAK.glob("*.toml")]):
         drawn = swarmed(load_file(path, catalogue()), seed)
         assert load(dump(drawn), catalogue()) == drawn, (path, seed)
 
 
-def test_seeds_draw_different_subsets_times_and_strengths():
-    drawn = [swarmed(soak("raft-election"), seed).faults for seed in range(50)]
-    assert len({tuple(fault.name for fault in faults) for faults in drawn}) > 40
-    assert all(faults for faults in drawn)
-    losses = [fault for faults in drawn for fault in faults if fault.kind == "loss"]
-    assert len({fault.at for fault in losses}) == len(losses)
-    assert all(0.6 <= fault.at.low <= 1.21 for fault in losses)
-    partial = [fault.probability for fault in losses if fault.probability < 1]
-    assert len(set(partial)) == len(partial) > 0
-    assert all(0.15 <= probability <= 0.3 for probability in partial)
+def test_seeds_draw_different_subsets_of_the_faults():
+    subsets = set()
+    for faults in draw_schedules("raft-election"):
+        assert faults
+        subsets.add(tuple(fault.name for fault in faults))
+    assert len(subsets) > 40
+
+
+def test_seeds_draw_different_times_and_strengths():
+    losses = draw_faults("raft-election", "loss")
+    assert len({loss.at for loss in losses}) == len(losses)
+    assert all(0.6 <= loss.at.low <= 1.21 for loss in losses)
+
+    probabilities = [loss.probability for loss in losses if loss.probability < 1]
+    assert probabilities
+    assert len(set(probabilities)) == len(probabilities)
+    assert all(0.15 <= probability <= 0.3 for probability in probabilities)
 
 
 def test_some_link_faults_are_narrowed():
-    drawn = [fault for seed in range(50) for fault in swarmed(soak("raft-election"), seed).faults]
-    complete = [fault for fault in drawn if fault.kind == "loss" and fault.probability == 1]
-    assert any(fault.message for fault in complete)
-    assert all(
-        fault.message or "all" not in (fault.source, fault.dest) or fault.source != fault.dest for fault in complete
-    )
+    total_losses = [loss for loss in draw_faults("raft-election", "loss") if loss.probability == 1]
+    assert any(loss.message for loss in total_losses)
+    for loss in total_losses:
+        covers_every_link = loss.source == loss.dest == "all"
+        assert loss.message or not covers_every_link
 
 
 def test_explicit_endpoints_are_kept():
@@ -89,16 +113,23 @@ def test_explicit_endpoints_are_kept():
 
 
 def test_some_seeds_hit_one_node_with_all_their_faults():
-    targets = [{fault.target for fault in swarmed(soak("quorum-register"), seed).faults} for seed in range(30)]
-    chosen = [{target for target in each if target in ("random", "n1", "n2", "n3", "n4")} for each in targets]
-    assert all(len(each) <= 1 for each in chosen)
-    assert len(set().union(*chosen)) > 2
+    single_nodes = {"random", "n1", "n2", "n3", "n4"}
+    targets_of_all_seeds = set()
+    for faults in draw_schedules("quorum-register", seeds=30):
+        targets = {fault.target for fault in faults} & single_nodes
+        assert len(targets) <= 1
+        targets_of_all_seeds |= targets
+    assert len(targets_of_all_seeds) > 2
 
 
 def test_some_faults_begin_soon_after_another():
-    seeds = [sorted(fault.at.low for fault in swarmed(soak("raft-election"), seed).faults) for seed in range(50)]
-    gaps = [later - earlier for times in seeds for earlier, later in pairwise(times)]
-    assert sum(gap < 0.02 for gap in gaps) > len(gaps) / 4
+    gaps_s = []
+    for faults in draw_schedules("raft-election"):
+        starts_s = sorted(fault.at.low for fault in faults)
+        gaps_s += [later - earlier for earlier, later in pairwise(starts_s)]
+
+    short_gaps = sum(gap_s < 0.02 for gap_s in gaps_s)
+    assert short_gaps > len(gaps_s) / 4
 
 
 def test_some_repeats_wait_for_the_end():
@@ -153,10 +184,10 @@ def test_incompatible_choices_are_not_combined():
 "system.options.pre_vote" = [true, false]
 """
     experiment = load(EXPERIMENT + choices, catalogue())
-    options = [swarmed(experiment, seed).system.options for seed in range(40)]
-    chosen = {(each["election_timeout_min"], each.get("election_timeout_max")) for each in options}
+    drawn = [swarmed(experiment, seed).system.options for seed in range(40)]
+    chosen = {(options["election_timeout_min"], options.get("election_timeout_max")) for options in drawn}
     assert chosen == {(0.1, 0.15), (0.1, 0.2), (0.19, 0.2), (0.19, None)}
-    assert {each["pre_vote"] for each in options if each["election_timeout_min"] == 0.19} == {True, False}
+    assert {options["pre_vote"] for options in drawn if options["election_timeout_min"] == 0.19} == {True, False}
 
 
 @pytest.mark.parametrize(
@@ -201,7 +232,7 @@ after = "first"
 duration = "100ms"
 """
     drawn = [swarmed(load(text, catalogue()), seed).faults for seed in range(30)]
-    alone = [faults[0] for faults in drawn if [fault.name for fault in faults] == ["second"]]
+    alone = [faults[0] for faults in drawn if len(faults) == 1 and faults[0].name == "second"]
     both = [faults[1] for faults in drawn if len(faults) == 2]
     assert {fault.after for fault in alone} == {None}
     assert all(0.5 <= fault.at.low <= 1.6 for fault in alone)
@@ -217,8 +248,12 @@ def test_only_swarms_ignore_ineffective_faults():
 
 
 def test_some_crashes_wait_for_a_point():
-    crashes = [fault for seed in range(50) for fault in swarmed(soak("paxos"), seed).faults if fault.kind == "crash"]
-    assert 0.3 < sum(fault.when is not None for fault in crashes) / len(crashes) < 0.7
+    crashes = draw_faults("paxos", "crash")
+    waiting = [crash for crash in crashes if crash.when is not None]
+    assert 0.3 < len(waiting) / len(crashes) < 0.7
+
+
+def test_a_crash_waits_for_its_time_and_then_for_its_point():
     crash_at_point = """
 [[faults]]
 kind = "crash"

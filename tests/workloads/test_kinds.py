@@ -1,6 +1,6 @@
 """Workloads generate unique values, well-formed requests, and final reads for every node."""
 
-from itertools import pairwise
+from itertools import groupby
 from random import Random
 
 import pytest
@@ -19,6 +19,12 @@ from chaosctl.workloads.txn import TxnListAppend, TxnOptions, TxnRwRegister
 from chaosctl.workloads.workload import Invocation, Options, Outcome
 
 NODES = ("n1", "n2", "n3")
+
+
+def generate(workload, count):
+    """Return the next `count` operations of client 0."""
+    random = Random(1)
+    return [workload.next(0, random) for _ in range(count)]
 
 
 def bank(**options):
@@ -74,9 +80,8 @@ def test_clients_use_the_accounts_that_the_pattern_has():
 
 
 def test_a_hot_bank_uses_two_accounts_alone():
-    workload, random = bank(accounts=50, audits=0.0, hot=1.0), Random(1)
-    used = {workload.next(0, random).value[end] for _ in range(50) for end in ("from", "to")}
-    assert used == {"a0", "a1"}
+    for transfer in generate(bank(accounts=50, audits=0.0, hot=1.0), 50):
+        assert {transfer.value["from"], transfer.value["to"]} == {"a0", "a1"}
 
 
 def test_audits_go_to_the_nodes_that_hold_accounts():
@@ -92,12 +97,13 @@ def test_a_transfer_is_a_message_with_the_fields_of_its_value():
 
 
 def test_set_adds_are_unique_and_removals_follow_reads():
-    workload, random = Set(SetOptions(keys=1, reads=0.0, removes=0.5), NODES, {}), Random(1)
-    added = [workload.next(0, random) for _ in range(20)]
-    assert {op.f for op in added} == {"add"}
-    assert len({op.value[1] for op in added}) == 20
+    workload = Set(SetOptions(keys=1, reads=0.0, removes=0.5), NODES, {})
+    before_read = generate(workload, 20)
+    assert {op.f for op in before_read} == {"add"}
+    assert len({op.value[1] for op in before_read}) == 20
+
     workload.outcome(Invocation("read", [0, None]), {"type": "read_ok", "value": [3, 4]})
-    removed = [op.value for op in (workload.next(0, random) for _ in range(20)) if op.f == "remove"]
+    removed = [op.value for op in generate(workload, 20) if op.f == "remove"]
     assert sorted(removed) == [[0, 3], [0, 4]]
 
 
@@ -109,8 +115,8 @@ def test_counters_get_increments_and_final_reads():
 
 
 def test_transactions_write_unique_values_and_retire_keys():
-    workload, random = TxnListAppend(TxnOptions(keys=3, writes_per_key=4), NODES, {}), Random(1)
-    parts = [part for _ in range(300) for part in workload.next(0, random).value]
+    workload = TxnListAppend(TxnOptions(keys=3, writes_per_key=4), NODES, {})
+    parts = [part for transaction in generate(workload, 300) for part in transaction.value]
     writes = [(key, value) for f, key, value in parts if f == "append"]
     assert len(set(writes)) == len(writes)
     assert max(value for _key, value in writes) == 4
@@ -167,8 +173,13 @@ def test_neighbours_match_maelstrom(topology, of_b, of_d):
     ],
 )
 def test_edges_match_maelstrom(topology, edges):
-    links = {(node, other) for node, others in neighbours(topology, tuple("abcdefgh")).items() for other in others}
-    assert links == {pair for one, other in edges.split() for pair in ((one, other), (other, one))}
+    expected = {node: set() for node in "abcdefgh"}
+    for left, right in edges.split():
+        expected[left].add(right)
+        expected[right].add(left)
+
+    graph = neighbours(topology, tuple(expected))
+    assert {node: set(peers) for node, peers in graph.items()} == expected
 
 
 @pytest.mark.parametrize("topology", ["line", "grid", "tree2", "tree3", "tree4", "total"])
@@ -200,10 +211,13 @@ def test_kafka_keeps_logs_short_and_polls_each_at_the_end():
     kafka, random, logs = Kafka(Kafka.Options(sends=1, writes_per_key=3), NODES, {}), Random(1), {}
     for _ in range(90):
         send = kafka.next(0, random)
-        log = logs.setdefault(send.value[0], [])
-        kafka.ended(send, Outcome("ok", len(log)))
-        log.append([len(log), send.value[1]])
+        key, message = send.value
+        log = logs.setdefault(key, [])
+        offset = len(log)
+        kafka.ended(send, Outcome("ok", offset))
+        log.append([offset, message])
     assert all(key.isdigit() and len(log) <= 3 for key, log in logs.items())
+
     poll, seen = kafka.final()[0], {key: [] for key in logs}
     while poll:
         ((key, offset),) = poll.value.items()
@@ -230,7 +244,7 @@ def test_unknown_balances_are_audited_before_transfers():
 
 
 def test_in_a_row_groups_operations_by_key():
-    workload, random = KeyValue(KeyValueOptions(in_a_row=3), NODES, {}), Random(1)
-    keys = [workload.next(0, random).value[0] for _ in range(30)]
-    rows = [set(keys[begin : begin + 3]) for begin in range(0, 30, 3)]
-    assert all(len(row) == 1 and row != following for row, following in pairwise(rows))
+    workload = KeyValue(KeyValueOptions(in_a_row=3), NODES, {})
+    keys = [op.value[0] for op in generate(workload, 30)]
+    run_lengths = [len(list(run)) for _key, run in groupby(keys)]
+    assert run_lengths == [3] * 10
