@@ -205,13 +205,12 @@ def test_snapshot_isolation_agrees_with_brute_force(kind: str, level: str) -> No
 
 def _maybe_make_a_read_stale(recording: Recording, random: Random) -> None:
     """With probability 1/2, replace the result of one read by an older value."""
-    reads = [
-        (row, index)
-        for row in recording.operations
-        if row.type == "ok"
-        for index, part in enumerate(row.value)
-        if part[0] == "r" and part[2]
-    ]
+    reads = []
+    for row in recording.operations:
+        for index, (f, _key, value) in enumerate(row.value):
+            if row.type == "ok" and f == "r" and value:
+                reads.append((row, index))
+
     if reads and random.random() < 0.5:
         row, index = random.choice(reads)
         f, key, value = row.value[index]
@@ -298,19 +297,27 @@ def _reads_match(order: Order, *, only_last: bool = False) -> bool:
 MALFORMED_VALUES = [None, True, 1.5, "{0}", "{T1}", -1, [1, 2], {"a": [1]}, [], [[None]], "r", 1 << 70]
 
 
+def _malformed_part(random: Random) -> object:
+    """Return a replacement for the [function, key, value] of a transaction: one malformed value, or three."""
+    single = random.choice(MALFORMED_VALUES)
+    triple = [random.choice(MALFORMED_VALUES) for _ in range(3)]
+    return random.choice([single, triple])
+
+
 def test_malformed_answers_do_not_crash_a_check() -> None:
     random = Random(1)
     for number in range(300):
-        recording = history(Committed(), ("list-append", "rw-register")[number % 2], random, count=8, clients=3, keys=2)
+        workload = "rw-register" if number % 2 else "list-append"
+        has_malformed_keys = number % 3 != 0
+        recording = history(Committed(), workload, random, count=8, clients=3, keys=2)
+
         for row in recording.operations:
-            row.value = [
-                [f, MALFORMED_VALUES[key % len(MALFORMED_VALUES)] if number % 3 else key, value]
-                for f, key, value in row.value
-            ]
+            row.value = [list(part) for part in row.value]
+            if has_malformed_keys:
+                row.value = [[f, MALFORMED_VALUES[key % len(MALFORMED_VALUES)], value] for f, key, value in row.value]
             if random.random() < 0.1:
                 index = random.randrange(len(row.value))
-                row.value[index] = random.choice(
-                    [random.choice(MALFORMED_VALUES), [random.choice(MALFORMED_VALUES) for _ in range(3)]]
-                )
+                row.value[index] = _malformed_part(random)
+
         for level in ("read-committed", "strict-serializable"):
             assert "does not fit" not in judge_check(level, recording).why

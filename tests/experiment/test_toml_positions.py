@@ -97,7 +97,12 @@ NESTED = st.recursive(
 @settings(max_examples=150)
 @given(data=st.dictionaries(KEYS, NESTED, max_size=4), gap=st.sampled_from([" ", "\t", "  "]))
 def test_values_are_located_in_generated_files(data, gap):
-    text = "".join(f"{gap}{toml_key(key)}{gap}={gap}{toml_text(value)}{gap}# end\n" for key, value in data.items())
-    found = locate(text)
+    text = ""
+    for key, value in data.items():
+        tokens = [toml_key(key), "=", toml_text(value), "# end\n"]
+        text += gap + gap.join(tokens)
+
+    positions = locate(text)
     for path, value in leaves(tomli.loads(text)):
-        assert tomli.loads(f"v = {text_at(text, found.values[path])}")["v"] == value
+        located = text_at(text, positions.values[path])
+        assert tomli.loads(f"value = {located}") == {"value": value}

@@ -39,13 +39,18 @@ def lines(path):
 
 
 def test_folder_and_memory_give_the_same_recording(tmp_path):
-    for recorder in (on_disk := Recorder.to_folder(tmp_path), in_memory := Recorder.in_memory()):
+    on_disk = Recorder.to_folder(tmp_path)
+    in_memory = Recorder.in_memory()
+    for recorder in (on_disk, in_memory):
         recorder.operation(operation(value={"key": [1, None, "é"]}, error=["abort", "x"], final=True))
         recorder.event(Event(time=2, node="n1", event="voted", id="n1/0/0", fields={"term": 3}))
         recorder.fault(FaultRow(time=3, occurrence=0, name="split", kind="partition", phase="applied", groups=[["n1"]]))
         recorder.message(message(7, faults=[0]))
+
     stored, kept = on_disk.recording(DECLARED), in_memory.recording(DECLARED)
-    assert (stored.operations, list(stored.events), stored.faults) == (kept.operations, kept.events, kept.faults)
+    assert stored.operations == kept.operations
+    assert list(stored.events) == kept.events
+    assert stored.faults == kept.faults
     assert msgspec.json.encode(list(stored.messages())) == msgspec.json.encode(list(kept.messages()))
     assert len(stored.operations) == len(list(stored.messages())) == 1
     assert list(kept.messages()), "the log can be read more than once"

@@ -67,16 +67,16 @@ def _summary(rows: Sequence[Row], bound: SearchLimit) -> Iterator[str]:
         if not aimed or not blind:
             continue
         detected = sum(1 for found in aimed if found.violated)
-        aimed_s, blind_s = (sum(found.cpu_s for found in of) for of in (aimed, blind))
+        aimed_s = sum(found.cpu_s for found in aimed)
+        blind_s = sum(found.cpu_s for found in blind)
         seen = [found for found in blind if found.violated]
         yield f"{detected} of {len(reports)} {kind}s detected aimed, {aimed_s:.1f} s in all"
         within = f"{bound.seeds} seeds and {bound.seconds:g} s each"
         yield f"{len(seen)} of {len(blind)} {kind}s detected blind within {within}, {blind_s:.0f} s in all"
         yield f"  {len(reports) - len(blind)} {kind}s had no soak"
         if seen:
-            seeds, cpu_s = (
-                statistics.median(each) for each in zip(*((one.seeds, one.cpu_s) for one in seen), strict=True)
-            )
+            seeds = statistics.median(found.seeds for found in seen)
+            cpu_s = statistics.median(found.cpu_s for found in seen)
             yield f"  of those found the median took {seeds:g} seeds, {cpu_s:.2f} s"
 
 

@@ -49,12 +49,17 @@ def test_default_latency_is_one_millisecond() -> None:
 
 def test_simultaneous_arrivals_are_shuffled_only_across_links() -> None:
     net = network()
-    first = [net.rank(message("n1"), due) < net.rank(message("n3"), due) for due in range(100)]
-    assert 20 < sum(first) < 80
-    assert all(net.rank(message("n1"), due) == net.rank(message("n1", message="promise"), due) for due in range(100))
-    assert {net.rank(message("n1"), due) < 0 for due in range(100)} == {True, False}, (
-        "arrivals fall on both sides of other actions, at rank 0"
-    )
+
+    def ranks(sent) -> list[float]:
+        """Return the rank of a message at 100 arrival times. The lowest rank is delivered first."""
+        return [net.rank(sent, due) for due in range(100)]
+
+    from_n1 = ranks(message("n1"))
+    from_n3 = ranks(message("n3"))
+    times_n1_is_first = sum(n1 < n3 for n1, n3 in zip(from_n1, from_n3, strict=True))
+    assert 20 < times_n1_is_first < 80
+    assert ranks(message("n1", message="promise")) == from_n1
+    assert min(from_n1) < 0 <= max(from_n1), "arrivals fall on both sides of other actions, at rank 0"
 
 
 def test_last_matching_rule_wins_per_property() -> None:

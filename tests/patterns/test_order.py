@@ -94,8 +94,8 @@ def test_payment_without_funds_becomes_a_dead_letter(simulate):
     run = simulate("message-transaction/order-unpaid")
     assert run.verdict == "unknown", run.why
     dead = {event["gid"] for event in run.events("dead_lettered")}
-    paid = {row.fields["gid"] for row in run.finished.recording.events if (row.event, row.node) == ("committed", "n4")}
-    sold = {row.fields["gid"] for row in run.finished.recording.events if (row.event, row.node) == ("committed", "n2")}
+    paid = {event["gid"] for event in run.events("committed") if event["node"] == "n4"}
+    sold = {event["gid"] for event in run.events("committed") if event["node"] == "n2"}
     assert dead
     assert dead <= sold - paid  # The others are still being retried.
     found = balances(run)

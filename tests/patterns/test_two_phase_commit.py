@@ -28,10 +28,12 @@ def operator(command: str, at: str) -> str:
 
 def outcomes_by_node(run) -> dict[str, set[str]]:
     """Return how each participant ended the transfer."""
-    return {
-        node: {event for event in ("committed", "aborted") if any(e["node"] == node for e in run.events(event))}
-        for node in ("n2", "n3")
-    }
+    outcomes = {"n2": set(), "n3": set()}
+    for outcome in ("committed", "aborted"):
+        for event in run.events(outcome):
+            if event["node"] in outcomes:
+                outcomes[event["node"]].add(outcome)
+    return outcomes
 
 
 def test_transfer_between_two_nodes_takes_eight_messages_and_five_syncs(simulate):

@@ -51,17 +51,28 @@ def test_metric_is_worse_only_beyond_the_tolerance(metric, before, now, worse):
 @pytest.mark.parametrize("tolerance", [None, 0.0])
 def test_regression_must_be_significant(tolerance):
     random = Random(2)
-    before = {f"latency_p50__{number}": [random.expovariate(1) for _ in range(20)] for number in range(50)}
-    resampled = {name: [random.expovariate(1) for _ in range(20)] for name in before}
-    slower = {name: [value * 1.1 for value in values] for name, values in before.items()}
-    much_slower = {name: [value * 8 for value in values] for name, values in resampled.items()}
-    same, worse, much_worse = (
-        changes(baseline(**before), baseline(**now), tolerance) for now in (resampled, slower, much_slower)
-    )
-    assert not any(change.is_worse for change in same)
-    assert any(change.spread for change in same)
-    assert all(change.is_worse for change in worse)
-    assert sum(change.is_worse for change in much_worse) > 40
+
+    def draw_latencies():
+        return [random.expovariate(1) for _ in range(20)]
+
+    before = {f"latency_p50__{number}": draw_latencies() for number in range(50)}
+    resampled = {name: draw_latencies() for name in before}
+
+    def changes_to(metrics, slowdown):
+        now = {}
+        for name, latencies in metrics.items():
+            now[name] = [latency * slowdown for latency in latencies]
+        return changes(baseline(**before), baseline(**now), tolerance)
+
+    only_noise = changes_to(resampled, slowdown=1)
+    assert not any(change.is_worse for change in only_noise)
+    assert any(change.spread for change in only_noise)
+
+    slower_in_every_seed = changes_to(before, slowdown=1.1)
+    assert all(change.is_worse for change in slower_in_every_seed)
+
+    noisy_and_much_slower = changes_to(resampled, slowdown=8)
+    assert sum(change.is_worse for change in noisy_and_much_slower) > 40
 
 
 def test_insignificant_change_is_reported():

@@ -27,7 +27,9 @@ def test_interval_covers_the_true_difference(difference):
 
 
 def test_interval_excludes_zero_for_a_real_difference():
-    assert sum(low > 0 for low, _high in (bootstrap_interval(*samples(seed, 8)) for seed in range(40))) >= 30
+    intervals = [bootstrap_interval(*samples(seed, 8)) for seed in range(40)]
+    above_zero = sum(low > 0 for low, _high in intervals)
+    assert above_zero >= 30
 
 
 def test_interval_is_repeatable():

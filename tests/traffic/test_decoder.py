@@ -197,9 +197,20 @@ def test_a_pipelined_commit_ends_at_its_execute_and_shares_the_exchange_of_its_w
 
 def test_a_publish_is_one_message_although_other_channels_interrupt_it() -> None:
     def publish(channel: int, size: int) -> bytes:
-        return amqp(1, channel, b"\0\x3c\0\x28\0\0\0\x04jobs\0") + amqp(2, channel, b"\0\x3c\0\0" + size.to_bytes(8))
+        method = amqp(1, channel, b"\0\x3c\0\x28\0\0\0\x04jobs\0")  # basic.publish to "jobs".
+        content_header = amqp(2, channel, b"\0\x3c\0\0" + size.to_bytes(8))
+        return method + content_header
 
-    data = AMQP + publish(1, 36) + amqp(3, 1, ID[:20].encode()) + publish(2, 0) + amqp(3, 1, ID[20:].encode())
+    def body(channel: int, text: str) -> bytes:
+        return amqp(3, channel, text.encode())
+
+    frames = [
+        publish(channel=1, size=36),
+        body(channel=1, text=ID[:20]),
+        publish(channel=2, size=0),
+        body(channel=1, text=ID[20:]),
+    ]
+    data = AMQP + b"".join(frames)
     assert show(decode("rabbitmq", [(True, data)])) == ["publish jobs!", "publish jobs!#"]
 
 
