@@ -116,7 +116,8 @@ class Story:
 
     def call(self, f: str, begin_ms: float, end_ms: float | None, outcome: str = "ok", **row) -> "Story":
         """Add an operation: `outcome` may name an error ("fail:abort"); without an end it was never answered."""
-        process, result = sum(earlier.type == "invoke" for earlier in self._rows), row.pop("result", None)
+        process = sum(earlier.type == "invoke" for earlier in self._rows)
+        result = row.pop("result", None)
         defaults = {"process": process, "f": f, "node": "n1", "client": f"c{process}"} | row
         self._rows.append(Operation(index=0, time=round(begin_ms * MS), type="invoke", **defaults))
         if end_ms is not None:

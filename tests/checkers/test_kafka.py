@@ -7,7 +7,8 @@ from tests.checkers.stories import Story
 
 def logs(bug: str = "") -> Story:
     """Two messages in log k1 and how they are read, through two nodes; `bug` changes one answer."""
-    story, from_start = Story(nodes=2), {"k1": 0}
+    story = Story(nodes=2)
+    from_start = {"k1": 0}
     first, second = (1, 0) if bug == "offsets against the order" else (0, 1)
     story.then("send", value=["k1", 71], result=first)
     story.then(

@@ -112,7 +112,8 @@ def test_a_hot_standby_saves_the_start_and_pays_for_every_task():
 
 
 def test_workers_help_until_the_leader_is_the_limit():
-    worker_s_per_task, leader_s_per_task = 0.02, 0.002
+    worker_s_per_task = 0.02
+    leader_s_per_task = 0.002
     limits = [min(workers / worker_s_per_task, 1 / leader_s_per_task) for workers in (2, 4, 16, 32)]
     assert table("leader-workers/bottleneck")["operations per second"] == pytest.approx(limits, rel=0.03)
 

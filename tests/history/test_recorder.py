@@ -47,7 +47,8 @@ def test_folder_and_memory_give_the_same_recording(tmp_path):
         recorder.fault(FaultRow(time=3, occurrence=0, name="split", kind="partition", phase="applied", groups=[["n1"]]))
         recorder.message(message(7, faults=[0]))
 
-    stored, kept = on_disk.recording(DECLARED), in_memory.recording(DECLARED)
+    stored = on_disk.recording(DECLARED)
+    kept = in_memory.recording(DECLARED)
     assert stored.operations == kept.operations
     assert list(stored.events) == kept.events
     assert stored.faults == kept.faults

@@ -51,7 +51,8 @@ def test_same_seed_gives_the_same_deliveries(now: int, loss: float, duplicate: f
 @given(probabilities, probabilities, probabilities, seeds)
 def test_effect_never_makes_a_delivery_earlier(loss: float, duplicate: float, reorder: float, seed: int) -> None:
     effect = Effect(match_all, loss=loss, duplicate=duplicate, reorder=reorder, delay=EXTRA_DELAY, bandwidth=1e6)
-    sent_ns, due_ns = 1000, 1500
+    sent_ns = 1000
+    due_ns = 1500
     times = effect.apply([due_ns], sent_ns, message(), Link(LATENCY), Random(seed))
     assert all(time >= sent_ns for time in times)
     assert not times or times[0] >= due_ns
@@ -71,7 +72,8 @@ def test_bandwidth_limit_queues_messages_without_loss(sends: list[tuple[int, int
 
 
 def test_reordered_message_is_overtaken_by_the_next() -> None:
-    effect, random = Effect(match_all, reorder=0.5, delay=EXTRA_DELAY), Random(2)
+    effect = Effect(match_all, reorder=0.5, delay=EXTRA_DELAY)
+    random = Random(2)
     arrivals = []
     for sent_ns in range(0, 100 * MS, MS):
         [arrival] = effect.apply([sent_ns + MS], sent_ns, message(), Link(LATENCY), random)

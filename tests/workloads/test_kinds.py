@@ -65,7 +65,8 @@ def test_a_learner_may_answer_null():
 
 
 def test_the_bank_moves_money_between_two_different_accounts():
-    workload, random = bank(accounts=4, audits=0.0), Random(1)
+    workload = bank(accounts=4, audits=0.0)
+    random = Random(1)
     for _ in range(100):
         value = workload.next(0, random).value
         assert value["from"] != value["to"]
@@ -201,14 +202,17 @@ def test_field_names_match_maelstrom():
 
 
 def test_null_counts_as_an_empty_list():
-    broadcast, kafka = Broadcast(BroadcastOptions(), NODES, {}), Kafka(Kafka.Options(), NODES, {})
+    broadcast = Broadcast(BroadcastOptions(), NODES, {})
+    kafka = Kafka(Kafka.Options(), NODES, {})
     assert broadcast.outcome(Invocation("read"), {"type": "read_ok", "messages": None}) == Outcome("ok", [])
     polled = kafka.outcome(Invocation("poll", {"k1": 0}), {"type": "poll_ok", "msgs": {"k1": None}})
     assert polled == Outcome("ok", {"k1": []})
 
 
 def test_kafka_keeps_logs_short_and_polls_each_at_the_end():
-    kafka, random, logs = Kafka(Kafka.Options(sends=1, writes_per_key=3), NODES, {}), Random(1), {}
+    kafka = Kafka(Kafka.Options(sends=1, writes_per_key=3), NODES, {})
+    random = Random(1)
+    logs = {}
     for _ in range(90):
         send = kafka.next(0, random)
         key, message = send.value
@@ -218,7 +222,8 @@ def test_kafka_keeps_logs_short_and_polls_each_at_the_end():
         log.append([offset, message])
     assert all(key.isdigit() and len(log) <= 3 for key, log in logs.items())
 
-    poll, seen = kafka.final()[0], {key: [] for key in logs}
+    poll = kafka.final()[0]
+    seen = {key: [] for key in logs}
     while poll:
         ((key, offset),) = poll.value.items()
         answer = logs[key][offset : offset + random.randrange(2)]  # Half of the answers are stale.
@@ -233,7 +238,8 @@ def test_a_missing_key_reads_as_null():
 
 
 def test_unknown_balances_are_audited_before_transfers():
-    bank, random = Bank(BankOptions(audits=0), NODES, {}), Random(1)
+    bank = Bank(BankOptions(audits=0), NODES, {})
+    random = Random(1)
     audits = []
     for _ in NODES:
         audits.append(bank.next(0, random))
