@@ -101,8 +101,11 @@ class Pattern:
 
     grace: float = 2.0
     """Seconds after the last fault within which it must serve again."""
-    settle: float = 0.0
-    """Seconds without requests that replicas and messages in transit need before the final reads."""
+    settle: float | None = None
+    """Seconds without requests that replicas and messages in transit need before the final reads.
+
+    None: a built-in pattern needs none. Any other gets its `grace`, or the workload's settle time if that is longer.
+    """
     broken: Mapping[str, type[Role]] = field(default_factory=dict)
     """Broken variants: name to a role class that has one step wrong (see Role.violates)."""
     states: Mapping[str, tuple[str, ...]] = field(default_factory=dict)

@@ -174,9 +174,13 @@ class Plan:
     @property
     def _pattern_settle_s(self) -> float:
         """How long the pattern needs to finish its background work; 0 if it has none."""
-        if self.pattern is None or not self.pattern.settle:
+        if self.pattern is None:
             return 0.0
-        return self.pattern.settle + self.extra_recovery_s
+        settle_s = self.pattern.settle
+        if settle_s is None and is_own_file(self.experiment.system.pattern):
+            # It may replicate in the background. Without a wait, its last writes would look lost.
+            settle_s = max(self.pattern.grace, self.workload.settle)
+        return settle_s + self.extra_recovery_s if settle_s else 0.0
 
     # How fast the machine must be.
 

@@ -98,7 +98,7 @@ def slowed_defaults(text: str, slowdown: int) -> Iterator[str]:
     if experiment.grace is None:
         yield f"grace={duration_text(pattern.grace * slowdown)}"
     if experiment.settle is None:
-        yield f"settle={duration_text(pattern.settle * slowdown)}"
+        yield f"settle={duration_text((pattern.settle or 0) * slowdown)}"
     if "timeout" not in given["workload"]:
         yield f"workload.timeout={duration_text(experiment.workload.timeout * slowdown)}"
     for name, default in _duration_defaults(pattern.options):
