@@ -107,6 +107,9 @@ def require_linux() -> None:
 BUG = "This is a bug in chaosctl: "
 """Prefix of the last line on stderr if a built-in node ends with an unexpected exception."""
 
+OWN_ERROR = "Error in your code: "
+"""Prefix of that line if the exception came through a file of the user."""
+
 own_files: set[str] = set()
 """The paths of the user's Python files that are in use, whose errors are not our bugs. registry.py maintains it."""
 
@@ -164,7 +167,7 @@ def explain(error: BaseException, folder: Path | None = None) -> BaseException:
 def blame(error: BaseException) -> str:
     """Say in one line whose error an unexpected exception is, and where it happened."""
     if is_in_own_code(error):
-        return f"Error in your code: {where(error)}"
+        return f"{OWN_ERROR}{where(error)}"
     if own_files:  # A wrong return value, for example, fails only after the user's function has returned.
         return f"Error while running your code: {where(error)}"
     return f"{BUG}{where(error)}"

@@ -9,6 +9,7 @@ from typing import ClassVar
 
 from chaosctl.checkers.answers import silence_in_simulation
 from chaosctl.checkers.check import timed_evidence
+from chaosctl.errors import OWN_ERROR
 from chaosctl.history.calls import calls_of
 from chaosctl.history.event_types.runner import (
     Exited,
@@ -86,7 +87,8 @@ def _became_ready(recording: Recording, event: RunnerEvent) -> bool:
 
 def _judge_exits(exits: list[Exited]) -> CheckResult:
     first, *others = exits[:MAX_EVIDENCE_LINES]
-    advice = "" if first.was_starting else ' If nodes may exit, set system.on_exit = "restart".'
+    needs_fix = first.was_starting or first.error.startswith(OWN_ERROR)
+    advice = "" if needs_fix else ' If nodes may exit, set system.on_exit = "restart".'
     evidence = (_exit_evidence(event) for event in others)
     return violated(f"{_exit_evidence(first).text}.{advice}", *evidence, exits=len(exits))
 

@@ -15,7 +15,7 @@ import msgspec
 import trio
 from msgspec.structs import asdict, replace
 
-from chaosctl.errors import BUG, REFUSED, RunError
+from chaosctl.errors import BUG, OWN_ERROR, REFUSED, RunError
 from chaosctl.events import TERMINATED
 from chaosctl.history.event_types.runner import Died, Exited, Killed, NoInitOk, Ready, Started, Unread
 from chaosctl.history.records import Event
@@ -382,11 +382,13 @@ class Members:
         when = " before it answered init" if was_starting else ""
         why = f"ended{when} ({_status_text(status)}){self._stderr_summary(member.name)}"
         self._journal.event(Died, node=member.name, status=status, why=why)
+        own_error = self._exit_reason(member.name, OWN_ERROR)
+        cause = f"{OWN_ERROR}{own_error}" if own_error else _status_text(status)
         if was_starting:
             step = "it was ready" if self._config.is_service else "answering init"
-            self.not_ready[member.name] = f"ended before {step} ({_status_text(status)})"
+            self.not_ready[member.name] = f"ended before {step} ({cause})"
         elif not self._config.restarts_by_itself:
-            self.not_ready[member.name] = f"ended before all nodes were ready ({_status_text(status)})"
+            self.not_ready[member.name] = f"ended before all nodes were ready ({cause})"
         if self._config.restarts_by_itself and member.state == "down":
             self._schedule_restart(member)
         self._readiness_changed.set()

@@ -14,7 +14,7 @@ import msgspec
 import trio
 
 from chaosctl import __version__
-from chaosctl.errors import RunError, cannot_write, explained
+from chaosctl.errors import OWN_ERROR, RunError, cannot_write, explained
 from chaosctl.experiment.dump import dump
 from chaosctl.experiment.service import mechanism
 from chaosctl.history import folder
@@ -122,7 +122,8 @@ class RunFolder:
             with suppress(RunError):  # If the disk is full, the first error already says so.
                 recorder.close()
                 self.write_ending(ending)
-            lines = [str(error), *self._stderr_tail(ending), f"the incomplete run is in {self.path}"]
+            tail = () if OWN_ERROR in str(error) else self._stderr_tail(ending)  # It would repeat that for each node.
+            lines = [str(error), *tail, f"the incomplete run is in {self.path}"]
             raise RunError("\n".join(lines)) from error
 
     def _stderr_tail(self, ending: Ending) -> Iterator[str]:
