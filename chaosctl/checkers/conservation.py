@@ -44,7 +44,7 @@ from chaosctl.history.deliveries import dead_letters
 from chaosctl.history.event_types.transactions import Aborted, Committed, Effects
 from chaosctl.history.recording import Recording
 from chaosctl.history.transactions import last_activity_ns, settled_by_ns, transactions_of, transfer_of
-from chaosctl.verdict.advice import no_answer, not_applicable, too_few, unsettled
+from chaosctl.verdict.advice import no_final_answer, not_applicable, too_few, unsettled
 from chaosctl.verdict.result import CheckResult, Rank, most_severe, overdue, passed, untested, violated
 
 MAX_CONCURRENT_COMMITS = 10
@@ -129,7 +129,7 @@ def _judge_shards(recording: Recording, audits: list[Audit], opening: dict[str, 
     """Every account is on one node, so the audits together must have the full total."""
     holders = Counter(account for audit in audits for account in audit.balances)
     if len(holders) < len(opening):
-        return no_answer(recording, f"The final audits found only {len(holders)} of {len(opening)} accounts.")
+        return no_final_answer(recording, f"The final audits found only {len(holders)} of {len(opening)} accounts.")
     if shared := sorted(account for account, count in holders.items() if count > 1):
         why = f"Several nodes claim to hold the same account: {', '.join(shared[:MAX_EXAMPLES])}."
         return not_applicable(recording, why)

@@ -16,7 +16,7 @@ from chaosctl.checkers.objects import who
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import key_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.advice import no_answer, too_few, unsettled
+from chaosctl.verdict.advice import no_answer, no_final_answer, too_few, unsettled
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, untested, violated
 
 MAX_SHOWN_ANSWERS = 5
@@ -174,7 +174,7 @@ class _FinalSets:
         if self.lost:
             return self._loss(acknowledged, counts)
         if self.unread:
-            return no_answer(self.recording, _why_unread(self.unread), **counts)
+            return no_final_answer(self.recording, _why_unread(self.unread), **counts)
         if self.late:
             element, read = next(iter(self.late.items()))
             why = f"The final read of {_reader(read)} lacks {_text(element)}, whose add was not acknowledged."
@@ -350,7 +350,7 @@ def _judge_final_sums(recording: Recording, initial: int, adds: list[Call], read
             added_ns = max(call.last.time for call in adds if call.outcome == "ok")
             return missing_from_read(recording, read, added_ns, violated(why, shown, **counts))
     if unread:
-        return no_answer(recording, _why_unread(unread))
+        return no_final_answer(recording, _why_unread(unread))
     return passed(f"Every read is a sum of adds: {len(reads)} compared.", **counts)
 
 

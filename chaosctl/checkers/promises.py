@@ -10,7 +10,7 @@ from chaosctl.checkers.linearizable import Linearizable
 from chaosctl.history.calls import Call, answered, calls_of
 from chaosctl.history.events import key_of
 from chaosctl.history.recording import Recording
-from chaosctl.verdict.advice import no_answer, not_applicable, too_few
+from chaosctl.verdict.advice import no_final_answer, not_applicable, too_few
 from chaosctl.verdict.result import CheckResult, Rank, most_severe, passed, violated
 
 _Writes = defaultdict[Hashable, dict[bytes, Call]]
@@ -66,7 +66,7 @@ class EventualReads:
         if "cache" not in recording.info.promises:
             finals = answered(recording, "read", final=True)
             if not finals:
-                return no_answer(recording, "No final read was answered.")
+                return no_final_answer(recording, "No final read was answered.")
             if finding := most_severe(_final_read_violations(finals, writes)):
                 return missing_from_read(recording, finals[0], recording.info.end_ns, finding)
         if not hits:

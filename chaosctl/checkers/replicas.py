@@ -30,7 +30,7 @@ from chaosctl.history.recording import Recording
 from chaosctl.history.records import MessageRow
 from chaosctl.history.registers import KeyValue, final_values, kept_values, values_of
 from chaosctl.history.transactions import settled_by_ns
-from chaosctl.verdict.advice import no_answer, not_applicable, too_few
+from chaosctl.verdict.advice import no_final_answer, not_applicable, too_few
 from chaosctl.verdict.result import CheckResult, Rank, most_severe, overdue, passed, violated
 
 HANDOFF_MARGIN = 1.5
@@ -65,7 +65,7 @@ class Convergence:
 
         compared = sum(len({read.invoked.node for read in reads}) > 1 for reads in by_key.values())
         if not compared:
-            return no_answer(recording, "No key has final reads from two nodes.")
+            return no_final_answer(recording, "No key has final reads from two nodes.")
         return passed("At the end, all replicas were equal.", keys=compared)
 
 
@@ -84,7 +84,7 @@ class NoLostUpdate:
         finals = answered(recording, "read", final=True)
         updates = sum(len(answered(recording, f)) for f in ("add", "increment", "write"))
         if not finals:
-            return no_answer(recording, "No final read was answered.")
+            return no_final_answer(recording, "No final read was answered.")
         if not updates:
             return too_few(recording, "No update was acknowledged.")
         if answered(recording, "write") and not was_emitted(recording, "replaced"):

@@ -20,7 +20,7 @@ from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
 from chaosctl.history.stock_levels import StockLevel, had_level, stock_levels
-from chaosctl.verdict.advice import no_answer, not_applicable, too_few
+from chaosctl.verdict.advice import no_final_answer, not_applicable, too_few
 from chaosctl.verdict.liveness import suspected_on_busy_machine
 from chaosctl.verdict.machine import lost_ns
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, most_severe, passed, violated
@@ -41,7 +41,7 @@ class OrdersKept:
         books = answered(recording, "books", final=True)
         orders = answered(recording, "order")
         if not books:
-            return no_answer(recording, "No storefront returned its final list of orders.")
+            return no_final_answer(recording, "No storefront returned its final list of orders.")
         lost_everywhere = _unlisted(orders, books)
         for book in books:
             if lost := lost_everywhere or _unlisted(orders, [book]):
@@ -67,7 +67,7 @@ class OrdersSettled:
     def judge(self, recording: Recording) -> CheckResult:
         if failed := _failed_final_reads(recording):
             reads = ", ".join(f"{read.invoked.f} of {read.invoked.node}" for read in failed)
-            return no_answer(recording, f"Some final reads did not succeed: {reads}.")
+            return no_final_answer(recording, f"Some final reads did not succeed: {reads}.")
         state = _FinalState(recording)
         finding = most_severe([*_refused_in_stock(recording), *state.disagreements()])
         return finding or passed(

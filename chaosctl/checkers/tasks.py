@@ -15,7 +15,7 @@ from chaosctl.history.event_types.business import Obeyed, Promoted, Serving, Tas
 from chaosctl.history.events import by_node, events_of
 from chaosctl.history.recording import Recording
 from chaosctl.history.records import Operation
-from chaosctl.verdict.advice import no_answer, too_few
+from chaosctl.verdict.advice import no_final_answer, too_few
 from chaosctl.verdict.liveness import suspected_on_busy_machine
 from chaosctl.verdict.machine import lost_ns
 from chaosctl.verdict.result import CheckResult, Evidence, Rank, passed, violated
@@ -30,7 +30,7 @@ class NoTaskLost:
     def judge(self, recording: Recording) -> CheckResult:
         audits = answered(recording, "audit", final=True)
         if not audits:
-            return no_answer(recording, "No final audit was answered.")
+            return no_final_answer(recording, "No final audit was answered.")
         accepted: dict[str, TaskAccepted] = {}
         for event in events_of(recording, TaskAccepted):
             accepted.setdefault(str(event.task), event)

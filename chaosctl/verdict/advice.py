@@ -1,6 +1,6 @@
 """The usual reasons for an untested check or run, each with the change to the experiment that gives a result.
 
-A check that has nothing to compare returns one of `too_few`, `no_answer`, `unsettled` and `not_applicable`. Each takes
+A check that has nothing to compare returns `too_few`, `no_answer` or one of the functions beside them. Each takes
 the check's own sentence (`why`) and its counts, and appends the advice:
 
     Clients sent no read. Set duration = "20s".
@@ -12,6 +12,7 @@ from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.event_types.runner import NeverAsked
 from chaosctl.history.events import events_of
 from chaosctl.history.recording import Recording
+from chaosctl.registry import is_own_file
 from chaosctl.verdict.result import CheckResult, untested
 
 TIME_FACTOR = 4
@@ -31,6 +32,14 @@ def too_few(recording: Recording, why: str, **counts: int) -> CheckResult:
 def no_answer(recording: Recording, why: str, **counts: int) -> CheckResult:
     """Report that answers are missing."""
     return _untested_with_advice(recording, why, _advice_to_extend("workload.timeout", recording.info.timeout), counts)
+
+
+def no_final_answer(recording: Recording, why: str, **counts: int) -> CheckResult:
+    """Report that answers to final reads are missing. A longer timeout helps only if the workload sends such reads."""
+    if is_own_file(recording.info.workload) and not any(row.final for row in recording.operations):
+        advice = f"In {recording.info.workload}, let `final()` return reads with `final=True`."
+        return _untested_with_advice(recording, "The workload sent no final reads.", advice, counts)
+    return no_answer(recording, why, **counts)
 
 
 def unsettled(recording: Recording, why: str, **counts: int) -> CheckResult:
