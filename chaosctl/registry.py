@@ -19,6 +19,7 @@ from hashlib import blake2b
 from importlib import import_module
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from importlib.util import resolve_name, spec_from_file_location
+from inspect import getmembers, iscoroutinefunction
 from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any, NamedTuple, TypeGuard
@@ -55,11 +56,18 @@ def load_own(name: str, what: str, matches: Callable[[Any], bool]) -> Any:
 
 
 def load_own_class(name: str, method: str, attributes: Iterable[str] = ()) -> Any:
-    """Return the one class with this method in a file of the user. Raises BadInput if it lacks an attribute."""
+    """Return the one class with this method in a file of the user.
+
+    Raises BadInput if it lacks an attribute, or if a method that chaosctl calls without `await` is async.
+    """
     what = f"class with the method `{method}`"
     found = load_own(name, what, lambda value: isinstance(value, type) and hasattr(value, method))
     if missing := [f"`{attribute}`" for attribute in attributes if not hasattr(found, attribute)]:
         raise BadInput(f"{name}: {found.__name__} must have {', '.join(missing)}.")
+    for key, function in getmembers(found, iscoroutinefunction):
+        if key == method or _overrides_plain_method(found, key):
+            code = function.__code__
+            raise BadInput(f"{code.co_filename}:{code.co_firstlineno}: write `def {key}` without `async`.")
     return found
 
 
@@ -234,6 +242,11 @@ def _defines(module: ModuleType, name: str) -> bool:
     assert isinstance(module.__loader__, _Loader), "the module is a file of the user"
     imports = [node for node in _parse(module.__loader__.source).body if isinstance(node, ast.ImportFrom)]
     return name not in {alias.asname or alias.name for node in imports for alias in node.names}
+
+
+def _overrides_plain_method(subclass: type, name: str) -> bool:
+    inherited = [vars(base)[name] for base in subclass.__mro__ if name in vars(base)]
+    return not all(map(iscoroutinefunction, inherited))
 
 
 def _read(path: Path) -> bytes | None:

@@ -13,10 +13,10 @@
 Handlers run at the same time: after an `await`, another one may have changed the role's state.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from random import Random
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar, TypeVarTuple
 
 from chaosctl.events import Event
 from chaosctl.node.messages import Message
@@ -31,6 +31,7 @@ else:
 
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
+Arguments = TypeVarTuple("Arguments")
 Then = Callable[[], None]
 """A callback that runs atomically with a database write: its durable events survive exactly if the write does."""
 
@@ -110,9 +111,12 @@ class Role(Generic[OptionsT_co]):
         """
         self._calls.emit(event, durable=durable, **fields)
 
-    def spawn(self, task: Callable[[], Awaitable[None]]) -> None:
-        """Run a task in the background until it returns or the node stops."""
-        self._calls.spawn(task)
+    def spawn(self, task: Callable[[*Arguments], Awaitable[None]], *arguments: *Arguments) -> None:
+        """Run `task(*arguments)` in the background until it returns or the node stops. An exception ends the node."""
+        if isinstance(task, Coroutine):  # As asyncio wants it. Raise here, where the traceback has the caller's line.
+            task.close()
+            raise TypeError("write spawn(task, argument), not spawn(task(argument))")
+        self._calls.spawn(lambda: task(*arguments))
 
 
 class Store(Protocol):
