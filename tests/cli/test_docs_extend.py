@@ -6,6 +6,7 @@ import re
 import runpy
 import shlex
 import shutil
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -21,7 +22,8 @@ from chaosctl.search.dask_pool import DaskPool
 from chaosctl.search.trial import Trial, run_trial
 
 PAGE = (Path(__file__).parents[2] / "docs" / "extend.md").read_text(encoding="utf-8")
-FILES = dict(re.findall(r"```(?:python|toml)\n# (\S+)\n(.*?)```", PAGE, re.DOTALL))
+REFERENCE = (Path(__file__).parents[2] / "docs" / "reference.md").read_text(encoding="utf-8")
+FILES = dict(re.findall(r"```(?:python|toml)\n# (\S+)\n(.*?)```", PAGE + REFERENCE, re.DOTALL))
 SYNC = "        await self.store.sync()\n"
 BUGGY = FILES["ids.py"]
 FIXED = BUGGY.replace(SYNC, "").replace("        await self.reply", f"{SYNC}        await self.reply")
@@ -129,6 +131,91 @@ def test_an_invalid_file_is_bad_input(repository, code, message):
         simulate(repository / "ids.toml")
 
 
+GOSSIP = """
+from chaosctl import Message, Pattern, Role
+
+class Add(Message): element: int
+class AddOk(Message): pass
+class Read(Message): pass
+class ReadOk(Message): value: list[int]
+class Gossip(Message): elements: list[int]
+
+class Replica(Role):
+    async def start(self):
+        self.elements = set()
+        for peer in self.nodes:
+            self.spawn(self.gossip, peer)
+
+    async def gossip(self, peer):
+        while True:
+            await self.sleep(0.9)
+            await self.send(peer, Gossip(elements=sorted(self.elements)))
+
+    async def on_gossip(self, gossip: Gossip):
+        self.elements.update(gossip.elements)
+
+    async def on_add(self, add: Add):
+        self.elements.add(add.element)
+        await self.reply(add, AddOk())
+
+    async def on_read(self, read: Read):
+        await self.reply(read, ReadOk(value=sorted(self.elements)))
+
+SET = Pattern("set", "Gossip", {"replica": Replica}, workloads=("g-set",), checks=("set-full",))
+"""
+ADDS = """
+from chaosctl import Invocation, Outcome, Workload
+
+class Adds(Workload):
+    operations = ("read", "add")
+    def next(self, client, random): return Invocation(random.choice(self.operations), random.getrandbits(48))
+    def request(self, invocation): return {"type": invocation.f, "element": invocation.value}
+    def outcome(self, invocation, reply): return Outcome("ok", reply.get("value", invocation.value))
+"""
+FINAL_READS = textwrap.indent(re.findall(r"def final\(.*\n.*", REFERENCE)[0], "    ")
+
+
+@pytest.mark.parametrize("workload", ["g-set", "adds.py"])
+def test_a_pattern_gets_time_to_replicate_in_the_background(repository, workload):
+    (repository / "adds.py").write_text(ADDS + FINAL_READS)
+    skips_a_node = GOSSIP.replace("in self.nodes", "in self.nodes[1:]")
+    for code, verdict in ((GOSSIP, "pass"), (skips_a_node, "fail")):
+        (repository / "ids.py").write_text(code)
+        result = simulate(repository / "ids.toml", {"faults": [], "workload.kind": workload})
+        assert result.verdict == verdict, result.why
+
+
+def test_a_workload_without_final_reads_is_told_to_add_them(repository):
+    (repository / "adds.py").write_text(ADDS)
+    (repository / "ids.py").write_text(GOSSIP)
+    result = simulate(repository / "ids.toml", {"faults": [], "workload.kind": "adds.py"})
+    assert result.verdict == "unknown"
+    assert "In adds.py, let `final()` return" in result.why
+
+
+def test_spawning_a_coroutine_shows_the_line_and_the_right_call(repository):
+    (repository / "ids.py").write_text(GOSSIP.replace("self.gossip, peer", "self.gossip(peer)"))
+    with pytest.raises(chaosctl.ChaosctlError, match=r"ids.py, line 14: TypeError: write spawn\(task, argument\)"):
+        simulate(repository / "ids.toml")
+
+
+def test_node_fault_example(repository):
+    (repository / "ids.py").write_text(FIXED)
+    freeze = {"kind": "freeze.py", "target": "n1", "duration": "2s"}
+    result = simulate(repository / "ids.toml", {"faults": [freeze]})
+    assert result.verdict == "pass", result.why
+    assert result.metrics.value("latency-max") > 1.5, "an early request waits for most of the pause"
+
+
+@pytest.mark.parametrize(
+    ("file", "method"), [("own_keys.py", "request"), ("corrupt.py", "impose"), ("busiest_node.py", "measure")]
+)
+def test_an_async_method_that_would_never_run_is_bad_input(repository, file, method):
+    (repository / file).write_text(FILES[file].replace(f"def {method}", f"async def {method}"))
+    with pytest.raises(chaosctl.BadInput, match=rf"{file}:\d+: write `def {method}` without"):
+        simulate(repository / "own.toml")
+
+
 def plant_error(file, before):
     """Insert a division by zero, and return what a message must say about it."""
     head, statement, tail = file.read_text().partition(before)
@@ -143,6 +230,7 @@ def test_an_error_in_a_role_fails_the_run_with_its_line(repository, is_simulated
     result = chaosctl.run(repository / "ids.toml", simulate=is_simulated, overrides={"recovery_timeout": "1s"})
     assert result.verdict == "fail"
     assert f"Error in your code: {place}" in result.why
+    assert "on_exit" not in result.why, "a restart would hide the error"
 
 
 @pytest.mark.parametrize(
