@@ -16,6 +16,8 @@ from typing import Any
 import msgspec
 
 from chaosctl.catalogue import catalogue
+from chaosctl.cli.plans import load_plan
+from chaosctl.errors import BadInput, Missing
 from chaosctl.experiment import library
 from chaosctl.experiment.load import load_file
 from chaosctl.experiment.model import Experiment
@@ -23,6 +25,7 @@ from chaosctl.experiment.values import toml_text
 from chaosctl.history.folder import read_run
 from chaosctl.history.phases import Phases
 from chaosctl.reports.fault_text import fault_clause
+from chaosctl.runner.machine import check_machine
 from chaosctl.systems.system import load_system
 
 ROOT = Path(__file__).parents[1]
@@ -107,15 +110,32 @@ def _line(cells: list[str]) -> str:
     return f"| {' | '.join(cell.replace('|', chr(92) + '|') for cell in cells)} |"
 
 
-if __name__ == "__main__":
-    word = sys.argv[1] if sys.argv[1:] else ""
+def _missing_software(*names: str) -> str:
+    """Return what this machine lacks to run these experiments, or ""."""
+    try:
+        for name in names:
+            check_machine(load_plan(library.find(name), seed=0, overrides=(), simulate=False))
+    except (Missing, BadInput) as error:  # The files are valid, but an option may need a newer server.
+        return str(error)
+    return ""
+
+
+def main(word: str = "") -> None:
+    """Repeat the findings whose names contain `word`. Exits with 1 if one ran and ended unexpectedly."""
     missed = []
     for name, experiment in findings().items():
-        if word in name:
-            row = repeat(name, experiment)
-            if row:
-                write(row)
-                print(_line(row), flush=True)
-            else:
-                missed.append(name)
-    sys.exit(f"not repeated: {', '.join(missed)}" if missed else 0)
+        if word not in name:
+            continue
+        if missing := _missing_software(name, experiment.expect.control):
+            print(f"{name} ... skipped: {missing}", file=sys.stderr)
+        elif row := repeat(name, experiment):
+            write(row)
+            print(_line(row), flush=True)
+        else:
+            missed.append(name)
+    if missed:
+        sys.exit(f"not repeated: {', '.join(missed)}")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
