@@ -78,7 +78,7 @@ def _counterexamples(document: ExploreDocument, width: int) -> Iterator[str]:
     examples = document["counterexamples"]
     for example in examples[:MAX_COUNTEREXAMPLES]:
         yield from ("", printable(example["faults"]))
-        yield f"  {printable(example['why'], width - 2)}"
+        yield fill(printable(example["why"]), width, initial_indent="  ", subsequent_indent="  ")
         yield f"  failed  {', '.join(example['violates'])}"
         if example["file"]:
             command = rerun_command(example["file"], "--simulate")

@@ -156,7 +156,7 @@ def _groups(document: SweepDocument, width: int) -> Iterator[str]:
     for group in document["groups"]:
         seeds = ", ".join(map(str, group["seeds"][:MAX_SEEDS])) + (", ..." if group["count"] > MAX_SEEDS else "")
         yield from ("", f"{printable(group['violates'])}: {group['count']:,} seeds failed")
-        yield f"  {printable(group['why'], width - 2)}"
+        yield fill(printable(group["why"]), width, initial_indent="  ", subsequent_indent="  ")
         yield f"  seeds  {seeds}"
         if group["run"]:
             yield f"  next   chaosctl report {shell_argument(group['run'])}"
