@@ -5,11 +5,14 @@ The runner records three events: `machine_busy` if a process waited for a proces
 """
 
 from collections.abc import Iterable
+from itertools import accumulate
 
+from chaosctl.history.calls import Call, calls_of
 from chaosctl.history.event_types.runner import MachineBusy, MessagesLate, RateNotKept
 from chaosctl.history.events import events_of
 from chaosctl.history.phases import Phases, merged
 from chaosctl.history.recording import Recording
+from chaosctl.history.records import NOT_SENT
 
 DELAY_COST = 3
 """A delay disturbs a system for this many times its length: queues must drain, and a leader may be elected."""
@@ -61,6 +64,7 @@ def metric_margin(recording: Recording, value: float, unit: str, better: str, ph
 
     message_delay_ns = max((event.mean_ns for event in events_of(recording, MessagesLate)), default=0)
     late_ns = MAX_SERIAL_MESSAGES * message_delay_ns
+    disturbed_share += _crowded_out_share(recording, message_delay_ns)
 
     lag_ns = 0.0
     for lag in events_of(recording, RateNotKept):  # There is at most one.
@@ -146,6 +150,29 @@ def slowdown_advised(recording: Recording) -> float:
     """Return the slowdown to suggest to the user; 0 if none up to MAX_ADVISED_SLOWDOWN would help."""
     needed = slowdown_needed(recording)
     return needed if needed <= MAX_ADVISED_SLOWDOWN else 0
+
+
+def _crowded_out_share(recording: Recording, message_delay_ns: float) -> float:
+    """Return the share of operations that may have found no free client only because messages were late.
+
+    A late request and its late answer occupy a client for longer. By Little's law, that takes `rate * extra time`
+    clients away from the others.
+    """
+    calls = calls_of(recording)
+    sent = [call for call in calls if call.error != NOT_SENT]
+    if not message_delay_ns or len(sent) == len(calls):
+        return 0
+    rate_per_ns = len(calls) / max(1, recording.info.end_ns)
+    occupied_clients = rate_per_ns * 2 * message_delay_ns
+    return min(1, occupied_clients / max(1, _most_at_once(sent)))
+
+
+def _most_at_once(calls: Iterable[Call]) -> int:
+    """Return the largest number of calls that were in progress at the same time."""
+    changes = []
+    for call in calls:
+        changes += [(call.invoked.time, +1), (call.last.time, -1)]
+    return max(accumulate(change for _, change in sorted(changes)), default=0)
 
 
 def _delays(recording: Recording) -> list[tuple[float, float]]:

@@ -342,3 +342,17 @@ def test_cause_ignores_the_details_of_a_run():
 
 def test_the_cause_of_a_failure_is_its_check():
     assert _judge(_story(TWO_LEADERS)).cause == SAFETY
+
+
+@pytest.mark.parametrize(("message_delay_ms", "valid"), [(100, "unknown"), (1, "fail")])
+def test_a_program_is_not_blamed_if_late_messages_keep_all_clients_busy(message_delay_ms, valid):
+    """The only client needs 200 ms for each operation, and two are due in that time."""
+    round_trip_ms = 200
+    story = Story(ONE_LEADER).events(f"!runner messages_late mean_ns={message_delay_ms * MS} slowdown_needed=0")
+    for start_ms in range(0, END_MS, round_trip_ms):
+        story.call("echo", start_ms, start_ms + round_trip_ms)
+        story.call("echo", start_ms, start_ms + round_trip_ms, "fail:not-sent")
+
+    expect = Expect(thresholds=[Threshold(metric="availability", min=0.9)])
+    measured = {"availability": Measured(unit="share", values=_metric(0.5).values)}
+    assert _judge(story, expect, metrics=measured).thresholds[0].valid == valid
