@@ -119,7 +119,9 @@ class Connection:
     """An async wrapper around a driver's connection. It connects on the first call."""
 
     def __init__(self, peer: Peer, limiter: trio.CapacityLimiter, link: ServerLink | None = None) -> None:
-        self._peer, self._limiter, self._link = peer, limiter, link
+        self._peer = peer
+        self._limiter = limiter
+        self._link = link
         self._raw: Any = None
         self.is_abandoned = False
         if link is not None:
@@ -169,7 +171,8 @@ class Pool:
     """Up to `size` reusable connections."""
 
     def __init__(self, dialect: Dialect, size: int, link: ServerLink) -> None:
-        self._dialect, self._link = dialect, link
+        self._dialect = dialect
+        self._link = link
         self._free = trio.Semaphore(size)
         self._limiter = trio.CapacityLimiter(size)
         self._idle: list[Connection] = []

@@ -167,7 +167,7 @@ async def test_the_event_of_a_finished_commit_is_sent_after_a_crash(server, role
     async with incarnation(server, disk, role) as node:
         await prepare(node.database, "p2", 2, gid)
         await node.database._intents.record("committed", gid, lambda: node.emit("committed"))
-        await node.database._finishers.call_until_answered(
+        await node.database._finisher_pool.call_until_answered(
             lambda raw: node.database.dialect.finish(raw, gid, commits=True)
         )
         assert event_names(node.sent) == []
