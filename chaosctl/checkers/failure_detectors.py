@@ -2,9 +2,12 @@
 
 T. Chandra, S. Toueg, "Unreliable Failure Detectors for Reliable Distributed Systems" (1996). How fast and how accurate
 a detector is before that is measured in `metrics.failover`.
+
+A *monitor* is a node that runs a detector. It *suspects* a node that seems to have crashed, and otherwise *trusts* it.
+A `Watch` is one monitor with one node that it watches.
 """
 
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from chaosctl.checkers.check import final_window_ns, timed_evidence
 from chaosctl.history.recording import Recording
@@ -28,25 +31,23 @@ class StrongCompleteness:
         if not watches:
             return not_applicable(recording, "No node monitors another node.")
         grace_ns = round(max(recording.info.grace, recording.info.recovery) * 1e9)
-        crashes = [
-            (watch, down_ns, until_ns)
-            for watch in watches
-            for down_ns, until_ns in overlaps(watch.down, watch.watching)
-            if down_ns + grace_ns < until_ns
-        ]
-        suspicion = None
-        for watch, down_ns, until_ns in crashes:
-            due_ns = down_ns + grace_ns
-            detected = overlaps(watch.suspecting, [(due_ns, until_ns)])
-            if detected == [(due_ns, until_ns)]:
+        crashes = _long_crashes(watches, grace_ns)
+
+        inconclusive = None
+        for crash in crashes:
+            required = (crash.due_ns, crash.until_ns)
+            detected = overlaps(crash.watch.suspecting, [required])
+            if detected == [required]:
                 continue
-            finding = _undetected_crash(watch, down_ns, due_ns, until_ns)
-            missed_ns = until_ns - due_ns - sum(end - start for start, end in detected)
-            if missed_ns >= lost_ns(recording, down_ns, until_ns):  # More than a busy machine explains.
-                return finding
-            suspicion = suspected_on_busy_machine(finding, recording)
+            detected_ns = sum(end - start for start, end in detected)
+            missed_ns = crash.until_ns - crash.due_ns - detected_ns
+            violation = _undetected_crash(crash)
+            if missed_ns >= lost_ns(recording, crash.down_ns, crash.until_ns):  # More than a busy machine explains.
+                return violation
+            inconclusive = suspected_on_busy_machine(violation, recording)
+
         why = "Every node that stayed down was suspected by all running nodes."
-        return suspicion or passed(why, pairs=len(watches), crashes=len(crashes))
+        return inconclusive or passed(why, pairs=len(watches), crashes=len(crashes))
 
 
 class EventualAccuracy:
@@ -56,23 +57,51 @@ class EventualAccuracy:
 
     def judge(self, recording: Recording) -> CheckResult:
         watches = watches_of(recording)
-        end_ns = recording.info.end_ns
         if not watches:
             return not_applicable(recording, "No node monitors another node.")
+
+        end_ns = recording.info.end_ns
         window = (end_ns - max(1, final_window_ns(recording)), end_ns)
         for watch in watches:
-            if watch.both_running(window) == [window] and overlaps(watch.suspecting, [window]) == [window]:
-                monitor, watched = watch.monitor, watch.watched
-                since_ns = next(start for start, end in watch.suspecting if start < end_ns <= end)
-                why = f"At the end, {monitor} still suspects {watched}, although {watched} is running."
-                began = f"{monitor} began to suspect {watched}"
-                evidence = timed_evidence(began, since_ns, ", and never trusted it again")
-                return overdue(why, evidence, since_ns=since_ns, waits_for=(monitor, watched))
+            ran_throughout = watch.both_running(window) == [window]
+            suspected_throughout = overlaps(watch.suspecting, [window]) == [window]
+            if ran_throughout and suspected_throughout:
+                return _lasting_suspicion(watch, end_ns)
         return passed("At the end, every node trusted all running nodes.", pairs=len(watches))
 
 
-def _undetected_crash(watch: Watch, down_ns: int, due_ns: int, until_ns: int) -> CheckResult:
-    when = f"from {due_ns / 1e9:.3f} s to {until_ns / 1e9:.3f} s"
+class _Crash(NamedTuple):
+    """The watched node was down from `down_ns` to `until_ns`, while its monitor was running."""
+
+    watch: Watch
+    down_ns: int
+    due_ns: int
+    """From this time on, the monitor must suspect the node."""
+    until_ns: int
+
+
+def _long_crashes(watches: list[Watch], grace_ns: int) -> list[_Crash]:
+    """Return the crashes that outlast the grace period. A monitor may miss shorter ones."""
+    crashes = []
+    for watch in watches:
+        for down_ns, until_ns in overlaps(watch.down, watch.watching):
+            due_ns = down_ns + grace_ns
+            if due_ns < until_ns:
+                crashes.append(_Crash(watch, down_ns, due_ns, until_ns))
+    return crashes
+
+
+def _undetected_crash(crash: _Crash) -> CheckResult:
+    watch = crash.watch
+    when = f"from {crash.due_ns / 1e9:.3f} s to {crash.until_ns / 1e9:.3f} s"
     why = f"{watch.monitor} did not always suspect {watch.watched}, which was down, {when}."
     text = f"{watch.watched} was down while {watch.monitor} was running, for longer than the grace period"
-    return violated(why, timed_evidence(text, down_ns))
+    return violated(why, timed_evidence(text, crash.down_ns))
+
+
+def _lasting_suspicion(watch: Watch, end_ns: int) -> CheckResult:
+    monitor, watched = watch.monitor, watch.watched
+    since_ns = next(start for start, end in watch.suspecting if start < end_ns <= end)
+    why = f"At the end, {monitor} still suspects {watched}, although {watched} is running."
+    evidence = timed_evidence(f"{monitor} began to suspect {watched}", since_ns, ", and never trusted it again")
+    return overdue(why, evidence, since_ns=since_ns, waits_for=(monitor, watched))

@@ -2,6 +2,12 @@
 
 While a request is in progress, concurrent transactions may or may not count towards a balance. That gives a lower and
 an upper bound. A refusal is wrong if no balance between these bounds explains it.
+
+For example, an account holds 100 while a debit of 30 and a credit of 5 are prepared. Its bounds are 70 and 105. So a
+node may refuse to withdraw 80, but not to withdraw 60.
+
+The *legs* of a request are the amounts that it adds to each account. A *branch* is one participant's part of a
+transaction, and a `gid` is the transaction's global ID.
 """
 
 import math
@@ -36,6 +42,7 @@ class RefusalsJustified:
         if refusals and (damage or nodes_with_disk_loss(recording)):
             # Not `untested`: a node that lost a deposit is right to refuse, and the loss is for other checks to judge.
             return passed("Disks lost data, which can justify any refusal. None was compared with the balances.")
+
         requests = _UnsuccessfulRequests(transfer_calls(recording))
         for refusal in refusals:
             candidates = requests.candidates(refusal)
@@ -60,9 +67,11 @@ class _UnsuccessfulRequests:
 
     def candidates(self, refusal: Decided) -> list[Call]:
         """Return the requests that a refusal may belong to. A `gid` usually starts with the name of the client."""
+        # A failed request that was in progress got its answer at most `_longest_ns` after the refusal.
         start = bisect_left(self._failed, refusal.time, key=_answered_ns)
         end = bisect_right(self._failed, refusal.time + self._longest_ns, key=_answered_ns)
         unanswered = self._indeterminate + self._failed[start:end]
+
         in_progress = [call for call in unanswered if call.invoked.time <= refusal.time]
         in_progress.sort(key=lambda call: call.invoked.index)
         of_client = [call for call in in_progress if refusal.gid.startswith(f"{call.invoked.client}-")]
@@ -82,7 +91,9 @@ def _is_justified(recording: Recording, call: Call, refused_ns: int) -> bool:
         legs[request["guarantor"]] = -request["amount"]
     for account, amount in legs.items():
         lowest, highest = _balance_bounds(recording, account, call.invoked.time, refused_ns)
-        if lowest + amount < 0 or (amount > 0 and highest + amount > limit):
+        may_overdraw = lowest + amount < 0
+        may_exceed_limit = amount > 0 and highest + amount > limit
+        if may_overdraw or may_exceed_limit:
             return True
     return False
 
@@ -94,7 +105,9 @@ def _balance_bounds(recording: Recording, account: str, start_ns: int, end_ns: i
     if history is None:
         return opening, opening
     certain = opening + history.committed.before(start_ns)
-    return certain + history.debits.during(start_ns, end_ns), certain + history.credits.during(start_ns, end_ns)
+    lowest = certain + history.debits.during(start_ns, end_ns)  # Debits are negative.
+    highest = certain + history.credits.during(start_ns, end_ns)
+    return lowest, highest
 
 
 class _Change(NamedTuple):
