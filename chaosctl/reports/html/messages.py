@@ -3,6 +3,9 @@
 The form is from Leslie Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System" (1978). A lost
 message ends in a cross, a late one is dotted, and one that the evidence names is thick. Other messages are drawn for
 context, those closest in time first.
+
+*Evidence* is what a failed check points to: operations, events, messages and times. Evidence that is close together
+in time forms a *cluster*, and each cluster gets its own diagram.
 """
 
 from collections.abc import Iterator
@@ -39,8 +42,14 @@ MIN_MARGIN_NS = 5_000_000
 MAX_GAP_NS = 150_000_000
 """Evidence that is further apart goes into separate diagrams."""
 
-LANE_HEIGHT, TOP = 44, 34
-"""In SVG units."""
+# In SVG units.
+LANE_HEIGHT = 44
+TOP = 34
+MIN_LOST_ARROW_WIDTH = 14
+MIN_OPERATION_WIDTH = 4.0
+
+_Messages = dict[int, list[MessageRow]]
+"""The log rows of each message by its ID: first "sent", then a row for each copy that was delivered or dropped."""
 
 
 @dataclass(frozen=True)
@@ -94,8 +103,9 @@ class _EvidenceRows:
     """The rows that a check's evidence names, and their times in nanoseconds."""
 
     operations: dict[int, Call]
-    events: set[str]
-    messages: set[int]
+    """By the index of the invocation."""
+    event_ids: set[str]
+    message_ids: set[int]
     moments: list[int]
 
 
@@ -104,37 +114,40 @@ def lamports(run: StoredRun, check: CheckResult, phases: Phases, decisive_ns: in
 
     The list is empty if the evidence has no times or the message log is unreadable.
     """
-    named = _evidence_rows(run, check)
+    evidence = _evidence_rows(run, check)
     try:
-        messages = _message_rows(run, named.messages)
-        named.moments += [row.time for rows in messages.values() for row in rows]
-        groups = _clusters(named.moments)
-        groups.sort(key=lambda group: not group[0] <= decisive_ns <= group[-1])
-        pictures = [_picture(run, named, group, phases) for group in groups[:MAX_DIAGRAMS]]
+        messages = _message_rows(run, evidence.message_ids)
+        evidence.moments += [row.time for rows in messages.values() for row in rows]
+        clusters = _clusters(evidence.moments)
+        clusters.sort(key=lambda cluster: cluster[0] <= decisive_ns <= cluster[-1], reverse=True)
+        diagrams = [_diagram(run, evidence, cluster, phases) for cluster in clusters[:MAX_DIAGRAMS]]
     except BadInput:
         return []
-    pictures = [picture for picture in pictures if picture.arrows]
-    if pictures and len(groups) > MAX_DIAGRAMS:
-        pictures[-1].notes.append(f"{len(groups) - MAX_DIAGRAMS:,} other moments of this evidence are not shown")
-    return pictures
+
+    diagrams = [diagram for diagram in diagrams if diagram.arrows]
+    if diagrams and len(clusters) > MAX_DIAGRAMS:
+        diagrams[-1].notes.append(f"{len(clusters) - MAX_DIAGRAMS:,} other moments of this evidence are not shown")
+    return diagrams
 
 
-def _picture(run: StoredRun, named: _EvidenceRows, moments: list[int], phases: Phases) -> Lamport:
+def _diagram(run: StoredRun, evidence: _EvidenceRows, moments: list[int], phases: Phases) -> Lamport:
     """Return the diagram around `moments`, the times in nanoseconds of one cluster of evidence."""
     scale = _window(moments, phases.end_ns)
-    context, candidates = _context_messages(run, scale, named, moments)
+    context_ids, candidate_count = _context_messages(run, scale, evidence, moments)
     messages = {
-        number: rows
-        for number, rows in _message_rows(run, context | named.messages).items()
-        if scale.start_ns <= rows[0].time <= scale.end_ns
+        message_id: rows
+        for message_id, rows in _message_rows(run, context_ids | evidence.message_ids).items()
+        if _is_visible(rows[0].time, scale)
     }
-    calls = {index: call for index, call in named.operations.items() if _is_inside(call, scale)}
+    calls = {index: call for index, call in evidence.operations.items() if _is_call_visible(call, scale)}
 
     lanes = _lanes(run, messages, calls)
-    arrows = list(_arrows(messages, lanes, scale, named))
+    arrows = list(_arrows(messages, lanes, scale, evidence))
     notes = []
-    if candidates > len(context):
-        notes.append(f"{len(context):,} of {candidates:,} other messages are shown, those closest to the evidence")
+    if candidate_count > len(context_ids):
+        notes.append(
+            f"{len(context_ids):,} of {candidate_count:,} other messages are shown, those closest to the evidence"
+        )
 
     return Lamport(
         height=TOP + LANE_HEIGHT * len(lanes) + 10,
@@ -143,7 +156,7 @@ def _picture(run: StoredRun, named: _EvidenceRows, moments: list[int], phases: P
         ticks=list(scale.ticks()),
         arrows=arrows,
         labels=_labels(arrows),
-        spots=[*_operations(calls, lanes, scale), *_events(run, lanes, scale, named)],
+        spots=[*_operation_spots(calls, lanes, scale), *_event_spots(run, lanes, scale, evidence)],
         notes=notes,
     )
 
@@ -156,105 +169,135 @@ def _labels(arrows: list[Arrow]) -> list[Label]:
 
 def _clusters(moments: list[int]) -> list[list[int]]:
     """Split times into clusters at each gap longer than MAX_GAP_NS."""
-    groups: list[list[int]] = []
+    clusters: list[list[int]] = []
     for moment in sorted(moments):
-        if groups and moment - groups[-1][-1] <= MAX_GAP_NS:
-            groups[-1].append(moment)
+        if clusters and moment - clusters[-1][-1] <= MAX_GAP_NS:
+            clusters[-1].append(moment)
         else:
-            groups.append([moment])
-    return groups
+            clusters.append([moment])
+    return clusters
 
 
-def _is_inside(call: Call, scale: Scale) -> bool:
+def _is_visible(time_ns: int, scale: Scale) -> bool:
+    return scale.start_ns <= time_ns <= scale.end_ns
+
+
+def _is_call_visible(call: Call, scale: Scale) -> bool:
     invoked, completed, _ = call
     return invoked.time <= scale.end_ns and (completed is None or completed.time >= scale.start_ns)
 
 
 def _evidence_rows(run: StoredRun, check: CheckResult) -> _EvidenceRows:
+    """Look up what the evidence names. The times of its messages are left to the caller, which reads their log."""
     findings = list(check.evidence)
     if check.contradiction is not None:
-        wanted = [*check.contradiction.involved, check.contradiction.stuck]
-        findings.append(Evidence(text="", operations=tuple(wanted)))
-    wanted_calls = {index for finding in findings for index in finding.operations[:MAX_EVIDENCE_ROWS]}
-    events = {name for finding in findings for name in finding.events[:MAX_EVIDENCE_ROWS]}
-    messages = {number for finding in findings for number in finding.messages[:MAX_EVIDENCE_ROWS]}
-    operations = {
-        call.invoked.index: call
-        for call in calls_of(run.recording)
-        if wanted_calls & {call.invoked.index, call.last.index}
-    }
-    moments = [row.time for call in operations.values() for row in (call.invoked, call.completed) if row is not None]
-    moments += [event.time for event in run.recording.events if event.id in events]
+        contradicting = (*check.contradiction.involved, check.contradiction.stuck)
+        findings.append(Evidence(text="", operations=contradicting))
+
+    operation_indexes: set[int] = set()
+    event_ids: set[str] = set()
+    message_ids: set[int] = set()
+    for finding in findings:
+        operation_indexes.update(finding.operations[:MAX_EVIDENCE_ROWS])
+        event_ids.update(finding.events[:MAX_EVIDENCE_ROWS])
+        message_ids.update(finding.messages[:MAX_EVIDENCE_ROWS])
+
+    operations = {}
+    moments = []
+    for call in calls_of(run.recording):
+        if call.invoked.index in operation_indexes or call.last.index in operation_indexes:
+            operations[call.invoked.index] = call
+            moments.append(call.invoked.time)
+            if call.completed is not None:
+                moments.append(call.completed.time)
+    moments += [event.time for event in run.recording.events if event.id in event_ids]
     moments += [finding.time_ns for finding in findings if finding.time_ns is not None]
-    return _EvidenceRows(operations, events, set(sorted(messages)[:MAX_EVIDENCE_ROWS]), moments)
+
+    first_message_ids = set(nsmallest(MAX_EVIDENCE_ROWS, message_ids))
+    return _EvidenceRows(operations, event_ids, first_message_ids, moments)
 
 
 def _window(moments: list[int], end_ns: int) -> Scale:
+    """Return a time axis that covers `moments`, with a margin on each side as far as the run goes."""
     first, last = min(moments), max(moments)
     margin_ns = max(MIN_MARGIN_NS, (last - first) // 10)
     return Scale(max(0, first - margin_ns), min(max(end_ns, last), last + margin_ns))
 
 
-def _context_messages(run: StoredRun, scale: Scale, named: _EvidenceRows, moments: list[int]) -> tuple[set[int], int]:
+def _context_messages(
+    run: StoredRun, scale: Scale, evidence: _EvidenceRows, moments: list[int]
+) -> tuple[set[int], int]:
     """Return the IDs of the context messages closest to the evidence, and the number of candidates."""
-    total = 0
-    shown = {*run.recording.info.nodes, *(call.invoked.client for call in named.operations.values())}
+    candidate_count = 0
 
     def distances() -> Iterator[tuple[int, int]]:
-        nonlocal total
-        for row in run.recording.messages():
-            inside = row.status == "sent" and scale.start_ns <= row.time <= scale.end_ns
-            if inside and row.id not in named.messages and row.process != row.dest and {row.process, row.dest} <= shown:
-                total += 1
-                yield min(abs(row.time - moment) for moment in moments[:MAX_EVIDENCE_ROWS]), row.id
+        nonlocal candidate_count  # Counted on the way, because the log is streamed from its file.
+        for row in _context_candidates(run, scale, evidence):
+            candidate_count += 1
+            distance_ns = min(abs(row.time - moment) for moment in moments[:MAX_EVIDENCE_ROWS])
+            yield distance_ns, row.id
 
-    near = {number for _distance, number in nsmallest(MAX_CONTEXT_MESSAGES, distances())}
-    return near, total
+    closest = nsmallest(MAX_CONTEXT_MESSAGES, distances())
+    return {message_id for _distance_ns, message_id in closest}, candidate_count
 
 
-def _message_rows(run: StoredRun, wanted: set[int]) -> dict[int, list[MessageRow]]:
+def _context_candidates(run: StoredRun, scale: Scale, evidence: _EvidenceRows) -> Iterator[MessageRow]:
+    """Yield the "sent" rows of the other messages among the nodes and the clients of the evidence."""
+    clients = {call.invoked.client for call in evidence.operations.values()}
+    processes = {*run.recording.info.nodes, *clients}
+    for row in run.recording.messages():
+        if row.status != "sent" or not _is_visible(row.time, scale):
+            continue
+        connects_two_lanes = row.process != row.dest and {row.process, row.dest} <= processes
+        if connects_two_lanes and row.id not in evidence.message_ids:
+            yield row
+
+
+def _message_rows(run: StoredRun, wanted: set[int]) -> _Messages:
+    """Read the messages with these IDs from the log. Those without a "sent" row cannot be drawn."""
     if not wanted:
         return {}
-    messages: dict[int, list[MessageRow]] = {}
+    messages: _Messages = {}
     for row in run.recording.messages():
         if row.id in wanted:
             messages.setdefault(row.id, []).append(row)
-    return {number: rows for number, rows in messages.items() if rows[0].status == "sent"}
+    return {message_id: rows for message_id, rows in messages.items() if rows[0].status == "sent"}
 
 
-def _lanes(run: StoredRun, messages: dict[int, list[MessageRow]], calls: dict[int, Call]) -> dict[str, float]:
+def _lanes(run: StoredRun, messages: _Messages, calls: dict[int, Call]) -> dict[str, float]:
     """Return the y coordinate of each process: nodes first, then clients and services."""
-    ends = {end for rows in messages.values() for end in (rows[0].process, rows[0].dest)}
-    ends |= {call.invoked.client for call in calls.values() if call.invoked.client}
+    processes = {call.invoked.client for call in calls.values() if call.invoked.client}
+    for sent, *_ in messages.values():
+        processes.update((sent.process, sent.dest))
+
     nodes = run.recording.info.nodes
-    order = [*nodes, *sorted(ends - set(nodes), key=lambda name: (len(name), name))]
+    others = sorted(processes - set(nodes), key=lambda name: (len(name), name))  # c9 comes before c10.
+    order = [*nodes, *others]
     return {name: TOP + LANE_HEIGHT * index + LANE_HEIGHT / 2 for index, name in enumerate(order)}
 
 
-def _arrows(
-    messages: dict[int, list[MessageRow]], lanes: dict[str, float], scale: Scale, named: _EvidenceRows
-) -> Iterator[Arrow]:
-    """Yield an arrow for each copy of each message. The rows of a message begin with the one that says "sent"."""
+def _arrows(messages: _Messages, lanes: dict[str, float], scale: Scale, evidence: _EvidenceRows) -> Iterator[Arrow]:
+    """Yield an arrow for each copy of each message."""
     delays_ns = []
     for sent, *later in messages.values():
         delays_ns += [row.time - sent.time for row in later if row.status == "delivered"]
     late_ns = LATE_FACTOR * median(delays_ns) if delays_ns else 0
     under_way = _ArrowEnd(scale.end_ns, "under-way", "not delivered before the run ended")
 
-    for number, (sent, *later) in messages.items():
-        route = f"message {number}: {sent.type} from {sent.process} to {sent.dest}, sent {time_text(sent.time)}"
+    for message_id, (sent, *later) in messages.items():
+        route = f"message {message_id}: {sent.type} from {sent.process} to {sent.dest}, sent {time_text(sent.time)}"
         ends = [_arrow_end(sent, row, late_ns) for row in later]
         for end in ends or [under_way]:
             left, right = scale.x(sent.time), scale.x(end.time_ns)
             if end.status == "lost":  # A message that was dropped at once still needs a visible arrow.
-                right = max(right, left + 14)
+                right = max(right, left + MIN_LOST_ARROW_WIDTH)
             yield Arrow(
                 x1=left,
                 y1=lanes[sent.process],
                 x2=right,
                 y2=lanes[sent.dest],
                 status=end.status,
-                is_named=number in named.messages,
+                is_named=message_id in evidence.message_ids,
                 type=printable(sent.type, 16),
                 text=printable(f"{route}, {end.text}"),
             )
@@ -275,24 +318,26 @@ def _arrow_end(sent: MessageRow, row: MessageRow, late_ns: float) -> _ArrowEnd:
     return _ArrowEnd(row.time, status, f"{status} {time_text(row.time)}")
 
 
-def _operations(calls: dict[int, Call], lanes: dict[str, float], scale: Scale) -> Iterator[Spot]:
+def _operation_spots(calls: dict[int, Call], lanes: dict[str, float], scale: Scale) -> Iterator[Spot]:
     for invoked, completed, _ in calls.values():
         if invoked.client in lanes:
             left = scale.x(invoked.time)
             right = scale.x(scale.end_ns if completed is None else completed.time)
             text = operation_text(invoked, completed)
-            yield Spot(left, lanes[invoked.client], max(4.0, right - left), outcome_of(completed), text)
+            width = max(MIN_OPERATION_WIDTH, right - left)
+            yield Spot(left, lanes[invoked.client], width, outcome_of(completed), text)
 
 
-def _events(run: StoredRun, lanes: dict[str, float], scale: Scale, named: _EvidenceRows) -> Iterator[Spot]:
-    inside = [
+def _event_spots(run: StoredRun, lanes: dict[str, float], scale: Scale, evidence: _EvidenceRows) -> Iterator[Spot]:
+    """Yield up to MAX_EVENTS events, those of the evidence first."""
+    visible = [
         event
         for event in run.recording.events
-        if event.node in lanes and scale.start_ns <= event.time <= scale.end_ns and event.event != "synced"
+        if event.node in lanes and _is_visible(event.time, scale) and event.event != "synced"
     ]
-    inside.sort(key=lambda event: event.id not in named.events)
-    for event in inside[:MAX_EVENTS]:
+    visible.sort(key=lambda event: event.id not in evidence.event_ids)
+    for event in visible[:MAX_EVENTS]:
         fields = ", ".join(f"{key} {value}" for key, value in event.fields.items())
-        kind = "event named" if event.id in named.events else "event"
+        kind = "event named" if event.id in evidence.event_ids else "event"
         text = printable(f"{event.node} {event.event} {fields} at {time_text(event.time)}")
         yield Spot(scale.x(event.time), lanes[event.node], 0, kind, text)
