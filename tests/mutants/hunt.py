@@ -1,15 +1,19 @@
 """Measures how many runs it takes to detect a broken variant or a mutant.
 
+Both are planted bugs: a *broken variant* ships with its pattern, and a *mutant* is an edit of its source (`mutant.py`).
+A *schedule* is an experiment file, and a *soak* is a pattern's general experiment in tests/soak.
+
 The aimed search runs the schedule that was written for the bug, with up to three seeds, until the expected checks
 fail. The blind search runs the pattern's soak with random faults, seed after seed, until any check fails.
 """
 
 import time
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import cache, cached_property
+from typing import Literal, NamedTuple
 
 from chaosctl.catalogue import catalogue, load_pattern
 from chaosctl.experiment.dump import dump
@@ -30,17 +34,18 @@ class Subject:
 
     pattern: str
     name: str
-    kind: str
+    kind: Literal["variant", "mutant"]
     checks: tuple[str, ...]
+    """The checks that must fail under the schedule."""
     schedule: str
     mutant: Mutant | None = None
 
     @cached_property
     def text(self) -> str:
-        """The aimed schedule as TOML."""
+        """The aimed schedule as TOML, with a mutant's overrides applied."""
         if self.mutant is None or not self.schedule:
             return self.schedule
-        return dump(load(self.schedule, catalogue(), overrides=list(self.mutant.overrides)))
+        return _normalized(self.schedule, self.mutant.overrides)
 
     @cached_property
     def soak(self) -> str:
@@ -49,7 +54,7 @@ class Subject:
         if not path.exists():
             return ""
         overrides = [] if self.mutant else [f'system.broken="{self.name}"']
-        return dump(load(path.read_text(encoding="utf-8"), catalogue(), overrides=overrides))
+        return _normalized(path.read_text(encoding="utf-8"), overrides)
 
     def installed(self) -> AbstractContextManager[None]:
         """Install a mutant. A variant needs nothing, because its experiment selects it."""
@@ -78,7 +83,7 @@ class Hunt:
     """A job for `hunt`: one bug, and the limit of its blind search."""
 
     subject: Subject
-    bound: SearchLimit
+    limit: SearchLimit
 
 
 @dataclass(frozen=True)
@@ -93,8 +98,8 @@ def hunt(job: Hunt) -> Report:
     """Run the aimed and the blind search for one bug."""
     subject = job.subject
     with subject.installed():
-        aimed = _aimed(subject) if subject.text else None
-        blind = _blind(subject.soak, job.bound) if subject.soak else None
+        aimed = _aimed_search(subject) if subject.text else None
+        blind = _blind_search(subject.soak, job.limit) if subject.soak else None
     return Report(aimed, blind)
 
 
@@ -103,19 +108,16 @@ def aimed_texts(pattern: str) -> list[str]:
 
     The thresholds of a variant's experiment are removed, because they describe the variant.
     """
-    of_variants = [
-        dump(load(without_broken(text), catalogue(), overrides=["expect.thresholds=[]"]))
-        for (variant_pattern, _), (text, _) in _aimed_experiments().items()
-        if variant_pattern == pattern
-    ]
-    of_mutants = [
-        dump(load(each.text, catalogue(), overrides=list(each.overrides)))
-        for each in MUTANTS
-        if each.pattern == pattern
-    ]
+    texts = []
+    for variant, experiment in _aimed_experiments().items():
+        if variant.pattern == pattern:
+            texts.append(_normalized(without_broken(experiment.text), ["expect.thresholds=[]"]))
+
+    texts += [_normalized(mutant.text, mutant.overrides) for mutant in MUTANTS if mutant.pattern == pattern]
+
     paths = sorted((HERE / "schedules" / pattern).glob("*.toml"))  # Some are aimed at generated mutants only.
-    files = [dump(load(path.read_text(encoding="utf-8"), catalogue())) for path in paths]
-    return list(dict.fromkeys([*of_variants, *of_mutants, *files]))
+    texts += [_normalized(path.read_text(encoding="utf-8")) for path in paths]
+    return list(dict.fromkeys(texts))  # Without duplicates, in order.
 
 
 def subjects() -> list[Subject]:
@@ -123,25 +125,30 @@ def subjects() -> list[Subject]:
     return [*_variants(), *map(_of_mutant, MUTANTS)]
 
 
-def _aimed(subject: Subject) -> SearchResult:
-    begun = time.process_time()
-    first = tomllib.loads(subject.text).get("seed", 1)
-    for tried, seed in enumerate(range(first, first + AIMED_SEEDS), 1):
+def _normalized(text: str, overrides: Iterable[str] = ()) -> str:
+    """Apply overrides to an experiment, and return it as TOML that is the same for equal experiments."""
+    return dump(load(text, catalogue(), overrides=list(overrides)))
+
+
+def _aimed_search(subject: Subject) -> SearchResult:
+    start_cpu_s = time.process_time()
+    first_seed = tomllib.loads(subject.text).get("seed", 1)
+    for tried, seed in enumerate(range(first_seed, first_seed + AIMED_SEEDS), 1):
         violated = run_trial(Trial(subject.text, seed)).violated
         if set(subject.checks) <= set(violated):
-            return SearchResult(tried, time.process_time() - begun, tuple(violated))
-    return SearchResult(AIMED_SEEDS, time.process_time() - begun)
+            return SearchResult(tried, time.process_time() - start_cpu_s, tuple(violated))
+    return SearchResult(AIMED_SEEDS, time.process_time() - start_cpu_s)
 
 
-def _blind(text: str, bound: SearchLimit) -> SearchResult:
-    begun = time.process_time()
+def _blind_search(text: str, limit: SearchLimit) -> SearchResult:
+    start_cpu_s = time.process_time()
     seed = 0
-    while seed < bound.seeds and time.process_time() - begun < bound.seconds:
+    while seed < limit.seeds and time.process_time() - start_cpu_s < limit.seconds:
         result = run_trial(Trial(text, seed, swarm=True))
         seed += 1
         if result.verdict == "fail":
-            return SearchResult(seed, time.process_time() - begun, tuple(result.violated))
-    return SearchResult(seed, time.process_time() - begun)
+            return SearchResult(seed, time.process_time() - start_cpu_s, tuple(result.violated))
+    return SearchResult(seed, time.process_time() - start_cpu_s)
 
 
 def _of_mutant(mutant: Mutant) -> Subject:
@@ -152,18 +159,30 @@ def _variants() -> Iterator[Subject]:
     aimed = _aimed_experiments()
     for pattern in PATTERNS:
         for name in load_pattern(pattern).broken:
-            text, checks = aimed.get((pattern, name), ("", ()))
-            yield Subject(pattern, name, "variant", checks, text)
+            experiment = aimed.get(_Variant(pattern, name), _AimedExperiment(text="", checks=()))
+            yield Subject(pattern, name, "variant", experiment.checks, experiment.text)
+
+
+class _Variant(NamedTuple):
+    pattern: str
+    name: str
+
+
+class _AimedExperiment(NamedTuple):
+    text: str
+    checks: tuple[str, ...]
 
 
 @cache
-def _aimed_experiments() -> dict[tuple[str, str], tuple[str, tuple[str, ...]]]:
-    """Return (pattern, variant) to the experiment that is aimed at it, and the checks that it names."""
-    found: dict[tuple[str, str], tuple[str, tuple[str, ...]]] = {}
+def _aimed_experiments() -> dict[_Variant, _AimedExperiment]:
+    """Return, for each broken variant, the first built-in experiment that expects it to fail."""
+    experiments: dict[_Variant, _AimedExperiment] = {}
     for _, path in sorted(EXPERIMENTS.items()):
         text = path.read_text(encoding="utf-8")
         table = tomllib.loads(text)
-        if "broken" in table.get("system", {}) and table.get("expect", {}).get("violates"):
-            key = (table["system"]["pattern"], table["system"]["broken"])
-            found.setdefault(key, (text, tuple(table["expect"]["violates"])))
-    return found
+        system = table.get("system", {})
+        checks = table.get("expect", {}).get("violates")
+        if "broken" in system and checks:
+            variant = _Variant(system["pattern"], system["broken"])
+            experiments.setdefault(variant, _AimedExperiment(text, tuple(checks)))
+    return experiments

@@ -2,6 +2,12 @@
 
 The edited module is compiled again, with every module of the pattern that imports it. A line must occur exactly once
 in its method, so a mutant cannot silently stop changing anything.
+
+    edit = Edit("Acceptor.may_accept", "return ballot >= self.promised", "return True")
+    with installed(Mutant("paxos", "ignores-promises", (edit,))):
+        ...  # Simulations of "paxos" now have the bug.
+
+A *schedule* is an experiment file whose faults are chosen to expose such a bug.
 """
 
 import ast
@@ -16,7 +22,6 @@ from graphlib import TopologicalSorter
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
-from typing import Any
 
 from chaosctl.catalogue import load_pattern
 from chaosctl.history.findings import Findings
@@ -66,7 +71,9 @@ class Mutant:
 def schedule_text(name: str) -> str:
     """Return a file of schedules/, or else the experiment of that name without its broken variant."""
     path = HERE / "schedules" / f"{name}.toml"
-    return without_broken((path if path.exists() else EXPERIMENTS[name]).read_text(encoding="utf-8"))
+    if not path.exists():
+        path = EXPERIMENTS[name]
+    return without_broken(path.read_text(encoding="utf-8"))
 
 
 def without_broken(text: str) -> str:
@@ -108,9 +115,9 @@ def mutated(mutant: Mutant) -> Pattern:
 
 def build_pattern(name: str, sources: dict[str, str]) -> Pattern:
     """Build a pattern from `sources`, which replace the source code of some of its modules."""
-    fresh = _compile_modules(modules_of(load_pattern(name)), sources)
+    compiled = _compile_modules(modules_of(load_pattern(name)), sources)
     module, _, attribute = PATTERNS[name].partition(":")
-    return replace(fresh[module][attribute], broken={})
+    return replace(getattr(compiled[module], attribute), broken={})
 
 
 def sources(mutant: Mutant) -> dict[str, str]:
@@ -122,6 +129,26 @@ def sources(mutant: Mutant) -> dict[str, str]:
     return {module: _apply_edits(source_of(module), module_edits) for module, module_edits in edits.items()}
 
 
+def modules_of(pattern: Pattern) -> dict[str, set[str]]:
+    """Map each module of a pattern to the pattern modules that it imports, dependencies first."""
+    declaring_module, _, _ = PATTERNS[pattern.name].partition(":")
+    role_modules = {role.__module__ for role in pattern.roles.values()}
+
+    imports: dict[str, set[str]] = {}
+    to_visit = sorted({declaring_module, *role_modules})
+    while to_visit:
+        module = to_visit.pop()
+        if module not in imports:
+            imports[module] = _imported_pattern_modules(module)
+            to_visit += sorted(imports[module])
+    return {module: imports[module] for module in TopologicalSorter(imports).static_order()}
+
+
+@cache
+def source_of(module: str) -> str:
+    return Path(str(sys.modules[module].__file__)).read_text(encoding="utf-8")
+
+
 def _module_of(pattern: Pattern, edit: Edit) -> str:
     """Return the module that defines the edited method. The roles' own modules are searched first."""
     own = [role.__module__ for role in pattern.roles.values()]
@@ -131,38 +158,37 @@ def _module_of(pattern: Pattern, edit: Edit) -> str:
     raise StaleEdit(f"no module of {pattern.name} defines {edit.step}")
 
 
-def modules_of(pattern: Pattern) -> dict[str, set[str]]:
-    """Map each module of a pattern to the pattern modules that it imports, dependencies first."""
-    found: dict[str, set[str]] = {}
-    wanted = sorted({PATTERNS[pattern.name].partition(":")[0], *(role.__module__ for role in pattern.roles.values())})
-    while wanted:
-        module = wanted.pop()
-        if module not in found:
-            top = [node for node in _parsed(source_of(module)).body if isinstance(node, ast.ImportFrom)]
-            found[module] = {str(node.module) for node in top if str(node.module).startswith("chaosctl.patterns.")}
-            wanted += sorted(found[module])
-    return {module: found[module] for module in TopologicalSorter(found).static_order()}
-
-
-@cache
-def source_of(module: str) -> str:
-    return Path(str(sys.modules[module].__file__)).read_text(encoding="utf-8")
+def _imported_pattern_modules(module: str) -> set[str]:
+    statements = _parsed(source_of(module)).body
+    imported = {str(node.module) for node in statements if isinstance(node, ast.ImportFrom)}
+    return {name for name in imported if name.startswith("chaosctl.patterns.")}
 
 
 def _apply_edits(source: str, edits: list[Edit]) -> str:
     lines = source.splitlines()
-    places = {}
-    for edit in edits:
-        step = _method_lines(source, edit.step)
-        assert step is not None, "only modules that have the step are edited"
-        found = [number for number in step if lines[number].partition("  # ")[0].strip() == edit.line]
-        if len(found) != 1:
-            raise StaleEdit(f"{edit.step} has the line `{edit.line}` {len(found)} times, not once")
-        places[found[0]] = edit.replacement
-    for number, replacement in places.items():
-        indentation = lines[number][: len(lines[number]) - len(lines[number].lstrip())]
-        lines[number] = textwrap.indent(textwrap.dedent(replacement).strip("\n"), indentation)
+    replacements = {_line_number(source, edit): edit.replacement for edit in edits}
+    for number, replacement in replacements.items():
+        line = lines[number]
+        indentation = line.removesuffix(line.lstrip())
+        code = textwrap.dedent(replacement).strip("\n")
+        lines[number] = textwrap.indent(code, indentation)
     return "\n".join(lines) + "\n"
+
+
+def _line_number(source: str, edit: Edit) -> int:
+    """Return the number, from 0, of the line that an edit replaces; raises StaleEdit."""
+    lines = source.splitlines()
+    method_lines = _method_lines(source, edit.step)
+    assert method_lines is not None, "only modules that have the method are edited"
+    matches = [number for number in method_lines if _bare_code(lines[number]) == edit.line]
+    if len(matches) != 1:
+        raise StaleEdit(f"{edit.step} has the line `{edit.line}` {len(matches)} times, not once")
+    return matches[0]
+
+
+def _bare_code(line: str) -> str:
+    code, _, _comment = line.partition("  # ")
+    return code.strip()
 
 
 _parsed = cache(ast.parse)
@@ -173,23 +199,25 @@ def _method_lines(source: str, step: str) -> range | None:
     class_name, _, method = step.partition(".")
     for node in _parsed(source).body:
         if isinstance(node, ast.ClassDef) and node.name == class_name:
-            for each in node.body:
-                if isinstance(each, ast.FunctionDef | ast.AsyncFunctionDef) and each.name == method:
-                    assert each.end_lineno is not None, "parsed nodes have an end position"
-                    return range(each.lineno - 1, each.end_lineno)
+            for member in node.body:
+                if isinstance(member, ast.FunctionDef | ast.AsyncFunctionDef) and member.name == method:
+                    assert member.end_lineno is not None, "parsed nodes have an end position"
+                    return range(member.lineno - 1, member.end_lineno)
     return None
 
 
-def _compile_modules(imports: dict[str, set[str]], sources: dict[str, str]) -> dict[str, dict[str, Any]]:
-    """Compile the edited modules and their importers, and return the namespace of each."""
-    fresh: dict[str, ModuleType] = {}
-    original = {module: sys.modules[module] for module in imports}
+def _compile_modules(imports: dict[str, set[str]], sources: dict[str, str]) -> dict[str, ModuleType]:
+    """Return new copies of the edited modules and their importers. `imports` is the result of `modules_of`."""
+    compiled: dict[str, ModuleType] = {}
+    originals = {name: sys.modules[name] for name in imports}
     try:
-        for module, parts in imports.items():
-            if module in sources or parts & fresh.keys():
-                source = sources.get(module) or source_of(module)
-                compiled = fresh[module] = sys.modules[module] = ModuleType(module)
-                exec(compile(source, f"<mutant of {module}>", "exec"), compiled.__dict__)  # noqa: S102 - ours, a line changed.
+        for name, dependencies in imports.items():
+            if name in sources or dependencies & compiled.keys():
+                module = ModuleType(name)
+                sys.modules[name] = module  # The modules that follow must import this copy.
+                code = compile(sources.get(name) or source_of(name), f"<mutant of {name}>", "exec")
+                exec(code, module.__dict__)  # noqa: S102 - our own source, with a line changed.
+                compiled[name] = module
     finally:
-        sys.modules.update(original)
-    return {module: compiled.__dict__ for module, compiled in fresh.items()}
+        sys.modules.update(originals)
+    return compiled

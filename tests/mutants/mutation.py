@@ -1,11 +1,18 @@
 """Mutation testing of the patterns: `make mutation` reports the random changes that no experiment notices.
 
-A seed chooses the mutants. Each runs until something fails: the first seeds of its pattern's soak, the baselines, the
-experiments, the aimed schedules, more seeds, and then the single faults of `chaosctl explore`. An experiment that ends
-as `unknown` instead of `pass` also counts.
+A *mutant* is a pattern with one change from `operators.py`. A seed chooses the mutants. Each runs until something
+fails, and *survives* if nothing does:
+
+1. The first seeds of its *soak*: the pattern's experiment in tests/soak, under random faults.
+2. The baselines, whose metrics must not get worse.
+3. The built-in experiments, which must keep their verdict. `unknown` instead of `pass` also counts.
+4. The schedules that are aimed at other bugs (`hunt.py`).
+5. More seeds of the soak.
+6. The single faults of `chaosctl explore`.
 """
 
 import argparse
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
@@ -47,7 +54,7 @@ class Mutant:
         """The method and the change, without a line number. This is the key in EQUIVALENT."""
         before = source_of(self.module).encode()[self.change.start : self.change.end].decode()
         step = f"{self.module.removeprefix('chaosctl.patterns.')}.{self.change.step}"
-        return f"{step}: {' '.join(before.split())} -> {' '.join(self.change.text.split())}"
+        return f"{step}: {_one_line(before)} -> {_one_line(self.change.text)}"
 
 
 @dataclass(frozen=True)
@@ -59,19 +66,44 @@ class MutationJob:
     schedules: int
 
 
+def main() -> None:
+    """Choose mutants, run them, and print which survived."""
+    options = _options()
+    chosen = _choose(options.seed, options.count, options.only)
+    equivalent = [mutant for mutant in chosen if mutant.place in EQUIVALENT]
+    jobs = [MutationJob(mutant, options.seeds, options.schedules) for mutant in chosen if mutant not in equivalent]
+
+    finished = detected = 0
+    for job, result in Pool(first_detection, workers=options.workers).run(jobs):
+        detection = result.how if isinstance(result, Died) else result
+        finished += 1
+        if detection:
+            detected += 1
+        status = "found" if detection else "SURVIVED"
+        print(f"{status:8}  {job.mutant.place}\n          {detection}", flush=True)
+
+    for mutant in equivalent:
+        print(f"equivalent  {mutant.place}\n          {EQUIVALENT[mutant.place]}")
+    share = detected / max(1, finished)
+    print(f"{detected} of {finished} mutants found, {share:.0%}; {len(equivalent)} are equivalent")
+
+
 def mutants() -> list[Mutant]:
     """Return every mutant of every module, with the patterns that use it: those that the module declares come first."""
-    declaring: dict[str, list[str]] = {}
-    using: dict[str, list[str]] = {}
-    for pattern, place in PATTERNS.items():
-        declaring.setdefault(place.partition(":")[0], []).append(pattern)
+    declaring: defaultdict[str, list[str]] = defaultdict(list)
+    using: defaultdict[str, list[str]] = defaultdict(list)
+    for pattern, import_path in PATTERNS.items():
+        own_module, _, _ = import_path.partition(":")
+        declaring[own_module].append(pattern)
         for module in modules_of(load_pattern(pattern)):
-            using.setdefault(module, []).append(pattern)
-    return [
-        Mutant(module, tuple(dict.fromkeys([*declaring.get(module, ()), *using[module]])), change)
-        for module in sorted(using)
-        for change in changes(source_of(module))
-    ]
+            using[module].append(pattern)
+
+    all_mutants = []
+    for module in sorted(using):
+        importing = [pattern for pattern in using[module] if pattern not in declaring[module]]
+        patterns = (*declaring[module], *importing)
+        all_mutants += [Mutant(module, patterns, change) for change in changes(source_of(module))]
+    return all_mutants
 
 
 def first_detection(job: MutationJob) -> str:
@@ -85,12 +117,20 @@ def first_detection(job: MutationJob) -> str:
         except Exception as error:
             return f"{type(error).__name__} on import"
         with replaced(name, pattern):
-            if found := next(_findings(name, job), ""):
-                return found
+            if detection := next(_detections(name, job), ""):
+                return detection
     return ""
 
 
-def _findings(pattern: str, job: MutationJob) -> Iterator[str]:
+def _choose(seed: int, count: int, only: str) -> list[Mutant]:
+    """Return up to `count` random mutants whose description contains `only`."""
+    all_mutants = mutants()
+    shuffled = Random(seed).sample(all_mutants, len(all_mutants))
+    matching = [mutant for mutant in shuffled if only in mutant.place]
+    return matching[:count]
+
+
+def _detections(pattern: str, job: MutationJob) -> Iterator[str]:
     """Yield what fails, the quickest to try first."""
     soak = load_file(SOAKS / f"{pattern}.toml", catalogue())
     yield from _soak_failures(soak, range(min(FIRST_SEEDS, job.seeds)))
@@ -98,10 +138,7 @@ def _findings(pattern: str, job: MutationJob) -> Iterator[str]:
         yield from _baseline_regressions(name, experiment)
     for name, experiment in _experiments(pattern).items():
         yield from _unexpected_verdict(name, experiment)
-    for text in aimed_texts(pattern):
-        verdict, why = _verdict(Trial(text, load(text, catalogue()).seed or 0))
-        if verdict in ("fail", BROKEN):
-            yield f"aimed at another bug: {why}"
+    yield from _aimed_failures(pattern)
     yield from _soak_failures(soak, range(FIRST_SEEDS, job.seeds))
     for name, experiment in _experiments(pattern).items():
         if "/explore" in name:
@@ -116,6 +153,13 @@ def _soak_failures(soak: Experiment, seeds: range) -> Iterator[str]:
             yield f"soak, seed {seed}: {why}"
 
 
+def _aimed_failures(pattern: str) -> Iterator[str]:
+    for text in aimed_texts(pattern):
+        verdict, why = _verdict(Trial(text, load(text, catalogue()).seed or 0))
+        if verdict in ("fail", BROKEN):
+            yield f"aimed at another bug: {why}"
+
+
 def _unexpected_verdict(name: str, experiment: Experiment) -> Iterator[str]:
     verdict, why = _verdict(Trial(dump(experiment), experiment.seed or 0))
     if verdict != experiment.expect.verdict:
@@ -124,25 +168,35 @@ def _unexpected_verdict(name: str, experiment: Experiment) -> Iterator[str]:
 
 def _baseline_regressions(name: str, experiment: Experiment) -> Iterator[str]:
     """Yield what got worse than the experiment's baseline, if it has one."""
-    if not baseline.path_of(EXPERIMENTS[name]).is_file():
+    path = baseline.path_of(EXPERIMENTS[name])
+    if not path.is_file():
         return
-    before = baseline.read(baseline.path_of(EXPERIMENTS[name]))
+    before = baseline.read(path)
+
+    # The other seeds run only if the first ones look worse, to tell a regression from chance.
+    other_seeds = baseline.SEEDS[len(baseline.FIRST) :]
     results: list[Result] = []
-    for seeds in (baseline.FIRST, baseline.SEEDS[len(baseline.FIRST) :]):
+    for seeds in (baseline.FIRST, other_seeds):
         results += [run_trial(Trial(before.experiment, seed)) for seed in seeds]
         now = baseline.summary(before.experiment, results)
-        found = baseline.changes(before, now, experiment.expect.tolerance, is_chance_allowed=seeds != baseline.FIRST)
-        if not any(change.is_worse for change in found):
+        has_all_seeds = seeds == other_seeds
+        differences = baseline.changes(before, now, experiment.expect.tolerance, is_chance_allowed=has_all_seeds)
+        if not any(difference.is_worse for difference in differences):
             return
-    worst = found[0]
-    yield f"baseline of {name}: {worst.what} ({worst.phase}): {worst.why or f'from {worst.before} to {worst.now}'}"
+
+    worst = differences[0]
+    why = worst.why or f"from {worst.before} to {worst.now}"
+    yield f"baseline of {name}: {worst.what} ({worst.phase}): {why}"
 
 
 def _explore_failures(name: str, experiment: Experiment, schedules: int) -> Iterator[str]:
-    text, seed = dump(experiment), experiment.seed or 0
-    bare = explore.try_schedule(explore.Attempt(text, seed, (), occurrences=1))
-    faults = [fault for _, place in bare.places for fault in explore.faults_at(place)]
-    for fault in faults[:: len(faults) // schedules + 1]:
+    """Try up to `schedules` single faults, spread evenly over all that `explore` would try."""
+    text = dump(experiment)
+    seed = experiment.seed or 0
+    undisturbed = explore.try_schedule(explore.Attempt(text, seed, (), occurrences=1))
+    faults = [fault for _, place in undisturbed.places for fault in explore.faults_at(place)]
+    stride = len(faults) // schedules + 1
+    for fault in faults[::stride]:
         outcome = explore.try_schedule(explore.Attempt(text, seed, (fault,)))
         if outcome.violated:
             yield f"explore {name}, {fault}: {outcome.why}"
@@ -160,31 +214,18 @@ def _verdict(trial: Trial) -> tuple[str, str]:
 @cache
 def _experiments(pattern: str) -> dict[str, Experiment]:
     """Return the experiments of the correct pattern that can be simulated."""
-    texts = {name: path.read_text(encoding="utf-8") for name, path in EXPERIMENTS.items()}
-    loaded = {
-        name: load_file(EXPERIMENTS[name], catalogue())
-        for name, text in texts.items()
-        if f'pattern = "{pattern}"' in text and "\nbroken = " not in text
-    }
-    return {name: each for name, each in loaded.items() if "simulation" in each.expect.runtimes}
+    experiments = {}
+    for name, path in EXPERIMENTS.items():
+        text = path.read_text(encoding="utf-8")
+        if f'pattern = "{pattern}"' in text and "\nbroken = " not in text:  # Cheaper than loading every file.
+            experiment = load_file(path, catalogue())
+            if "simulation" in experiment.expect.runtimes:
+                experiments[name] = experiment
+    return experiments
 
 
-def main() -> None:
-    """Choose mutants, hunt them, and say which survived."""
-    options = _options()
-    everything = mutants()
-    chosen = [each for each in Random(options.seed).sample(everything, len(everything)) if options.only in each.place]
-    jobs = [MutationJob(each, options.seeds, options.schedules) for each in chosen[: options.count]]
-    equivalent = [job for job in jobs if job.mutant.place in EQUIVALENT]
-    detections: list[str] = []
-    for job, found in Pool(first_detection, workers=options.workers).run(job for job in jobs if job not in equivalent):
-        detection = found.how if isinstance(found, Died) else found
-        detections.append(detection)
-        print(f"{'found   ' if detection else 'SURVIVED'}  {job.mutant.place}\n          {detection}", flush=True)
-    for job in equivalent:
-        print(f"equivalent  {job.mutant.place}\n          {EQUIVALENT[job.mutant.place]}")
-    count, total = sum(map(bool, detections)), len(detections)
-    print(f"{count} of {total} mutants found, {count / max(1, total):.0%}; {len(equivalent)} are equivalent")
+def _one_line(code: str) -> str:
+    return " ".join(code.split())
 
 
 def _options() -> argparse.Namespace:

@@ -22,7 +22,9 @@ COMPARISONS: dict[type[ast.cmpop], str] = {
     ast.Is: "is not",
     ast.IsNot: "is",
 }
-OTHER_CALL = {"min": "max", "max": "min", "any": "all", "all": "any"}
+"""What each comparison becomes: an order moves its boundary, and the others are negated."""
+
+OPPOSITE_CALLS = {"min": "max", "max": "min", "any": "all", "all": "any"}
 DECLARATION_SUFFIXES = ("Options", "Message", "Event", "Struct")
 """A class whose name or base has such a suffix only declares data, and is not mutated."""
 
@@ -52,48 +54,46 @@ def changes(source: str) -> list[Change]:
 
 
 class _Changes:
+    """Walks a module's syntax tree. A change edits the text, so the rest of the source keeps its layout."""
+
     def __init__(self, source: str) -> None:
         self._source = source.encode()
         self._line_offsets = [0]  # In bytes.
         for line in self._source.splitlines(keepends=True):
             self._line_offsets.append(self._line_offsets[-1] + len(line))
-        self._step = ""
+        self._step = ""  # The function that is being walked.
 
     def of_module(self) -> Iterator[Change]:
         for node in ast.parse(self._source).body:
-            if (
-                isinstance(node, ast.ClassDef)
-                and not _is_broken_variant(node)
-                and not any(
-                    ast.unparse(name).endswith(DECLARATION_SUFFIXES) for name in (ast.Name(node.name), *node.bases)
-                )
-            ):
-                yield from self._of_functions(node.body, f"{node.name}.")
-            yield from self._of_functions([node], "")
+            if not isinstance(node, ast.ClassDef):
+                yield from self._of_functions([node], prefix="")
+            elif not _is_broken_variant(node) and not _is_declaration(node):
+                yield from self._of_functions(node.body, prefix=f"{node.name}.")
 
-    def _of_functions(self, nodes: list[ast.stmt], within: str) -> Iterator[Change]:
+    def _of_functions(self, nodes: list[ast.stmt], prefix: str) -> Iterator[Change]:
         for node in nodes:
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and not _returns_placement(node):
-                self._step = within + node.name
+                self._step = prefix + node.name
                 yield from self._of_body(node.body)
 
     def _of_body(self, body: list[ast.stmt]) -> Iterator[Change]:
-        for one, other in pairwise(body):
-            if _is_simple(one) and _is_simple(other) and (_is_awaited(one) or _is_awaited(other)):
-                text = f"{self._text(other)}\n{' ' * one.col_offset}{self._text(one)}"
-                yield self._change("swap statements", one, other, text)
+        for first, second in pairwise(body):
+            if _are_swappable(first, second):
+                yield self._swap(first, second)
         for statement in body:
-            yield from self._of_statement(statement)
+            if _affects_protocol(statement):
+                yield from self._of_statement(statement)
+                yield from self._of_children(statement)
 
     def _of_statement(self, node: ast.stmt) -> Iterator[Change]:
-        if isinstance(node, ast.Assert) or _is_emit(node) or _is_docstring(node):
-            return
-        if isinstance(node, ast.If) and not node.orelse and all(map(_is_emit, node.body)):
-            return
         if _is_removable(node):
-            yield self._change("skip a sync" if _is_sync(node) else "drop a statement", node, node, "pass")
+            operator = "skip a sync" if _is_sync(node) else "drop a statement"
+            yield self._replace(operator, node, "pass")
         if isinstance(node, ast.If | ast.While) and not isinstance(node.test, ast.Constant):
-            yield self._change("negate a condition", node.test, node.test, f"not ({self._text(node.test)})")
+            yield self._negate(node.test)
+
+    def _of_children(self, node: ast.stmt) -> Iterator[Change]:
+        """Yield the changes of the blocks and expressions in a statement."""
         for name, field in ast.iter_fields(node):
             if name in ("body", "orelse", "finalbody"):
                 yield from self._of_body(field)
@@ -101,45 +101,55 @@ class _Changes:
                 for handler in field:
                     yield from self._of_body(handler.body)
             elif name not in ("annotation", "type_params"):
-                for part in field if isinstance(field, list) else [field]:
-                    if isinstance(part, ast.expr | ast.withitem):
-                        yield from self._of_expression(part)
+                children = field if isinstance(field, list) else [field]
+                for child in children:
+                    if isinstance(child, ast.expr | ast.withitem):
+                        yield from self._of_expression(child)
 
-    def _of_expression(self, top: ast.AST) -> Iterator[Change]:
-        waiting = [top]
-        while waiting:
-            node = waiting.pop()
-            if _is_emit(node):
-                continue
-            waiting += ast.iter_child_nodes(node)
-            match node:
-                case ast.IfExp(test=test):
-                    yield self._change("negate a condition", test, test, f"not ({self._text(test)})")
-                case ast.Compare(left=left, ops=[operator], comparators=[right]):
-                    text = f"{self._text(left)} {COMPARISONS[type(operator)]} {self._text(right)}"
-                    yield self._change("change a comparison", node, node, text)
-                case ast.BoolOp(op=operator, values=values):
-                    word = " or " if isinstance(operator, ast.And) else " and "
-                    text = word.join(f"({self._text(each)})" for each in values)
-                    yield self._change("swap and, or", node, node, f"({text})")
-                case ast.BinOp(left=left, op=ast.Add() | ast.Sub(), right=right) if not _is_text(left, right):
-                    sign = "-" if isinstance(node.op, ast.Add) else "+"
-                    text = f"({self._text(left)} {sign} ({self._text(right)}))"
-                    yield self._change("swap plus, minus", node, node, text)
-                case ast.Constant(value=bool() as value):
-                    yield self._change("change a constant", node, node, str(not value))
-                case ast.Constant(value=int() | float() as value):
-                    yield self._change("change a constant", node, node, str(value + 1))
-                case ast.Call(func=ast.Name(id=name)) if name in OTHER_CALL:
-                    yield self._change("swap min, max or any, all", node.func, node.func, OTHER_CALL[name])
+    def _of_expression(self, node: ast.AST) -> Iterator[Change]:
+        if _is_emit(node):
+            return
+        match node:
+            case ast.IfExp(test=test):
+                yield self._negate(test)
+            case ast.Compare(left=left, ops=[operator], comparators=[right]):
+                text = f"{self._text(left)} {COMPARISONS[type(operator)]} {self._text(right)}"
+                yield self._replace("change a comparison", node, text)
+            case ast.BoolOp(op=operator, values=operands):
+                word = " or " if isinstance(operator, ast.And) else " and "
+                text = word.join(f"({self._text(operand)})" for operand in operands)
+                yield self._replace("swap and, or", node, f"({text})")
+            case ast.BinOp(left=left, right=right) if _is_sum_or_difference(node):
+                sign = "-" if isinstance(node.op, ast.Add) else "+"
+                text = f"({self._text(left)} {sign} ({self._text(right)}))"
+                yield self._replace("swap plus, minus", node, text)
+            case ast.Constant(value=bool() as value):
+                yield self._replace("change a constant", node, str(not value))
+            case ast.Constant(value=int() | float() as value):
+                yield self._replace("change a constant", node, str(value + 1))
+            case ast.Call(func=ast.Name(id=name)) if name in OPPOSITE_CALLS:
+                yield self._replace("swap min, max or any, all", node.func, OPPOSITE_CALLS[name])
+        for child in ast.iter_child_nodes(node):
+            yield from self._of_expression(child)
 
-    def _change(self, operator: str, first: ast.expr | ast.stmt, last: ast.expr | ast.stmt, text: str) -> Change:
-        return Change(operator, self._step, self._place(first).start, self._place(last).stop, text)
+    def _swap(self, first: ast.stmt, second: ast.stmt) -> Change:
+        indentation = " " * first.col_offset
+        text = f"{self._text(second)}\n{indentation}{self._text(first)}"
+        start = self._byte_range(first).start
+        end = self._byte_range(second).stop
+        return Change("swap statements", self._step, start, end, text)
+
+    def _negate(self, condition: ast.expr) -> Change:
+        return self._replace("negate a condition", condition, f"not ({self._text(condition)})")
+
+    def _replace(self, operator: str, node: ast.expr | ast.stmt, text: str) -> Change:
+        byte_range = self._byte_range(node)
+        return Change(operator, self._step, byte_range.start, byte_range.stop, text)
 
     def _text(self, node: ast.expr | ast.stmt) -> str:
-        return self._source[self._place(node)].decode()
+        return self._source[self._byte_range(node)].decode()
 
-    def _place(self, node: ast.expr | ast.stmt) -> slice:
+    def _byte_range(self, node: ast.expr | ast.stmt) -> slice:
         assert node.end_lineno is not None
         assert node.end_col_offset is not None, "parsed nodes have an end position"
         return slice(
@@ -150,15 +160,33 @@ class _Changes:
 
 def _is_broken_variant(node: ast.ClassDef) -> bool:
     """Return whether the class declares `violates`."""
-    return any(isinstance(each, ast.Assign) and ast.unparse(each.targets[0]) == "violates" for each in node.body)
+    assignments = [statement for statement in node.body if isinstance(statement, ast.Assign)]
+    return any(ast.unparse(assignment.targets[0]) == "violates" for assignment in assignments)
+
+
+def _is_declaration(node: ast.ClassDef) -> bool:
+    bases = [ast.unparse(base) for base in node.bases]
+    return any(name.endswith(DECLARATION_SUFFIXES) for name in [node.name, *bases])
 
 
 def _returns_placement(node: ast.FunctionDef | ast.AsyncFunctionDef) -> bool:
+    """Return whether the function only assigns roles to nodes."""
     return node.returns is not None and ast.unparse(node.returns) == "Placement"
 
 
+def _affects_protocol(node: ast.stmt) -> bool:
+    if isinstance(node, ast.If) and not node.orelse:
+        return not all(_is_emit(statement) for statement in node.body)
+    return not (isinstance(node, ast.Assert) or _is_emit(node) or _is_docstring(node))
+
+
+def _are_swappable(first: ast.stmt, second: ast.stmt) -> bool:
+    """Return whether a crash or another handler could observe the order of two simple statements."""
+    return _is_simple(first) and _is_simple(second) and (_is_awaited(first) or _is_awaited(second))
+
+
 def _is_simple(node: ast.stmt) -> bool:
-    return isinstance(node, ast.Expr | ast.Assign | ast.AugAssign) and not _is_emit(node) and not _is_docstring(node)
+    return isinstance(node, ast.Expr | ast.Assign | ast.AugAssign) and _affects_protocol(node)
 
 
 def _is_awaited(node: ast.stmt) -> bool:
@@ -180,9 +208,9 @@ def _is_removable(node: ast.stmt) -> bool:
     if isinstance(node, ast.Assign):
         parts = [part for target in node.targets for part in _parts(target)]
         return any(isinstance(part, ast.Attribute | ast.Subscript) for part in parts)
-    return isinstance(node, ast.Expr | ast.AugAssign | ast.Continue | ast.Break) or (
-        isinstance(node, ast.Return) and node.value is None
-    )
+    if isinstance(node, ast.Return):
+        return node.value is None
+    return isinstance(node, ast.Expr | ast.AugAssign | ast.Continue | ast.Break)
 
 
 def _parts(target: ast.expr) -> list[ast.expr]:
@@ -193,10 +221,13 @@ def _is_sync(node: ast.stmt) -> bool:
     return isinstance(node, ast.Expr) and "sync" in ast.unparse(node).partition("(")[0]
 
 
-def _is_text(*nodes: ast.expr) -> bool:
-    """Return whether an operand is a string or a sequence, for which subtraction would only raise."""
-    return any(
-        isinstance(node, ast.JoinedStr | ast.List | ast.Tuple | ast.ListComp)
-        or (isinstance(node, ast.Constant) and isinstance(node.value, str))
-        for node in nodes
-    )
+def _is_sum_or_difference(node: ast.BinOp) -> bool:
+    """Return False for a concatenation too, where a minus would only raise."""
+    is_concatenation = _is_sequence(node.left) or _is_sequence(node.right)
+    return isinstance(node.op, ast.Add | ast.Sub) and not is_concatenation
+
+
+def _is_sequence(node: ast.expr) -> bool:
+    if isinstance(node, ast.Constant):
+        return isinstance(node.value, str)
+    return isinstance(node, ast.JoinedStr | ast.List | ast.Tuple | ast.ListComp)
