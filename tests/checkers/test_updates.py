@@ -1,13 +1,16 @@
-"""Replicas must keep acknowledged updates, and revive nothing."""
+"""Replicas must keep acknowledged updates, and revive nothing.
+
+`stories.py` explains the notation of events. An outcome is "ok", "fail:why" or "info:why", which is indeterminate.
+"""
 
 import pytest
 
 from tests.checkers.stories import END_MS, Story
 
 
-def updates(*operations, final=None, **others):
+def updates(*operations, final=None, **story_options):
     """Build consecutive operations (f, value, outcome) on key 0, and the final read of each node."""
-    story = Story(**others)
+    story = Story(**story_options)
     for f, value, outcome in operations:
         story.then(f, outcome, value=[0, value], result=[0, value])
     for node, value in (final or {}).items():
@@ -15,8 +18,8 @@ def updates(*operations, final=None, **others):
     return story
 
 
-def verdict(check, *operations, **others):
-    return updates(*operations, **others).check(check).valid
+def verdict(check, *operations, **story_options):
+    return updates(*operations, **story_options).check(check).valid
 
 
 @pytest.mark.parametrize(
@@ -100,7 +103,7 @@ def test_old_version_stays_away(versions, expected):
 
 
 @pytest.mark.parametrize(
-    ("at", "value", "others", "expected"),
+    ("at", "value", "other_receivers", "expected"),
     [
         (900, 5, [], "fail"),
         (100, 5, [], "pass"),  # Read before it was discarded.
@@ -108,10 +111,10 @@ def test_old_version_stays_away(versions, expected):
         (900, 5, ["n2"], "pass"),  # n2 received the write too.
     ],
 )
-def test_discarded_write_stays_away(at, value, others, expected):
+def test_discarded_write_stays_away(at, value, other_receivers, expected):
     story = Story('@500 n1 discarded term=1 writes=1 values=[["1",5]]')
     story.call("read", at, at + 1, value=[1, None], result=[1, value], node="n2")
-    for node in ["n1", *others]:
+    for node in ["n1", *other_receivers]:
         story.message("c1", node, "write", key=1, value=5)
     assert story.check("discarded-for-good").valid == expected
 

@@ -1,4 +1,7 @@
-"""Correct patterns pass the schedules that are aimed at their variants and mutants."""
+"""Correct patterns pass the schedules that are aimed at their variants and mutants.
+
+An aimed schedule is an experiment that was written to expose one planted bug. Without the bug, no check may fail.
+"""
 
 import pytest
 
@@ -13,13 +16,13 @@ MORE_SEEDS = {1, 2, 3}
 @pytest.mark.conformance
 @pytest.mark.parametrize("pattern", SHIPPED_PATTERNS)
 def test_correct_pattern_passes_aimed_schedules(pattern, simulate):
-    wrong = {}
+    false_alarms = {}
     for text in aimed_texts(pattern):
         run = simulate(text)
         if failures(run.finished.verdict):
-            wrong[run.finished.plan.experiment.name] = run.why
+            false_alarms[run.finished.plan.experiment.name] = run.why
         for seed in sorted(MORE_SEEDS - {run.finished.plan.seed}):  # A file's thresholds are for its own seed.
             run = simulate(text, seed)
             if run.violated:
-                wrong[run.finished.plan.experiment.name, seed] = run.why
-    assert not wrong
+                false_alarms[run.finished.plan.experiment.name, seed] = run.why
+    assert not false_alarms

@@ -27,9 +27,11 @@ def page(browser, tmp_path):
         arguments = [command, str(file), "--html", "--json", "--results", str(tmp_path / "results"), *options]
         result = CliRunner().invoke(app, arguments)
         assert json.loads(result.stdout), "the page's path is on stderr, and stdout is the document alone"
-        browser.get_log("browser")
-        browser.get(f"file://{result.stderr.strip().splitlines()[-1]}")
-        assert browser.get_log("browser") == []
+        page_path = result.stderr.strip().splitlines()[-1]
+
+        browser.get_log("browser")  # Reading the console's log clears it.
+        browser.get(f"file://{page_path}")
+        assert browser.get_log("browser") == [], "the page loads without errors"
         return browser
 
     return invoke
@@ -42,9 +44,11 @@ def test_comparison_has_table_and_plots(page):
     assert heads[2] == "nodes=5 ✗ failed"
     assert len(browser.find_elements(By.CSS_SELECTOR, "#overlay .curve")) == 2
     assert len(browser.find_elements(By.CSS_SELECTOR, "rect.middle")) >= 4
+
     browser.find_element(By.XPATH, "//summary[contains(., 'Changes')]").click()
     changed = "//details//tr[th[contains(., 'messages-per-operation')]]/td[2]"
-    assert "[" in browser.find_element(By.XPATH, changed).text
+    assert "[" in browser.find_element(By.XPATH, changed).text, "a change comes with its interval"
+
     browser.find_elements(By.PARTIAL_LINK_TEXT, "seed")[1].click()
     assert "5 nodes" in browser.find_element(By.CLASS_NAME, "subtitle").text
 

@@ -1,10 +1,15 @@
-"""The decoders, on made-up traffic and on recordings of real clients with real servers (`>` is from the client)."""
+"""The decoders, on made-up traffic and on recordings of real clients with real servers.
+
+A decoder turns the bytes of a connection into frames, each with a label such as "INSERT payments". In the expected
+labels, `!` marks a frame that commits, and `#` a frame that carries the followed request ID.
+"""
 
 import ast
 import base64
 import tracemalloc
 from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 from uuid import UUID
 
 import pytest
@@ -17,16 +22,41 @@ from chaosctl.traffic.ids import FollowedIds
 
 ID = "3f2b8c1e-7a4d-4e9b-b6c5-0d1e2f3a4b5c"
 IDS = FollowedIds([ID])
-STARTUP = b"\0\0\0\x09\0\x03\0\0\0"
-AMQP = b"AMQP\0\0\x09\x01"
+POSTGRESQL_STARTUP = b"\0\0\0\x09\0\x03\0\0\0"
+AMQP_HEADER = b"AMQP\0\0\x09\x01"
+POSTGRESQL_SSL_REQUEST = bytes.fromhex("0000000804d2162f")
+MARIADB_LOGIN_WITH_COMPRESSION = b"\x20" + bytes(31)
+MARIADB_QUERY = b"\x03"
+TLS_HANDSHAKE = b"\x16\x03\x01"
 
-Traffic = list[tuple[bool, bytes]]
+
+class Turn(NamedTuple):
+    """Bytes that one side of a connection sends."""
+
+    from_client: bool
+    data: bytes
+
+
+Traffic = list[Turn]
+
+
+def client(data: bytes) -> Turn:
+    return Turn(from_client=True, data=data)
+
+
+def server(data: bytes) -> Turn:
+    return Turn(from_client=False, data=data)
+
+
+def protocol_of(recording_name: str) -> str:
+    return recording_name.partition("-")[0]
 
 
 @cache
 def recording(name: str) -> Traffic:
+    """Read a file with one turn per line: `>` if it is the client's, then a bytes literal."""
     lines = (Path(__file__).parent / "recordings" / f"{name}.txt").read_text().splitlines()
-    return [(line[0] == ">", ast.literal_eval(line[2:])) for line in lines]
+    return [Turn(from_client=line[0] == ">", data=ast.literal_eval(line[2:])) for line in lines]
 
 
 def decode(kind: str, traffic: Traffic) -> list[Frame]:
@@ -113,35 +143,57 @@ STEPS = {
 
 @pytest.mark.parametrize("name", STEPS)
 def test_the_steps_of_a_client_are_labelled_in_order(name: str) -> None:
-    labels = iter(show(decode(name.partition("-")[0], recording(name))))
-    assert [step for step in STEPS[name] if step not in labels] == []
+    labels = show(decode(protocol_of(name), recording(name)))
+    for step in STEPS[name]:  # Other labels may come between the steps.
+        assert step in labels
+        labels = labels[labels.index(step) + 1 :]
 
 
-def decode_in_chunks(kind: str, traffic: Traffic, size: int) -> list[object]:
+class Decoded(NamedTuple):
+    """What must not depend on how TCP splits the bytes."""
+
+    frames: list[str]
+    unreadable: str | None
+
+
+def decode_in_chunks(kind: str, traffic: Traffic, size: int) -> Decoded:
+    """Feed `size` bytes at a time, and assert that the frames lie within their chunk and do not overlap."""
     decoder = Decoder(kind, IDS)
-    found: list[object] = []
+    frames = []
     for turn, (from_client, data) in enumerate(traffic):
         for offset in range(0, len(data), size):
-            chunk, previous_end = data[offset : offset + size], 0
+            chunk = data[offset : offset + size]
+            previous_end = 0
             for frame in decoder.feed(chunk, from_client=from_client):
                 assert previous_end <= frame.start < frame.end <= len(chunk)
                 assert frame.label.isprintable()
                 previous_end = frame.end
-                found.append((turn, offset + frame.end, frame.exchange, show([frame])))
-    return [*found, decoder.unreadable]
+                frames.append(f"turn {turn}, end {offset + frame.end}, exchange {frame.exchange}: {show([frame])}")
+    return Decoded(frames, decoder.unreadable)
+
+
+def damaged(turn: Turn, offset: int, damage: bytes) -> Turn:
+    """Overwrite the bytes at `offset`. An empty `damage` deletes one byte."""
+    end = offset + max(len(damage), 1)
+    return Turn(turn.from_client, turn.data[:offset] + damage + turn.data[end:])
 
 
 @pytest.mark.parametrize("examples", [60, pytest.param(5000, marks=pytest.mark.conformance)])
 def test_damaged_traffic_raises_nothing_and_chunks_do_not_matter(examples: int) -> None:
     @settings(max_examples=examples, deadline=None)
-    @given(st.sampled_from(list(STEPS)), st.integers(1, 50), st.lists(st.binary(max_size=4), max_size=4), st.data())
+    @given(
+        name=st.sampled_from(list(STEPS)),
+        size=st.integers(1, 50),
+        damages=st.lists(st.binary(max_size=4), max_size=4),
+        choices=st.data(),
+    )
     def check(name: str, size: int, damages: list[bytes], choices: st.DataObject) -> None:
-        kind, traffic = name.partition("-")[0], recording(name).copy()
+        kind = protocol_of(name)
+        traffic = recording(name).copy()
         for damage in damages:
-            turn = choices.draw(st.integers(0, len(traffic) - 1))
-            from_client, data = traffic[turn]
-            at = choices.draw(st.integers(0, len(data)))
-            traffic[turn] = from_client, data[:at] + damage + data[at + max(len(damage), 1) :]
+            index = choices.draw(st.integers(0, len(traffic) - 1))
+            offset = choices.draw(st.integers(0, len(traffic[index].data)))
+            traffic[index] = damaged(traffic[index], offset, damage)
         assert decode_in_chunks(kind, traffic, size) == decode_in_chunks(kind, traffic, 1_000_000)
 
     check()
@@ -169,28 +221,34 @@ def test_damaged_traffic_raises_nothing_and_chunks_do_not_matter(examples: int) 
     ],
 )
 def test_sql_is_labelled_without_values(query: str, label: str | None) -> None:
-    frames = decode("postgresql", [(True, STARTUP + postgresql(b"Q", query.encode() + b"\0"))])
+    frames = decode("postgresql", [client(POSTGRESQL_STARTUP + postgresql(b"Q", query.encode() + b"\0"))])
     assert show(frames) == ([label] if label else [])
 
 
 def test_mariadb_has_its_own_quotes() -> None:
-    query = b"\x03" + rb"""SELECT "from secret", '\' from secret' FROM `app`.`orders`"""
-    assert show(decode("mariadb", [*recording("mariadb-pymysql")[:3], (True, mariadb(0, query))])) == ["SELECT orders"]
+    query = MARIADB_QUERY + rb"""SELECT "from secret", '\' from secret' FROM `app`.`orders`"""
+    login = recording("mariadb-pymysql")[:3]
+    frames = decode("mariadb", [*login, client(mariadb(0, query))])
+    assert show(frames) == ["SELECT orders"]
 
 
 @pytest.mark.parametrize("value", [ID, "17", "V1StGXR8_word-myT", "ann@example.org", "deadbeef", "kQzXwPLmnR"])
 def test_values_in_a_path_are_masked(value: str) -> None:
     request = f"GET /v1/line-items/{value}?token=secret HTTP/1.0\r\n\r\n"
-    assert decode("http", [(True, request.encode())])[0].label == "GET /v1/line-items/*"
+    assert decode("http", [client(request.encode())])[0].label == "GET /v1/line-items/*"
 
 
 def test_a_pipelined_commit_ends_at_its_execute_and_shares_the_exchange_of_its_writes() -> None:
-    requests = [
-        postgresql(b"P", b"\0%b\0\0\0" % query) + postgresql(b"B", bytes(8)) + postgresql(b"E", bytes(5))
-        for query in (b"BEGIN", b"DELETE FROM a", b"COMMIT", b"DELETE FROM b")
-    ]
-    data = STARTUP + b"".join(requests) + postgresql(b"S", b"")
-    frames = decode("postgresql", [(True, data)])
+    def request(query: bytes) -> bytes:
+        parse = postgresql(b"P", b"\0%b\0\0\0" % query)
+        bind = postgresql(b"B", bytes(8))
+        execute = postgresql(b"E", bytes(5))
+        return parse + bind + execute
+
+    requests = [request(query) for query in (b"BEGIN", b"DELETE FROM a", b"COMMIT", b"DELETE FROM b")]
+    sync = postgresql(b"S", b"")
+    data = POSTGRESQL_STARTUP + b"".join(requests) + sync
+    frames = decode("postgresql", [client(data)])
     assert [data[frame.start : frame.end] for frame in frames] == requests
     assert [frame.exchange for frame in frames] == [1, 1, 1, 2]
 
@@ -210,8 +268,8 @@ def test_a_publish_is_one_message_although_other_channels_interrupt_it() -> None
         publish(channel=2, size=0),
         body(channel=1, text=ID[20:]),
     ]
-    data = AMQP + b"".join(frames)
-    assert show(decode("rabbitmq", [(True, data)])) == ["publish jobs!", "publish jobs!#"]
+    data = AMQP_HEADER + b"".join(frames)
+    assert show(decode("rabbitmq", [client(data)])) == ["publish jobs!", "publish jobs!#"]
 
 
 def test_an_id_is_found_in_each_encoding_at_each_offset() -> None:
@@ -226,16 +284,20 @@ def test_an_id_is_found_in_each_encoding_at_each_offset() -> None:
 @pytest.mark.parametrize(
     ("kind", "traffic", "reason"),
     [
-        ("postgresql", [(True, bytes.fromhex("0000000804d2162f")), (False, b"S")], "TLS"),
-        ("mariadb", [recording("mariadb-pymysql")[0], (True, mariadb(1, b"\x20" + bytes(31)))], "compression"),
-        ("redis", [(True, b"\x16\x03\x01")], "TLS"),
-        ("redis", [(True, b"PING\r\n" * 20_001)], "more than 20,000 unanswered requests"),
-        ("http", [(True, b"PRI * HTTP/2.0\r\n")], "HTTP/2"),
-        ("http", [(False, b"INFO {}\r\n")], "unknown protocol"),
+        ("postgresql", [client(POSTGRESQL_SSL_REQUEST), server(b"S")], "TLS"),
+        (
+            "mariadb",
+            [recording("mariadb-pymysql")[0], client(mariadb(1, MARIADB_LOGIN_WITH_COMPRESSION))],
+            "compression",
+        ),
+        ("redis", [client(TLS_HANDSHAKE)], "TLS"),
+        ("redis", [client(b"PING\r\n" * 20_001)], "more than 20,000 unanswered requests"),
+        ("http", [client(b"PRI * HTTP/2.0\r\n")], "HTTP/2"),
+        ("http", [server(b"INFO {}\r\n")], "unknown protocol"),
     ],
 )
 def test_unreadable_traffic_says_why(kind: str, traffic: Traffic, reason: str) -> None:
-    assert decode_in_chunks(kind, traffic, 65536) == [reason]
+    assert decode_in_chunks(kind, traffic, 65536) == Decoded(frames=[], unreadable=reason)
 
 
 @pytest.mark.parametrize(
@@ -243,13 +305,13 @@ def test_unreadable_traffic_says_why(kind: str, traffic: Traffic, reason: str) -
     [
         ("redis", b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$20000000\r\n", b"\r\n", "SET a!"),
         ("http", b"PUT /a HTTP/1.0\r\nContent-Length: 20000000\r\n\r\n", b"", "PUT /a!"),
-        ("postgresql", STARTUP + b"Q" + (20_000_014).to_bytes(4) + b"CALL a('", b"'\0", "CALL a!"),
+        ("postgresql", POSTGRESQL_STARTUP + b"Q" + (20_000_014).to_bytes(4) + b"CALL a('", b"'\0", "CALL a!"),
     ],
 )
 def test_a_huge_message_takes_little_memory(kind: str, head: bytes, tail: bytes, label: str) -> None:
     tracemalloc.start()
     try:
-        frames = decode(kind, [(True, head), *[(True, b"x" * 100_000)] * 200, (True, tail)])
+        frames = decode(kind, [client(head), *[client(b"x" * 100_000)] * 200, client(tail)])
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
