@@ -146,7 +146,7 @@ def modules_of(pattern: Pattern) -> dict[str, set[str]]:
 
 @cache
 def source_of(module: str) -> str:
-    return Path(str(sys.modules[module].__file__)).read_text(encoding="utf-8")
+    return Path(str(import_module(module).__file__)).read_text(encoding="utf-8")
 
 
 def _module_of(pattern: Pattern, edit: Edit) -> str:

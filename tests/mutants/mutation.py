@@ -12,7 +12,7 @@ fails, and *survives* if nothing does:
 """
 
 import argparse
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
@@ -25,8 +25,9 @@ from chaosctl.experiment.load import load, load_file
 from chaosctl.experiment.model import Experiment
 from chaosctl.patterns import PATTERNS
 from chaosctl.runner.run import judge_in_simulation
-from chaosctl.search import baseline, explore
+from chaosctl.search import baseline
 from chaosctl.search.pool import Died, Pool
+from chaosctl.search.schedules import Attempt, faults_at, prepared, try_schedule
 from chaosctl.search.trial import BROKEN, Result, Trial, plan_of, run_trial
 from tests.conftest import EXPERIMENTS
 from tests.mutants.equivalent import EQUIVALENT
@@ -67,25 +68,29 @@ class MutationJob:
 
 
 def main() -> None:
-    """Choose mutants, run them, and print which survived."""
+    """Choose mutants, run them, and print which survived. Exits with an error if a mutant could not be judged."""
     options = _options()
     chosen = _choose(options.seed, options.count, options.only)
     equivalent = [mutant for mutant in chosen if mutant.place in EQUIVALENT]
     jobs = [MutationJob(mutant, options.seeds, options.schedules) for mutant in chosen if mutant not in equivalent]
 
-    finished = detected = 0
+    counts: Counter[str] = Counter()
     for job, result in Pool(first_detection, workers=options.workers).run(jobs):
-        detection = result.how if isinstance(result, Died) else result
-        finished += 1
-        if detection:
-            detected += 1
-        status = "found" if detection else "SURVIVED"
-        print(f"{status:8}  {job.mutant.place}\n          {detection}", flush=True)
+        if isinstance(result, Died):  # Not a detection: the bug may be in this tool.
+            status = "ERROR"
+            why = result.how
+        else:
+            status = "found" if result else "SURVIVED"
+            why = result
+        counts[status] += 1
+        print(f"{status:8}  {job.mutant.place}\n          {why}", flush=True)
 
     for mutant in equivalent:
         print(f"equivalent  {mutant.place}\n          {EQUIVALENT[mutant.place]}")
-    share = detected / max(1, finished)
-    print(f"{detected} of {finished} mutants found, {share:.0%}; {len(equivalent)} are equivalent")
+    share = counts["found"] / max(1, len(jobs))
+    print(f"{counts['found']} of {len(jobs)} mutants found, {share:.0%}; {len(equivalent)} are equivalent")
+    if counts["ERROR"]:
+        raise SystemExit(f"{counts['ERROR']} mutants could not be judged")
 
 
 def mutants() -> list[Mutant]:
@@ -110,7 +115,7 @@ def first_detection(job: MutationJob) -> str:
     """Describe the first run that detects a mutant, or return "" if it survives."""
     mutant = job.mutant
     changed = {mutant.module: mutant.change.applied(source_of(mutant.module))}
-    explore.prepared.cache_clear()  # It has the pattern of the last job.
+    prepared.cache_clear()  # It has the pattern of the last job.
     for name in mutant.patterns:
         try:
             pattern = build_pattern(name, changed)
@@ -174,9 +179,9 @@ def _baseline_regressions(name: str, experiment: Experiment) -> Iterator[str]:
     before = baseline.read(path)
 
     # The other seeds run only if the first ones look worse, to tell a regression from chance.
-    other_seeds = baseline.SEEDS[len(baseline.FIRST) :]
+    other_seeds = baseline.SEEDS[len(baseline.SCREENING_SEEDS) :]
     results: list[Result] = []
-    for seeds in (baseline.FIRST, other_seeds):
+    for seeds in (baseline.SCREENING_SEEDS, other_seeds):
         results += [run_trial(Trial(before.experiment, seed)) for seed in seeds]
         now = baseline.summary(before.experiment, results)
         has_all_seeds = seeds == other_seeds
@@ -193,11 +198,11 @@ def _explore_failures(name: str, experiment: Experiment, schedules: int) -> Iter
     """Try up to `schedules` single faults, spread evenly over all that `explore` would try."""
     text = dump(experiment)
     seed = experiment.seed or 0
-    undisturbed = explore.try_schedule(explore.Attempt(text, seed, (), occurrences=1))
-    faults = [fault for _, place in undisturbed.places for fault in explore.faults_at(place)]
+    undisturbed = try_schedule(Attempt(text, seed, (), occurrences=1))
+    faults = [fault for _, place in undisturbed.places for fault in faults_at(place)]
     stride = len(faults) // schedules + 1
     for fault in faults[::stride]:
-        outcome = explore.try_schedule(explore.Attempt(text, seed, (fault,)))
+        outcome = try_schedule(Attempt(text, seed, (fault,)))
         if outcome.violated:
             yield f"explore {name}, {fault}: {outcome.why}"
 

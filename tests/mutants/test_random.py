@@ -8,8 +8,8 @@ from chaosctl.catalogue import load_pattern
 from chaosctl.search.trial import Trial, run_trial
 from tests.mutants.equivalent import EQUIVALENT
 from tests.mutants.mutant import build_pattern, replaced, schedule_text, source_of
-from tests.mutants.mutation import MutationJob, first_detection, mutants
-from tests.mutants.operators import changes
+from tests.mutants.mutation import Mutant, MutationJob, first_detection, mutants
+from tests.mutants.operators import Change, changes
 
 STEP = """
 class Acceptor(Role):
@@ -55,6 +55,13 @@ def test_vote_that_is_not_on_disk_is_noticed():
     place = "raft.Voter.on_request_vote: await self.sync_vote() -> pass"
     (mutant,) = (each for each in mutants() if each.place == place)
     assert first_detection(MutationJob(mutant, seeds=40, schedules=0))
+
+
+@pytest.mark.conformance
+def test_unchanged_pattern_survives_every_stage():
+    no_change = Change(operator="none", step="", start=0, end=0, text="")
+    mutant = Mutant("chaosctl.patterns.saga", ("saga",), no_change)
+    assert first_detection(MutationJob(mutant, seeds=1, schedules=2)) == ""
 
 
 @pytest.mark.parametrize(
