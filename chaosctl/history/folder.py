@@ -511,5 +511,5 @@ def _is_link_or_special(path: Path) -> bool:
     try:
         mode = path.lstat().st_mode
     except OSError:
-        return False  # Whoever uses the path reports this.
+        return False  # The code that uses the path reports this.
     return not (stat.S_ISREG(mode) or stat.S_ISDIR(mode))

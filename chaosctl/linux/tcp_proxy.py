@@ -253,7 +253,7 @@ _Segment = bytes | _Flag
 
 @dataclass
 class _Part:
-    """Received bytes that have one fate, and the messages that end in them."""
+    """Received bytes that are forwarded or lost together, and the messages that end in them."""
 
     data: bytes
     messages: list[LabelledMessage] = field(default_factory=list)

@@ -3,7 +3,7 @@
     warm up | arm the fault, send the request | the fault ends | each replica serves, new requests have effects | ...
 
 A sample is a request without a fault, from which the search learns the messages. A probe is a request that shows
-whether the application works. Patience is a time that is far longer than a healthy request takes. An operation has
+whether the application works. The wait limit is far longer than a healthy request takes. An operation has
 several outcomes if it can end in more than one correct way, such as paid or refunded.
 
 A trial does not wait for work that a queue brings back slowly. The checks judge all IDs after the run's final wait.
@@ -44,8 +44,8 @@ IDLE_NS = 2_200_000_000
 AFTERMATH_NS = 300_000_000
 """Messages such as an ack follow a request's last effect. A sample ends after a pause of this length."""
 
-MIN_PATIENCE_NS = 2_000_000_000
-"""The patience grows to three times the slowest sample."""
+MIN_WAIT_LIMIT_NS = 2_000_000_000
+"""The wait limit grows to three times the slowest sample."""
 
 RESTART_AFTER = "10ms"
 
@@ -73,7 +73,7 @@ class Trials:
         self._alternatives = {name: contract.outcomes for name, contract in contracts if len(contract.outcomes) > 1}
         deadline_s = self.plan.experiment.expect.deadline or 0
         self._timeout_ns = round(max(self.plan.recovery_timeout, deadline_s) * 1e9)
-        self._patience_ns = MIN_PATIENCE_NS
+        self._wait_limit_ns = MIN_WAIT_LIMIT_NS
         self._has_been_stuck = False
 
     async def warm_up(self) -> None:
@@ -124,12 +124,12 @@ class Trials:
         return trial
 
     async def _sample(self, request: Invocation) -> Sample:
-        """Send a request without a fault, and return its messages. A slow one raises the patience."""
+        """Send a request without a fault, and return its messages. A slow one raises the wait limit."""
         since_ns = self.clock.now_ns()
         await self.requests.send(request)
         await self.requests.read_until(lambda: self.requests.are_complete([request.value]), self._timeout_ns)
-        self._patience_ns = max(self._patience_ns, 3 * (self.clock.now_ns() - since_ns))
-        await self.requests.wait_for_quiet(self._patience_ns, AFTERMATH_NS)
+        self._wait_limit_ns = max(self._wait_limit_ns, 3 * (self.clock.now_ns() - since_ns))
+        await self.requests.wait_for_quiet(self._wait_limit_ns, AFTERMATH_NS)
         return self.requests.messages_since(since_ns)
 
     async def _try(self, fault: FaultTable) -> Trial:
@@ -195,11 +195,11 @@ class Trials:
 
         def may_advance() -> bool:
             silence_ns = min(self.requests.silence_ns(), self.clock.now_ns() - since_ns)
-            return silence_ns < (self._patience_ns // 2 if unfinished else AFTERMATH_NS)
+            return silence_ns < (self._wait_limit_ns // 2 if unfinished else AFTERMATH_NS)
 
         for rival in unfinished:
             nursery.start_soon(send, rival)
-        await self.clock.wait_while(may_advance, timeout_ns=2 * self._patience_ns)
+        await self.clock.wait_while(may_advance, timeout_ns=2 * self._wait_limit_ns)
 
     async def _send_and_follow(self, request: Invocation, planned: PlannedFault, is_over: trio.Event) -> None:
         """Send a request, and set `is_over` when the fault has hit it, or no more of its messages are expected."""
@@ -209,7 +209,7 @@ class Trials:
                 lambda: bool(planned.happened) or self.requests.are_complete([request.value]), self._timeout_ns
             )
         # With several outcomes, a miss is normal and only costs another request. Otherwise it costs a restart.
-        aftermath_ns = 2 * AFTERMATH_NS if request.f in self._alternatives else self._patience_ns
+        aftermath_ns = 2 * AFTERMATH_NS if request.f in self._alternatives else self._wait_limit_ns
         await self.clock.wait_while(lambda: not planned.happened, timeout_ns=aftermath_ns)
         is_over.set()
 
@@ -220,7 +220,7 @@ class Trials:
             return not any(trace.is_incomplete for trace in self.application.traces if trace.id not in known)
 
         if not are_complete():
-            await self.requests.read_until(are_complete, self._patience_ns // 2)
+            await self.requests.read_until(are_complete, self._wait_limit_ns // 2)
 
     def _was_never_stored(self, request: Invocation, since_ns: int) -> bool:
         """Return whether a service that always commits something for this operation has passed nothing on."""
@@ -238,7 +238,7 @@ class Trials:
     async def _recover(self) -> list[Unserved]:
         """Wait until the application works again. If it does not, restart it, and return what did not work."""
         # The first outage settles the verdict. Later ones need no proof, and one bug often causes dozens.
-        timeout_ns = min(self._timeout_ns, 2 * self._patience_ns) if self._has_been_stuck else self._timeout_ns
+        timeout_ns = min(self._timeout_ns, 2 * self._wait_limit_ns) if self._has_been_stuck else self._timeout_ns
         since_ns = self.clock.now_ns()
         if not (unserved := await self._probe(timeout_ns)):
             return []
@@ -262,7 +262,7 @@ class Trials:
         await self._restart(listeners)
         await self._restart(workers)
 
-        unserved = await self._probe(4 * self._patience_ns)
+        unserved = await self._probe(4 * self._wait_limit_ns)
         if unserved:
             self.is_broken = bool(await self._probe(self._timeout_ns))
         return not unserved
@@ -278,7 +278,7 @@ class Trials:
     async def _probe(self, timeout_ns: int) -> list[Unserved]:
         """Send rounds of new requests until one round has succeeded and has its effects. Return what still fails."""
         deadline_ns = self.clock.now_ns() + timeout_ns
-        wait_ns = self._patience_ns
+        wait_ns = self._wait_limit_ns
         answered_rounds: list[list[str]] = []
 
         def is_any_round_complete() -> bool:

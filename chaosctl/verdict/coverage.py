@@ -149,7 +149,7 @@ def _may_have_no_effect(recording: Recording, rows: list[FaultRow]) -> bool:
     if recording.info.pattern:
         return False
     if recording.info.is_stepwise and rows[-1].met_no_traffic:
-        # The report lists it as not tried. But whoever names a message expects it to be sent.
+        # The report lists it as not tried. But a user who names a message expects it to be sent.
         return rows[0].details.keys().isdisjoint(("message", "match"))
     applied = [row for row in rows if row.phase == "applied"]
     if rows[0].kind == "crash":
