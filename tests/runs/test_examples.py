@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from chaosctl.errors import ExitCode
 from tests.conftest import IS_FULL
 from tests.runs.whole_program import Program
 
@@ -18,8 +19,9 @@ FOLDERS = (".", "broadcast", "g-counter", "unique-ids", "lin-kv", "kafka", "serv
 FILES = sorted(path for folder in FOLDERS for path in (EXAMPLES / folder).glob("*.toml"))
 GUIDE = (EXAMPLES.parent / "docs" / "maelstrom-node.md").read_text("utf-8")
 
-CHALLENGES = dict(re.findall(r"^\| [^|]+ \| `-w (\S+) ([^`]*)`", GUIDE, re.MULTILINE))
-"""The documented Gossip Glomers options for each workload. Of two challenges, the harder one counts."""
+DOCUMENTED = re.findall(r"^\| [^|]+ \| `-w (\S+) ([^`]*)`", GUIDE, re.MULTILINE)
+CHALLENGES = dict(sorted(DOCUMENTED, key=lambda challenge: "--nemesis" in challenge[1]))
+"""The documented Gossip Glomers options for each workload. Of two challenges, the one with faults counts."""
 
 PROGRAMS = [
     (workload, path)
@@ -57,6 +59,8 @@ def test_challenge_commands_fail_only_the_broken_programs(workload, program, tmp
     if workload == "unique-ids" and is_broken:
         options[-1] += ",kill"
     result = Program(tmp_path).run("test", "-w", workload, "--bin", str(program), *options)
+    if result.returncode == ExitCode.UNKNOWN and "The machine was busy" in result.stdout:
+        pytest.skip("the machine was too busy for a verdict")
     assert result.returncode == is_broken, result.stdout + result.stderr
 
 
