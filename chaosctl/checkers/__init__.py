@@ -2,6 +2,14 @@
 
 A check is a class that implements `check.Check`, and a line in `CHECKS`. Its module is imported on first use.
 `verdict.decide` runs the checks of an experiment and combines their results.
+
+Terms that all checks use:
+
+- The *history* has the operations of clients (`history.calls`). *Events* are what nodes and the runner report.
+- An operation is *acknowledged* (ok), *refused* (fail) or *indeterminate* (info: it may or may not take effect).
+- The *grace period* gives the system time to settle after the load. The *final reads* follow it.
+- An *incarnation* is the life of a node's process, from one start to the next.
+- A *finding* is a result other than a pass. It is *overdue* if more time could still resolve it (`verdict.result`).
 """
 
 from typing import TYPE_CHECKING, cast

@@ -3,6 +3,11 @@
 An *entry* is a deposit or a withdrawal with a unique number. Each answer gives the balance and its `place`, the number
 of entries so far. The final *statement* lists all entries in order. If that order fits every answer and real time, it
 is a linearization (M. Herlihy, J. Wing, "Linearizability", 1990), so no search is needed.
+
+For example, with an opening balance of 100:
+
+    deposit 10    balance 110, place 1
+    deposit 5     balance 105, place 1    violation: the statement [+10, +5] has 110 at place 1
 """
 
 from collections import defaultdict, deque

@@ -2,6 +2,10 @@
 
 Silence is read from the message log, not from client timeouts: the node read a request and never wrote an answer. So
 neither a slow node nor a dropped answer counts as silence.
+
+A node is *disturbed* while a fault or a downtime may keep it from answering. A request is *ignored* if it has no answer
+although its node had enough undisturbed time. For example, a node violates `answers` if it answers every write of a run
+without faults, but none of the reads.
 """
 
 from collections import defaultdict

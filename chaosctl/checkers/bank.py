@@ -4,6 +4,9 @@ Both checks use the nodes' commits if there are any, and otherwise only the bala
 
 An *audit* is a client's read of all balances on one node. The *legs* of a transfer are its changes by account: to move
 5 from a0 to a1 has the legs (("a0", -5), ("a1", 5)). A *branch* is one node's part of a transaction.
+
+Requests have no transaction ID, so they are counted by their legs. If three requests to move 5 from a0 to a1 were
+acknowledged, but only two such transactions exist, `ack-truth` is violated.
 """
 
 from collections import Counter

@@ -6,6 +6,9 @@ transfers are subtracted. A single node must fit its own commits in every audit.
 
 An *audit* is a client's read of all balances on one node. The *surplus* of a unit, money or goods, is its final total
 minus its opening total. A `gid` is the ID of a transaction.
+
+For example, a0 and a1 open with 100 each, and the final audits find 95 and 100. The surplus is -5. That passes if a
+transfer of 5 has only just left a0, is overdue if that transfer is stuck, and is a violation if there is none.
 """
 
 from bisect import bisect_right

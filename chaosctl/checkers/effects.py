@@ -3,6 +3,14 @@
 A duplicate is a violation. A missing effect may only be late, because job queues bring work back after minutes. It is
 overdue if nothing was pending or the file's deadline has passed, and otherwise suspected. The runner does the waiting
 (runner/application.py).
+
+An *effect* is what an operation leaves behind under its ID, such as a payment. The operation's *contract* says which
+effects it must have, and a *trace* counts the effects of one ID. For acknowledged orders that must be paid once:
+
+    ID    order    payment
+    a     1        1          complete
+    b     1        0          incomplete: late or lost
+    c     1        2          violation
 """
 
 from collections import Counter

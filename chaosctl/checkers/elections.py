@@ -2,6 +2,14 @@
 
 Elections follow D. Ongaro, "Consensus: Bridging Theory and Practice" (2014), sections 3.2 to 3.4. Leases follow
 C. Gray and D. Cheriton, "Leases" (1989); a grant counts as a vote, and a fencing token as a term.
+
+A *term* numbers an election. Any two majorities share a voter, so one vote per node and term allows only one leader:
+
+    term 4    n2 votes for n1    n1 leads with the votes of n1 and n2
+              n2 restarts, and forgets its vote
+    term 4    n2 votes for n3    violation: n3 can lead the same term
+
+A *lease* is leadership for a limited time. Its *fencing token* is a number that grows with each new holder.
 """
 
 from collections import defaultdict

@@ -8,6 +8,13 @@ every node must return every acknowledged message in its final polls, and commit
     poll                      {key: first offset}    {key: [[offset, message], ...]}
     commit_offsets            {key: offset}
     list_committed_offsets    [key, ...]             {key: offset}
+
+A *key* names a log, and an *offset* is a position in it. A consumer *commits* an offset to record how far it has read.
+Offsets may have gaps, but a poll must not skip one that holds a message:
+
+    send ["k", "a"]    1
+    send ["k", "b"]    3
+    poll {"k": 0}      {"k": [[3, "b"]]}    violation: offset 1 is skipped
 """
 
 from bisect import bisect_left

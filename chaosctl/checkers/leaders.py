@@ -2,6 +2,12 @@
 
 They apply to any election algorithm. Two nodes may both believe that they lead, as long as only one of them can act
 (M. Kleppmann, "How to do distributed locking", 2016).
+
+Each leader has a higher *term* than the one before. It sends that number as a *fencing token* with each write to a
+shared *resource*, which must refuse tokens below the highest that it has seen:
+
+    the resource accepts a write of n2 with token 8
+    the resource accepts a write of n1 with token 7    violation: the old leader still has an effect
 """
 
 from collections.abc import Iterator

@@ -3,6 +3,14 @@
 If a lock can expire, two clients may both believe that they hold it. Only a resource that compares fencing tokens is
 then safe: M. Kleppmann, "How to do distributed locking" (2016).
 
+An *owner* is the name under which a client acquires and releases the lock. A *fencing token* is the number that comes
+with each grant, and the *lease* is the time after which a grant expires. Without a lease:
+
+    a acquires    token 7
+    b acquires    token 8    violates `mutual-exclusion`: a has not sent its release
+    a and b release
+    c acquires    token 8    violates `fencing-tokens`
+
 `with_owners` prepares an imported lock history for the `linearizable` check.
 """
 

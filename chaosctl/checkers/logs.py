@@ -1,6 +1,13 @@
 """Checks for replicated logs: Raft's State Machine Safety, Log Matching and Leader Completeness.
 
 D. Ongaro, "Consensus: Bridging Theory and Practice" (2014), figure 3.2.
+
+An *entry* has a command, an *index* (its position in the log) and the *term* of the leader that created it. A node
+first *appends* it to its log. Once the entry is *committed*, no leader may replace it, and nodes *apply* its command.
+
+    n1 commits entry 5 in term 2, and applies "x"
+    n3 leads term 3 with a log of 4 entries    violates `leader-completeness`
+    n3 applies "y" at index 5                  violates `log-agreement`
 """
 
 from collections import Counter, defaultdict

@@ -3,6 +3,12 @@
 Two are stricter than the originals. Unlike Jepsen's `set-full`, ours requires each element on every node, and rejects
 duplicate and unknown elements. Unlike Maelstrom's counter check, `counter-sums` also checks the reads before the final
 ones.
+
+An element of a set is *known* once its add was acknowledged or a read returned it. A later read without it is *stale*.
+If that is a final read, the element is *lost*. An *unread* node is one that answered no final read.
+
+    set        add 1: ok    add 2: ok           a final read of [2] has lost 1
+    counter    add 1: ok    add 2: no answer    a final read may be 1 or 3, but not 2
 """
 
 from bisect import bisect_right

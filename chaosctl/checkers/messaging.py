@@ -1,6 +1,12 @@
 """Checks that outboxes and brokers deliver every message that they stored or acknowledged.
 
 A message that a broker loses counts as lost even if a reconciler later repairs the transfer that it carried.
+
+An *outbox* holds the messages that a node has stored but not yet delivered. A *dead letter* is a message that was set
+aside after too many failed deliveries. It waits for an operator.
+
+For example, a broker acknowledges a message that it has only in memory, and crashes. The sender does not send it again,
+so the consumer never receives it. That fails `acknowledged-messages`.
 """
 
 from operator import attrgetter

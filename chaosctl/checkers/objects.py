@@ -3,6 +3,13 @@
 A history has one object with bare values, or several with `[key, value]` in every operation. There are two exceptions.
 Registers that appear in one transaction form one object, and the value of a mutex operation names either the mutex or
 the client.
+
+An *object* is one register, queue, set or mutex, and its *model* says how it behaves without concurrency. A *step* is a
+call, reduced to what the search for a valid order needs.
+
+    write 5, read 5                               one object: "the register"
+    write ["x", 5], read ["y", 3]                 two objects: "x" and "y"
+    txn [["w", "x", 5], ["r", "y", 3]]            one object: "x, y"
 """
 
 from collections import defaultdict

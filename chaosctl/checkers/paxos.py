@@ -2,6 +2,14 @@
 
 `PromiseKept` is P1a in the paper, `Adoption` is P2c, and `OneValueABallot` is the assumption that proposal numbers are
 unique. Together they imply agreement, so they find a bug even in a run in which only one value happens to be chosen.
+
+A *slot* is one decision, and a *ballot* is the paper's proposal number. With a *promise*, an acceptor rules out all
+lower ballots, and reports what it has accepted so far. With three acceptors:
+
+    n1 promises ballot 2, and reports "x" from ballot 1
+    n2 promises ballot 2, and reports nothing
+    the proposer sends "y" under ballot 2    violates `adoption`: "x" may be chosen
+    n2 accepts "x" under ballot 1            violates `promise-kept`
 """
 
 from collections import defaultdict

@@ -2,6 +2,9 @@
 
 A value that was read but never written is normally a violation. It counts as initial only if it is the key's only such
 value, and all of its reads began before the first write of the key was acknowledged.
+
+    read 7, write 1, read 1    the initial value is 7
+    write 1, read 7            no initial value: the read of 7 remains a violation
 """
 
 from collections import defaultdict

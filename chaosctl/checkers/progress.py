@@ -2,6 +2,12 @@
 
 The runner waits for the recovery, and records `NotRecovered` if it gives up. This check decides whether the system or
 the experiment is to blame.
+
+A node *serves* a kind of operation if such requests get an answer. That kind is *required* if the run shows that a
+healthy system serves it. A *server* is a database or broker that chaosctl starts for the application.
+
+For example, n1 serves writes until its database restarts, and never reconnects. That fails the check. But if the
+service was overloaded even before the fault, the result is unknown.
 """
 
 from statistics import median

@@ -1,4 +1,14 @@
-"""Checks of what a service promises about its reads (`expect.promise`): current, cached or eventually consistent."""
+"""Checks of what a service promises about its reads (`expect.promise`): current, cached or eventually consistent.
+
+A *miss* is a read that finds no value, and a *hit* is one that finds a value. Suppose that one node has acknowledged a
+write of 1 and then a write of 2. A later read of that key is judged like this:
+
+    result     `cache-reads`    `eventual-reads`
+    2          allowed          allowed
+    1          violation        allowed before the final reads
+    nothing    allowed          allowed before the final reads
+    3          violation        violation
+"""
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterator

@@ -2,6 +2,14 @@
 
 `total-queue` follows jepsen.checker/total-queue. Jepsen calls every message lost that has not arrived by the end. Here
 it is lost only if a dequeue found the queue empty after the message was acknowledged.
+
+For example, after "a" and then "b" were enqueued and acknowledged, one client dequeues:
+
+    a           b is *missing*: it may still be in the queue, so the result is unknown
+    a, empty    b is *lost*
+    a, b, c     c is *invented*
+    a, a, b     a is *duplicated*, which `total-queue` allows
+    b, a        a is *overtaken*, which `total-queue` allows
 """
 
 import re

@@ -6,6 +6,15 @@ the form [key, value].
 Convergence is the liveness property in P. Bailis and A. Ghodsi, "Eventual Consistency Today" (2013). Updates survive in
 CRDTs (M. Shapiro et al., 2011) and in registers with siblings (G. DeCandia et al., "Dynamo", 2007, section 4.4). A
 last-writer-wins register does not promise that; the metric `lost-writes` counts its losses.
+
+*Siblings* are concurrent values of one key that the store keeps side by side. A *hint* is a write that a node keeps for
+a replica that does not answer, and the *handoff* delivers it later.
+
+For example, after the acknowledged operations add 1, add 2 and remove 1, the final reads of a set must be [2]:
+
+    n1        n2
+    [2]       []        fails `convergence` and `no-lost-update`
+    [1, 2]    [1, 2]    fails `no-resurrection`
 """
 
 from collections import Counter, defaultdict

@@ -6,6 +6,11 @@ linearizability, it allows stale reads and is not local, so all objects must be 
 
 A *lane* is a sequence of operations that must keep its order, usually those of one process. A *configuration* says how
 far each lane has come, and which state each object has then. The search advances one lane at a time.
+
+For example, x and y start at 0. Each of these reads is allowed alone, but no order explains both:
+
+    process 1    write x = 1, then read y = 0
+    process 2    write y = 1, then read x = 0
 """
 
 from collections.abc import Hashable, Iterator

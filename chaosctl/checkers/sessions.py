@@ -7,6 +7,14 @@ in every order:
 - The initial value is the oldest version.
 - A process's later write of a key is newer than its earlier one.
 - A version that a session saw replaced is older than its replacement.
+
+A *version* is the value of one write. *Siblings* are concurrent versions that a read returns together. In these
+violations, A, B and C are sessions, and x and y start at 0:
+
+    read your writes       A writes x = 1 and reads x = 0.
+    monotonic reads        A writes x = 1. B reads x = 1 and then x = 0.
+    monotonic writes       A writes x = 1 and y = 1. B reads y = 1 and then x = 0.
+    writes follow reads    A writes x = 1. B reads x = 1 and writes y = 1. C reads y = 1 and then x = 0.
 """
 
 from collections.abc import Hashable, Iterator

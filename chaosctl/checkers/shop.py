@@ -5,6 +5,13 @@ Three final reads must agree with each other, and with the answers that customer
 - `books`, from each storefront: [order number, item, status] for every order.
 - `sales`, from each stock: [order number, item] for every unit sold.
 - `charges`: the numbers of the orders that were paid.
+
+A *storefront* takes orders, and a *stock* holds units of items. Each order must end as *filled* or *refused*:
+
+    status     sold    charged
+    filled     yes     yes        settled
+    filled     yes     no         overdue: the charge may still come
+    refused    no      yes        violation
 """
 
 from collections import Counter

@@ -4,6 +4,9 @@ A state is an event's name, followed by its decision if it has one, and by "back
 "decided abort", "committed back". For each state, the table lists every state that may come at any later time, not only
 the next one. So an event that a crash loses cannot cause a violation.
 
+For example, take the table {"prepared": ["committed", "aborted"], "committed": [], "aborted": []}. A node violates it
+if it reports one transaction as prepared, aborted and then committed.
+
 Compare the state tables in X/Open, "Distributed Transaction Processing: The XA Specification" (1991), chapter 6.
 """
 

@@ -2,6 +2,12 @@
 
 After a failover, a task may run more than once, but only one *run* counts. Each leader has a higher *epoch* than the
 one before. The final audit maps every completed task to its run.
+
+For example, a leader answers before its successor knows the result:
+
+    epoch 1    n1 counts run A of task 7, answers the client, and crashes
+    epoch 2    n2 begins to lead with no completed task    violates `recovery-point`
+    epoch 2    n2 counts run B of task 7                   violates `one-effect-a-task`
 """
 
 from collections import Counter, defaultdict, deque

@@ -8,6 +8,11 @@ participant must report the damage.
 
 A `gid` is the ID of a transaction, and a *branch* is one participant's part of it. A branch is *in doubt* from its
 prepare until it commits or aborts. A *heuristic decision* ends that doubt without the coordinator.
+
+    branch on n1           branch on n2
+    prepared, committed    prepared, committed    atomic
+    prepared, committed    prepared               overdue: n2 is in doubt
+    prepared, committed    prepared, aborted      violation
 """
 
 from operator import attrgetter

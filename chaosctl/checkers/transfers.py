@@ -5,6 +5,14 @@ of the grace period, each transfer must be complete, compensated or repaired.
 
 A transfer is named by its `gid`, such as "c1-7". Its compensation is the transaction "c1-7/back". Its *legs* are the
 changes that the client asked for, by account. The history has no `gid`, so requests are matched by their legs.
+
+For example, a transfer of 5 from a0 to a1 may end with these commits:
+
+    a0 -5, a1 +5    complete
+    a0 -5, a0 +5    undone by its compensation
+    a0 -5           overdue: the money is still in transit
+
+A *reconciler* compares the records of the nodes, and repairs each *discrepancy*, such as a credit that is missing.
 """
 
 from collections import Counter, defaultdict
